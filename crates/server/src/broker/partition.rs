@@ -5,6 +5,7 @@
 
 mod append;
 mod follower;
+mod follower_task;
 mod leadership;
 mod log_wait;
 mod read;
@@ -23,7 +24,8 @@ mod write;
 #[cfg(test)]
 pub use append::StagedAppend;
 pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket};
-pub use follower::{Correction, FollowError, FollowerLog, Replicated};
+pub use follower::FollowerWrites;
+pub use follower_task::{Correction, FollowError, FollowerLog, FollowerTask, Replicated};
 pub use leadership::{Served, id_list};
 pub use log_wait::LogWait;
 pub use read::{Read, ReadBudget, Subscription};

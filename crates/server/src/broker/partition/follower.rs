@@ -1,62 +1,52 @@
 //! The writes of a follower: appending the leader's batches and truncating where the logs diverge.
 
+use std::mem;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_commit_log::{AppendError, StorageError};
 use ottla_model::{LeaderEpoch, Millis, Offset};
-use ottla_record::Batch;
 use ottla_replication::{EpochEnd, truncation_offset};
 use ottla_runtime::clock;
 use tracing::{info, warn};
 
 use super::append::Durability;
-use super::replica::Partition;
+use super::follower_task::{
+    Correction, FollowError, FollowerLog, FollowerTask, FollowerTicket, QueuedTask, Replicated, TaskResult,
+};
+use super::replica::{Partition, PartitionHandle, Work};
 use super::waiters::Change;
+use super::write::ShardSet;
 
-/// The end position of a follower's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FollowerLog {
-    pub end: Offset,
-    /// The leader epoch of the last record, or -1 if it is unknown.
-    pub last_epoch: LeaderEpoch,
-    /// Whether `end` may be reported to the leader. If not, the log must be synced first.
-    pub is_durable: bool,
+/// The tasks that one replica fetcher has queued.
+#[derive(Default)]
+pub struct FollowerWrites {
+    ticket: Arc<FollowerTicket>,
+    shards: ShardSet,
+    queued: usize,
+    results: Vec<TaskResult>,
 }
 
-/// The data of one partition from the leader's fetch response.
-pub struct Replicated {
-    /// The leader epoch in which the fetch was sent.
-    pub epoch: LeaderEpoch,
-    /// Batches whose checksums have been verified.
-    pub batches: Vec<Batch>,
-    pub high_watermark: Offset,
-    pub log_start: Offset,
-}
+impl FollowerWrites {
+    /// Queues a task. [`Self::run`] must follow.
+    pub fn push(&mut self, partition: &PartitionHandle, task: FollowerTask) {
+        let (key, ticket) = ((partition.topic_id, partition.name.partition), self.ticket.clone());
+        partition.shard.push(Work::Follow { slot: partition.slot, queued: QueuedTask { task, key, ticket } });
+        self.shards.insert(&partition.shard);
+        self.queued += 1;
+    }
 
-/// How a follower's log differs from the leader's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Correction {
-    /// The logs diverge. Holds the leader's end offset for the follower's last epoch (or an earlier epoch), and the
-    /// leader's log start offset.
-    Diverged(EpochEnd, Offset),
-    /// The leader's log ends at this offset, before the follower's log end offset.
-    EndsAt(Offset),
-    /// The leader's log starts at this offset, past the follower's log end offset.
-    BeginsAt(Offset),
-}
+    /// Enters the shards, and waits until all queued tasks have run.
+    pub async fn run(&mut self) {
+        mem::take(&mut self.shards).enter();
+        self.ticket.take(mem::take(&mut self.queued), &mut self.results).await;
+        self.results.reverse();
+    }
 
-/// Why a follower could not apply a fetch response.
-#[derive(Debug, thiserror::Error)]
-pub enum FollowError {
-    #[error("the partition's leader epoch has changed")]
-    Fenced,
-    /// Some of the batches may have been appended. Holds the end position of the log.
-    #[error("the disk is full")]
-    DiskFull(FollowerLog),
-    #[error(transparent)]
-    Append(#[from] AppendError),
-    #[error(transparent)]
-    Storage(#[from] StorageError),
+    /// Removes the result of a task that has run, the earliest first.
+    pub fn next_result(&mut self) -> Option<TaskResult> {
+        self.results.pop()
+    }
 }
 
 impl Partition {

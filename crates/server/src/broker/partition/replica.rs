@@ -27,6 +27,7 @@ use ottla_runtime::clock;
 use parking_lot::Mutex;
 
 use super::append::{Acks, AppendOutcome, Completion, Durability, StagedAppend};
+use super::follower_task::{FollowError, FollowerLog, FollowerTask};
 use super::leadership::{LeadershipState, ReplicaSets, Served};
 use super::settings::{Side, TopicSettings};
 use super::shard::{self, ShardedPartition, Slot};
@@ -751,6 +752,14 @@ impl ShardedPartition for Partition {
 
     fn fetched(&mut self, fetch: FollowerFetch, now: Millis) {
         Partition::fetched(self, fetch, now);
+    }
+
+    fn run_task(&mut self, task: FollowerTask, now: Millis) -> Result<FollowerLog, FollowError> {
+        match task {
+            FollowerTask::Append(replicated) => self.replicate(replicated, now),
+            FollowerTask::Correct(epoch, correction) => self.correct(epoch, correction, now),
+            FollowerTask::Position(epoch) => self.follower_position(epoch),
+        }
     }
 }
 

@@ -19,6 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::append::StagedAppend;
+use super::follower_task::{FollowError, FollowerLog, FollowerTask, QueuedTask};
 use ottla_runtime::clock;
 
 /// The number of work items that a caller processes before a spawned task takes over. This bounds the delay of the
@@ -35,6 +36,9 @@ pub trait ShardedPartition: Send + 'static {
 
     /// Records a follower's fetch position.
     fn fetched(&mut self, fetch: FollowerFetch, now: Millis);
+
+    /// Applies a part of the leader's fetch response.
+    fn run_task(&mut self, task: FollowerTask, now: Millis) -> Result<FollowerLog, FollowError>;
 }
 
 /// A reading of the wall clock and of the monotonic clock.
@@ -54,6 +58,8 @@ pub enum Work<P> {
     Append { slot: Slot, append: StagedAppend },
     /// Records a follower's fetch position.
     Fetched { slot: Slot, fetch: FollowerFetch },
+    /// Writes to a follower's log.
+    Follow { slot: Slot, queued: QueuedTask },
     /// Any other operation that needs exclusive access to a partition.
     Task(Task<P>),
 }
@@ -184,6 +190,10 @@ impl<P: ShardedPartition> ShardState<P> {
                         partition.fetched(fetch, steady);
                     }
                 }
+                Work::Follow { slot, queued: QueuedTask { task, key, ticket } } => {
+                    let result = self.partition(slot).map(|partition| partition.run_task(task, now));
+                    ticket.complete((key, result.unwrap_or(Err(FollowError::Fenced))));
+                }
                 Work::Task(task) => {
                     // A task must see all appends that were queued before it as written.
                     self.write_staged(steady);
@@ -253,6 +263,10 @@ mod tests {
         fn write_staged(&mut self, _: Millis) {}
 
         fn fetched(&mut self, _: FollowerFetch, _: Millis) {}
+
+        fn run_task(&mut self, _: FollowerTask, _: Millis) -> Result<FollowerLog, FollowError> {
+            match *self {}
+        }
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

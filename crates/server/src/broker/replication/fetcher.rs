@@ -15,7 +15,7 @@ use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData, Rep
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_record::{Batch, BatchError};
 use ottla_replication::{EpochEnd, FetchOutcome, Step};
-use tokio::sync::mpsc;
+use smallvec::SmallVec;
 use tracing::{debug, info, warn};
 
 use super::fetcher_inbox::{Command, Inbox, PartitionKey};
@@ -25,9 +25,8 @@ use super::tiered_topics::TieredTopics;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::Side;
 use crate::broker::partition::{
-    Correction, FollowError, FollowerLog, Partition, PartitionHandle, Replicated,
+    Correction, FollowError, FollowerLog, FollowerTask, FollowerWrites, PartitionHandle, Replicated,
 };
-use crate::broker::partition::{Shard, Work};
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 use ottla_runtime::clock;
 
@@ -44,8 +43,6 @@ fn backoff_ms(failures: u32, backoff_ms_max: i64) -> i64 {
     (BACKOFF_MS_MIN << failures.min(20)).min(backoff_ms_max.max(1))
 }
 
-type Written = (PartitionKey, Result<FollowerLog, FollowError>);
-
 /// Replicates partitions from one leader broker over one connection.
 pub struct Fetcher {
     leader: NodeId,
@@ -59,7 +56,7 @@ pub struct Fetcher {
     failures: u32,
     /// Whether a response has included a throttled partition. The quota is checked only from then on.
     any_throttled: bool,
-    written: (mpsc::UnboundedSender<Written>, mpsc::UnboundedReceiver<Written>),
+    writes: FollowerWrites,
 }
 
 /// Why a round failed.
@@ -98,7 +95,7 @@ impl Fetcher {
             inbox,
             failures: 0,
             any_throttled: false,
-            written: mpsc::unbounded_channel(),
+            writes: FollowerWrites::default(),
         }
     }
 
@@ -257,28 +254,14 @@ impl Fetcher {
     /// Passes the fetched data to the shards and waits until it is written.
     async fn apply_response(&mut self, response: FetchResponse) -> Result<(), RoundError> {
         let now = clock::steady();
-        let mut shards: Vec<Arc<Shard>> = Vec::new();
-        let mut outstanding = 0;
         let mut out_of_range = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                let Some(task) = self.task_of(key, data, now, &mut out_of_range) else { continue };
-                let Some(followed) = self.session.get(&key) else { continue };
-                push(&followed.handle, key, task, &self.written.0);
-                if !shards.iter().any(|shard| Arc::ptr_eq(shard, &followed.handle.shard)) {
-                    shards.push(Arc::clone(&followed.handle.shard));
-                }
-                outstanding += 1;
+                self.apply_partition(key, data, now, &mut out_of_range);
             }
         }
-        shards.iter().for_each(Shard::enter);
-        while outstanding > 0 {
-            // The fetcher holds a sender, so the channel never closes.
-            let Some((key, result)) = self.written.1.recv().await else { break };
-            self.written(key, result);
-            outstanding -= 1;
-        }
+        self.write().await;
         let mut result = Ok(());
         for key in out_of_range {
             if result.is_ok() {
@@ -291,6 +274,14 @@ impl Fetcher {
         result
     }
 
+    /// Runs the queued shard tasks, and applies their results.
+    async fn write(&mut self) {
+        self.writes.run().await;
+        while let Some((key, result)) = self.writes.next_result() {
+            self.written(key, result);
+        }
+    }
+
     /// Delays the next fetch of a partition by the backoff.
     fn back_off(&mut self, key: &PartitionKey) {
         let backoff_ms = self.backoff_ms();
@@ -299,19 +290,16 @@ impl Fetcher {
         }
     }
 
-    /// Returns the shard task that applies one partition's response data, if any is needed.
-    fn task_of(
+    /// Queues the shard task that applies one partition's response data, if any is needed.
+    fn apply_partition(
         &mut self,
         key: PartitionKey,
         data: PartitionData,
         now: Millis,
         out_of_range: &mut Vec<PartitionKey>,
-    ) -> Option<Task> {
+    ) {
         let (leader, backoff_ms) = (self.leader.0, self.backoff_ms());
-        if !self.session.is_about(&key) {
-            return None;
-        }
-        let followed = self.session.get(&key)?;
+        let Some(followed) = self.session.get_if_current(&key) else { return };
         let (epoch, offset) = followed.asked;
         let name = &followed.handle.name;
         if followed.handle.is_throttled(Side::Follower) {
@@ -329,27 +317,32 @@ impl Fetcher {
             ErrorCode::None => FetchOutcome::Records,
             error => FetchOutcome::Failed(error),
         };
-        match followed.state.on_response((epoch, offset), outcome, now, backoff_ms)? {
+        let Some(step) = followed.state.on_response((epoch, offset), outcome, now, backoff_ms) else {
+            return;
+        };
+        match step {
             Step::Append => match batches(data.records, epoch) {
-                Ok(batches) => Some(Task::Append(Replicated {
-                    epoch,
-                    batches,
-                    high_watermark: Offset(data.high_watermark),
-                    log_start: Offset(data.log_start_offset),
-                })),
+                Ok(batches) => self.writes.push(
+                    &followed.handle,
+                    FollowerTask::Append(Replicated {
+                        epoch,
+                        batches,
+                        high_watermark: Offset(data.high_watermark),
+                        log_start: Offset(data.log_start_offset),
+                    }),
+                ),
                 Err(error) => {
                     warn!(partition = %name, leader, %offset, %error, "rejecting a corrupt batch from the leader");
                     followed.state.fail(now, backoff_ms);
                     self.session.touch(key);
-                    None
                 }
             },
-            Step::Truncate(end) => {
-                Some(Task::Correct(epoch, Correction::Diverged(end, Offset(data.log_start_offset))))
-            }
+            Step::Truncate(end) => self.writes.push(
+                &followed.handle,
+                FollowerTask::Correct(epoch, Correction::Diverged(end, Offset(data.log_start_offset))),
+            ),
             Step::AskForEnds => {
                 out_of_range.push(key);
-                None
             }
             Step::Retry(error) => {
                 if error == ErrorCode::OffsetMovedToTieredStorage {
@@ -357,12 +350,10 @@ impl Fetcher {
                 }
                 debug!(partition = %name, leader, %error, "fetch failed for the partition: retrying");
                 self.session.touch(key);
-                None
             }
             Step::Stop => {
                 info!(partition = %name, leader, epoch = epoch.0, "the leader has a newer epoch: waiting for metadata");
                 self.session.touch(key);
-                None
             }
         }
     }
@@ -376,10 +367,8 @@ impl Fetcher {
                 let moved =
                     followed.state.offset() != log.end || followed.state.last_epoch() != log.last_epoch;
                 followed.state.advance(log.end, log.last_epoch);
-                if moved {
+                if moved || followed.has_log_start_moved() {
                     self.session.touch(key);
-                } else {
-                    self.session.touch_if_log_start_moved(key);
                 }
                 if !log.is_durable {
                     self.sync_first(key);
@@ -413,24 +402,21 @@ impl Fetcher {
         let log_end = followed.state.offset();
         let found = match self.list_offset(&handle, epoch, LATEST).await? {
             Ok(leader_end) if leader_end < log_end => {
-                Ok(Task::Correct(epoch, Correction::EndsAt(leader_end)))
+                Ok(FollowerTask::Correct(epoch, Correction::EndsAt(leader_end)))
             }
             Ok(_) => self.list_offset(&handle, epoch, EARLIEST).await?.map(|leader_start| {
                 if leader_start > log_end {
-                    Task::Correct(epoch, Correction::BeginsAt(leader_start))
+                    FollowerTask::Correct(epoch, Correction::BeginsAt(leader_start))
                 } else {
-                    Task::Position(epoch)
+                    FollowerTask::Position(epoch)
                 }
             }),
             Err(error) => Err(error),
         };
         match found {
             Ok(task) => {
-                push(&handle, key, task, &self.written.0);
-                handle.shard.enter();
-                if let Some((key, result)) = self.written.1.recv().await {
-                    self.written(key, result);
-                }
+                self.writes.push(&handle, task);
+                self.write().await;
             }
             Err(error) => {
                 debug!(partition = %handle.name, %error, "cannot list the leader's offsets");
@@ -480,50 +466,14 @@ async fn sleep_until(due: Option<Millis>) {
     tokio::time::sleep(Duration::from_millis(delay_ms as u64)).await;
 }
 
-/// An operation that a shard performs on a follower partition.
-enum Task {
-    Append(Replicated),
-    Correct(LeaderEpoch, Correction),
-    /// Only reports the end position of the log.
-    Position(LeaderEpoch),
-}
-
-impl Task {
-    fn run(self, partition: &mut Partition, now: Millis) -> Result<FollowerLog, FollowError> {
-        match self {
-            Task::Append(replicated) => partition.replicate(replicated, now),
-            Task::Correct(epoch, correction) => partition.correct(epoch, correction, now),
-            Task::Position(epoch) => partition.follower_position(epoch),
-        }
-    }
-}
-
-/// Queues a task in the partition's shard. The result is sent to `written`.
-fn push(
-    handle: &Arc<PartitionHandle>,
-    key: PartitionKey,
-    task: Task,
-    written: &mpsc::UnboundedSender<Written>,
-) {
-    let (slot, written) = (handle.slot, written.clone());
-    handle.shard.push(Work::Task(Box::new(move |state| {
-        let result = match state.partition(slot) {
-            Some(partition) => task.run(partition, clock::now()),
-            None => Err(FollowError::Fenced),
-        };
-        // The fetcher may have stopped, in which case the result is not needed.
-        let _ = written.send((key, result));
-    })));
-}
-
 /// Returns the complete batches of a response up to leader epoch `epoch`, with their checksums verified. Batches from a
 /// later epoch are fetched again once this follower has learned of that epoch.
-fn batches(records: Option<Records>, epoch: LeaderEpoch) -> Result<Vec<Batch>, BatchError> {
+fn batches(records: Option<Records>, epoch: LeaderEpoch) -> Result<SmallVec<[Batch; 1]>, BatchError> {
     let mut rest = match records {
         Some(Records::Bytes(bytes)) => bytes,
         _ => Bytes::new(),
     };
-    let mut batches = Vec::new();
+    let mut batches = SmallVec::new();
     while let Some((batch, after)) = Batch::split_first(&rest)? {
         if batch.header.leader_epoch > epoch {
             break;

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use foldhash::fast::FixedState;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
@@ -39,7 +40,8 @@ pub struct FetchSession {
     /// The numbers of requests sent and responses processed since the fetcher started.
     requests: u64,
     responses: u64,
-    partitions: HashMap<PartitionKey, Followed>,
+    /// Clients cannot choose topic ids, so a fixed hasher is safe.
+    partitions: HashMap<PartitionKey, Followed, FixedState>,
     /// Partitions to include in the next request, or to remove from the session.
     changed: Vec<PartitionKey>,
     /// Partitions that are waiting for a backoff or a throttle to expire.
@@ -95,24 +97,15 @@ impl FetchSession {
         self.partitions.get_mut(key)
     }
 
-    /// Returns whether the last response belongs to the latest request for the partition. If a newer request is in
-    /// flight, possibly with another epoch, the response's error or records for the partition are stale.
-    pub fn is_about(&self, key: &PartitionKey) -> bool {
-        self.partitions.get(key).is_some_and(|followed| followed.requested_in <= self.responses)
+    /// Returns a partition if the last response belongs to the latest request for it. If a newer request is in flight,
+    /// possibly with another epoch, the response's error or records for the partition are stale.
+    pub fn get_if_current(&mut self, key: &PartitionKey) -> Option<&mut Followed> {
+        self.partitions.get_mut(key).filter(|followed| followed.requested_in <= self.responses)
     }
 
     /// Marks a partition for the next request because its position, log start offset or phase has changed.
     pub fn touch(&mut self, key: PartitionKey) {
         self.changed.push(key);
-    }
-
-    /// Like [`Self::touch`], but only if the log start offset differs from the one last sent to the leader.
-    pub fn touch_if_log_start_moved(&mut self, key: PartitionKey) {
-        if let Some(known) = self.partitions.get(&key)
-            && known.sent_log_start != known.handle.log_start_offset().0
-        {
-            self.changed.push(key);
-        }
     }
 
     /// Records that a partition's log is synced up to `offset`.
@@ -158,9 +151,9 @@ impl FetchSession {
         self.changed.extend(self.delayed.extract_if(.., due));
         let mut topics: Vec<FetchTopic> = Vec::new();
         let mut changed = std::mem::take(&mut self.changed);
-        changed.sort_unstable();
+        changed.sort_unstable_by_key(|(topic, index)| (u128::from_be_bytes(topic.0), *index));
         changed.dedup();
-        for key in changed.drain(..) {
+        for (at, &key) in changed.iter().enumerate() {
             let Some(followed) = self.partitions.get_mut(&key) else { continue };
             if let Some(until) = limits.throttled_until
                 && followed.is_throttled(limits.node_id)
@@ -174,11 +167,12 @@ impl FetchSession {
                 let partition = followed.request(limits, self.requests + 1);
                 match topics.last_mut() {
                     Some(last) if last.topic_id == key.0 => last.partitions.push(partition),
-                    _ => topics.push(FetchTopic {
-                        topic: Str::from(&*followed.handle.name.topic),
-                        topic_id: key.0,
-                        partitions: vec![partition],
-                    }),
+                    _ => {
+                        let mut partitions =
+                            Vec::with_capacity(changed[at..].partition_point(|next| next.0 == key.0));
+                        partitions.push(partition);
+                        topics.push(FetchTopic { topic: Str::EMPTY, topic_id: key.0, partitions });
+                    }
                 }
                 continue;
             }
@@ -190,6 +184,7 @@ impl FetchSession {
                 self.delayed.push(key);
             }
         }
+        changed.clear();
         self.changed = changed;
         if self.in_session == 0 {
             let is_syncing = |followed: &Followed| followed.state.phase() == Phase::Syncing;
@@ -258,6 +253,11 @@ impl FetchSession {
 }
 
 impl Followed {
+    /// Returns whether the log start offset differs from the one last sent to the leader.
+    pub fn has_log_start_moved(&self) -> bool {
+        self.sent_log_start != self.handle.log_start_offset().0
+    }
+
     fn is_throttled(&self, node_id: NodeId) -> bool {
         self.handle.is_throttled(Side::Follower) && !self.handle.replicas.load().in_sync.contains(&node_id)
     }

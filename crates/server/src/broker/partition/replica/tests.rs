@@ -14,7 +14,7 @@ use ottla_replication::EpochEnd;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::broker::partition::follower::{Correction, Replicated};
+use crate::broker::partition::follower_task::{Correction, Replicated};
 use crate::broker::partition::{ProduceTicket, Subscription};
 
 struct NoController;
@@ -184,7 +184,7 @@ async fn follower_position_is_reportable_only_after_sync() {
             partition.apply(&registration(NodeId(2)), Millis(1));
             let replicated = Replicated {
                 epoch: LeaderEpoch(0),
-                batches: vec![stamped(0, 0)],
+                batches: vec![stamped(0, 0)].into(),
                 high_watermark: Offset(0),
                 log_start: Offset(0),
             };
@@ -214,7 +214,7 @@ async fn sync_callback_does_not_wait_for_truncated_records() {
             partition.apply(&registration(NodeId(2)), Millis(1));
             let replicated = Replicated {
                 epoch: LeaderEpoch(0),
-                batches: vec![stamped(0, 0), stamped(1, 0)],
+                batches: vec![stamped(0, 0), stamped(1, 0)].into(),
                 high_watermark: Offset(0),
                 log_start: Offset(0),
             };
@@ -245,7 +245,7 @@ async fn follower_truncated_inside_a_batch_restarts_with_that_batch() {
         let mut builder = BatchBuilder::default().base_offset(Offset(3)).leader_epoch(LeaderEpoch(0));
         (0..5).for_each(|_| builder.append(Millis(1), None, Some(b"v")));
         let batch = Batch::parse(&builder.build()).unwrap();
-        partition.replicate(replicated(vec![batch]), Millis(1)).map(|log| log.end)
+        partition.replicate(replicated([batch].into()), Millis(1)).map(|log| log.end)
     });
     assert_eq!(end.await.unwrap(), Offset(8));
 }
@@ -271,7 +271,8 @@ async fn follower_truncates_at_a_gap_only_when_the_leader_responds() {
         let position = partition.follower_position(LeaderEpoch(0)).unwrap().end;
         let before = partition.log.log_end_offset();
         let (batches, high_watermark, log_start) = (vec![stamped(1, 0)], Offset(4), Offset(0));
-        let replicated = Replicated { epoch: LeaderEpoch(0), batches, high_watermark, log_start };
+        let replicated =
+            Replicated { epoch: LeaderEpoch(0), batches: batches.into(), high_watermark, log_start };
         [position, before, partition.replicate(replicated, Millis(1)).unwrap().end]
     });
     assert_eq!(ends.await, [Offset(1), Offset(4), Offset(2)]);
