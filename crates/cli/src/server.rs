@@ -18,6 +18,7 @@ use std::{fs, thread};
 use anyhow::{Context, Result, bail};
 use ottla_commit_log::RealDisk;
 use ottla_runtime::memory;
+use ottla_runtime::threads::{Placement, Threads};
 use ottla_server::config::{self, HTTP_LISTENER, HttpConfig, MemoryBudgets, ServerConfig};
 use ottla_server::environment::{Environment, SystemProperties};
 use ottla_server::node::RunningNode;
@@ -139,10 +140,13 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
     raise_descriptors_max();
     let environment = Environment { system_properties: system_properties(), ..Environment::default() };
     let _label = crate::node_label::publish(&config);
-    let runtime = start_runtime("ottla", size_for_machine(&mut config))?;
+    let (runtime, (count, placement)) = (start_runtime("ottla", 1)?, size_for_machine(&mut config));
+    let threads =
+        runtime.block_on(async { Threads::start(count, placement) }).context("start the network threads")?;
     let quorum_runtime = start_runtime("ottla-quorum", 1)?;
     let http_runtime = config.http.as_ref().map(|_| start_runtime("ottla-http", 1)).transpose()?;
     let environment = Environment {
+        threads: Some(threads),
         quorum_runtime: Some(quorum_runtime.handle().clone()),
         http_runtime: http_runtime.as_ref().map(|runtime| runtime.handle().clone()),
         services: Vec::from_iter(crate::console::node::service(&config)),
@@ -175,8 +179,8 @@ pub fn start_runtime(name: &str, threads: usize) -> Result<Runtime> {
 }
 
 /// Fills in the memory limit of the process unless one is configured, and logs what is derived from the machine.
-/// Returns the number of network threads.
-fn size_for_machine(config: &mut ServerConfig) -> usize {
+/// Returns the number of network threads and their placement.
+fn size_for_machine(config: &mut ServerConfig) -> (usize, Placement) {
     let layers = config.layers();
     let resources = &mut config.resources;
     let source = match (resources.memory_bytes, memory::limit()) {
@@ -189,13 +193,13 @@ fn size_for_machine(config: &mut ServerConfig) -> usize {
     };
     let budgets = MemoryBudgets { cleaner: resources.cleaner_bytes(&layers), ..resources.budgets() };
     let processors = thread::available_parallelism().map_or(1, NonZero::get);
-    let threads = resources.request_threads(processors);
+    let (threads, placement) = resources.request_threads(processors);
     let memory_mib = resources.memory_bytes() >> 20;
     info!("network threads: {threads}, processors: {processors}, memory: {memory_mib} MiB ({source})");
     for line in budgets.summary() {
         info!("{line}");
     }
-    threads
+    (threads, placement)
 }
 
 async fn serve<Stop: Future<Output = &'static str>>(

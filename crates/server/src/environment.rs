@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ottla_commit_log::{Disk, RealDisk};
 pub use ottla_login::SystemProperties;
+use ottla_runtime::threads::Threads;
 use ottla_transport::{Network, Tcp};
 use tokio::runtime::Handle;
 
@@ -18,6 +19,8 @@ use crate::services::Service;
 pub struct Environment {
     pub disk: Arc<dyn Disk>,
     pub network: Arc<dyn Network>,
+    /// The threads for clients' connections and for replication. The default is the runtime that starts the node.
+    pub threads: Option<Arc<Threads>>,
     /// The runtime that serves the quorum's connections, so that a slow data disk cannot delay an election. The default
     /// is the runtime that starts the node.
     pub quorum_runtime: Option<Handle>,
@@ -36,6 +39,7 @@ impl Default for Environment {
         Self {
             disk: Arc::new(RealDisk),
             network: Arc::new(Tcp),
+            threads: None,
             quorum_runtime: None,
             http_runtime: None,
             system_properties: SystemProperties::default(),

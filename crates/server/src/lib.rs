@@ -2,7 +2,7 @@
 //!
 //! Modules import downwards only, in this order: `development`, `node`, `environment`, `services`, `http`, `metrics`,
 //! `net`, `api`, `roles`, `broker`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`, `quorum`, `security`,
-//! `counters`, `config`. `cargo xtask tidy` checks it.
+//! `threads`, `counters`, `config`. `cargo xtask tidy` checks it.
 
 pub mod api;
 mod authorizer;
@@ -23,3 +23,4 @@ mod roles;
 pub mod security;
 pub mod services;
 pub mod storage;
+mod threads;

@@ -18,11 +18,10 @@ use std::sync::Arc;
 use ottla_commit_log::LogContext;
 pub use ottla_http::metrics::CONTENT_TYPE;
 use ottla_http::metrics::{Page, process};
-use tokio::runtime::Handle;
 
 use self::limits::{Limits, WhenFull};
 use self::recent::Recent;
-use self::requests::NetworkThreads;
+use self::requests::ThreadMetrics;
 use crate::broker::peers::PeerClient;
 use crate::controller::QuorumStatus;
 use crate::net::Network;
@@ -35,7 +34,7 @@ pub struct Sources {
     network: Arc<Network>,
     logs: LogContext,
     peers: Arc<PeerTraffic>,
-    threads: NetworkThreads,
+    threads: ThreadMetrics,
     quorum_rates: Recent<4>,
     /// Requests the high watermarks for the lag of groups.
     leaders: PeerClient,
@@ -51,14 +50,13 @@ pub struct Scrape {
 }
 
 impl Sources {
-    /// Must be called inside the runtime of the network threads.
     pub fn new(node: &Arc<Node>, network: &Arc<Network>, logs: LogContext, peers: Arc<PeerTraffic>) -> Self {
         Self {
             node: Arc::clone(node),
             network: Arc::clone(network),
             logs,
             peers,
-            threads: NetworkThreads::new(Handle::current().metrics()),
+            threads: ThreadMetrics::new(node.broker().context.network_threads.threads.clone()),
             quorum_rates: Recent::new([0.0; 4]),
             leaders: PeerClient::for_purpose(&node.broker().context, node.security().to_brokers(), "metrics"),
         }
@@ -73,7 +71,11 @@ impl Sources {
         requests::write_throttling(page, counters);
         requests::write_listeners(page, &listeners);
         certificates::write(page, self.node.security());
-        limits.add_network(&self.network, &listeners);
+        limits.add_network(
+            &self.network,
+            &listeners,
+            self.node.broker().context.network_threads.pool_usage(),
+        );
         limits.add_node(&self.node, &self.logs);
         if let Some(status) = status {
             quorum::write_quorum(page, status, &self.quorum_rates);

@@ -19,6 +19,7 @@ use std::time::Duration;
 use ottla_commit_log::{FileCache, FileCacheConfig, LogContext, TailBudget};
 use ottla_model::BrokerEpoch;
 use ottla_protocol::Listener;
+use ottla_runtime::threads::Threads;
 use ottla_transport::ListenError;
 use thiserror::Error;
 use tokio::runtime::Handle;
@@ -101,12 +102,14 @@ impl RunningNode {
         let Environment {
             disk,
             network: machine,
+            threads,
             quorum_runtime,
             http_runtime,
             system_properties,
             hook,
             services,
         } = environment;
+        let threads = threads.unwrap_or_else(Threads::current);
         let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
         let http_runtime = http_runtime.unwrap_or_else(Handle::current);
         let began = Instant::now();
@@ -146,8 +149,14 @@ impl RunningNode {
         drop(quorum_guard);
         security.set_stored_users(running.stored_users);
         let client = ControllerClient::new(&config, running.controller.clone(), security.to_controllers());
-        let broker =
-            new_broker(&config, &directories, client.clone(), security.to_brokers(), &running.metadata);
+        let broker = new_broker(
+            &config,
+            &directories,
+            client.clone(),
+            security.to_brokers(),
+            &running.metadata,
+            threads,
+        );
         let node =
             Node::new(broker, running.metadata.clone(), running.controller.clone(), Arc::clone(&security));
         if let Some(http) = &http {
@@ -298,11 +307,17 @@ fn new_broker(
     controller: ControllerClient,
     network: Arc<RpcNetwork>,
     metadata: &MetadataHandle,
+    threads: Arc<Threads>,
 ) -> Arc<Broker> {
     let data = directories.data.iter().filter(|_| config.roles.broker);
     let dirs = data.map(|directory| BrokerDir::new(directory.id, directory.log_dir.clone())).collect();
-    let context =
-        BrokerContext::new(Arc::clone(config), &directories.cluster_id, controller, metadata.shared());
+    let context = BrokerContext::new(
+        Arc::clone(config),
+        &directories.cluster_id,
+        controller,
+        metadata.shared(),
+        threads,
+    );
     Broker::new(context, network, dirs, directories.offline.clone())
 }
 

@@ -369,6 +369,9 @@ impl Node {
                 if let Ok(threads) = std::env::var("E2E_THREADS") {
                     words.extend(["--override".into(), format!("num.request.threads={threads}")]);
                 }
+                if std::env::var_os("E2E_MOVE").is_some() {
+                    words.extend(["--override".into(), "test.move.connections=true".into()]);
+                }
             }
         }
         let mut command = process::bound(&words[0]);

@@ -359,7 +359,8 @@ fn masked(step: &Step, outcome: Outcome, side: &Side<'_>) -> StepOutput {
 fn noise(line: &str) -> bool {
     line.trim_start().starts_with("acks.durability=")
         || line.trim_start().starts_with("num.request.threads=")
-        || line.starts_with("\tat ")
+        || line.trim_start().starts_with("test.move.connections=")
+|| line.starts_with("\tat ")
         || line.starts_with("\t... ")
         || line.starts_with("SLF4J")
         // The progress that kafka-producer-perf-test prints every five seconds.

@@ -12,7 +12,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// A framed socket that counts the bytes queued on it, and can withhold them.
 pub(crate) struct Channel {
-    socket: Connection,
+    pub socket: Connection,
     queued_bytes: u64,
     /// The bytes of all frames received, with their length prefixes.
     pub received_bytes: u64,

@@ -33,7 +33,7 @@ use crate::versions::common_version;
 /// The owner attaches a `T` to each request, such as a callback, and gets it back when the request completes.
 #[derive(Debug)]
 pub struct Connection<T> {
-    channel: Channel,
+    pub(crate) channel: Channel,
     client_id: Str,
     peer: Arc<ApiVersionsResponse>,
     /// The id of the last request. Never negative.

@@ -1,6 +1,7 @@
 //! An async interface to a connection that one task owns. Nodes use it for requests to other nodes.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use ottla_protocol::api::api_versions::ApiVersionsResponse;
 use ottla_protocol::{
     AnyMessage, ApiKey, Request, decode_any_response, decode_response, encode_any_request, encode_request,
 };
+use ottla_transport::BufferPool;
 use tokio::time::{Instant, timeout};
 
 use crate::connection::{Completed, Connection, Expect};
@@ -54,6 +56,11 @@ impl NodeClient {
     /// Returns whether the peer is throttling this connection, so that a new request would wait.
     pub fn is_throttled(&self) -> bool {
         self.connection.is_throttled()
+    }
+
+    /// Takes further buffers from `pool`, and receives the socket's events on the current runtime.
+    pub fn move_here(&mut self, pool: &Arc<BufferPool>) {
+        self.connection.channel.socket.move_here(pool);
     }
 
     /// Queues a request in the highest common version. Responses arrive in request order.

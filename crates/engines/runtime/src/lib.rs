@@ -8,4 +8,5 @@ pub mod loops;
 pub mod memory;
 pub mod offload;
 pub mod random;
+pub mod threads;
 pub mod watch;

@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::RecvTimeoutError;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
@@ -21,6 +22,9 @@ use crate::clock;
 
 /// The timeout that stands for an unlimited wait.
 const FOREVER: Duration = Duration::from_secs(365 * 86_400);
+
+/// The threads of the process that are in [`run_long_here`].
+static LONG_CALLS: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     /// The time at which to poll the loop again without a wake-up. Set only on a loop's own thread.
@@ -97,9 +101,20 @@ pub async fn await_sync_time() {
 /// not belong to a runtime.
 pub fn run_long_here<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().is_ok_and(|runtime| !is_one_thread(&runtime)) {
-        true => tokio::task::block_in_place(work),
+        true => {
+            LONG_CALLS.fetch_add(1, Ordering::Relaxed);
+            let result = tokio::task::block_in_place(work);
+            LONG_CALLS.fetch_sub(1, Ordering::Relaxed);
+            result
+        }
         false => work(),
     }
+}
+
+/// Returns whether any thread has handed its tasks to another in [`run_long_here`].
+#[inline]
+pub fn has_long_calls() -> bool {
+    LONG_CALLS.load(Ordering::Relaxed) > 0
 }
 
 /// Receives the next message, waiting for at most `timeout`.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 
-use crate::budget::Charge;
+use crate::budget::{Budget, Charge};
 
 /// Size of the buffer that small frames are received into, many at a time.
 pub(crate) const CHUNK_BYTES: usize = 128 * 1024;
@@ -17,37 +17,72 @@ pub(crate) const SMALL_RECEIVE_BYTES: usize = 2 * 1024;
 const POOLED_BYTES_MIN: usize = 128 * 1024;
 const POOLED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Unused buffers of a node, bounded in number: chunks for small frames and larger ones for single frames.
+/// The most unused chunks of a pool. A connection holds one only while it handles requests.
+const CHUNKS_MAX: usize = 32;
+
+/// Unused buffers: chunks for small frames and larger ones for single frames.
 #[derive(Debug)]
+#[repr(align(128))]
 pub struct BufferPool {
     chunks: Mutex<Vec<BytesMut>>,
     chunks_max: usize,
     large: Mutex<Unused>,
+    /// The limit that this pool shares with the others of its group.
     large_bytes_max: usize,
 }
 
 /// Unused large buffers, the most recently returned last.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Unused {
-    buffers: VecDeque<Vec<u8>>,
+    /// Each with whether it was returned since the last trim.
+    buffers: VecDeque<(Vec<u8>, bool)>,
     bytes: usize,
+    /// The most that `bytes` has been since the last trim, so that steady traffic does not write to the shared budget.
+    charge: Charge,
 }
 
 impl BufferPool {
-    /// A pool that keeps at most `bytes_max` of unused memory.
+    /// Returns a pool that keeps at most `bytes_max` of unused memory.
     pub fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self {
-            chunks: Mutex::new(Vec::new()),
-            chunks_max: (bytes_max / 4 / CHUNK_BYTES).max(2),
-            large: Mutex::default(),
-            large_bytes_max: bytes_max / 4 * 3,
-        })
+        Self::group(1, bytes_max).remove(0)
     }
 
-    /// Returns the bytes of the unused buffers, and their limit.
-    pub fn usage(&self) -> (usize, usize) {
-        let chunk_bytes = self.chunks.lock().len() * CHUNK_BYTES;
-        (chunk_bytes + self.large.lock().bytes, self.chunks_max * CHUNK_BYTES + self.large_bytes_max)
+    /// Returns `count` pools, one for each thread, that keep at most `bytes_max` together, or two chunks each.
+    pub fn group(count: usize, bytes_max: usize) -> Vec<Arc<Self>> {
+        let (chunks_max, large_bytes_max) =
+            ((bytes_max / 4 / count / CHUNK_BYTES).clamp(2, CHUNKS_MAX), bytes_max / 4 * 3);
+        let budget = Budget::new(large_bytes_max as u64);
+        let pool = |_| {
+            let large =
+                Mutex::new(Unused { buffers: VecDeque::new(), bytes: 0, charge: budget.empty_charge() });
+            Arc::new(Self { chunks: Mutex::default(), chunks_max, large, large_bytes_max })
+        };
+        (0..count).map(pool).collect()
+    }
+
+    /// Returns the bytes of the unused buffers of a group, and their limit.
+    pub fn usage(group: &[Arc<Self>]) -> (usize, usize) {
+        let used = group.iter().map(|pool| pool.chunks.lock().len() * CHUNK_BYTES + pool.large.lock().bytes);
+        let limit =
+            group.first().map(|pool| group.len() * pool.chunks_max * CHUNK_BYTES + pool.large_bytes_max);
+        (used.sum(), limit.unwrap_or(0))
+    }
+
+    /// Frees the large buffers that were not used since the previous call, and half of the spare chunks.
+    pub fn trim(&self) {
+        // Declared before the guards, so that the memory is freed after unlocking.
+        let (_spare, mut idle): (Vec<_>, _);
+        let (mut chunks, mut unused) = (self.chunks.lock(), self.large.lock());
+        let half = chunks.len() / 2;
+        (_spare, idle) = (chunks.drain(..half).collect(), Vec::new());
+        let Unused { buffers, bytes, charge } = &mut *unused;
+        while let Some((buffer, _)) = buffers.pop_front_if(|(_, is_recent)| !*is_recent) {
+            *bytes -= buffer.len();
+            idle.push(buffer);
+        }
+        buffers.iter_mut().for_each(|(_, is_recent)| *is_recent = false);
+        charge.release();
+        charge.grow_to(*bytes);
     }
 
     fn chunk(&self) -> BytesMut {
@@ -97,9 +132,9 @@ impl BufferPool {
 
     fn take_large(&self, size: usize) -> Option<Vec<u8>> {
         let mut unused = self.large.lock();
-        let index = unused.buffers.iter().rposition(|buffer| buffer.len() == size)?;
+        let index = unused.buffers.iter().rposition(|(buffer, _)| buffer.len() == size)?;
         unused.bytes -= size;
-        unused.buffers.remove(index)
+        unused.buffers.remove(index).map(|(buffer, _)| buffer)
     }
 
     /// Returns a buffer to the pool and evicts the oldest ones, so that sizes no longer in use do not fill the pool.
@@ -109,13 +144,13 @@ impl BufferPool {
         }
         // Declared before the guard, so that the memory is freed after unlocking.
         let mut evicted = Vec::new();
-        let mut unused = self.large.lock();
-        unused.bytes += buffer.len();
-        unused.buffers.push_back(buffer);
-        while unused.bytes > self.large_bytes_max
-            && let Some(oldest) = unused.buffers.pop_front()
+        let Unused { buffers, bytes, charge } = &mut *self.large.lock();
+        *bytes += buffer.len();
+        buffers.push_back((buffer, true));
+        while !charge.try_grow_to(*bytes)
+            && let Some((oldest, _)) = buffers.pop_front()
         {
-            unused.bytes -= oldest.len();
+            *bytes -= oldest.len();
             evicted.push(oldest);
         }
     }
@@ -170,11 +205,23 @@ mod tests {
     #[test]
     fn oldest_buffers_are_evicted_when_the_pool_is_full() {
         let pool = BufferPool::new(16 << 20);
-        let sizes = || pool.large.lock().buffers.iter().map(|buffer| buffer.len() >> 20).collect::<Vec<_>>();
+        let sizes = || pool.large.lock().buffers.iter().map(|(it, _)| it.len() >> 20).collect::<Vec<_>>();
         drop([pool.large(8 << 20), pool.large(4 << 20), pool.large(16 << 20)]);
         assert_eq!(sizes(), [8, 4]);
         drop([pool.large(1 << 20), pool.large(1 << 20)]);
         assert_eq!(sizes(), [4, 1, 1]);
+    }
+
+    #[test]
+    fn idle_pool_frees_its_buffers_and_leaves_the_shared_limit_to_the_others() {
+        let pools = BufferPool::group(2, 16 << 20);
+        let kept = || [0, 1].map(|at| pools[at].unused().1);
+        drop([pools[0].large(8 << 20), pools[1].large(8 << 20)]);
+        pools[0].trim();
+        assert_eq!(kept(), [1, 0]);
+        pools[0].trim();
+        drop(pools[1].large(8 << 20));
+        assert_eq!((kept(), BufferPool::usage(&pools)), ([0, 1], (8 << 20, 16 << 20)));
     }
 
     #[test]

@@ -127,6 +127,14 @@ impl Connection {
         }
     }
 
+    /// Takes further buffers from `pool`, and receives the socket's events on the current runtime.
+    pub fn move_here(&mut self, pool: &Arc<BufferPool>) {
+        self.pool = pool.clone();
+        self.tls.iter_mut().for_each(|tls| tls.pool = pool.clone());
+        // If this fails, the former runtime keeps delivering the events.
+        let _ = self.stream.register_here();
+    }
+
     /// Waits for the peer's first message without receiving it. Returns `false` if the peer is idle for `idle_max`.
     pub async fn await_first(&mut self, message: FirstMessage, idle_max: Duration) -> bool {
         message.arrives(&self.stream, idle_max).await

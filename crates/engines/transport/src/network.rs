@@ -5,6 +5,7 @@ pub(crate) mod listener;
 use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -138,6 +139,15 @@ impl From<TcpStream> for Stream {
 }
 
 impl Stream {
+    /// Moves a socket to the current runtime's `epoll`. After an error, such as a lack of descriptors, it stays where
+    /// it is and keeps working.
+    pub(crate) fn register_here(&mut self) -> io::Result<()> {
+        if let Self::Tcp(stream) = self {
+            *stream = TcpStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Tcp(stream) => stream.poll_read_ready(cx),

@@ -57,7 +57,7 @@ pub enum HandshakeError {
 #[derive(Debug)]
 pub(crate) struct Tls {
     session: Session,
-    pool: Arc<BufferPool>,
+    pub pool: Arc<BufferPool>,
     /// Whether ciphertext is received into chunks from the pool, rather than into a buffer that grows with it.
     pub receives_into_pool: bool,
     /// Whether the session's receive buffer is such a chunk now.

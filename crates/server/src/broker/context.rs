@@ -6,12 +6,14 @@ use arc_swap::{ArcSwap, Guard};
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::Layers;
 use ottla_model::{BrokerEpoch, NodeId};
+use ottla_runtime::threads::Threads;
 
 use crate::authorizer::Authorizer;
 use crate::config::ServerConfig;
 use crate::controller::ControllerClient;
 use crate::counters::Counters;
 use crate::quotas::ClientQuotas;
+use crate::threads::NetworkThreads;
 
 /// The cell that holds the newest metadata image.
 pub type SharedImage = Arc<ArcSwap<MetadataImage>>;
@@ -27,6 +29,7 @@ pub struct BrokerContext {
     /// `None` on a node without an HTTP listener.
     pub counters: Option<Arc<Counters>>,
     pub(crate) quotas: ClientQuotas,
+    pub(crate) network_threads: Arc<NetworkThreads>,
     image: SharedImage,
 }
 
@@ -36,11 +39,13 @@ impl BrokerContext {
         cluster_id: &str,
         controller: ControllerClient,
         image: SharedImage,
+        threads: Arc<Threads>,
     ) -> Arc<Self> {
         let authorizer = config.authorizer.as_ref().map(|config| Authorizer::new(&config.policy));
         Arc::new(Self {
             node_id: config.node_id,
             cluster_id: cluster_id.into(),
+            network_threads: NetworkThreads::new(threads, &config.resources.budgets()),
             quotas: ClientQuotas::new(&config.layers()),
             counters: config.http.is_some().then(Arc::default),
             config,

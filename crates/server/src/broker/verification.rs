@@ -20,6 +20,7 @@ use ottla_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTransaction,
 };
 use ottla_rpc::RpcNetwork;
+use ottla_runtime::threads;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
@@ -144,7 +145,7 @@ impl VerificationSink for Verifier {
             Entry::Vacant(entry) => {
                 entry.insert(vec![verification]);
                 drop(pending);
-                self.tokio.spawn(Arc::clone(&self).run(transactional_id.clone()));
+                threads::current_or(&self.tokio).spawn(Arc::clone(&self).run(transactional_id.clone()));
             }
         }
     }

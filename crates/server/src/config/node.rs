@@ -355,6 +355,7 @@ impl ServerConfig {
             resources: ResourceConfig {
                 memory_bytes: values.positive("memory.limit.bytes"),
                 frames_bytes: values.positive("queued.max.request.bytes"),
+                moves_connections: values.flag("test.move.connections"),
                 request_threads: values.positive("num.request.threads").map(|count| count as usize),
                 offloaded_threads: values.int("num.io.threads").max(1) as usize,
             },

@@ -4,6 +4,7 @@
 //! budgets are upper bounds, not allocations. `docs/limits.md` describes them for operators.
 
 use ottla_metadata::configs::Layers;
+use ottla_runtime::threads::Placement;
 
 const MIB: u64 = 1 << 20;
 /// The memory that a node assumes if it knows no limit, as in tests and in the simulator.
@@ -20,6 +21,8 @@ pub struct ResourceConfig {
     pub frames_bytes: Option<u64>,
     /// `num.request.threads`
     pub request_threads: Option<usize>,
+    /// `test.move.connections`
+    pub moves_connections: bool,
     /// `num.io.threads`: the most small, and the most large, offloaded requests that run at once.
     pub offloaded_threads: usize,
 }
@@ -44,13 +47,17 @@ pub struct MemoryBudgets {
 }
 
 impl ResourceConfig {
-    /// Returns the number of threads that serve connections on a machine with this many processors.
+    /// Returns the number of threads that serve connections on a machine with this many processors, and how they share
+    /// the connections.
     ///
-    /// The default is half of the processors, because the kernel needs as much time for the connections, and waking
-    /// another thread for each record costs more than it gains. `num.network.threads` does not apply: these threads
-    /// also do the work of Apache Kafka's I/O threads, and its usual value of 3 would leave most of a server idle.
-    pub fn request_threads(&self, processors: usize) -> usize {
-        self.request_threads.unwrap_or(processors / 2).max(1)
+    /// `num.network.threads` does not apply: these threads also do the work of Apache Kafka's I/O threads, and its
+    /// usual value of 3 would leave most of a server idle.
+    pub fn request_threads(&self, processors: usize) -> (usize, Placement) {
+        match self.request_threads {
+            exact if self.moves_connections => (exact.unwrap_or(processors.max(2)), Placement::Moving),
+            Some(exact) => (exact, Placement::InTurn),
+            None => (processors, Placement::ByLoad),
+        }
     }
 
     /// Returns the memory that the budgets are derived from.
@@ -92,8 +99,8 @@ impl ResourceConfig {
             decoded: part(8, 1024),
             responses: part(8, 1024),
             fetch_sessions: part(16, 2048),
-            receive_buffers: part(64, 16),
-            tail_cache: part(128, 8),
+            receive_buffers: part(64, 1024),
+            tail_cache: part(128, 1024),
             cleaner: part(8, 128),
         }
     }
@@ -128,17 +135,21 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_usual_thread_configs_use_half_of_any_machine() {
+    fn kafkas_usual_thread_configs_use_every_processor() {
         let usual = resources(&["num.network.threads=3", "num.io.threads=8"]);
-        let processors = [1, 2, 3, 4, 8, 12, 16, 32, 64, 192];
-        assert_eq!(processors.map(|count| usual.request_threads(count)), [1, 1, 1, 2, 4, 6, 8, 16, 32, 96]);
-        assert_eq!(resources(&[]).request_threads(16), 8);
+        assert_eq!(
+            [1, 2, 64].map(|count| usual.request_threads(count)),
+            [1, 2, 64].map(|it| (it, Placement::ByLoad))
+        );
     }
 
     #[test]
     fn exact_thread_count_applies_on_any_machine() {
         let exact = resources(&["num.request.threads=8", "num.network.threads=3"]);
-        assert_eq!([1, 2, 64].map(|processors| exact.request_threads(processors)), [8; 3]);
+        assert_eq!(
+            [1, 2, 64].map(|processors| exact.request_threads(processors)),
+            [(8, Placement::InTurn); 3]
+        );
     }
 
     #[test]

@@ -53,9 +53,9 @@ impl Limits {
         }
     }
 
-    pub fn add_network(&mut self, network: &Network, listeners: &[ListenerUsage]) {
+    pub fn add_network(&mut self, network: &Network, listeners: &[ListenerUsage], pools: Usage) {
+        self.add("receive_buffer_bytes", Evict, pools);
         self.add("frame_bytes", Wait, bytes_of(&network.budget));
-        self.add("receive_buffer_bytes", Evict, network.pool.usage());
         self.add("connection_descriptors", Reject, network.quotas.descriptor_usage());
         self.add("client_connections", Reject, network.quotas.client_usage());
         for listener in listeners {

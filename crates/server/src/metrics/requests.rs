@@ -1,6 +1,8 @@
 //! The series of requests, connections, logins, throttling and network threads.
 
-use tokio::runtime::RuntimeMetrics;
+use std::sync::Arc;
+
+use ottla_runtime::threads::Threads;
 
 use super::recent::Recent;
 use crate::api::limits;
@@ -9,24 +11,26 @@ use crate::net::ListenerUsage;
 use ottla_http::metrics::{Labels, Page};
 
 /// The threads that serve connections and handle their requests.
-pub struct NetworkThreads {
-    runtime: RuntimeMetrics,
+pub struct ThreadMetrics {
+    threads: Arc<Threads>,
     busy: Recent<1>,
 }
 
-impl NetworkThreads {
-    pub fn new(runtime: RuntimeMetrics) -> Self {
-        Self { busy: Recent::new([busy_seconds(&runtime)]), runtime }
+impl ThreadMetrics {
+    pub fn new(threads: Arc<Threads>) -> Self {
+        Self { busy: Recent::new([threads.busy().as_secs_f64()]), threads }
     }
 
     pub fn write(&self, page: &mut Page) {
-        let (threads, busy) = (self.runtime.num_workers(), busy_seconds(&self.runtime));
+        let (threads, busy) = (self.threads.workers(), self.threads.busy().as_secs_f64());
         page.gauge("ottla_network_threads", "Threads that serve connections.").value(threads);
         page.counter(
             "ottla_network_threads_busy_seconds_total",
             "Time that the network threads were not idle.",
         )
         .value(busy);
+        page.counter("ottla_network_thread_moves_total", "Moves of connections between network threads.")
+            .value(self.threads.moves());
         let [busy_threads] = self.busy.rates([busy]);
         for name in [
             "kafka_network_socketserver_networkprocessoravgidle_percent",
@@ -36,10 +40,6 @@ impl NetworkThreads {
             page.gauge(name, "The recent idle share of the network threads, from 0 to 1.").value(idle);
         }
     }
-}
-
-fn busy_seconds(runtime: &RuntimeMetrics) -> f64 {
-    (0..runtime.num_workers()).map(|worker| runtime.worker_total_busy_duration(worker).as_secs_f64()).sum()
 }
 
 pub fn write_requests(page: &mut Page, counters: &Counters) {

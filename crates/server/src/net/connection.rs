@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use ottla_model::{BrokerEpoch, NodeId};
 use ottla_protocol::Str;
+use ottla_runtime::threads::Seat;
 use ottla_transport::{Connection, FrameError, Received};
 use tokio::time::Instant;
 use tracing::debug;
@@ -54,6 +55,7 @@ pub async fn serve(
     listener: Arc<ListenerContext>,
     idle_max: Duration,
     stopping: Arc<Stopping>,
+    seat: &Seat,
 ) {
     let (node, stopwatch) = (&listener.node, Stopwatch::default());
     let (quotas, counters) = (&node.broker().context.quotas, node.broker().context.counters.as_deref());
@@ -74,7 +76,7 @@ pub async fn serve(
         turn: Turn::default(),
         long_poll: Arc::default(),
     };
-    let ended = stopwatch.time(quotas, pin!(session.run(idle_max, &stopping))).await;
+    let ended = stopwatch.time(quotas, pin!(session.run(idle_max, &stopping, seat))).await;
     match ended {
         Ok(()) => {}
         Err(error) => {
@@ -132,12 +134,14 @@ enum Wake {
     Completed,
     /// The connection has used up its [`Turn`].
     TurnOver,
+    /// The task runs on another thread than before.
+    Moved,
     Idle,
     Stopping,
 }
 
 impl Session<'_> {
-    async fn run(&mut self, idle_max: Duration, stopping: &Stopping) -> io::Result<()> {
+    async fn run(&mut self, idle_max: Duration, stopping: &Stopping, seat: &Seat) -> io::Result<()> {
         let mut stop = pin!(stopping.begun());
         let mut stop_is_registered = false;
         // The start of the most recent wait that followed a send or receive.
@@ -153,6 +157,9 @@ impl Session<'_> {
                 let completed = Arc::clone(&self.pending.completed);
                 let mut completed = pin!(completed.notified());
                 poll_fn(|cx| {
+                    if seat.take_move() {
+                        return Poll::Ready(Ok(Wake::Moved));
+                    }
                     // Send before receiving, because the peer may be waiting for a response.
                     let unsent = self.connection.outgoing().len();
                     if let Poll::Ready(result) = self.unsent.poll_send(&mut self.connection, cx) {
@@ -210,6 +217,12 @@ impl Session<'_> {
                 }
                 Wake::Received(Received::Bytes) => is_active = true,
                 Wake::Completed | Wake::Stopping => {}
+                Wake::Moved => {
+                    self.connection.move_here(self.listener.node.broker().context.network_threads.pool(seat));
+                    let renewed = tokio::time::sleep_until(idle_check.deadline());
+                    idle_check.set(renewed);
+                    (self.long_poll, stop_is_registered) = (Arc::default(), false);
+                }
                 Wake::TurnOver => {
                     self.turn.reset_bytes();
                     tokio::task::yield_now().await;

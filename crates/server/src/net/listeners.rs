@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_runtime::threads::Seat;
 use ottla_transport::{
-    Acceptor, BoundPort, Budget, BufferPool, Connection, ConnectionLimits, FirstMessage, Holder,
-    LISTEN_BACKLOG, ListenError, ListenOptions,
+    Acceptor, BoundPort, Budget, Connection, ConnectionLimits, FirstMessage, Holder, LISTEN_BACKLOG,
+    ListenError, ListenOptions,
 };
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -35,7 +36,6 @@ const REJECTION_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The state that all connections of a node share.
 pub struct Network {
-    pub pool: Arc<BufferPool>,
     /// The budget of large frames.
     pub budget: Arc<Budget>,
     frame_bytes_max: usize,
@@ -90,7 +90,6 @@ impl ClosedPort {
 impl Network {
     pub fn new(config: &NetworkConfig, budgets: &MemoryBudgets, quotas: ConnectionQuotas) -> Self {
         Self {
-            pool: BufferPool::new(budgets.receive_buffers as usize),
             budget: Budget::new(budgets.frames),
             frame_bytes_max: config.request_bytes_max.max(0) as usize,
             idle_max: match config.connections_idle_ms_max {
@@ -191,6 +190,8 @@ impl Network {
         rejected: Arc<Counter>,
     ) {
         let mut warned: Option<Instant> = None;
+        let threads = &context.node.broker().context.network_threads;
+        let threads = if peers == Peers::Quorum { threads.for_quorum() } else { threads.clone() };
         loop {
             self.quotas.evictions_completed().await;
             let accepted = tokio::select! {
@@ -235,19 +236,21 @@ impl Network {
                     };
                     // Without a login, a silent peer is a client like any other until it has had its time.
                     admitted.set_evictable(if gate.is_some() { Duration::ZERO } else { LOGIN_PROTECTION });
+                    let seat = Arc::<Seat>::default();
                     let mut connection = Connection::new(
                         stream,
                         ConnectionLimits {
                             frame_bytes_max: self.frame_bytes_max,
                             large_first_bytes: LARGE_FIRST_BYTES,
                         },
-                        Arc::clone(&self.pool),
+                        Arc::clone(threads.pool(&seat)),
                         Arc::clone(&self.budget),
                     );
                     let (context, stopping) = (Arc::clone(&context), Arc::clone(&stopping));
                     let (gate, idle_max) = (gate.clone(), self.idle_max);
                     let first = FirstMessage::Frame { bytes_max: self.frame_bytes_max };
-                    tokio::spawn(async move {
+                    let own_seat = seat.clone();
+                    let task = Box::pin(async move {
                         let credentials = match gate {
                             None => tokio::select! {
                                 biased;
@@ -269,11 +272,13 @@ impl Network {
                                 context,
                                 idle_max,
                                 stopping,
+                                &own_seat,
                             )
                             .await;
                         }
                         drop(admitted);
                     });
+                    threads.threads.spawn(seat, task);
                 }
                 Err(error) if is_peer_error(&error) => {
                     debug!(%error, "a client disconnected before its connection was accepted")

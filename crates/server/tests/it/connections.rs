@@ -19,7 +19,8 @@ use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_record::BatchBuilder;
+use ottla_record::{BatchBuilder, Batches};
+use ottla_runtime::threads::{Placement, Threads};
 use ottla_server::environment::Environment;
 use ottla_transport::{Acceptor, BoundPort, ListenError, ListenOptions, Network, Pending, Pipe, Stream, Tcp};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadBuf};
@@ -58,6 +59,48 @@ fn produce(topic_id: Uuid, acks: i16, batch: Bytes) -> ProduceRequest {
     let data = PartitionProduceData { index: 0, records: Some(Records::Bytes(batch)) };
     let topic = TopicProduceData { topic_id, partition_data: vec![data], ..Default::default() };
     ProduceRequest { acks, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }
+}
+
+/// The producer's pipeline is never empty, some of its frames are large, and the consumer waits in long polls.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn no_request_is_lost_or_reordered_while_connections_move_between_threads() {
+    const RECORDS: i64 = 2_000;
+    let threads = Threads::start(3, Placement::Moving).unwrap();
+    let node =
+        TestNode::start_in(Environment { threads: Some(threads.clone()), ..Default::default() }, "").await;
+    let topic_id = create_topic(&node).await;
+    let (mut producer, mut consumer) = (node.client().await, node.client().await);
+    let value = |offset: i64| offset.to_be_bytes().repeat(if offset % 50 == 0 { 40_000 } else { 10 });
+    let producing = async {
+        for offset in -4..RECORDS {
+            let frame = frame_of(&produce(topic_id, -1, batch(&value(offset + 4))), 13);
+            producer.stream().write_all(&frame).await.unwrap();
+            if offset >= 0 {
+                let response = producer.receive::<ProduceRequest>(13).await;
+                assert_eq!(response.responses[0].partition_responses[0].base_offset, offset);
+            }
+        }
+    };
+    let consuming = async {
+        let mut fetch_offset = 0;
+        while fetch_offset < RECORDS {
+            let partitions =
+                vec![FetchPartition { fetch_offset, partition_max_bytes: 2_000, ..Default::default() }];
+            let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
+            let request = FetchRequest { topics, min_bytes: 1, max_wait_ms: 600_000, ..Default::default() };
+            let records = consumer.send(&request, 17).await.responses[0].partitions[0].records.clone();
+            for batch in Batches::new(records.unwrap().to_bytes().unwrap()) {
+                let record = batch.unwrap().records().unwrap().next().unwrap().unwrap();
+                assert!(record.offset.0 == fetch_offset && record.value.unwrap() == value(fetch_offset));
+                fetch_offset += 1;
+            }
+        }
+    };
+    timeout(4 * TIMEOUT, async { tokio::join!(producing, consuming) }).await.expect("no wake-up is lost");
+    assert!(threads.moves() >= 10, "{} moves", threads.moves());
+    // The stop signal reaches connections that have moved.
+    node.running.stop().await;
+    assert_eq!(timeout(TIMEOUT, consumer.stream().read(&mut [0])).await.unwrap().unwrap(), 0);
 }
 
 /// One read delivers more requests than may be in flight at once, and then the client shuts down its sending side.

@@ -15,6 +15,7 @@ use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_record::Compression;
 use ottla_rpc::RpcNetwork;
+use ottla_runtime::threads::Threads;
 use ottla_server::broker::context::BrokerContext;
 use ottla_server::broker::coordinator_runtime::{
     CoordinatorRuntime, OutboundResponse, OutboundSender, RuntimeConfig,
@@ -163,7 +164,13 @@ fn runtime(node: &TestNode) -> CoordinatorRuntime<Probe> {
     };
     let mut other = ServerConfig::clone(&broker.context.config);
     other.node_id = NodeId(2);
-    let other = BrokerContext::new(other.into(), "", broker.context.controller.clone(), image.clone());
+    let other = BrokerContext::new(
+        other.into(),
+        "",
+        broker.context.controller.clone(),
+        image.clone(),
+        Threads::current(),
+    );
     let sender = Sender(PeerClient::new(&other, RpcNetwork::new(), "probe".into(), timeout));
     let runtime = CoordinatorRuntime::new(config, (), image, Some(Box::new(sender)));
     let partition = broker.partitions.by_name("probe", 0).unwrap();

@@ -14,6 +14,7 @@ use ottla_protocol::api::incremental_alter_configs::{
 };
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_rpc::RpcNetwork;
+use ottla_runtime::threads::Threads;
 use ottla_server::broker::Broker;
 use ottla_server::broker::context::BrokerContext;
 use ottla_server::broker::lifecycle::{BrokerLifecycle, Registration};
@@ -70,7 +71,13 @@ fn unregistered(
     previous: BrokerEpoch,
 ) -> (BrokerLifecycle, Registration) {
     let controller = ControllerClient::new(config, running.controller.clone(), RpcNetwork::new());
-    let context = BrokerContext::new(config.clone().into(), CLUSTER, controller.clone(), metadata.shared());
+    let context = BrokerContext::new(
+        config.clone().into(),
+        CLUSTER,
+        controller.clone(),
+        metadata.shared(),
+        Threads::current(),
+    );
     let broker = Broker::new(context, RpcNetwork::new(), Vec::new(), Vec::new());
     let (log_dirs, session) = (broker.log_dirs.clone(), broker.session.clone());
     let lifecycle = BrokerLifecycle::new(config, controller, metadata.clone(), log_dirs, session);

@@ -83,7 +83,8 @@ pub const PARTS: &[Part] = &[
         &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, PROMETHEUS, CHROMIUM],
         black_box_packages,
     ),
-    part("eight-threads", Full(Faults), &[CLIENTS, CLUSTERS], eight_threads),
+    part("eight-threads", Full(Faults), &[CLIENTS, CLUSTERS], || suites_with("E2E_THREADS", "8")),
+    part("moving-connections", Full(Faults), &[CLIENTS, CLUSTERS], || suites_with("E2E_MOVE", "1")),
     part("schemas", Full(Kafka), &[&[Program("mvn"), Program("unzip")]], || {
         schemas::run(schemas::Args { kafka_version: schemas::KAFKA_VERSION.into() })
     }),
@@ -147,16 +148,16 @@ fn black_box_packages() -> Result<()> {
     run(black_box("packages")?.env("OTTLA_GSSAPI_BIN", gssapi))
 }
 
-/// Runs the crash, fault and client suites with as many threads as a server has.
-fn eight_threads() -> Result<()> {
+/// Runs the crash, fault and client suites with a variable that changes the threads of the nodes.
+fn suites_with(variable: &str, value: &str) -> Result<()> {
     let mut failed = Vec::new();
     for suite in ["crashes::", "faults::", "failures::", "clients::", "clients_suite::"] {
         let arguments = [suite, "--skip", "_apache"].map(String::from).into();
-        if run(e2e::prepare(&e2e::Args { full: true, arguments })?.env("E2E_THREADS", "8")).is_err() {
+        if run(e2e::prepare(&e2e::Args { full: true, arguments })?.env(variable, value)).is_err() {
             failed.push(suite);
         }
     }
-    ensure!(failed.is_empty(), "these suites failed with E2E_THREADS=8: {}", failed.join(", "));
+    ensure!(failed.is_empty(), "these suites failed with {variable}={value}: {}", failed.join(", "));
     Ok(())
 }
 

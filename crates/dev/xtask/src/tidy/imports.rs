@@ -18,6 +18,7 @@ pub const SERVER_ORDER: &[Order] = &[
         &[
             "config",
             "counters",
+            "threads",
             "security",
             "quorum",
             "storage",

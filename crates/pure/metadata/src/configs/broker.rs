@@ -34,10 +34,11 @@ config_table! {
     String "http.console.mode" = "auto", OneOf(&["auto", "read-write", "read-only", "off"]), ReadOnly internal, Honoured, "Whether the console may change the cluster and show records. `auto`: both only if people log in, or if it listens on loopback without a proxy and `http.console.hosts` is empty. `read-only` shows records.";
     String "http.listener" = none, Any, ReadOnly internal, Honoured, "Where the node serves metrics, health checks and the console: `HOST:PORT`, or `https://HOST:PORT` with the `ssl.*` configs. Default: no listener.";
     Long "memory.limit.bytes" = none, AtLeast(1), ReadOnly internal, Honoured, "The memory from which the node derives its budgets. Default: the lowest of the physical memory, the cgroup's limit and half of `ulimit -v`.";
-    Int "num.request.threads" = none, AtLeast(1), ReadOnly internal, Honoured, "The exact number of threads that serve connections and handle their requests. Default: half of the processors.";
+    Int "num.request.threads" = none, AtLeast(1), ReadOnly internal, Honoured, "The exact number of threads that serve connections and handle their requests. Default: as many as the load needs, up to one per processor.";
     String "ssl.certificate.location" = none, Any, ReadOnly internal, Honoured, "PEM file with the certificate chain for `ssl.key.location`.";
     String "ssl.crl.location" = none, Any, ReadOnly internal, Honoured, "PEM or DER file with the revocation list of each CA in the chains of peers. It is reloaded when it changes.";
     String "ssl.key.location" = none, Any, ReadOnly internal, Honoured, "PEM file with the private key, instead of a key store. It and its chain are reloaded when they change.";
+    Boolean "test.move.connections" = "false", Any, ReadOnly internal, Honoured, "For tests: moves connections between the threads constantly, and varies the number of replica fetchers.";
 }
 
 config_table! {

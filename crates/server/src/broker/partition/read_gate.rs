@@ -1,5 +1,6 @@
 //! Keeps fetches that wait for a disk from delaying other connections, and from occupying too many threads.
 
+use ottla_runtime::loops;
 use ottla_transport::Stalls;
 use tokio::sync::Semaphore;
 
@@ -21,8 +22,11 @@ impl ReadGate {
     }
 
     /// Runs the reads of `waiter`'s fetch. A follower never waits for consumers.
+    ///
+    /// Consumers are counted only while some thread is blocked, so that reads from memory write to nothing shared.
     pub async fn run<T>(&self, waiter: &Waiter, reads: impl FnOnce() -> T) -> T {
-        let _permit = if waiter.follower().is_none() { Some(self.consumers.acquire().await) } else { None };
+        let is_counted = (loops::has_long_calls() || self.stalls.is_slow()) && waiter.follower().is_none();
+        let _permit = if is_counted { Some(self.consumers.acquire().await) } else { None };
         self.stalls.call(reads)
     }
 

@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use super::append::StagedAppend;
 use super::follower_task::{FollowError, FollowerLog, FollowerTask, QueuedTask};
-use ottla_runtime::clock;
+use ottla_runtime::{clock, threads};
 
 /// The number of work items that a caller processes before a spawned task takes over. This bounds the delay of the
 /// caller's own responses.
@@ -127,7 +127,7 @@ impl<P: ShardedPartition> Shard<P> {
             *now = None;
             if done > DRAIN_ITEMS_MAX {
                 let shard = Arc::clone(self);
-                return drop(self.runtime.spawn(async move { shard.enter() }));
+                return drop(threads::current_or(&self.runtime).spawn(async move { shard.enter() }));
             }
         }
     }

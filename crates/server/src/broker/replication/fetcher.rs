@@ -243,10 +243,14 @@ impl Fetcher {
     }
 
     async fn send(&mut self, network: &RpcNetwork, request: &FetchRequest) -> Result<(), RoundError> {
+        let has_moved = self.inbox.seat.take_move() || self.client.is_none();
         let client = match &mut self.client {
             Some(client) => client,
             empty => empty.insert(connect(&self.broker, self.leader, network).await?),
         };
+        if has_moved {
+            client.move_here(self.broker.network_threads.pool(&self.inbox.seat));
+        }
         client.send(request)?;
         Ok(client.flush().await?)
     }

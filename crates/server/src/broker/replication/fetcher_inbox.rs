@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_model::{LeaderEpoch, Offset, Uuid};
+use ottla_runtime::threads::Seat;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -15,6 +16,8 @@ pub type PartitionKey = (Uuid, i32);
 /// The command queue of one fetcher.
 #[derive(Default)]
 pub struct Inbox {
+    /// The thread and the load of the fetcher's task.
+    pub seat: Arc<Seat>,
     commands: Mutex<Vec<Command>>,
     /// Notified for each command, and when the fetcher must stop.
     pub changed: Notify,

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use ottla_model::{LeaderEpoch, NodeId};
 use ottla_rpc::RpcNetwork;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 
 use super::fetcher::Fetcher;
 use super::fetcher_inbox::{Command, Inbox, PartitionKey};
@@ -26,8 +25,6 @@ pub struct ReplicaFetchers {
     quotas: Arc<ReplicationQuotas>,
     network: Arc<RpcNetwork>,
     pub tiered_topics: Arc<TieredTopics>,
-    /// Needed because metadata is published by threads outside the runtime.
-    runtime: Handle,
     state: Mutex<State>,
 }
 
@@ -39,20 +36,12 @@ struct State {
 }
 
 impl ReplicaFetchers {
-    /// Must be called inside a runtime.
     pub fn new(
         broker: Arc<BrokerContext>,
         quotas: Arc<ReplicationQuotas>,
         network: Arc<RpcNetwork>,
     ) -> Arc<Self> {
-        Arc::new(Self {
-            broker,
-            quotas,
-            network,
-            tiered_topics: Arc::default(),
-            runtime: Handle::current(),
-            state: Mutex::default(),
-        })
+        Arc::new(Self { broker, quotas, network, tiered_topics: Arc::default(), state: Mutex::default() })
     }
 
     /// Starts to replicate a partition from `leader` in `epoch`. The partition must already be a follower. Must also be
@@ -103,7 +92,8 @@ impl ReplicaFetchers {
             let (broker, quotas) = (Arc::clone(&self.broker), Arc::clone(&self.quotas));
             let task =
                 Fetcher::new(fetcher.0, broker, quotas, Arc::clone(&self.tiered_topics), Arc::clone(&inbox));
-            self.runtime.spawn(task.run(fetcher.1, Arc::clone(&self.network)));
+            let task = Box::pin(task.run(fetcher.1, Arc::clone(&self.network)));
+            self.broker.network_threads.threads.spawn(inbox.seat.clone(), task);
             inbox
         });
         inbox.send(Command::Follow(Arc::clone(partition), epoch));
