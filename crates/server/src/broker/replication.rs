@@ -1,6 +1,7 @@
 //! Replication between brokers: the follower's fetchers, throttles and ISR changes.
 
 mod fetcher;
+mod fetcher_count;
 mod fetcher_inbox;
 mod fetcher_session;
 mod fetchers;

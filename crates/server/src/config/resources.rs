@@ -67,10 +67,8 @@ impl ResourceConfig {
 
     /// Returns `log.cleaner.dedupe.buffer.size` if any of `layers` sets it, and otherwise the derived budget.
     pub fn cleaner_bytes(&self, layers: &Layers) -> u64 {
-        const NAME: &str = "log.cleaner.dedupe.buffer.size";
-        let all = [&layers.dynamic_broker, &layers.dynamic_default, &layers.static_broker];
-        let configured = layers.broker(NAME).filter(|_| all.iter().any(|layer| layer.contains_key(NAME)));
-        configured
+        layers
+            .broker_if_set("log.cleaner.dedupe.buffer.size")
             .and_then(|value| value.as_i64())
             .map_or(self.budgets().cleaner, |bytes| bytes.max(0) as u64)
     }

@@ -84,6 +84,12 @@ impl Layers {
         }
     }
 
+    /// As [`Self::broker`], but returns `None` in place of the default.
+    pub fn broker_if_set(&self, name: &str) -> Option<ConfigValue> {
+        let layers = [&self.dynamic_broker, &self.dynamic_default, &self.static_broker];
+        layers.iter().any(|layer| layer.contains_key(name)).then(|| self.broker(name))?
+    }
+
     /// The value of a topic's config given what is set on the topic; `None` when it is unset or unknown.
     pub fn topic(&self, overrides: &ConfigMap, name: &str) -> Option<ConfigValue> {
         let def = topic(name)?;

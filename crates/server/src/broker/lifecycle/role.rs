@@ -184,7 +184,9 @@ fn start_background(broker: &Arc<Broker>) -> (mpsc::UnboundedSender<()>, Loop) {
     let background = Background::new(&context.config, partitions.clone(), log_dirs.clone());
     let reconciler = broker.reconciler.clone();
     let sessions = [broker.consumer_sessions.clone(), broker.follower_sessions.clone()];
+    let (fetchers, mut last_tick) = (broker.replication.fetchers.clone(), tokio::time::Instant::now());
     let after_tick = move || {
+        fetchers.adapt(std::mem::replace(&mut last_tick, tokio::time::Instant::now()).elapsed());
         sessions.iter().for_each(|sessions| sessions.expire(tokio::time::Instant::now()));
         if let Some(mut reconciler) = reconciler.try_lock() {
             reconciler.create_postponed();

@@ -75,7 +75,7 @@ impl Background {
     }
 
     /// Runs the periodic tasks, and `after_tick` after them, until `stop` is signalled or dropped.
-    pub async fn run(mut self, mut stop: mpsc::UnboundedReceiver<()>, after_tick: impl Fn()) {
+    pub async fn run(mut self, mut stop: mpsc::UnboundedReceiver<()>, mut after_tick: impl FnMut()) {
         while loops::receive(&mut stop, TICK).await == Err(RecvTimeoutError::Timeout) {
             self.tick(Instant::now());
             after_tick();

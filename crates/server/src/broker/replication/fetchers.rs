@@ -4,12 +4,16 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_model::{LeaderEpoch, NodeId};
 use ottla_rpc::RpcNetwork;
+use ottla_runtime::threads::Placement;
 use parking_lot::Mutex;
+use tracing::debug;
 
 use super::fetcher::Fetcher;
+use super::fetcher_count::FetcherCount;
 use super::fetcher_inbox::{Command, Inbox, PartitionKey};
 use super::quota::ReplicationQuotas;
 use super::tiered_topics::TieredTopics;
@@ -32,7 +36,9 @@ pub struct ReplicaFetchers {
 struct State {
     /// Ordered, so that the fetchers are stopped in a deterministic order.
     fetchers: BTreeMap<FetcherKey, Arc<Inbox>>,
-    assigned: HashMap<PartitionKey, (FetcherKey, LeaderEpoch)>,
+    assigned: HashMap<PartitionKey, (FetcherKey, LeaderEpoch, Arc<PartitionHandle>)>,
+    /// For each leader, unless `num.replica.fetchers` is set.
+    counts: BTreeMap<NodeId, FetcherCount>,
 }
 
 impl ReplicaFetchers {
@@ -47,10 +53,54 @@ impl ReplicaFetchers {
     /// Starts to replicate a partition from `leader` in `epoch`. The partition must already be a follower. Must also be
     /// called when `num.replica.fetchers` may have changed.
     fn follow(self: &Arc<Self>, partition: &Arc<PartitionHandle>, leader: NodeId, epoch: LeaderEpoch) {
+        let (configured, mut state) = (self.configured_count(), self.state.lock());
+        let count = configured.unwrap_or_else(|| state.counts.entry(leader).or_default().count);
+        self.assign(&mut state, partition, (leader, fetcher_number(partition, count)), epoch);
+    }
+
+    /// Adapts the number of fetchers to their load in the time `elapsed` since the previous call.
+    pub fn adapt(self: &Arc<Self>, elapsed: Duration) {
+        let (threads, state) = (&self.broker.network_threads.threads, &mut *self.state.lock());
+        if state.counts.is_empty() || self.configured_count().is_some() {
+            return;
+        }
+        let mut moved = Vec::new();
+        for (&leader, fetchers) in &mut state.counts {
+            let busy =
+                state.fetchers.range((leader, 0)..=(leader, u32::MAX)).map(|(_, it)| it.seat.busy()).sum();
+            let (before, count_max) = (fetchers.count, threads.count() as u32);
+            match threads.placement() {
+                Placement::Moving => fetchers.count = before % count_max + 1,
+                Placement::ByLoad | Placement::InTurn => fetchers.sample(busy, elapsed, count_max),
+            }
+            if fetchers.count != before {
+                debug!(leader = leader.0, "changing the number of replica fetchers to {}", fetchers.count);
+                let led = state.assigned.values().filter(|(fetcher, ..)| fetcher.0 == leader);
+                moved.extend(led.map(|(_, epoch, it)| {
+                    (it.clone(), (leader, fetcher_number(it, fetchers.count)), *epoch)
+                }));
+            }
+        }
+        moved
+            .into_iter()
+            .for_each(|(partition, fetcher, epoch)| self.assign(state, &partition, fetcher, epoch));
+    }
+
+    fn configured_count(&self) -> Option<u32> {
+        let count = self.broker.layers().broker_if_set("num.replica.fetchers")?.as_i64()?;
+        Some(count.max(1) as u32)
+    }
+
+    fn assign(
+        self: &Arc<Self>,
+        state: &mut State,
+        partition: &Arc<PartitionHandle>,
+        fetcher: FetcherKey,
+        epoch: LeaderEpoch,
+    ) {
         let key = (partition.topic_id, partition.name.partition);
-        let fetcher = (leader, fetcher_number(&self.broker, partition));
-        let mut state = self.state.lock();
-        match state.assigned.insert(key, (fetcher, epoch)) {
+        let before = state.assigned.insert(key, (fetcher, epoch, partition.clone()));
+        match before.map(|(fetcher, epoch, _)| (fetcher, epoch)) {
             Some(known) if known == (fetcher, epoch) => return,
             Some((former, known)) if known == epoch => {
                 let (fetchers, partition) = (Arc::downgrade(self), Arc::clone(partition));
@@ -64,14 +114,14 @@ impl ReplicaFetchers {
             Some((former, _)) if former != fetcher => state.send(former, Command::Forget(key)),
             _ => {}
         }
-        self.begin(&mut state, fetcher, partition, epoch);
+        self.begin(state, fetcher, partition, epoch);
     }
 
     /// Starts the new fetcher after the previous fetcher has released the partition in `epoch`.
     fn handed_over(&self, partition: &Arc<PartitionHandle>, epoch: LeaderEpoch) {
         let mut state = self.state.lock();
         // If the epoch has changed, the new fetcher has started without waiting. A removed partition has no fetcher.
-        if let Some(&(fetcher, wanted)) = state.assigned.get(&(partition.topic_id, partition.name.partition))
+        if let Some(&(fetcher, wanted, _)) = state.assigned.get(&(partition.topic_id, partition.name.partition))
             && wanted == epoch
             // Another log may have replaced this one. The fetcher then receives the new log's handle instead.
             && partition.leadership().epoch == epoch
@@ -103,7 +153,7 @@ impl ReplicaFetchers {
     fn forget(&self, partition: &PartitionHandle) {
         let key = (partition.topic_id, partition.name.partition);
         let mut state = self.state.lock();
-        if let Some((fetcher, _)) = state.assigned.remove(&key) {
+        if let Some((fetcher, ..)) = state.assigned.remove(&key) {
             state.send(fetcher, Command::Forget(key));
         }
     }
@@ -135,13 +185,8 @@ impl State {
     }
 }
 
-/// Returns which of the leader's `num.replica.fetchers` fetchers handles a partition.
-fn fetcher_number(broker: &BrokerContext, partition: &PartitionHandle) -> u32 {
-    let count = broker.layers().broker("num.replica.fetchers").and_then(|value| value.as_i64());
-    let count = count.unwrap_or(1).max(1) as u32;
-    if count == 1 {
-        return 0;
-    }
+/// Returns which of the leader's `count` fetchers handles a partition.
+fn fetcher_number(partition: &PartitionHandle, count: u32) -> u32 {
     let name = &partition.name;
     let hash = name.topic.bytes().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
     hash.wrapping_mul(31).wrapping_add(name.partition as u32) % count
