@@ -12,7 +12,7 @@ mod unsynced;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -51,6 +51,8 @@ pub struct FileCache {
     /// The recently used files, in the order in which the clock algorithm considers them for eviction.
     clock: Mutex<Clock>,
     unsynced: UnsyncedFiles,
+    /// How often one of the indexes has begun to need a rebuild.
+    pub(crate) rebuilds_requested: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -75,6 +77,7 @@ impl FileCache {
             config: FileCacheConfig { recent_files_max: config.recent_files_max.max(4), ..config },
             clock: Mutex::default(),
             unsynced: UnsyncedFiles::default(),
+            rebuilds_requested: 0.into(),
         })
     }
 
@@ -212,6 +215,13 @@ impl FileHandle {
     /// Like [`Self::get`], but creates the file if it does not exist.
     pub(crate) fn get_or_create(self: &Arc<Self>) -> io::Result<Arc<dyn DiskFile>> {
         self.get_with(OpenMode::Create)
+    }
+
+    /// Sets a flag that asks for a rebuild of this index, and lets the maintenance of logs know.
+    pub(crate) fn request_rebuild(&self, flag: &AtomicBool) {
+        if !flag.swap(true, Ordering::Relaxed) {
+            self.cache.rebuilds_requested.fetch_add(1, Ordering::Release);
+        }
     }
 
     fn get_with(self: &Arc<Self>, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {

@@ -215,7 +215,7 @@ impl<E: IndexEntry> SparseIndex<E> {
     }
 
     pub(crate) fn mark_damaged(&self) {
-        self.is_damaged.store(true, Ordering::Relaxed);
+        self.file.request_rebuild(&self.is_damaged);
     }
 
     /// Writes what is pending.

@@ -16,6 +16,7 @@ mod gaps;
 mod invariants;
 mod load;
 mod loader;
+mod maintenance;
 mod recover;
 mod reindex;
 mod replay;
@@ -190,18 +191,12 @@ impl Log {
                 roll_jitter(&config, &self.shared.partition, self.active.segment.base_offset);
         }
         self.config = config;
+        self.maintain_by(Millis(i64::MIN));
     }
 
     /// Everything below is on stable storage: what `acks.durability=fsync` waits for.
     pub fn synced_offset(&self) -> Offset {
         self.synced_offset
-    }
-
-    /// Returns whether `flush.messages` or `flush.ms` require a [`SyncKind::Checkpoint`] now.
-    pub fn is_flush_due(&self, now: Millis) -> bool {
-        let unflushed = self.log_end_offset() - self.recovery_point();
-        unflushed > 0
-            && (unflushed >= self.config.flush_messages || now - self.last_checkpoint >= self.config.flush_ms)
     }
 
     /// When the last batch was staged.
@@ -282,19 +277,6 @@ impl Log {
             return Ok(None);
         }
         self.producers.start_verification(producer, sequence, protocol, now)
-    }
-
-    /// Forgets what is not needed any more: idle producers, buffers of an idle log. Called every few seconds.
-    pub fn maintain(&mut self, now: Millis) {
-        let expiration_ms = self.config.producer_id_expiration_ms;
-        if now - self.producers_checked_at >= EXPIRATION_INTERVAL_MS.min(expiration_ms) {
-            self.producers_checked_at = now;
-            self.producers.remove_expired(now, expiration_ms);
-        }
-        self.retry_window = self.retry_window_at(now);
-        if now - self.last_append > IDLE_MS {
-            self.shared.tail.lock().release_bytes();
-        }
     }
 
     /// Returns `result`, and takes the log offline if it is an error.
@@ -457,11 +439,6 @@ impl Log {
     }
 }
 
-/// A log without appends for this long keeps no bytes in memory.
-const IDLE_MS: i64 = 10_000;
-/// How often to check for expired producers.
-const EXPIRATION_INTERVAL_MS: i64 = 600_000;
-
 /// Spreads rolls by time: deterministic per partition and segment, in `[0, min(segment.jitter.ms, segment.ms))`.
 fn roll_jitter(config: &LogConfig, partition: &TopicPartition, base_offset: Offset) -> i64 {
     let bound = config.segment_jitter_ms.min(config.segment_ms);
@@ -495,6 +472,7 @@ fn new_view(
         recovery_point: log_start.0.into(),
         unconfirmed_gap: Offset::MAX.0.into(),
         dirty_bytes: 0.into(),
+        maintenance_at: i64::MIN.into(),
         offline: false.into(),
         corrupt_files: Mutex::default(),
     };

@@ -531,6 +531,11 @@ impl LogDir {
         Ok(())
     }
 
+    /// Returns a number that changes when a log of this node gets a [job to rebuild an index](Log::reindex_job).
+    pub fn rebuilds_requested(&self) -> u64 {
+        self.shared.context.files.rebuilds_requested.load(std::sync::atomic::Ordering::Acquire)
+    }
+
     /// Writes the high watermarks. Every `replica.high.watermark.checkpoint.interval.ms`, on any thread.
     pub fn checkpoint_high_watermarks(&self) -> Result<(), StorageError> {
         let mut on_disk = self.shared.high_watermarks.lock();

@@ -47,6 +47,8 @@ pub struct LogStatus {
     pub(crate) unconfirmed_gap: AtomicI64,
     /// The bytes written or recovered that no checkpoint sync has covered.
     pub(crate) dirty_bytes: AtomicU64,
+    /// The wall-clock time before which the log needs no maintenance. It may be too early, but never too late.
+    pub(crate) maintenance_at: AtomicI64,
     /// Set by a storage error, and never cleared.
     pub(crate) offline: AtomicBool,
     /// The corrupt files that readers have logged. Each is logged once, however often clients retry.
@@ -167,6 +169,12 @@ impl LogStatus {
     /// Bytes written since the recovery point was last moved: about what a restart after a crash has to check.
     pub fn dirty_bytes(&self) -> u64 {
         self.dirty_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the log may have state to expire, files to remove or a flush to do. Indexes that readers find
+    /// damaged show in [`crate::LogDir::rebuilds_requested`] instead.
+    pub fn is_maintenance_due(&self, now: Millis) -> bool {
+        now.0 >= self.maintenance_at.load(Ordering::Relaxed)
     }
 
     /// Whether a fault made the log unusable.

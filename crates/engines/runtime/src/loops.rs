@@ -111,6 +111,25 @@ pub fn run_long_here<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
+/// Calls `work`, which may block, for each item on up to `threads_max` threads, and returns when all calls have. On a
+/// single-threaded runtime, or if no thread can start, the calls are sequential.
+pub fn for_each_concurrently<T: Sync>(items: &[T], threads_max: usize, work: impl Fn(&T) + Sync) {
+    let (runtime, clock, next) = (Handle::current(), clock::of_thread(), AtomicUsize::new(0));
+    let drain = || {
+        clock::set_for_thread(clock.clone());
+        let _inside = runtime.enter();
+        while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
+            work(item);
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 1..if is_one_thread(&runtime) { 1 } else { threads_max.min(items.len()) } {
+            let _ = std::thread::Builder::new().spawn_scoped(scope, drain);
+        }
+        drain();
+    });
+}
+
 /// Returns whether any thread has handed its tasks to another in [`run_long_here`].
 #[inline]
 pub fn has_long_calls() -> bool {
@@ -202,5 +221,15 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn loop_runs_on_own_thread_on_multi_threaded_runtime() {
         check_receive_timeout_and_close().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn concurrent_calls_overlap_and_cover_each_item_once() {
+        let (barrier, sum) = (std::sync::Barrier::new(4), AtomicUsize::new(0));
+        for_each_concurrently(&[1, 2, 4, 8, 16, 32, 64, 128], 4, |item| {
+            barrier.wait();
+            sum.fetch_add(*item, Ordering::Relaxed);
+        });
+        assert_eq!(sum.into_inner(), 255);
     }
 }

@@ -1,5 +1,6 @@
 //! Starts and stops the broker role, and keeps its registration with the controller alive.
 
+mod background;
 mod heartbeat;
 mod role;
 

@@ -9,7 +9,7 @@ mod states;
 mod withdrawals;
 
 pub use cleaner::Cleaner;
-pub use maintenance::{Background, watch};
+pub use maintenance::{Maintenance, TICK, watch};
 pub use moves::{LogDirMoves, LogReplacer, Move, sync};
 pub use removal::{remove, remove_later};
 pub use states::{BrokerDir, LogDirs};

@@ -300,6 +300,7 @@ impl Log {
         }
         let written_bytes = self.or_discard(written)?;
         self.publish_written();
+        self.maintain_after_write();
         self.shared.dirty_bytes.fetch_add(written_bytes, Ordering::Relaxed);
         Ok(AppendInfo { log_end_offset: self.next_offset, written_bytes })
     }

@@ -159,7 +159,9 @@ impl Log {
         replaced.flat_map(|(_, old)| old.handles()).for_each(|handle| handle.forget());
         segment.change_suffix("", names::DELETED)?;
         self.names.changed();
-        self.deleted.push((now + self.config.file_delete_delay_ms, segment));
+        let at = now + self.config.file_delete_delay_ms;
+        self.deleted.push((at, segment));
+        self.maintain_by(at);
         Ok(())
     }
 

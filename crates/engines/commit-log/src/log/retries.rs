@@ -41,6 +41,11 @@ pub(super) struct RetryWindow {
 }
 
 impl RetryWindow {
+    /// Returns when the window next advances.
+    pub(super) fn next_sample(&self) -> Millis {
+        self.sampled_at + RETRY_MS
+    }
+
     pub fn new(start: Offset, log_end: Offset, now: Millis) -> Self {
         Self { start, sampled_end: log_end, sampled_at: now }
     }

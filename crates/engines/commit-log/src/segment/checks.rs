@@ -311,7 +311,7 @@ impl Segment {
     }
 
     pub(crate) fn request_rebuild(&self) {
-        self.checks.wants_rebuild.store(true, Ordering::Relaxed);
+        self.time_index.file().request_rebuild(&self.checks.wants_rebuild);
     }
 
     /// Returns whether the offset and time indexes should be rebuilt.

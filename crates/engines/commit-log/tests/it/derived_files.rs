@@ -151,9 +151,10 @@ fn time_index_that_lost_entries_hides_no_batch_and_expires_no_segment() {
         stop(&dir, log);
         write(&original, FIRST_TIME_INDEX, &read(&original, FIRST_TIME_INDEX)[..12]);
         for disk in clean_and_unclean(&original) {
-            let mut log = restart(&disk, &config).2;
+            let (_, dir, mut log) = restart(&disk, &config);
             assert_eq!(log.apply_retention(NOW).unwrap(), 0);
             assert_eq!(log.reindex_job().is_some(), value_bytes > 50);
+            assert!(dir.rebuilds_requested() > 0 || value_bytes <= 50);
             reindex(&mut log);
             assert_eq!(log.offset_for_timestamp(NOW).unwrap(), Some((NOW, Offset(5))));
             assert_eq!(log.apply_retention(NOW).unwrap(), 0);

@@ -705,3 +705,26 @@ fn many_logs_close_with_two_syncs() {
     after.inject(SimFault::FailSync(0));
     dir.close_logs(loaded.logs).unwrap_err();
 }
+
+#[test]
+fn maintenance_is_due_only_when_the_log_has_something_to_do() {
+    let config = LogConfig { file_delete_delay_ms: 40_000, ..config() };
+    let (_disk, dir, mut log) = new_log(&config);
+    let due_in_seconds =
+        |log: &Log| (0..).find(|seconds| log.is_maintenance_due(NOW + seconds * 1_000)).unwrap();
+    log.maintain(NOW + 20_000);
+    assert_eq!(due_in_seconds(&log), 300, "the window for retries advances");
+    append(&mut log, batch(1, 10, NOW.0));
+    assert_eq!(due_in_seconds(&log), 11, "the tail is freed");
+    log.set_config(LogConfig { flush_ms: 30_000, retention_ms: 1, ..config });
+    assert_eq!(due_in_seconds(&log), 0);
+    log.maintain(NOW + 20_000);
+    assert_eq!(due_in_seconds(&log), 30, "flush.ms");
+    checkpoint(&dir, &mut log);
+    log.set_high_watermark(Offset(1));
+    log.maintain(NOW + 30_000);
+    assert_eq!(log.apply_retention(NOW + 30_000).unwrap(), 1);
+    assert_eq!(due_in_seconds(&log), 70, "the deleted segment is removed");
+    log.maintain(NOW + 31_000);
+    assert_eq!(due_in_seconds(&log), 70);
+}

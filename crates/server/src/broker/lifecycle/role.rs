@@ -7,17 +7,18 @@ use std::time::Duration;
 use ottla_commit_log::StorageError;
 use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, ConfigResourceType};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
+use super::background::Background;
 use super::heartbeat::{BrokerLifecycle, LifecycleError, Registration};
-use crate::broker::log_dirs::{self, Background, Cleaner, LogReplacer, Withdrawals};
+use crate::broker::log_dirs::LogReplacer;
 use crate::broker::parts::Broker;
 use crate::config::Endpoint;
 use crate::controller::{ControllerError, ControllerHandle};
 use crate::metadata::{MetadataHandle, Publisher};
-use ottla_runtime::loops::{self, Loop};
+use ottla_runtime::loops;
 
 /// How long the node waits for leadership to move to other brokers when it stops.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,7 +51,7 @@ pub struct BrokerRole {
     registration: Registration,
     lifecycle: BrokerLifecycle,
     heartbeats: Option<JoinHandle<()>>,
-    background: Option<(mpsc::UnboundedSender<()>, Loop)>,
+    background: Option<Background>,
 }
 
 /// Applies each new metadata image to the broker.
@@ -119,7 +120,7 @@ impl BrokerRole {
         self.broker.reconciler.lock().resume_moves(&replacer);
         let (alive, registration) = (self.lifecycle.clone(), self.registration.clone());
         self.heartbeats = Some(tokio::spawn(async move { alive.keep_alive(&registration).await }));
-        self.background = Some(start_background(&self.broker));
+        self.background = Some(Background::start(&self.broker));
         Ok(())
     }
 
@@ -144,9 +145,8 @@ impl BrokerRole {
 
     /// Stops the background tasks.
     pub async fn stop_background(&mut self) {
-        if let Some((stop, running)) = self.background.take() {
-            drop(stop);
-            running.ended().await;
+        if let Some(background) = self.background.take() {
+            background.stop().await;
         }
     }
 
@@ -174,36 +174,6 @@ fn previous_epoch(broker: &Broker) -> BrokerEpoch {
     let mut epochs = broker.log_dirs.opened().iter().map(|dir| dir.dir.clean_marker().ok().flatten());
     let first = epochs.next().flatten().filter(|_| !broker.log_dirs.any_offline());
     if epochs.all(|epoch| epoch == first) { first.unwrap_or(BrokerEpoch::NONE) } else { BrokerEpoch::NONE }
-}
-
-fn start_background(broker: &Arc<Broker>) -> (mpsc::UnboundedSender<()>, Loop) {
-    let (stop, stopped) = mpsc::unbounded_channel();
-    let (stop_cleaner, cleaner_stopped) = mpsc::unbounded_channel();
-    let (stop_watch, watch_stopped) = mpsc::unbounded_channel();
-    let Broker { context, partitions, log_dirs, log_dir_moves, .. } = &**broker;
-    let background = Background::new(&context.config, partitions.clone(), log_dirs.clone());
-    let reconciler = broker.reconciler.clone();
-    let sessions = [broker.consumer_sessions.clone(), broker.follower_sessions.clone()];
-    let (fetchers, mut last_tick) = (broker.replication.fetchers.clone(), tokio::time::Instant::now());
-    let after_tick = move || {
-        fetchers.adapt(std::mem::replace(&mut last_tick, tokio::time::Instant::now()).elapsed());
-        sessions.iter().for_each(|sessions| sessions.expire(tokio::time::Instant::now()));
-        if let Some(mut reconciler) = reconciler.try_lock() {
-            reconciler.create_postponed();
-        }
-    };
-    let running = loops::spawn("ottla-background", async move {
-        background.run(stopped, after_tick).await;
-        drop((stop_cleaner, stop_watch));
-    });
-    let cleaner = Cleaner::new(context.clone(), partitions.clone(), log_dirs.clone(), log_dir_moves.clone());
-    // These threads are not joined. A cleaning that is still running when its log is closed leaves nothing behind.
-    loops::spawn("ottla-cleaner", cleaner.run(cleaner_stopped)).expect("start the cleaner's thread");
-    let lag_ms_max = context.config.replication.lag_time_ms_max;
-    let withdrawals = Withdrawals::new(context.clone(), partitions.clone(), log_dirs.clone());
-    let watch = log_dirs::watch(lag_ms_max, partitions.clone(), log_dirs.clone(), withdrawals, watch_stopped);
-    loops::spawn("ottla-watch", watch).expect("start the disk and ISR check thread");
-    (stop, running.expect("start the background thread"))
 }
 
 fn absolute(path: PathBuf) -> PathBuf {

@@ -1,14 +1,16 @@
 //! Periodic log maintenance: retention, file deletion, checkpoints and syncs of dirty data.
 //!
-//! One thread per broker runs these tasks in sequence. A second thread runs the checks that must not block on a disk.
-//! Neither is on a request path. An error is logged and left to the log, which takes itself offline. In a directory
-//! whose disk is full, retention runs at every tick and deleted files are removed without delay.
+//! Each log directory has a thread for these tasks, so a slow disk delays only its own logs. It enters the shard only
+//! of a log that has something due. Another thread runs the checks that must not block on a disk. An error is logged
+//! and left to the log, which takes itself offline. In a directory whose disk is full, retention runs at every tick and
+//! deleted files are removed without delay.
 
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-use ottla_commit_log::{SyncJob, SyncKind};
+use ottla_commit_log::SyncKind;
+use ottla_model::Uuid;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::warn;
@@ -22,14 +24,19 @@ use crate::config::ServerConfig;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 
-const TICK: Duration = Duration::from_secs(1);
+pub const TICK: Duration = Duration::from_secs(1);
 /// The kernel has written back most data of this age, so syncing it is cheap.
 const SYNC_AFTER: Duration = Duration::from_secs(30);
 /// The maximum amount of dirty data in all logs together. Recovering it takes about a second on restart.
 const DIRTY_BYTES_MAX: u64 = 1 << 30;
+/// The syncs in flight per directory. A file system combines concurrent syncs into one journal commit.
+const SYNCS_MAX: usize = 8;
 
-/// Runs the periodic tasks until the broker stops. Blocks its thread.
-pub struct Background {
+/// The periodic tasks of one log directory.
+pub struct Maintenance {
+    dir_id: Uuid,
+    /// The directory's count of requested rebuilds at the last tick.
+    rebuilds_seen: u64,
     partitions: Arc<Partitions>,
     log_dirs: Arc<LogDirs>,
     retention: Schedule,
@@ -59,9 +66,16 @@ impl Schedule {
     }
 }
 
-impl Background {
-    pub fn new(config: &ServerConfig, partitions: Arc<Partitions>, log_dirs: Arc<LogDirs>) -> Self {
+impl Maintenance {
+    pub fn new(
+        config: &ServerConfig,
+        partitions: Arc<Partitions>,
+        log_dirs: Arc<LogDirs>,
+        dir_id: Uuid,
+    ) -> Self {
         Self {
+            dir_id,
+            rebuilds_seen: 0,
             partitions,
             log_dirs,
             retention: Schedule::every_ms(config.log_manager.retention_check_interval_ms),
@@ -74,31 +88,35 @@ impl Background {
         }
     }
 
-    /// Runs the periodic tasks, and `after_tick` after them, until `stop` is signalled or dropped.
-    pub async fn run(mut self, mut stop: mpsc::UnboundedReceiver<()>, mut after_tick: impl FnMut()) {
+    /// Runs the periodic tasks until `stop` is signalled or dropped. Blocks its thread.
+    pub async fn run(mut self, mut stop: mpsc::UnboundedReceiver<()>) {
         while loops::receive(&mut stop, TICK).await == Err(RecvTimeoutError::Timeout) {
             self.tick(Instant::now());
-            after_tick();
         }
     }
 
     fn tick(&mut self, now: Instant) {
-        let retention = self.retention.is_due(now);
+        let Some(dir) = self.log_dirs.online().find(|dir| dir.id == self.dir_id) else { return };
+        let (retention, is_full, table) =
+            (self.retention.is_due(now), dir.dir.is_full(), self.partitions.table());
         // Dirty data is the data that recovery must scan after a crash.
-        let dirty_bytes: u64 =
-            self.partitions.table().partitions().map(|handle| handle.view().dirty_bytes()).sum();
+        let dirty_bytes: u64 = table.partitions().map(|handle| handle.view().dirty_bytes()).sum();
         let dirty = self.dirty.is_due(now) || dirty_bytes > DIRTY_BYTES_MAX;
-        let full: Vec<_> = self.log_dirs.online().filter(|dir| dir.dir.is_full()).collect();
-        for handle in self.partitions.table().partitions() {
-            if retention || full.iter().any(|dir| dir.id == handle.dir_id) {
+        let rebuilds = dir.dir.rebuilds_requested();
+        let visits_all = std::mem::replace(&mut self.rebuilds_seen, rebuilds) != rebuilds || is_full;
+        let (wall, mut unsynced) = (clock::now(), Vec::new());
+        for handle in table.partitions().filter(|handle| handle.dir_id == dir.id) {
+            if retention || is_full {
                 apply_retention(handle);
             }
-            if dirty {
-                sync(handle);
+            let view = handle.view();
+            let is_flush_due = (visits_all || retention || view.is_maintenance_due(wall)) && maintain(handle);
+            if (dirty || is_flush_due) && view.recovery_point() != view.log_end_offset() {
+                unsynced.push(handle);
             }
-            maintain(handle);
         }
-        for dir in full {
+        loops::for_each_concurrently(&unsynced, SYNCS_MAX, |handle| sync(handle));
+        if is_full {
             removal::remove(&dir.dir, &dir.dir.deleted_dirs());
             if let Err(error) = dir.dir.check_space() {
                 self.log_dirs.fail(dir.id, &error);
@@ -109,7 +127,7 @@ impl Background {
             self.log_starts.is_due(now) || retention,
             self.high_watermarks.is_due(now),
         );
-        for dir in self.log_dirs.online() {
+        if !self.log_dirs.has_failed(dir.id) {
             let written = [
                 recovery_points.then(|| dir.dir.checkpoint_recovery_points()),
                 log_starts.then(|| dir.dir.checkpoint_log_starts()),
@@ -161,18 +179,8 @@ fn apply_retention(handle: &Arc<PartitionHandle>) {
 
 /// Syncs dirty data, so that recovery after a crash has little to scan.
 fn sync(handle: &Arc<PartitionHandle>) {
-    let view = handle.view();
-    if view.recovery_point() == view.log_end_offset() {
-        return;
-    }
     let job = handle.run_blocking(|partition| partition.log.sync_job(SyncKind::Checkpoint));
-    if let Some(job) = job.flatten() {
-        run_sync(handle, job);
-    }
-}
-
-fn run_sync(handle: &Arc<PartitionHandle>, job: SyncJob) {
-    let outcome = job.run();
+    let Some(outcome) = job.flatten().map(|job| job.run()) else { return };
     handle.submit(move |partition| {
         if let Err(error) = partition.log.complete_sync(outcome) {
             warn!(partition = %partition.handle.name, %error, "cannot sync the log");
@@ -180,25 +188,23 @@ fn run_sync(handle: &Arc<PartitionHandle>, job: SyncJob) {
     });
 }
 
-/// Expires state that the log no longer needs, deletes files whose delay has passed, syncs if `flush.ms` requires it,
-/// and rebuilds a damaged index.
-fn maintain(handle: &Arc<PartitionHandle>) {
+/// Expires state that the log no longer needs, deletes files whose delay has passed, and rebuilds a damaged index.
+/// Returns whether `flush.ms` or `flush.messages` requires a sync.
+fn maintain(handle: &Arc<PartitionHandle>) -> bool {
     let jobs = handle.run_blocking(|partition| {
         let now = clock::now();
+        let delete = partition.log.delete_job(now);
         partition.log.maintain(now);
-        let flush = partition.log.is_flush_due(now).then(|| partition.log.sync_job(SyncKind::Checkpoint));
-        (partition.log.delete_job(now), flush.flatten(), partition.log.reindex_job())
+        (delete, partition.log.is_flush_due(now), partition.log.reindex_job())
     });
-    let Some((delete, flush, reindex)) = jobs else { return };
+    let Some((delete, is_flush_due, reindex)) = jobs else { return false };
     if let Some(outcome) = reindex.map(|job| job.run())
         && let Some(Err(error)) = handle.run_blocking(|partition| partition.log.complete_reindex(outcome))
     {
         warn!(partition = %handle.name, %error, "cannot rebuild an index");
     }
-    if let Some(job) = flush {
-        run_sync(handle, job);
-    }
     if let Some(Err(error)) = delete.map(|job| job.run()) {
         warn!(partition = %handle.name, %error, "cannot remove deleted segments");
     }
+    is_flush_due
 }
