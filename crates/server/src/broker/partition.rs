@@ -21,8 +21,6 @@ mod verification;
 mod waiters;
 mod write;
 
-#[cfg(test)]
-pub use append::StagedAppend;
 pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket};
 pub use follower::FollowerWrites;
 pub use follower_task::{Correction, FollowError, FollowerLog, FollowerTask, Replicated};
@@ -32,9 +30,7 @@ pub use read::{Read, ReadBudget, Subscription};
 pub use registry::{Partitions, TopicRef};
 #[cfg(test)]
 pub(crate) use replica::tests;
-pub use replica::{
-    IsrChangeSink, Partition, PartitionHandle, ReplicaContext, Shard, ShardState, Syncer, Work,
-};
+pub use replica::{IsrChangeSink, Partition, PartitionHandle, ReplicaContext, Shard, ShardState, Syncer};
 pub use settings::{Side, TopicSettings};
 pub use shard::Slot;
 pub use table::{PartitionTable, TopicPartitions};

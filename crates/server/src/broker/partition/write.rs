@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_model::Millis;
 use ottla_record::ValidBatch;
+use ottla_replication::FollowerFetch;
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
@@ -28,6 +29,13 @@ impl PartitionHandle {
     ) -> &Arc<Shard> {
         let append = StagedAppend { batch, acks, deadline, completion };
         self.shard.push(Work::Append { slot: self.slot, append });
+        &self.shard
+    }
+
+    /// Queues a follower's fetch position, which may commit appends. The caller must enter the returned shard.
+    #[must_use = "the position has no effect until its shard is entered"]
+    pub fn fetched(&self, fetch: FollowerFetch) -> &Arc<Shard> {
+        self.shard.push(Work::Fetched { slot: self.slot, fetch });
         &self.shard
     }
 

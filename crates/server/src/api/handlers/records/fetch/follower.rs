@@ -17,7 +17,7 @@ use crate::api::long_poll::Wait;
 use crate::api::response::Reply;
 use crate::broker::Broker;
 use crate::broker::fetch_session::{Reread, SessionPartition};
-use crate::broker::partition::{PartitionHandle, ShardSet, Side, Slot, Waiter, Work};
+use crate::broker::partition::{PartitionHandle, ShardSet, Side, Slot, Waiter};
 
 /// A fetch has a fixed cost regardless of its size. A follower that just received this many bytes therefore waits for
 /// as many again, for at most `COLLECT_TIME`. A producer that writes less before it waits for an acknowledgement never
@@ -101,8 +101,7 @@ impl Follower<'_> {
             offset: Offset(request.fetch_offset),
             log_start: Offset(request.log_start_offset),
         };
-        handle.shard.push(Work::Fetched { slot: handle.slot, fetch });
-        self.shards.insert(&handle.shard);
+        self.shards.insert(handle.fetched(fetch));
         reported_to
     }
 
