@@ -1,11 +1,14 @@
 //! The outcomes of a request: a response, or the end of the connection.
 
+use std::any::Any;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_protocol::api::fetch::FetchResponse;
+use ottla_protocol::api::produce::ProduceResponse;
 use ottla_protocol::{
-    ApiKey, DecodeError, Decoder, EncodeError, EncodeErrorKind, Encoder, Message, ResponseHeader, Segment,
-    encode_response,
+    ApiKey, DecodeError, Decoder, EncodeError, EncodeErrorKind, Encoder, Message, Records, ResponseHeader,
+    Segment, encode_response,
 };
 use ottla_transport::{FileRange, Outgoing};
 use thiserror::Error;
@@ -17,6 +20,9 @@ use super::throttle_time;
 pub const RESPONSE_BYTES_MAX: usize = 192 << 20;
 /// The memory of a response besides its bytes: the spare room of its buffer, and its entry in the send queue.
 const RESPONSE_OVERHEAD_BYTES: usize = 256;
+
+/// Records up to this size are copied into a Fetch response, which costs less than sending two more segments.
+const COPIED_RECORDS_BYTES_MAX: usize = 4096;
 
 /// The result of a handler: a response message, and the file ranges that its external records refer to by index.
 pub struct Reply<M> {
@@ -119,7 +125,7 @@ pub struct EncodedResponse {
 impl EncodedResponse {
     /// Encodes a response with its frame length and header.
     pub(super) fn new<M: Message>(context: &RequestContext, reply: Reply<M>) -> Result<Self, Rejected> {
-        let mut e = Self::encoder(context)?;
+        let mut e = Self::with_header(frame_for(&reply.message), context)?;
         match reply.message.encode(&mut e, context.api_version) {
             Err(error) if error.kind() == EncodeErrorKind::TooLong && e.len() > RESPONSE_BYTES_MAX => {
                 return Err(OverLimit::ResponseBytes { limit: RESPONSE_BYTES_MAX }.into());
@@ -147,7 +153,10 @@ impl EncodedResponse {
 
     /// Starts a response frame with its header. The caller encodes the body and calls [`Self::finish`].
     pub(super) fn encoder(context: &RequestContext) -> Result<Encoder, EncodeError> {
-        let mut e = Encoder::frame();
+        Self::with_header(Encoder::frame(), context)
+    }
+
+    fn with_header(mut e: Encoder, context: &RequestContext) -> Result<Encoder, EncodeError> {
         e.limit_buffer(RESPONSE_BYTES_MAX);
         let header = ResponseHeader { correlation_id: context.correlation_id };
         header.encode(&mut e, context.api_key.response_header_version(context.api_version))?;
@@ -207,4 +216,23 @@ impl EncodedResponse {
             }
         }
     }
+}
+
+/// Starts the frame of a response. That of a Fetch or Produce response does not have to grow for its partitions.
+fn frame_for(message: &dyn Any) -> Encoder {
+    /// At least the usual size of a header, a topic without its name, or a partition without its records.
+    const ENTRY_BYTES: usize = 42;
+    let entries = |name: &[u8], partitions: usize| name.len() + (1 + partitions) * ENTRY_BYTES;
+    let bytes: usize = if let Some(FetchResponse { responses, .. }) = message.downcast_ref() {
+        let copied = responses.iter().flat_map(|topic| &topic.partitions).map(|data| match &data.records {
+            Some(Records::Bytes(bytes)) if bytes.len() <= COPIED_RECORDS_BYTES_MAX => bytes.len(),
+            _ => 0,
+        });
+        responses.iter().map(|it| entries(it.topic.as_bytes(), it.partitions.len())).chain(copied).sum()
+    } else if let Some(ProduceResponse { responses, .. }) = message.downcast_ref() {
+        responses.iter().map(|it| entries(it.name.as_bytes(), it.partition_responses.len())).sum()
+    } else {
+        return Encoder::frame();
+    };
+    Encoder::sized_frame(ENTRY_BYTES + bytes, COPIED_RECORDS_BYTES_MAX)
 }

@@ -60,6 +60,7 @@ pub struct Encoder {
     /// Inside a tagged field, whose size is only known afterwards: everything is copied.
     copying: bool,
     buffer_bytes_max: usize,
+    copied_bytes_max: usize,
 }
 
 impl Encoder {
@@ -82,6 +83,7 @@ impl Encoder {
             flexible: false,
             copying: false,
             buffer_bytes_max: usize::MAX,
+            copied_bytes_max: COPIED_BYTES_MAX,
         }
     }
 
@@ -101,7 +103,13 @@ impl Encoder {
 
     /// Starts a frame: its length is filled in by [`Encoder::finish_frame`].
     pub fn frame() -> Self {
-        let mut encoder = Self::new();
+        Self::sized_frame(256, COPIED_BYTES_MAX)
+    }
+
+    /// As [`Encoder::frame`], for a message of a known size. Payloads of up to `copied_bytes_max` are copied into a
+    /// buffer of `capacity` bytes.
+    pub fn sized_frame(capacity: usize, copied_bytes_max: usize) -> Self {
+        let mut encoder = Self { copied_bytes_max, ..Self::with_capacity(capacity) };
         encoder.raw(&[0; FRAME_LENGTH_BYTES]);
         encoder
     }
@@ -116,10 +124,14 @@ impl Encoder {
     }
 
     pub fn finish(mut self) -> Vec<Segment> {
-        self.end_run();
         if self.pieces.is_empty() {
-            return Vec::new();
+            return if self.buffer.is_empty() {
+                Vec::new()
+            } else {
+                vec![Segment::Bytes(self.buffer.into())]
+            };
         }
+        self.end_run();
         let buffer = Bytes::from(self.buffer);
         let segment = |piece| match piece {
             Piece::Run(range) => Segment::Bytes(buffer.slice(range)),
@@ -199,7 +211,7 @@ impl Encoder {
 
     /// Writes bytes without a length prefix. A large payload becomes a separate segment.
     pub fn payload(&mut self, bytes: &Bytes) {
-        if bytes.len() <= COPIED_BYTES_MAX || self.copying {
+        if bytes.len() <= self.copied_bytes_max || self.copying {
             self.raw(bytes);
         } else {
             self.end_run();
@@ -341,7 +353,7 @@ impl Encoder {
         let size = u32::try_from(self.buffer.len() - start)
             .map_err(|_| EncodeError::new(EncodeErrorKind::TooLong))?;
         let (bytes, len) = uvarint_bytes(size);
-        self.buffer.splice(start..start, bytes.into_iter().take(len));
+        bytes.into_iter().take(len).rev().for_each(|byte| self.buffer.insert(start, byte));
         Ok(())
     }
 
