@@ -7,6 +7,8 @@ mod contents;
 mod debian;
 mod image;
 mod licences;
+mod pgo;
+mod training;
 mod tree;
 
 use std::fs;
@@ -28,6 +30,9 @@ pub struct Args {
     /// Package this `ottla` instead of building the static one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
+    /// Optimise the binary with a profile of a training run; needs llvm-profdata of rustc's LLVM version
+    #[arg(long, conflicts_with = "binary")]
+    pgo: bool,
     /// The directory for the packages and SHA256SUMS [default: target/packages]
     #[arg(long, value_name = "DIRECTORY")]
     output: Option<PathBuf>,
@@ -54,11 +59,16 @@ pub fn run(args: &Args) -> Result<()> {
     let kinds =
         if args.kinds.is_empty() { &[Kind::Tarball, Kind::Deb, Kind::Image] } else { &args.kinds[..] };
     let needs = kinds.iter().flat_map(|kind| kind.needs()).chain(binary::NEEDS);
+    let needs = needs.chain(args.pgo.then_some(&Prerequisite::Program("openssl")));
     let missing: Vec<_> = needs.filter(|need| !need.is_met()).map(|need| need.name()).collect();
     ensure!(missing.is_empty(), "this machine lacks {}", missing.join(", "));
 
     let scratch = tempfile::tempdir().context("create a temporary directory")?;
-    let path = args.binary.clone().map_or_else(binary::build_static, Ok)?;
+    let path = match &args.binary {
+        Some(path) => path.clone(),
+        None if args.pgo => pgo::build(scratch.path())?,
+        None => binary::build_static(None)?,
+    };
     let contents = Contents::of(Binary::strip(&path, scratch.path())?, scratch.path())?;
     let output = args.output.clone().unwrap_or_else(|| command::built("packages"));
     fs::create_dir_all(&output).with_context(|| format!("create {}", output.display()))?;

@@ -11,8 +11,9 @@ use crate::command::{self, cargo};
 
 pub const NEEDS: &[Prerequisite] = &[Program("cc"), Program("strip"), Program("ldd")];
 
-/// Builds `ottla` with the `dist` profile and a static glibc, and returns its path.
-pub fn build_static() -> Result<PathBuf> {
+/// Builds `ottla` with the `dist` profile and a static glibc, and returns its path. `option` is a further option
+/// of rustc for all its crates.
+pub fn build_static(option: Option<&str>) -> Result<PathBuf> {
     let source = command::root().join("packaging/static_nss.c");
     // Cargo links again when an argument changes, but not when the content of an object file does.
     let hash = super::tree::sha256(&super::tree::read(&source)?);
@@ -21,9 +22,25 @@ pub fn build_static() -> Result<PathBuf> {
     let options = ["-c", "-fPIC", "-O2", "-Wall", "-Wextra", "-Werror", "-o"];
     command::run(Command::new("cc").args(options).arg(&object).arg(source))?;
     // Only the final link needs these options. Build scripts and macros cannot be built with them.
-    let mut build = cargo("rustc --locked --profile dist --package ottla-cli --bin ottla --");
+    let mut build = cargo("rustc --locked --profile dist --package ottla-cli --bin ottla");
+    let mut path = "dist/ottla".to_owned();
+    if let Some(option) = option {
+        // With an explicit target, the options do not apply to build scripts and macros.
+        let (host, inherited) = (rustc_version("host")?, std::env::var("RUSTFLAGS").unwrap_or_default());
+        let options = Vec::from_iter(inherited.split_whitespace().chain([option])).join("\x1f");
+        build.args(["--target", &host]).env("CARGO_ENCODED_RUSTFLAGS", options);
+        path = format!("{host}/{path}");
+    }
+    build.arg("--");
     command::run(build.arg("-Ctarget-feature=+crt-static").arg(format!("-Clink-arg={}", object.display())))?;
-    Ok(command::built("dist/ottla"))
+    Ok(command::built(&path))
+}
+
+/// Returns a field of `rustc -vV`.
+pub fn rustc_version(field: &str) -> Result<String> {
+    let text = command::stdout(Command::new("rustc").arg("-vV"))?;
+    let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(": "));
+    Ok(value.with_context(|| format!("`rustc -vV` does not print its {field}"))?.to_owned())
 }
 
 /// A stripped copy of `ottla`.
