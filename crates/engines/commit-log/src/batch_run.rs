@@ -66,6 +66,7 @@ impl LogView {
             part: Some(self.part_of(&segment, offsets.start, positions)),
             size_bytes: len,
             found_bytes: len,
+            is_recent: false,
             base_offset: Some(offsets.start),
             upper_bound: offsets.end,
         };

@@ -13,9 +13,9 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use ottla_model::{Millis, Offset, ProducerId};
 use ottla_record::BatchHeader;
@@ -152,6 +152,8 @@ pub struct SparseIndex<E> {
     file: Arc<FileHandle>,
     state: RwLock<State<E>>,
     is_damaged: AtomicBool,
+    /// The entry that the last search in the file found. It is only a hint, and may be past the end.
+    last_found: AtomicUsize,
 }
 
 #[derive(Debug)]
@@ -174,7 +176,13 @@ impl<E: IndexEntry> SparseIndex<E> {
         let flushed = (file_bytes / E::BYTES as u64) as usize;
         let state =
             State { flushed, pending: Vec::new(), last_flushed: None, unsynced: false, truncated: false };
-        Self { base_offset, file, state: RwLock::new(state), is_damaged: AtomicBool::new(false) }
+        Self {
+            base_offset,
+            file,
+            state: RwLock::new(state),
+            is_damaged: AtomicBool::new(false),
+            last_found: 0.into(),
+        }
     }
 
     pub(crate) fn file(&self) -> &Arc<FileHandle> {
@@ -338,6 +346,15 @@ impl<E: IndexEntry> SparseIndex<E> {
         let (mut low, mut high) = (0, state.flushed);
         // The reads may wait for the disk, and must not block an append. After a truncation they fail.
         drop(state);
+        // A consumer's next offset is usually less than a block after its previous one, which spares the bisection.
+        let hint = self.last_found.load(Ordering::Relaxed);
+        if high > per_block && hint < high {
+            let end = high.min(hint + per_block);
+            let (point, floor) = self.search_block(hint..end, &before)?;
+            if floor.is_some() && (point < end || end == high) {
+                return Ok((point, floor));
+            }
+        }
         while high - low > per_block {
             let middle = low + (high - low) / 2;
             match self.read_entries(middle, 1)?.first() {
@@ -345,11 +362,21 @@ impl<E: IndexEntry> SparseIndex<E> {
                 _ => high = middle,
             }
         }
-        let block = self.read_entries(low, high - low)?;
+        self.search_block(low..high, before)
+    }
+
+    /// As [`Self::search`], among `entries` of the file, with one read.
+    fn search_block(
+        &self,
+        entries: Range<usize>,
+        before: impl Fn(&E) -> bool,
+    ) -> io::Result<(usize, Option<E>)> {
+        let (low, block) = (entries.start, self.read_entries(entries.start, entries.len())?);
         if !block.is_sorted_by(E::precedes) {
             self.mark_damaged();
         }
         let point = block.partition_point(before);
+        self.last_found.store(low + point.saturating_sub(1), Ordering::Relaxed);
         Ok((low + point, point.checked_sub(1).and_then(|at| block.get(at)).copied()))
     }
 
@@ -426,7 +453,12 @@ mod tests {
         for n in 0..2000u32 {
             index.push(OffsetEntry { offset: Offset(100 + i64::from(n) * 10), position: n * 7 }).unwrap();
         }
-        for target in [0, 99, 100, 101, 109, 110, 5000, 10_335, 10_340, 15_355, 20_090, 20_099, 1 << 40] {
+        // Steps of every size lead forwards and back, into and out of the block after the last result.
+        let steps = (0..3_000).map(|n| n * n % 20_200);
+        for target in [0, 99, 100, 101, 109, 110, 5000, 10_335, 10_340, 15_355, 20_090, 20_099, 1 << 40]
+            .into_iter()
+            .chain(steps)
+        {
             let floor = index.floor(|entry| entry.offset <= Offset(target)).unwrap();
             let expected = (target >= 100).then(|| ((target - 100) / 10).min(1999));
             assert_eq!(floor.map(|entry| i64::from(entry.position)), expected.map(|n| n * 7), "{target}");

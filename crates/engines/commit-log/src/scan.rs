@@ -213,6 +213,8 @@ impl BatchScan {
         self.used = 0;
         let wanted = match self.walk {
             Walk::Headers if self.large => HEADER_BYTES,
+            // A search from an index entry usually ends within one index interval.
+            Walk::Headers if self.chunk.is_empty() => LARGE_BATCH_BYTES + HEADER_BYTES,
             Walk::Headers => HEADER_CHUNK_BYTES,
             Walk::Bodies => BODY_CHUNK_BYTES,
         };

@@ -22,6 +22,9 @@ use crate::index::AbortedTxn;
 use crate::segment::{Segment, holder};
 use crate::tail::Tail;
 
+/// How far from the log's end bytes count as recent, unless they are old enough to have been synced.
+const RECENT_BYTES: u64 = 8 << 20;
+
 /// The published state of one log. It shows offsets and sizes; a [`LogView`] also reads records.
 ///
 /// Between two calls of the writer, `log_start <= last_stable <= high_watermark <= log_end`. A reader loads the
@@ -82,6 +85,8 @@ pub enum FirstBatch {
 #[derive(Debug, Default)]
 pub struct ReadPlan {
     pub part: Option<ReadPart>,
+    /// Whether the part was written so recently that it is surely in the page cache.
+    pub is_recent: bool,
     /// The size of the part.
     pub size_bytes: usize,
     /// The bytes found within the limit: `size_bytes` plus the start of an incomplete batch that was left out. This
@@ -340,6 +345,8 @@ impl LogView {
             upper_bound: request.upper_bound,
             size_bytes: size,
             found_bytes: found,
+            is_recent: tail.end_position - batch.position <= RECENT_BYTES
+                && batch.base_offset >= self.recovery_point(),
             part: None,
         };
         if size > 0 {
@@ -372,6 +379,7 @@ impl LogView {
             upper_bound: upper_bound.min(request.upper_bound),
             size_bytes: len,
             found_bytes: len,
+            is_recent: false,
             part: None,
         };
         if len > 0 {

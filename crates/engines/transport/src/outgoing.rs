@@ -18,6 +18,11 @@ pub trait FileSource: Send + Sync + Debug {
     /// Reads at most `buf.len()` bytes. Returns 0 at or past the end of the file.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 
+    /// Returns whether the range is known to be in the page cache, so that it need not be probed.
+    fn is_cached(&self) -> bool {
+        false
+    }
+
     /// Reads at least one byte from the page cache. Otherwise fails with `WouldBlock`, or with `Unsupported` if the
     /// system cannot tell.
     fn read_cached_at(&self, _buf: &mut [u8], _position: u64) -> io::Result<usize> {

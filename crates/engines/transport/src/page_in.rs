@@ -52,7 +52,7 @@ impl PageIn {
                 let probed = range.file.read_cached_at(&mut [0], range.position + at);
                 probed.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
             };
-            if (0..len).step_by(PROBE_STRIDE_BYTES).chain([len - 1]).any(is_cold) {
+            if !range.file.is_cached() && (0..len).step_by(PROBE_STRIDE_BYTES).chain([len - 1]).any(is_cold) {
                 return None;
             }
             self.checked_bytes = len;

@@ -19,7 +19,8 @@ impl Files {
             None => Records::EMPTY,
             Some(ReadPart::Memory(bytes)) => Records::Bytes(bytes),
             Some(ReadPart::File { file, position, len }) => {
-                self.0.push(FileRange { file: Arc::new(LogFile(file)), position, len: len as u64 });
+                let file = Arc::new(LogFile { file, is_recent: plan.is_recent });
+                self.0.push(FileRange { file, position, len: len as u64 });
                 Records::External { len: len as u32, id: self.0.len() as u32 - 1 }
             }
         }
@@ -28,21 +29,28 @@ impl Files {
 
 /// A log file from which the transport sends. A response that waits for a slow consumer holds no descriptor.
 #[derive(Debug)]
-struct LogFile(Arc<FileHandle>);
+struct LogFile {
+    file: Arc<FileHandle>,
+    is_recent: bool,
+}
 
 impl FileSource for LogFile {
     fn with_fd(&self, send: &mut SendFromFd<'_>) -> Option<io::Result<usize>> {
-        match self.0.get() {
+        match self.file.get() {
             Ok(file) => file.as_fd().map(send),
             Err(error) => Some(Err(error)),
         }
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.0.get()?.read_at(buf, position)
+        self.file.get()?.read_at(buf, position)
+    }
+
+    fn is_cached(&self) -> bool {
+        self.is_recent
     }
 
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.0.get()?.read_cached_at(buf, position)
+        self.file.get()?.read_cached_at(buf, position)
     }
 }
