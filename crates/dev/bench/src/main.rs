@@ -71,7 +71,13 @@ fn main() -> Result<()> {
         Some(client::COMMAND) => return client::load(arguments),
         _ => {}
     }
-    let options = Options::parse();
+    let mut options = Options::parse();
+    // Earlier releases took saved figures in this option.
+    if let Some(saved) =
+        options.baseline.take_if(|path| std::fs::read(path).is_ok_and(|it| it.starts_with(b"{")))
+    {
+        options.saved = Some(saved);
+    }
     if options.list {
         cells::selected(&options).iter().for_each(|cell| println!("{}", cell.name));
         return Ok(());
