@@ -16,6 +16,7 @@ use ottla_auth::quota::{Quota, Rate, TokenBucket, Window};
 use ottla_metadata::ClientQuotasImage;
 use ottla_metadata::configs::Layers;
 use ottla_model::Millis;
+use ottla_protocol::Str;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_runtime::clock;
 use tokio::sync::{Mutex, MutexGuard};
@@ -28,16 +29,16 @@ use crate::counters::{Throttled, Usage};
 /// The microseconds per second that one unit of `request_percentage` allows.
 const MICROS_PER_PERCENT: f64 = 10_000.0;
 
-/// The names by which a client's quotas are chosen.
+/// The names by which a client's quotas are chosen. Reading a [`Str`] scans it, so that waits until a quota exists.
 #[derive(Clone, Copy, Debug)]
 pub struct Client<'a> {
-    user: &'a str,
-    client_id: &'a str,
+    user: &'a Str,
+    client_id: Option<&'a Str>,
 }
 
 impl<'a> Client<'a> {
-    pub fn new(principal: &'a DefaultPrincipalData, client_id: Option<&'a str>) -> Self {
-        Self { user: &principal.name, client_id: client_id.unwrap_or_default() }
+    pub fn new(principal: &'a DefaultPrincipalData, client_id: Option<&'a Str>) -> Self {
+        Self { user: &principal.name, client_id }
     }
 }
 
@@ -109,7 +110,9 @@ impl ClientQuotas {
     }
 
     fn find<'a>(&self, kind: Kind, client: Client<'a>) -> Option<Quota<'a>> {
-        self.limits(kind).then(|| self.limits.load().of_clients(kind).find(client.user, client.client_id))?
+        self.limits(kind).then(|| {
+            self.limits.load().of_clients(kind).find(client.user, client.client_id.map_or("", Str::as_str))
+        })?
     }
 
     /// Calls `measure` with the client's rate, its limit and the time, if the client has a quota of this kind.

@@ -1,6 +1,7 @@
 //! An async interface to a connection that one task owns. Nodes use it for requests to other nodes.
 
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use ottla_protocol::{
     AnyMessage, ApiKey, Request, decode_any_response, decode_response, encode_any_request, encode_request,
 };
 use ottla_transport::BufferPool;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, Sleep, sleep};
 
 use crate::connection::{Completed, Connection, Expect};
 use crate::error::RpcError;
@@ -22,6 +23,8 @@ use crate::network::{NodeAddress, RpcNetwork};
 pub struct NodeClient {
     connection: Connection<()>,
     request_timeout: Duration,
+    /// Stays registered between responses, because postponing a timer does not lock the timer wheel.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl NodeClient {
@@ -35,7 +38,7 @@ impl NodeClient {
     ) -> Result<Self, RpcError> {
         let connection =
             connect(network, address, client_id.into(), SetupTimeout::PerStep(request_timeout)).await?;
-        Ok(Self { connection, request_timeout })
+        Ok(Self { connection, request_timeout, timer: None })
     }
 
     /// Returns the peer's ApiVersions response: its API keys, versions and features.
@@ -61,6 +64,7 @@ impl NodeClient {
     /// Takes further buffers from `pool`, and receives the socket's events on the current runtime.
     pub fn move_here(&mut self, pool: &Arc<BufferPool>) {
         self.connection.channel.socket.move_here(pool);
+        self.timer = None;
     }
 
     /// Queues a request in the highest common version. Responses arrive in request order.
@@ -128,8 +132,15 @@ impl NodeClient {
     async fn next_response(&mut self) -> Result<Completed<()>, RpcError> {
         let pause = self.connection.throttled_until().map_or(Duration::ZERO, |until| until - Instant::now());
         let limit = self.request_timeout.saturating_add(pause);
-        let response = timeout(limit, poll_fn(|cx| self.connection.poll_response(cx))).await;
-        response.map_err(|_| RpcError::TimedOut(self.request_timeout))?
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(limit)));
+        if let Some(deadline) = Instant::now().checked_add(limit) {
+            timer.as_mut().reset(deadline);
+        }
+        poll_fn(|cx| match self.connection.poll_response(cx) {
+            Poll::Pending => timer.as_mut().poll(cx).map(|()| Err(RpcError::TimedOut(self.request_timeout))),
+            response => response,
+        })
+        .await
     }
 }
 
@@ -143,7 +154,7 @@ mod tests {
 
     async fn client(request_timeout: Duration) -> (NodeClient, Peer) {
         let (connection, peer) = Listener::established().await;
-        (NodeClient { connection, request_timeout }, peer)
+        (NodeClient { connection, request_timeout, timer: None }, peer)
     }
 
     #[tokio::test]

@@ -36,7 +36,7 @@ pub struct RequestContext {
 impl RequestContext {
     /// Returns the names that select the sender's quotas.
     pub(crate) fn client(&self) -> Client<'_> {
-        Client::new(&self.principal, self.client_id.as_deref())
+        Client::new(&self.principal, self.client_id.as_ref())
     }
 
     /// Returns the client's address as Apache Kafka writes it into group metadata, such as `/127.0.0.1`.

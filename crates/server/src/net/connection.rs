@@ -182,9 +182,9 @@ impl Session<'_> {
                     }
                     if mem::take(&mut is_active) {
                         last_active = Instant::now();
-                        let next_check = last_active + PROGRESS_INTERVAL;
-                        if self.connection.is_in_large_frame() && idle_check.deadline() > next_check {
-                            idle_check.as_mut().reset(next_check);
+                        let next_check = || last_active + PROGRESS_INTERVAL;
+                        if self.connection.is_in_large_frame() && idle_check.deadline() > next_check() {
+                            idle_check.as_mut().reset(next_check());
                         }
                     }
                     if let Some(until) =
