@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_commit_log::FirstBatch;
 use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_model::{NodeId, Offset, Uuid};
 use ottla_rpc::RpcNetwork;
@@ -560,8 +559,7 @@ fn content(node: &Node, topic: Uuid, partition: i32) -> Result<Bytes, String> {
     let (mut at, end) = (view.log_start_offset(), view.log_end_offset());
     let mut content = Vec::new();
     while at < end {
-        let plan = view.read(at, end, 1 << 20, FirstBatch::Whole).map_err(|error| error.to_string())?;
-        let bytes = plan.to_bytes().map_err(|error| error.to_string())?;
+        let bytes = handle.read_bytes(at, 1 << 20).map_err(|error| error.to_string())?;
         let mut next = at;
         for batch in ottla_record::Batches::new(bytes.clone()) {
             next = Offset(batch.map_err(|error| error.to_string())?.header.last_offset().0 + 1);

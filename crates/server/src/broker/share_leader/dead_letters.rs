@@ -131,8 +131,7 @@ impl DeadLetterWriter {
         let Some(destination) = self.destination(&image, topic, source.name.partition)? else {
             return Err(self.create(topic).await.into());
         };
-        let originals =
-            group.config().copies_dead_letters.then(|| Originals { source: &source, batch: None });
+        let originals = group.config().copies_dead_letters.then(|| Originals { source, batch: None });
         let batch = loops::run_long_here(|| {
             build_batch(&group.id, source, letters, originals, destination.bytes_max)
         })?;

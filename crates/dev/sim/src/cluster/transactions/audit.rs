@@ -108,5 +108,6 @@ pub fn read_replicas(world: &World, history: &mut History) -> Result<(), String>
 pub fn view(world: &World, host: i32, partition: Partition) -> Result<LogView, String> {
     let node = world.hosts[host as usize - 1].node().ok_or_else(|| format!("host {host} is down"))?;
     let handle = node.broker().partitions.by_name(partition.topic, partition.index);
-    Ok(handle.map_err(|code| format!("{partition} on host {host}: {}", code.name()))?.view().clone())
+    let handle = handle.map_err(|code| format!("{partition} on host {host}: {}", code.name()))?;
+    handle.run_blocking(|it| it.log.view()).ok_or_else(|| format!("{partition} has left host {host}"))
 }

@@ -67,7 +67,7 @@ impl TransactionTamper {
         let wanted = topic.partitions.first()?;
         let handle = node(&self.life)?.broker().partitions.by_id(topic.topic_id, wanted.partition).ok()?;
         handle.check_leader_epoch(LeaderEpoch(wanted.current_leader_epoch)).ok()?;
-        let view = handle.view();
+        let view = &handle.run_blocking(|it| it.log.view())?;
         let mut stable = view.last_stable_offset();
         if self.planted_bug == PlantedBug::ForgetOpenTransactions && stable < handle.epoch_start() {
             stable = handle.epoch_start().min(view.high_watermark());
