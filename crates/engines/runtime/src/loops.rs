@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::RecvTimeoutError;
@@ -57,6 +57,10 @@ pub fn is_one_thread(runtime: &Handle) -> bool {
 /// Starts a loop. Must be called inside a runtime, on which the loop may spawn tasks. The loop may await channels and
 /// [`receive`], but not timers.
 pub fn spawn(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<Loop> {
+    spawn_boxed(name, Box::pin(work))
+}
+
+fn spawn_boxed(name: &str, work: Pin<Box<dyn Future<Output = ()> + Send>>) -> io::Result<Loop> {
     let (end, ended) = oneshot::channel();
     let work = async move {
         work.await;

@@ -7,6 +7,7 @@
 //! Invariants: a partition's log is written only inside its shard. Work runs in the order in which it was queued. After
 //! every drain, all staged batches have been written and their waiters notified.
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -150,11 +151,16 @@ impl<P: ShardedPartition> Shard<P> {
         self: &Arc<Self>,
         task: impl FnOnce(&mut ShardState<P>) -> T + Send + 'static,
     ) -> T {
-        let (done, result) = mpsc::sync_channel(1);
+        // One type of channel for all callers, because each type compiles to thousands of lines.
+        let (done, result) = mpsc::sync_channel::<Box<dyn Any + Send>>(1);
         self.submit(move |state| {
-            let _ = done.send(task(state));
+            let _ = done.send(Box::new(task(state)));
         });
-        result.recv().expect("a shard runs every task that was pushed")
+        *result
+            .recv()
+            .ok()
+            .and_then(|it| it.downcast().ok())
+            .expect("a shard runs every task that was pushed")
     }
 
     /// Queues `task` in the shard without waiting for it.
