@@ -1,19 +1,13 @@
 //! Runs calls that are usually fast but occasionally block on a disk.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
 /// A call that takes longer than this waited for a disk. Copying memory is faster.
-const SLOW_NS: i64 = 11_000_000;
-
-/// Linux's coarse clock ticks at least every 10 ms, and costs a fraction of the precise one.
-#[cfg(target_os = "linux")]
-const CLOCK: ClockId = ClockId::MonotonicCoarse;
-#[cfg(not(target_os = "linux"))]
-const CLOCK: ClockId = ClockId::Monotonic;
+const SLOW: Duration = Duration::from_millis(10);
 
 /// Runs calls on the task's own thread. After a slow call, later calls first hand the thread's other tasks to another
 /// worker, until a call is fast again. A stalled disk then delays only the tasks that need it.
@@ -31,18 +25,22 @@ impl Stalls {
 
     /// Runs `work`, which may block, and returns its result. In a single-threaded runtime it blocks the runtime.
     pub fn call<T>(&self, work: impl FnOnce() -> T) -> T {
-        let began = clock_gettime(CLOCK);
+        self.call_at(Instant::now(), work).0
+    }
+
+    /// As [`Self::call`], for a caller that has just read the clock. Also returns when the call ended.
+    #[inline]
+    pub fn call_at<T>(&self, began: Instant, work: impl FnOnce() -> T) -> (T, Instant) {
         let result = match self.is_slow() {
             true => block_in_place(work),
             false => work(),
         };
-        let ended = clock_gettime(CLOCK);
-        let is_slow =
-            (ended.tv_sec - began.tv_sec) * 1_000_000_000 + (ended.tv_nsec - began.tv_nsec) > SLOW_NS;
+        let ended = Instant::now();
+        let is_slow = ended > began + SLOW;
         if self.is_slow.load(Ordering::Relaxed) != is_slow {
             self.is_slow.store(is_slow, Ordering::Relaxed);
         }
-        result
+        (result, ended)
     }
 }
 
@@ -53,7 +51,6 @@ fn has_other_threads() -> bool {
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
-    use std::time::Duration;
 
     use super::*;
 
@@ -63,7 +60,7 @@ mod tests {
             let stalls = Stalls::default();
             // Simulates a stalled disk: nothing is sent on this channel.
             let (_disk, wakes) = mpsc::channel::<()>();
-            stalls.call(|| wakes.recv_timeout(Duration::from_nanos(3 * SLOW_NS as u64)).unwrap_err());
+            stalls.call(|| wakes.recv_timeout(2 * SLOW).unwrap_err());
             let (other_task, went_on) = mpsc::channel();
             tokio::spawn(async move { other_task.send(()) });
             // The other task is queued on this worker, which is the only one.

@@ -85,7 +85,7 @@ pub struct PartitionHandle {
 }
 
 impl PartitionHandle {
-    /// Returns the offsets and sizes of the log. Its records are available only through [`Self::read`] and its variants.
+    /// Returns the offsets and sizes of the log. Only [`Self::read`] and its variants return records.
     pub fn view(&self) -> &LogStatus {
         &self.view
     }

@@ -10,7 +10,7 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_model::{ErrorCode, Millis};
 use ottla_replication::FollowerFetch;
@@ -47,6 +47,8 @@ pub trait ShardedPartition: Send + 'static {
 pub(super) struct Now {
     wall: Millis,
     steady: Millis,
+    /// The real time, for the detection of stalls.
+    instant: Instant,
 }
 
 /// The index of a partition in its shard.
@@ -117,9 +119,14 @@ impl<P: ShardedPartition> Shard<P> {
         while let Some(mut state) = self.state.try_lock() {
             std::mem::swap(&mut *self.queue.lock(), &mut state.batch);
             if !state.batch.is_empty() {
-                let began = now.take().unwrap_or_else(|| Now { wall: clock::now(), steady: clock::steady() });
-                done += self.stalls.call(|| state.run(began));
-                *now = (!self.stalls.is_slow()).then_some(began);
+                let began = now.take().unwrap_or_else(|| Now {
+                    wall: clock::now(),
+                    steady: clock::steady(),
+                    instant: Instant::now(),
+                });
+                let (count, instant) = self.stalls.call_at(began.instant, || state.run(began));
+                done += count;
+                *now = (!self.stalls.is_slow()).then_some(Now { instant, ..began });
             }
             drop(state);
             if self.queue.lock().is_empty() {
@@ -185,7 +192,7 @@ impl<P: ShardedPartition> Shard<P> {
 }
 
 impl<P: ShardedPartition> ShardState<P> {
-    fn run(&mut self, Now { wall: now, steady }: Now) -> usize {
+    fn run(&mut self, Now { wall: now, steady, .. }: Now) -> usize {
         let mut batch = std::mem::take(&mut self.batch);
         let count = batch.len();
         while let Some(work) = batch.pop_front() {
