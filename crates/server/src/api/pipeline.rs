@@ -119,7 +119,7 @@ pub fn is_from_node(listener: &ListenerContext, admission: Admission, context: &
 pub async fn handle(
     listener: &ListenerContext,
     admission: Admission,
-    context: RequestContext,
+    context: &RequestContext,
     body: Decoder,
 ) -> Result<EncodedResponse, Rejected> {
     let (action, limits, body) = match admission.0 {
@@ -127,7 +127,7 @@ pub async fn handle(
             if limits.placement == Placement::Inline && body.remaining() <= INLINE_BYTES_MAX =>
         {
             let body = stages::limit_inline(body, limits);
-            match table::call_handler(listener, listener.kind, &context, body, Placement::Inline).await {
+            match table::call_handler(listener, listener.kind, context, body, Placement::Inline).await {
                 Ok(response) => return Ok(response),
                 Err(Unhandled::Rejected(rejected)) => return Err(rejected),
                 Err(Unhandled::Large(body)) => (Ok(Route::Local), limits, body),
@@ -137,19 +137,22 @@ pub async fn handle(
         Verdict::Denied(error, limits) => (Err(error), limits, body),
         Verdict::TooManyBytes(limits) => {
             return limits::reject(
-                &context,
+                context,
                 OverLimit::Bytes { count: body.remaining(), limit: limits.bytes_max },
             );
         }
         Verdict::UnknownApiVersionsVersion => {
             let response = api_versions::unsupported_version(listener.kind);
-            return stages::respond(&RequestContext { api_version: 0, ..context }, response.into_reply());
+            return stages::respond(
+                &RequestContext { api_version: 0, ..context.clone() },
+                response.into_reply(),
+            );
         }
     };
     let capacity = listener.capacity();
     let is_large = limits.placement == Placement::Inline || body.remaining() > SMALL_BYTES_MAX;
     let threads = if is_large { &capacity.large_threads } else { &capacity.threads };
-    threads.run(Box::pin(handle_offloaded(listener, action, limits, &context, body))).await
+    threads.run(Box::pin(handle_offloaded(listener, action, limits, context, body))).await
 }
 
 /// Checks the entries of a request, waits for memory, and follows its route or reports why it is denied.
@@ -320,6 +323,6 @@ async fn run_all_stages(
         Some(Intervention::Respond(response)) => return Ok(EncodedResponse::from_bytes(response)),
     }
     let admission = admit(listener, &context, &body)?;
-    let response = Box::pin(handle(listener, admission, context, body)).await?;
+    let response = Box::pin(handle(listener, admission, &context, body)).await?;
     if drop_response { Err(Rejected::DroppedByHook) } else { Ok(response) }
 }

@@ -39,13 +39,23 @@ pub struct Session {
     free: Vec<u32>,
     /// Higher than the rank of every slot.
     next_rank: u64,
-    /// The slots that the next pass reads besides those listed with the waiter. It may have duplicates and free slots.
+    /// The slots that the next pass reads besides those listed with the waiter. Those that are not
+    /// [`SessionPartition::is_due`] are skipped.
     due: Vec<u32>,
-    /// The slots of the last pass in reading order, and whether its result includes them.
-    last_pass: Vec<(u32, bool)>,
+    /// The slots of the last pass in reading order.
+    last_pass: Vec<Visit>,
     /// The slots for a follower's next recheck.
     unsettled: Vec<u32>,
     recheck_at: Instant,
+}
+
+/// A slot in a pass.
+#[derive(Clone, Copy)]
+struct Visit {
+    rank: u64,
+    index: u32,
+    /// Whether the result of the pass includes it, or it has not been read yet. Either keeps it for the next pass.
+    is_reported: bool,
 }
 
 /// A topic as the request names it.
@@ -67,6 +77,8 @@ pub struct SessionPartition {
     rank: u64,
     /// The high watermark and log start offset that the client knows.
     sent: (i64, i64),
+    /// Whether the next pass reads the slot, which is then in [`Session::due`].
+    is_due: bool,
     /// Whether the slot is in [`Session::unsettled`].
     is_unsettled: bool,
     subscription: Option<Subscription>,
@@ -123,10 +135,17 @@ impl SessionPartition {
         waiter: &Arc<Waiter>,
     ) -> Result<(&PartitionHandle, &FetchPartition), ErrorCode> {
         if !self.handle().is_some_and(|it| it.leadership().epoch.is_some() && !it.view().is_offline()) {
-            self.subscription = None;
-            self.subscribe(partitions.find(self.topic.to_ref(), self.request.partition)?, waiter);
+            self.look_up(partitions, waiter)?;
         }
         Ok((self.handle().expect("the slot has just subscribed"), &self.request))
+    }
+
+    #[inline(never)]
+    fn look_up(&mut self, partitions: &Partitions, waiter: &Arc<Waiter>) -> Result<(), ErrorCode> {
+        self.subscription = None;
+        partitions
+            .find(self.topic.to_ref(), self.request.partition)
+            .map(|handle| self.subscribe(handle, waiter))
     }
 
     pub(super) fn subscribe(&mut self, handle: Arc<PartitionHandle>, waiter: &Arc<Waiter>) {
@@ -134,11 +153,20 @@ impl SessionPartition {
     }
 
     fn schedule(&mut self, reread: Reread, due: &mut Vec<u32>, unsettled: &mut Vec<u32>) {
+        let was_due = mem::replace(&mut self.is_due, reread == Reread::InNextPass);
         match reread {
-            Reread::InNextPass => due.push(self.index),
+            Reread::InNextPass if !was_due => due.push(self.index),
             Reread::AtRecheck if !mem::replace(&mut self.is_unsettled, true) => unsettled.push(self.index),
-            Reread::AtRecheck | Reread::Never => {}
+            _ => {}
         }
+    }
+
+    /// Returns whether the client has received all committed records of `handle`, and its offsets.
+    #[inline]
+    pub fn is_up_to_date(&self, handle: &PartitionHandle) -> bool {
+        let high_watermark = handle.view().high_watermark().0;
+        self.request.fetch_offset == high_watermark
+            && self.sent == (high_watermark, handle.log_start_offset().0)
     }
 
     /// Returns whether a response must include `data`.
@@ -202,14 +230,16 @@ impl Session {
         }
         for topic in request.topics {
             let (key, mut detached) = (key(topic.topic_id, topic.topic), None);
+            let topic_hash = self.hasher.hash_one(&key);
             for request in topic.partitions {
-                let hash = self.hasher.hash_one((&key, request.partition));
+                let hash = self.hasher.hash_one((topic_hash, request.partition));
                 let found = self.occupied.find(hash, holds(&self.slots, &key, request.partition)).copied();
                 let index =
                     found.unwrap_or_else(|| self.add(detached.get_or_insert_with(|| key.detached()), hash));
                 let partition = self.slots[index as usize].as_mut().expect("invariant: the slot is occupied");
                 partition.request = request;
-                if is_full || found.is_none() {
+                let is_new = is_full || found.is_none();
+                if is_new {
                     partition.rank = self.next_rank;
                     self.next_rank += 1;
                 }
@@ -218,7 +248,7 @@ impl Session {
                     (partition.noted_by, partition.sent) = (None, NOT_SENT);
                 }
                 let reread = named(partition, &self.waiter);
-                let reread = if found.is_some() { reread } else { Reread::InNextPass };
+                let reread = if is_new { Reread::InNextPass } else { reread };
                 partition.schedule(reread, &mut self.due, &mut self.unsettled);
             }
         }
@@ -237,6 +267,7 @@ impl Session {
             hash,
             rank: 0,
             sent: NOT_SENT,
+            is_due: false,
             is_unsettled: false,
             subscription: None,
         });
@@ -246,7 +277,7 @@ impl Session {
     }
 
     fn forget(&mut self, topic: &TopicKey, partition: i32) {
-        let hash = self.hasher.hash_one((topic, partition));
+        let hash = self.hasher.hash_one((self.hasher.hash_one(topic), partition));
         if let Ok(entry) = self.occupied.find_entry(hash, holds(&self.slots, topic, partition)) {
             let (index, _) = entry.remove();
             self.slots[index as usize] = None;
@@ -254,13 +285,32 @@ impl Session {
         }
     }
 
-    /// Makes the changed partitions due, and those of a recheck if it is time for one. Returns whether a change is
-    /// urgent.
-    pub fn take_changes(&mut self, now: Instant) -> bool {
+    /// Selects the partitions of a pass: those that are due or have changed, and those of a recheck if it is time for
+    /// one. Returns whether a change is urgent.
+    pub fn begin_pass(&mut self, now: Instant) -> bool {
         if now >= self.recheck_at {
             self.recheck(now);
         }
-        self.waiter.take(|listed| self.due.extend_from_slice(listed))
+        let Self { slots, due, .. } = self;
+        make_due(slots, due, self.last_pass.iter().filter(|it| it.is_reported).map(|it| it.index));
+        let is_urgent = self.waiter.take(|listed| make_due(slots, due, listed.iter().copied()));
+        self.last_pass.clear();
+        self.last_pass.reserve(due.len());
+        for &index in &*due {
+            if let Some(partition) = &mut slots[index as usize]
+                && mem::take(&mut partition.is_due)
+            {
+                self.last_pass.push(Visit { rank: partition.rank, index, is_reported: true });
+            }
+        }
+        due.clear();
+        self.last_pass.sort_unstable_by_key(|visit| visit.rank);
+        is_urgent
+    }
+
+    /// Returns whether the pass that has begun has no partition to read.
+    pub fn is_pass_empty(&self) -> bool {
+        self.last_pass.is_empty()
     }
 
     /// Returns whether the last pass has read every partition.
@@ -272,14 +322,14 @@ impl Session {
     pub fn recheck(&mut self, now: Instant) {
         if self.waiter.follower().is_none() {
             self.recheck_at = now + CONSUMER_RECHECK;
-            self.due.clear();
-            return self.due.extend(0..self.slots.len() as u32);
+            let all = 0..self.slots.len() as u32;
+            return make_due(&mut self.slots, &mut self.due, all);
         }
         self.recheck_at = now + FOLLOWER_RECHECK;
         for index in &self.unsettled {
             self.slots[*index as usize].iter_mut().for_each(|partition| partition.is_unsettled = false);
         }
-        self.due.append(&mut self.unsettled);
+        make_due(&mut self.slots, &mut self.due, self.unsettled.drain(..));
     }
 
     /// Ends the subscriptions of a consumer that has stopped fetching. Its next recheck renews them.
@@ -287,41 +337,31 @@ impl Session {
         self.slots.iter_mut().flatten().for_each(|partition| partition.subscription = None);
     }
 
-    /// Reads the partitions that are due, and returns those with something to report. They stay due until
+    /// Reads the selected partitions, and returns those with something to report. They stay due until
     /// [`Self::sent`].
     pub fn pass(
         &mut self,
         mut read: impl FnMut(&mut SessionPartition, &Arc<Waiter>) -> (PartitionData, Reread),
     ) -> Vec<FetchableTopicResponse> {
-        self.begin_pass();
         let (mut topics, mut last_reported) = (Vec::<FetchableTopicResponse>::new(), None);
         for at in 0..self.last_pass.len() {
-            let index = self.last_pass[at].0;
+            let index = self.last_pass[at].index;
             let Some(partition) = &mut self.slots[index as usize] else { continue };
             let (data, reread) = read(partition, &self.waiter);
             partition.schedule(reread, &mut self.due, &mut self.unsettled);
-            self.last_pass[at].1 = partition.is_news(&data);
-            if !self.last_pass[at].1 {
+            self.last_pass[at].is_reported = partition.is_news(&data);
+            if !self.last_pass[at].is_reported {
                 continue;
             }
             let topic_at = |index: u32| self.slots[index as usize].as_ref().map(|it| &it.topic);
             let topic = topic_at(index);
             if last_reported.replace(index).and_then(topic_at) != topic {
-                let same_topic = self.last_pass[at..].iter().take_while(|(next, _)| topic_at(*next) == topic);
+                let same_topic = self.last_pass[at..].iter().take_while(|next| topic_at(next.index) == topic);
                 topics.extend(topic.map(|it| it.response(Vec::with_capacity(same_topic.count()))));
             }
             topics.last_mut().expect("the topic has been added").partitions.push(data);
         }
         topics
-    }
-
-    fn begin_pass(&mut self) {
-        let rank = |index: &u32| self.slots[*index as usize].as_ref().map(|it| it.rank);
-        self.last_pass.retain(|(index, is_reported)| *is_reported && rank(index).is_some());
-        self.last_pass.reserve(self.due.len());
-        self.last_pass.extend(self.due.drain(..).filter(|it| rank(it).is_some()).map(|index| (index, false)));
-        self.last_pass.sort_unstable_by_key(|(index, _)| rank(index));
-        self.last_pass.dedup_by_key(|(index, _)| *index);
     }
 
     /// Records that the client receives `topics`, the result of the last pass. Calls `each` for every partition that
@@ -332,7 +372,7 @@ impl Session {
         mut each: impl FnMut(&SessionPartition, Option<&PartitionData>),
     ) {
         let mut reported = topics.iter().flat_map(|topic| &topic.partitions);
-        for (index, is_reported) in self.last_pass.drain(..) {
+        for Visit { index, is_reported, .. } in self.last_pass.drain(..) {
             let Some(partition) = &mut self.slots[index as usize] else { continue };
             let data = if is_reported { reported.next() } else { None };
             each(partition, data);
@@ -345,6 +385,13 @@ impl Session {
             }
         }
     }
+}
+
+fn make_due(slots: &mut [Option<SessionPartition>], due: &mut Vec<u32>, indexes: impl Iterator<Item = u32>) {
+    due.extend(
+        indexes
+            .filter(|at| slots[*at as usize].as_mut().is_some_and(|it| !mem::replace(&mut it.is_due, true))),
+    );
 }
 
 /// Returns a test for whether a slot holds the partition.

@@ -72,7 +72,7 @@ impl Harness {
     /// Returns the partitions that a pass reads, and those that it reports.
     fn pass(&self, fetch: &SessionFetch, is_sent: bool) -> [Vec<i32>; 2] {
         let (mut session, mut read) = (fetch.lock().unwrap(), Vec::new());
-        session.take_changes(self.now);
+        session.begin_pass(self.now);
         let topics = session.pass(|partition, waiter| {
             let index = partition.request.partition;
             read.push(index);
@@ -234,7 +234,9 @@ fn session_that_grows_in_small_steps_becomes_large() {
 fn last_entry_wins_for_a_duplicate_partition() {
     let (mut twice, mut read) = (request(0, -1, &[3, 2, 3]), Vec::new());
     twice.topics[0].partitions[2].fetch_offset = 9;
-    Harness::new(1, 100).begin(twice).unwrap().lock().unwrap().pass(|partition, _| {
+    let fetch = Harness::new(1, 100).begin(twice).unwrap();
+    fetch.lock().unwrap().begin_pass(Instant::now());
+    fetch.lock().unwrap().pass(|partition, _| {
         read.push((partition.request.partition, partition.request.fetch_offset));
         (PartitionData::default(), Reread::Never)
     });

@@ -70,7 +70,7 @@ impl PartitionHandle {
     /// Reads at most `max_bytes` of one segment, from the batch that holds `offset`, and charges them to `budget`.
     ///
     /// Errors: [`ReadError::OffsetOutOfRange`] outside of the log.
-    #[inline]
+    #[inline(always)]
     pub fn read(
         &self,
         offset: Offset,

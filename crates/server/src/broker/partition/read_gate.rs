@@ -2,7 +2,7 @@
 
 use ottla_runtime::loops;
 use ottla_transport::Stalls;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::waiters::Waiter;
 use crate::counters::Usage;
@@ -21,12 +21,16 @@ impl ReadGate {
         Self { stalls: Stalls::default(), consumers: Semaphore::new(CONSUMER_READS_MAX) }
     }
 
-    /// Runs the reads of `waiter`'s fetch. A follower never waits for consumers.
+    /// Waits until `waiter`'s fetch may [read](Self::run). A follower never waits for consumers.
     ///
     /// Consumers are counted only while some thread is blocked, so that reads from memory write to nothing shared.
-    pub async fn run<T>(&self, waiter: &Waiter, reads: impl FnOnce() -> T) -> T {
+    pub async fn admit(&self, waiter: &Waiter) -> Option<SemaphorePermit<'_>> {
         let is_counted = (loops::has_long_calls() || self.stalls.is_slow()) && waiter.follower().is_none();
-        let _permit = if is_counted { Some(self.consumers.acquire().await) } else { None };
+        if is_counted { Box::pin(self.consumers.acquire()).await.ok() } else { None }
+    }
+
+    /// Runs reads that may block on a disk.
+    pub fn run<T>(&self, reads: impl FnOnce() -> T) -> T {
         self.stalls.call(reads)
     }
 

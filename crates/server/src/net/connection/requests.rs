@@ -59,7 +59,9 @@ impl<'a> Session<'a> {
         let admission = pipeline::admit(self.listener, &context, &body)?;
         match pipeline::start(self.listener, admission, context, body, &self.pending.completed)? {
             Started::Pending(produce) => self.pipeline(produce, arrival).await,
-            Started::Alone(context, body) => self.serve_alone(admission, context, body, arrival).await?,
+            Started::Alone(mut context, body) => {
+                self.serve_alone(admission, &mut context, body, arrival).await?
+            }
         }
         if fate == Fate::HandleAndClose {
             self.wait_for_pending().await?;
@@ -86,7 +88,7 @@ impl<'a> Session<'a> {
     async fn serve_alone(
         &mut self,
         admission: Admission,
-        context: RequestContext,
+        context: &mut RequestContext,
         body: Decoder,
         (bytes, read_at): Arrival,
     ) -> io::Result<()> {
@@ -94,12 +96,12 @@ impl<'a> Session<'a> {
             self.wait_for_pending().await?;
         }
         if context.api_key == ApiKey::BrokerHeartbeat && admission.is_allowed() {
-            self.heartbeat_broker = api::heartbeat_sender(&context, body.rest());
+            self.heartbeat_broker = api::heartbeat_sender(context, body.rest());
         }
         self.has_share_fetched |= context.api_key == ApiKey::ShareFetch;
         let api = (context.api_key, context.api_version);
         let is_exempt =
-            self.throttle.measures_time() && pipeline::is_from_node(self.listener, admission, &context);
+            self.throttle.measures_time() && pipeline::is_from_node(self.listener, admission, context);
         let mut response = self.handle_request(admission, context, body).await?;
         self.timing.handled(
             api,
@@ -126,7 +128,7 @@ impl<'a> Session<'a> {
     async fn handle_request(
         &mut self,
         admission: Admission,
-        mut context: RequestContext,
+        context: &mut RequestContext,
         body: Decoder,
     ) -> io::Result<EncodedResponse> {
         let Self { connection, unsent, listener, long_poll, .. } = self;

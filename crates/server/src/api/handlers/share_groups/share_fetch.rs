@@ -202,8 +202,9 @@ impl Fetch {
             // The last attempt takes fewer than `min_bytes`.
             let is_last = self.budget.min_bytes == 0 || wait.is_over();
             waiter.take(|_| ());
-            let pass = || (is_last || self.has_min_bytes()).then(|| self.acquire());
-            broker.partitions.reads.run(&waiter, pass).await;
+            let permit = broker.partitions.reads.admit(&waiter).await;
+            broker.partitions.reads.run(|| (is_last || self.has_min_bytes()).then(|| self.acquire()));
+            drop(permit);
             if is_last || self.budget.found_bytes > 0 || self.has_urgent_error() {
                 return;
             }

@@ -37,7 +37,7 @@ pub async fn fetch(
     isolation: ReadLimit,
 ) -> Result<Reply<FetchResponse>, ErrorCode> {
     let (version, quotas) = (context.api_version, &broker.context.quotas);
-    let reader = Consumer {
+    let mut reader = Consumer {
         broker,
         access: Access::new(broker, context),
         authorized: None,
@@ -48,7 +48,10 @@ pub async fn fetch(
     };
     let budget = broker.read_budget(request.min_bytes, request.max_bytes, Some(context.client()));
     let wait = Wait::new(context.long_poll.as_deref(), request.max_wait_ms);
-    let session = broker.consumer_sessions.begin(request, version, wait.now(), |_, _| Reread::InNextPass)?;
+    let session = broker.consumer_sessions.begin(request, version, wait.now(), |partition, _| {
+        if reader.has_nothing_for(partition) { Reread::Never } else { Reread::InNextPass }
+    })?;
+    reader.end_pass();
     let mut passes = Passes { broker, session, wait, budget, reader };
     let mut found = passes.read().await?;
     if found.budget.is_urgent && Box::pin(await_logs(broker, &found, version)).await {
@@ -94,10 +97,26 @@ struct Consumer<'a> {
 }
 
 impl Consumer<'_> {
+    /// Returns whether a read of a partition that the request names would report nothing. That is the usual case for a
+    /// consumer at the end of the log.
+    fn has_nothing_for(&mut self, partition: &SessionPartition) -> bool {
+        let epoch = LeaderEpoch(partition.request.current_leader_epoch);
+        partition
+            .handle()
+            .is_some_and(|it| partition.is_up_to_date(it) && it.check_epoch(epoch, self.served).is_ok())
+            && partition.request.last_fetched_epoch < 0
+            && self.rack.is_none()
+            && self.authorize(&partition.topic).is_ok()
+    }
+
     /// Checks that the consumer may read a topic, which may be one of its session that the request does not name.
+    #[inline]
     fn authorize(&mut self, topic: &Arc<TopicKey>) -> Result<(), ErrorCode> {
+        if self.access.is_enabled() { self.check_acls(topic) } else { Ok(()) }
+    }
+
+    fn check_acls(&mut self, topic: &Arc<TopicKey>) -> Result<(), ErrorCode> {
         let result = match (&self.authorized, &**topic) {
-            _ if !self.access.is_enabled() => return Ok(()),
             (Some((last, result)), _) if last == topic => return *result,
             (_, TopicKey::Id(id)) => self.access.check_topic_id(self.broker, Operation::Read, *id),
             (_, TopicKey::Name(name)) => self.access.check(Operation::Read, ResourceType::Topic, name),

@@ -84,12 +84,16 @@ impl Follower<'_> {
         let Ok((handle, request)) = partition.resolve(&self.broker.partitions, waiter) else {
             return Reread::InNextPass;
         };
-        if let Err(_) | Ok(Position::Diverged(_)) = self.check(handle, request) {
+        let Ok(position @ (Position::InSync | Position::OutOfSync)) = self.check(handle, request) else {
             return Reread::InNextPass;
-        }
+        };
         let is_caught_up = Offset(request.fetch_offset) == handle.view().log_end_offset();
         partition.noted_by = Some(self.push_progress(handle, request));
-        if is_caught_up { Reread::AtRecheck } else { Reread::InNextPass }
+        if is_caught_up && matches!(position, Position::InSync) {
+            Reread::AtRecheck
+        } else {
+            Reread::InNextPass
+        }
     }
 
     /// Queues the progress in the partition's shard. Returns the slot and leader epoch that it was reported to.

@@ -52,21 +52,23 @@ impl<R: Reader> Passes<'_, R> {
     /// Makes one pass. Errors: those of [`SessionFetch::lock`].
     pub async fn read(&mut self) -> Result<Found, ErrorCode> {
         let Self { broker, session, wait, budget, reader } = self;
-        let pass = || {
-            let mut found = Found { topics: Vec::new(), files: Files::default(), budget: *budget };
-            let mut session = session.lock()?;
-            found.budget.is_urgent = session.take_changes(wait.now());
-            found.topics = session.pass(|partition, waiter| {
-                reader.read(partition, waiter, &mut found).unwrap_or_else(|error| {
-                    found.budget.is_urgent = true;
-                    (failed_partition(partition.request.partition, error), R::AFTER_ERROR)
+        let _permit = broker.partitions.reads.admit(&session.waiter).await;
+        let (mut session, mut found) =
+            (session.lock()?, Found { topics: Vec::new(), files: Files::default(), budget: *budget });
+        found.budget.is_urgent = session.begin_pass(wait.now());
+        if !session.is_pass_empty() {
+            found.topics = broker.partitions.reads.run(|| {
+                session.pass(|partition, waiter| {
+                    reader.read(partition, waiter, &mut found).unwrap_or_else(|error| {
+                        found.budget.is_urgent = true;
+                        (failed_partition(partition.request.partition, error), R::AFTER_ERROR)
+                    })
                 })
             });
             drop(session);
             reader.end_pass();
-            Ok(found)
-        };
-        broker.partitions.reads.run(&session.waiter, pass).await
+        }
+        Ok(found)
     }
 
     /// Replaces `found`, the result of the first pass, until it is ready or the wait is over.
@@ -84,7 +86,7 @@ impl<R: Reader> Passes<'_, R> {
 
 impl Found {
     /// Converts a read to its part of the response.
-    #[inline]
+    #[inline(always)]
     pub fn data(&mut self, partition_index: i32, read: Read) -> PartitionData {
         let aborted_transactions = read.aborted.map(|aborted| {
             let all = aborted.iter().map(|it| (it.producer_id.0, it.first_offset.0));
