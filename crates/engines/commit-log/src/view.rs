@@ -329,7 +329,8 @@ impl LogView {
         let batch = &tail.batches[first];
         let available = end.saturating_sub(batch.position) as usize;
         let found = request.size(batch.size).min(available);
-        let size = match tail.straddling(batch.position + found as u64) {
+        let size = match (found < available).then(|| tail.straddling(batch.position + found as u64)).flatten()
+        {
             Some(split) => (split.position - batch.position) as usize,
             None => found,
         };

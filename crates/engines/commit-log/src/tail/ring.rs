@@ -61,7 +61,9 @@ impl Ring {
                 *copies = BytesMut::with_capacity(len.max(COPIES_BYTES));
             }
             copies.extend_from_slice(first);
-            copies.extend_from_slice(wrapped);
+            if !wrapped.is_empty() {
+                copies.extend_from_slice(wrapped);
+            }
             Some(copies.split().freeze())
         })
     }

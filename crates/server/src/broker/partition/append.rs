@@ -83,9 +83,17 @@ impl Completion {
         }
     }
 
-    pub fn complete(self, outcome: AppendOutcome) {
+    #[inline]
+    pub(super) fn succeed(self, appended: Appended) {
         match self {
-            Completion::Produce { ticket, index } => ticket.complete(index, outcome),
+            Completion::Produce { ticket, index } => ticket.succeed(index, appended),
+            Completion::Coordinator { on_complete, .. } => on_complete(appended.into()),
+        }
+    }
+
+    pub(super) fn fail(self, outcome: AppendOutcome) {
+        match self {
+            Completion::Produce { ticket, index } => ticket.fail(index, outcome),
             Completion::Coordinator { on_complete, .. } => on_complete(outcome),
         }
     }
@@ -93,7 +101,7 @@ impl Completion {
 
 impl StagedAppend {
     pub fn reject(self, error: ErrorCode) {
-        self.completion.complete(AppendOutcome::failed(error));
+        self.completion.fail(AppendOutcome::failed(error));
     }
 }
 
@@ -118,6 +126,20 @@ impl AppendOutcome {
             message: None,
             record_errors: Vec::new(),
         }
+    }
+}
+
+/// The outcome of a successful append, which is cheap to move.
+#[derive(Clone, Copy)]
+pub(super) struct Appended {
+    pub base_offset: Offset,
+    pub log_append_time: Millis,
+    pub log_start_offset: Offset,
+}
+
+impl From<Appended> for AppendOutcome {
+    fn from(Appended { base_offset, log_append_time, log_start_offset }: Appended) -> Self {
+        Self { base_offset, log_append_time, log_start_offset, ..Self::failed(ErrorCode::None) }
     }
 }
 
@@ -190,17 +212,18 @@ impl ProduceTicket {
         })
     }
 
-    /// Records the outcome for the `index`th partition of the request, once.
-    pub fn complete(&self, index: u32, outcome: AppendOutcome) {
-        if outcome.error.is_ok() {
-            let values = [outcome.base_offset.0, outcome.log_append_time.0, outcome.log_start_offset.0];
-            self.offsets[index as usize]
-                .iter()
-                .zip(values)
-                .for_each(|(it, value)| it.store(value, Ordering::Relaxed));
-        } else {
-            self.failures.lock().push((index, outcome));
-        }
+    /// Records an error for the `index`th partition of the request. Each partition has one outcome.
+    pub fn fail(&self, index: u32, outcome: AppendOutcome) {
+        self.failures.lock().push((index, outcome));
+        self.count_down();
+    }
+
+    fn succeed(&self, index: u32, appended: Appended) {
+        let values = [appended.base_offset.0, appended.log_append_time.0, appended.log_start_offset.0];
+        self.offsets[index as usize]
+            .iter()
+            .zip(values)
+            .for_each(|(it, value)| it.store(value, Ordering::Relaxed));
         self.count_down();
     }
 

@@ -26,7 +26,7 @@ use ottla_replication::{
 use ottla_runtime::clock;
 use parking_lot::Mutex;
 
-use super::append::{Acks, AppendOutcome, Completion, Durability, StagedAppend};
+use super::append::{Acks, AppendOutcome, Appended, Completion, Durability, StagedAppend};
 use super::follower_task::{FollowError, FollowerLog, FollowerTask};
 use super::leadership::{LeadershipState, ReplicaSets, Served};
 use super::settings::{Side, TopicSettings};
@@ -240,13 +240,13 @@ pub struct Written {
     last_offset: Offset,
     acks: Acks,
     deadline: Millis,
-    outcome: AppendOutcome,
+    appended: Appended,
     completion: Completion,
 }
 
 impl Written {
     pub fn reject(self, error: ErrorCode) {
-        self.completion.complete(AppendOutcome::failed(error));
+        self.completion.fail(AppendOutcome::failed(error));
     }
 }
 
@@ -517,12 +517,12 @@ impl Partition {
         let leader = match &self.role {
             Role::Leads(leader) if completion.is_for(leader.leader_epoch()) => leader,
             _ => {
-                completion.complete(AppendOutcome::failed(self.not_leader_error()));
+                completion.fail(AppendOutcome::failed(self.not_leader_error()));
                 return false;
             }
         };
         if acks == Acks::All && !leader.has_enough_replicas() {
-            completion.complete(AppendOutcome::failed(ErrorCode::NotEnoughReplicas));
+            completion.fail(AppendOutcome::failed(ErrorCode::NotEnoughReplicas));
             return false;
         }
         let origin = match &completion {
@@ -550,7 +550,7 @@ impl Partition {
                     message: is_full.then(|| DISK_FULL.into()),
                     ..AppendOutcome::failed(error.error_code())
                 };
-                completion.complete(outcome);
+                completion.fail(outcome);
                 false
             }
         }
@@ -573,34 +573,25 @@ impl Partition {
         let log_start_offset = self.log.log_start_offset();
         let mut staged = std::mem::take(&mut self.staged);
         for (staged, acks, deadline, completion) in staged.drain(..) {
-            let is_written = is_online && staged.last_offset < log_end;
-            let outcome = match is_written {
-                true => AppendOutcome {
-                    base_offset: staged.base_offset,
-                    log_append_time: staged.log_append_time,
-                    log_start_offset,
-                    ..AppendOutcome::failed(ErrorCode::None)
-                },
-                false => AppendOutcome {
-                    message: is_online.then(|| DISK_FULL.into()),
-                    ..AppendOutcome::failed(ErrorCode::KafkaStorageError)
-                },
-            };
-            let last_offset = staged.last_offset;
-            let append = Written { last_offset, acks, deadline, outcome, completion };
+            let Staged { base_offset, last_offset, log_append_time, .. } = staged;
+            if !is_online || last_offset >= log_end {
+                let message = is_online.then(|| DISK_FULL.into());
+                completion
+                    .fail(AppendOutcome { message, ..AppendOutcome::failed(ErrorCode::KafkaStorageError) });
+                continue;
+            }
+            let appended = Appended { base_offset, log_append_time, log_start_offset };
+            let append = Written { last_offset, acks, deadline, appended, completion };
             // A coordinator's appends must complete in the order in which it wrote them.
             let is_behind =
                 !self.unsynced.is_empty() && matches!(append.completion, Completion::Coordinator { .. });
             let waits = (self.durability == Durability::Fsync || flush || is_behind)
                 && acks != Acks::None
-                && is_written
                 && last_offset >= self.log.synced_offset();
             if waits {
                 self.unsynced.push_back(append);
-            } else if is_written {
-                self.acknowledge(append);
             } else {
-                append.completion.complete(append.outcome);
+                self.acknowledge(append);
             }
         }
         self.staged = staged;
@@ -622,11 +613,11 @@ impl Partition {
                 && !leader.has_enough_replicas()
             {
                 let error = ErrorCode::NotEnoughReplicasAfterAppend;
-                written.completion.complete(AppendOutcome::failed(error));
+                written.completion.fail(AppendOutcome::failed(error));
                 return;
             }
         }
-        written.completion.complete(written.outcome);
+        written.completion.succeed(written.appended);
     }
 
     fn wait_for_replicas(&mut self, written: Written) {
@@ -644,7 +635,7 @@ impl Partition {
             return;
         }
         for written in self.replicating.take_expired(now) {
-            written.completion.complete(AppendOutcome::failed(ErrorCode::RequestTimedOut));
+            written.completion.fail(AppendOutcome::failed(ErrorCode::RequestTimedOut));
         }
         self.expiry = Millis::NONE;
         if let Some(deadline) = self.replicating.next_deadline().filter(|deadline| *deadline < Millis::MAX) {
@@ -687,7 +678,7 @@ impl Partition {
             let Some(written) = self.unsynced.pop_front() else { break };
             match failed {
                 None => self.acknowledge(written),
-                Some(error) => written.completion.complete(AppendOutcome::failed(error)),
+                Some(error) => written.completion.fail(AppendOutcome::failed(error)),
             }
         }
         if failed.is_none() && (!self.unsynced.is_empty() || self.sync_awaited.is_some()) {

@@ -124,5 +124,5 @@ fn reject_unverified(append: StagedAppend, error: ErrorCode) {
         },
         error => AppendOutcome::failed(error),
     };
-    append.completion.complete(outcome);
+    append.completion.fail(outcome);
 }

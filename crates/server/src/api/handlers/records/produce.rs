@@ -130,7 +130,7 @@ pub fn start<'a>(
                 };
                 let entry = Unvalidated { topic: at, partition: data.index, records, index };
                 if let Some(outcome) = &error {
-                    pending.ticket.complete(index, outcome.clone());
+                    pending.ticket.fail(index, outcome.clone());
                 } else if pending.has_deferred() || pending.has_used_inline_time() {
                     pending.deferred.push(entry);
                 } else if let Some(handle) = hosted.and_then(|it| it.led(data.index)) {
@@ -241,7 +241,7 @@ impl PendingProduce<'_> {
         }
         match partitions.find(topic, entry.partition) {
             Ok(handle) => self.validate(&handle, entry, now, placement),
-            Err(error) => self.ticket.complete(entry.index, AppendOutcome::failed(error)),
+            Err(error) => self.ticket.fail(entry.index, AppendOutcome::failed(error)),
         }
     }
 
@@ -258,7 +258,7 @@ impl PendingProduce<'_> {
             Err(outcome) => {
                 // The partition counts the requests that reach it.
                 handle.traffic.iter().for_each(|traffic| traffic.produce_requests.add(1));
-                self.ticket.complete(entry.index, outcome);
+                self.ticket.fail(entry.index, outcome);
             }
         }
     }
@@ -327,7 +327,7 @@ impl PendingProduce<'_> {
                 message: Some(reason.into()),
                 ..AppendOutcome::failed(ErrorCode::RequestTimedOut)
             };
-            deferred.for_each(|entry| self.ticket.complete(entry.index, outcome.clone()));
+            deferred.for_each(|entry| self.ticket.fail(entry.index, outcome.clone()));
         }
         self.enter_shards();
     }
