@@ -153,8 +153,9 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
         ..environment
     };
     let outcome = runtime.block_on(serve(environment, config, ready));
-    // A thread that is blocked on the network or a disk must not keep the process alive.
-    [runtime, quorum_runtime].into_iter().chain(http_runtime).for_each(Runtime::shutdown_background);
+    // The runtimes end with the process. Dropping one would wait for threads that are blocked on the network or a disk,
+    // and a task that has moved would panic on a timer of its former runtime.
+    std::mem::forget((runtime, quorum_runtime, http_runtime));
     outcome
 }
 
