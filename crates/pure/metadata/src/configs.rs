@@ -101,7 +101,7 @@ mod tests {
     fn tables_are_sorted_complete_and_their_defaults_valid() {
         for (table, len) in [
             (&broker::BROKER[..], 382),
-            (&broker::OTTLA_BROKER[..], 10),
+            (&broker::OTTLA_BROKER[..], 11),
             (&topic::TOPIC[..], 38),
             (&topic::OTTLA_TOPIC[..], 1),
             (&group::GROUP[..], 27),
