@@ -56,7 +56,10 @@ fn send(producer: &Producer, topic: &str, values: &[&str]) {
 
 #[test]
 fn brokers_that_cannot_be_reached_are_named_by_every_client() {
-    let unreachable = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    // Bound and not listening, so that no other test's broker gets the port.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let unreachable = socket.local_addr().unwrap().to_string();
     let begun = Instant::now();
     let waits = [("default.api.timeout.ms", "300"), ("max.block.ms", "300")];
     let config = set(ClientConfig::new(&unreachable), &waits);
