@@ -251,7 +251,7 @@ impl LogView {
         read
     }
 
-    /// Plans a read from the batch that holds `fetch_offset` on, below `upper_bound` (as [`LogView::limit`] gave it),
+    /// Plans a read from the batch that holds `fetch_offset` on, below `upper_bound` (from [`LogStatus::limit`]),
     /// of at most `max_bytes`, within one segment.
     ///
     /// Errors: [`ReadError::OffsetOutOfRange`] outside of log start to log end.
@@ -288,7 +288,7 @@ impl LogView {
     }
 
     /// As [`Self::read`] for a read-committed consumer. Also returns the aborted transactions that overlap the plan.
-    /// `last_stable` is a result of [`LogView::last_stable_offset`].
+    /// `last_stable` is a result of [`LogStatus::last_stable_offset`].
     pub fn read_committed(
         &self,
         fetch_offset: Offset,

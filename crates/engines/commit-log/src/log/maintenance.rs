@@ -34,7 +34,7 @@ impl Log {
         }
     }
 
-    /// Returns whether `flush.messages` or `flush.ms` require a [`SyncKind::Checkpoint`] now.
+    /// Returns whether `flush.messages` or `flush.ms` require a [`crate::SyncKind::Checkpoint`] now.
     pub fn is_flush_due(&self, now: Millis) -> bool {
         now >= self.flush_at()
     }
