@@ -1,6 +1,7 @@
 //! Creates and deletes ACLs. The work of a request does not grow with the number of ACLs, unless a filter names neither
 //! a resource nor a principal.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -166,9 +167,9 @@ impl<'a> AclControl<'a> {
 
     /// Deletes the ACLs that match any valid filter atomically. A request that exceeds a limit deletes nothing.
     pub fn delete(&self, request: &DeleteAclsRequest) -> Outcome<DeleteAclsResponse> {
-        let mut deletion = Deletion::default();
+        let (mut deletion, all) = (Deletion::default(), OnceCell::new());
         let results: Result<Vec<_>, _> =
-            request.filters.iter().map(|filter| self.delete_matching(filter, &mut deletion)).collect();
+            request.filters.iter().map(|filter| self.delete_matching(filter, &all, &mut deletion)).collect();
         let removal = |id| MetadataRecord::from(RemoveAccessControlEntryRecord { id });
         let (records, filter_results) = match results {
             Ok(results) => (deletion.acls.into_keys().map(removal).collect(), results),
@@ -184,6 +185,7 @@ impl<'a> AclControl<'a> {
     fn delete_matching(
         &self,
         filter: &DeleteAclsFilter,
+        all: &OnceCell<Vec<Candidate<'a>>>,
         deletion: &mut Deletion,
     ) -> Result<DeleteAclsFilterResult, String> {
         let filter = AclFilter::from_ids(
@@ -199,19 +201,22 @@ impl<'a> AclControl<'a> {
             return Ok(filter_result(Err(invalid.into())));
         }
         let mut matching = Vec::new();
-        for (id, acl) in self.candidates(&filter) {
+        let indexed = self.indexed(&filter);
+        // Converting an ACL costs much more than matching it, so the filters that examine all of them share that.
+        let convert = || self.state.image.acls.iter().map(|(id, acl)| (*id, acl, acl_binding(acl))).collect();
+        for (id, acl, binding) in indexed.as_ref().unwrap_or_else(|| all.get_or_init(convert)) {
             deletion.examined += 1;
-            if filter.matches(&acl_binding(acl)) {
+            if filter.matches(binding) {
                 deletion.matches += 1;
-                matching.push(deletion.acls.entry(id).or_insert_with(|| matching_acl(acl)).clone());
+                matching.push(deletion.acls.entry(*id).or_insert_with(|| matching_acl(acl)).clone());
             }
             deletion.check_limits()?;
         }
         Ok(filter_result(Ok(matching)))
     }
 
-    /// Returns a set of ACLs that includes all those that match `filter`.
-    fn candidates(&self, filter: &AclFilter) -> Box<dyn Iterator<Item = (Uuid, &'a Arc<Acl>)> + 'a> {
+    /// Returns a set of ACLs that includes all those that match `filter`, or `None` if no index applies.
+    fn indexed(&self, filter: &AclFilter) -> Option<Vec<Candidate<'a>>> {
         let (acls, lookup) = (&self.state.image.acls, self.lookup);
         // MATCH also finds the wildcard and the prefixes of a name.
         let name = filter.resource_name.as_ref().filter(|_| filter.pattern_type != PatternType::Match);
@@ -219,11 +224,14 @@ impl<'a> AclControl<'a> {
         let ids = match (name, principal) {
             (Some(_), _) => starting_with(&lookup.by_name, [name, principal, host]),
             (None, Some(_)) => starting_with(&lookup.by_principal, [principal, host, None]),
-            (None, None) => return Box::new(acls.iter().map(|(id, acl)| (*id, acl))),
+            (None, None) => return None,
         };
-        Box::new(ids.filter_map(move |id| Some((id, acls.get(id)?))))
+        Some(ids.filter_map(|id| acls.get(id).map(|acl| (id, acl, acl_binding(acl)))).collect())
     }
 }
+
+/// An ACL with its id, and in the form that filters match.
+type Candidate<'a> = (Uuid, &'a Arc<Acl>, AclBinding);
 
 /// What the filters of a request have found so far.
 #[derive(Default)]
