@@ -6,6 +6,7 @@
 mod address;
 mod config_resource;
 mod error_code;
+pub mod hash;
 mod ids;
 mod offset;
 pub mod properties;
