@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_model::Offset;
+use ottla_model::{Offset, ProducerId};
+use ottla_record::BatchHeader;
 
 use crate::error::{ReadError, StorageError};
+use crate::index::AbortedTxn;
 use crate::scan::Walk;
 use crate::segment::{Located, Segment, holder};
 use crate::view::{LogView, ReadLimit, ReadPart, ReadPlan, aborted_between, tail_part};
@@ -30,7 +32,7 @@ impl LogView {
     /// `max_bytes`. The first batch is returned whatever its size, even if it starts after the wanted offsets. Returns
     /// `None` if the log ends before them.
     ///
-    /// Errors: [`ReadError::OffsetOutOfRange`] below the log start offset.
+    /// Errors: [`ReadError::OffsetOutOfRange`] below the log start offset, [`ReadError::NotLocal`].
     pub fn read_run(
         &self,
         wanted: Range<Offset>,
@@ -45,6 +47,7 @@ impl LogView {
         } else if offset >= bound {
             return Ok(None);
         }
+        self.check_local(&segments, offset)?;
         let wanted = offset..wanted.end.min(bound);
         let found = match self.run_in_tail(&wanted, max_bytes) {
             None => self.or_offline(run_in_segments(&segments, &wanted, max_bytes))?,
@@ -172,19 +175,32 @@ fn aborted_batches(
     if transactions.is_empty() {
         return Ok(Vec::new());
     }
-    let by_marker: BTreeMap<_, _> =
-        transactions.iter().map(|it| ((it.producer_id, it.last_offset), it)).collect();
+    let transactions = AbortedBatches::new(&transactions);
     let (mut aborted, mut scan) = (Vec::new(), segment.scan(positions.start, Walk::Headers)?);
     while scan.position() < positions.end
         && let Some(batch) = scan.next()?
     {
-        let (header, base_offset) = (batch.header, batch.header.base_offset);
-        let next_abort = by_marker.range((header.producer_id, base_offset)..).next().map(|(_, it)| it);
-        let is_aborted = next_abort
-            .is_some_and(|it| it.producer_id == header.producer_id && it.first_offset <= base_offset);
-        if header.is_control() || (header.is_transactional() && is_aborted) {
-            aborted.push(base_offset..header.next_offset());
+        if transactions.includes(&batch.header) {
+            aborted.push(batch.header.base_offset..batch.header.next_offset());
         }
     }
     Ok(aborted)
+}
+
+/// A test for the batches that belong in [`BatchRun::aborted`].
+pub struct AbortedBatches(BTreeMap<(ProducerId, Offset), Offset>);
+
+impl AbortedBatches {
+    pub fn new(transactions: &[AbortedTxn]) -> Self {
+        Self(transactions.iter().map(|it| ((it.producer_id, it.last_offset), it.first_offset)).collect())
+    }
+
+    /// Returns whether a batch is a marker, or belongs to one of the transactions.
+    pub fn includes(&self, header: &BatchHeader) -> bool {
+        let next_abort = self.0.range((header.producer_id, header.base_offset)..).next();
+        let is_aborted = next_abort.is_some_and(|((producer, _), first)| {
+            *producer == header.producer_id && *first <= header.base_offset
+        });
+        header.is_control() || (header.is_transactional() && is_aborted)
+    }
 }

@@ -44,6 +44,18 @@ pub struct LogConfig {
     pub producer_id_expiration_ms: i64,
     /// `transaction.partition.verification.enable` (a broker config)
     pub transaction_verification: bool,
+    /// Set for `remote.storage.enable`. The log start offset may then be below the first segment.
+    pub tiering: Option<Tiering>,
+}
+
+/// How a tiered log deletes its segments.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Tiering {
+    /// Segments are deleted by `local.retention.ms` and `local.retention.bytes` (-1: unlimited) once they are in the
+    /// tier. That does not move the log start offset.
+    Copying { local_retention_ms: i64, local_retention_bytes: i64 },
+    /// Nothing more is copied, and `retention.*` applies as in any other log.
+    ReadOnly,
 }
 
 impl Default for LogConfig {
@@ -69,6 +81,7 @@ impl Default for LogConfig {
             preallocate: false,
             producer_id_expiration_ms: 86_400_000,
             transaction_verification: true,
+            tiering: None,
         }
     }
 }

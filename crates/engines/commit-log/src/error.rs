@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 use rustix::io::Errno;
@@ -124,6 +125,12 @@ impl AppendError {
 pub enum ReadError {
     #[error("offset {offset} is out of range: valid offsets are {log_start} to {log_end}")]
     OffsetOutOfRange { offset: Offset, log_start: Offset, log_end: Offset },
+    /// The offset is in the log, but below its first segment.
+    #[error("offset {offset} is only in the tier")]
+    NotLocal { offset: Offset },
+    /// The tier should have the offset, but its object is missing or damaged. The text names it.
+    #[error("{0}")]
+    Remote(Arc<str>),
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
@@ -132,6 +139,8 @@ impl ReadError {
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            Self::NotLocal { .. } => ErrorCode::OffsetMovedToTieredStorage,
+            Self::Remote(_) => ErrorCode::UnknownServerError,
             Self::Storage(error) => error.error_code(),
         }
     }

@@ -31,11 +31,11 @@ mod tail;
 mod text_file;
 mod view;
 
-pub use batch_run::BatchRun;
+pub use batch_run::{AbortedBatches, BatchRun};
 pub use checked_reader::CheckedReader;
 pub use checkpoint::{EpochEntry, MetaProperties, OffsetCheckpoint};
 pub use cleaner::{CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerLimits, Cleaning};
-pub use config::LogConfig;
+pub use config::{LogConfig, Tiering};
 pub use dir_shared::LogContext;
 pub use disk::{Disk, DiskFile, OpenMode, RealDisk, SimDisk};
 pub use epoch_cache::EpochCache;
@@ -43,13 +43,13 @@ pub use error::{AppendError, IoContext, ReadError, StorageError};
 pub use file_cache::{FileCache, FileCacheConfig, FileHandle};
 pub use index::AbortedTxn;
 pub use log::{
-    AppendInfo, DeleteJob, LoadOptions, LoadReport, Log, ReindexJob, ReindexOutcome, Staged, SyncJob,
-    SyncKind, SyncOutcome,
+    AppendInfo, DeleteJob, ExportJob, ExportedSegment, LoadOptions, LoadReport, LocalStart, Log, ReindexJob,
+    ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome,
 };
 pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties};
 pub use names::METADATA_TOPIC;
 pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};
 pub use reserve::Priority;
-pub use segment::Segment;
+pub use segment::{Segment, first_record_at};
 pub use tail::TailBudget;
 pub use view::{FirstBatch, LogStatus, LogView, ReadLimit, ReadPart, ReadPlan};

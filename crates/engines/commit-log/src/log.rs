@@ -11,6 +11,7 @@
 
 mod append;
 mod epochs;
+mod export;
 mod full_disk;
 mod gaps;
 mod invariants;
@@ -24,6 +25,7 @@ mod retention;
 mod retries;
 mod roll_marker;
 mod sync;
+mod tiering;
 mod topic_id;
 mod truncate;
 
@@ -55,6 +57,7 @@ use crate::view::{LogStatus, LogView};
 
 pub(crate) use append::read_marker;
 pub use append::{AppendInfo, Staged};
+pub use export::{ExportJob, ExportedSegment};
 pub(crate) use load::next_offset;
 pub use loader::{LoadOptions, LoadReport};
 pub use reindex::{ReindexJob, ReindexOutcome};
@@ -63,6 +66,7 @@ use retries::RetryWindow;
 use roll_marker::RollMarker;
 use sync::NameChanges;
 pub use sync::{SyncJob, SyncKind, SyncOutcome};
+pub use tiering::LocalStart;
 
 /// One partition's log, which has a single owner. The invariants of its fields hold while it is online.
 #[derive(Debug)]
@@ -97,6 +101,8 @@ pub struct Log {
     next_offset: Offset,
     /// Every batch below it is durable. It is between the recovery point and the log end; only a truncation lowers it.
     synced_offset: Offset,
+    /// Every segment that ends at or below it is in the tier. It is 0 until the owner has read the tier's metadata.
+    tiered_offset: Offset,
     /// Offsets of the `.snapshot` files there are, ascending.
     snapshots: Vec<Offset>,
     /// The marker files of rolled segments that may not be durable.
@@ -191,6 +197,7 @@ impl Log {
                 roll_jitter(&config, &self.shared.partition, self.active.segment.base_offset);
         }
         self.config = config;
+        self.apply_tiering();
         self.maintain_by(Millis(i64::MIN));
     }
 
@@ -466,6 +473,7 @@ fn new_view(
         segments: ArcSwap::from_pointee(segments),
         epochs: ArcSwap::from_pointee(EpochCache::default()),
         log_start: log_start.0.into(),
+        is_tiered: false.into(),
         log_end: log_end.0.into(),
         high_watermark: log_start.0.into(),
         last_stable: log_start.0.into(),

@@ -519,12 +519,12 @@ impl LogDir {
         self.remove_stale_cleaner_entries()
     }
 
-    /// Writes the log starts that differ from the first segment's base.
+    /// Writes the log start offsets that the first segment does not imply.
     pub fn checkpoint_log_starts(&self) -> Result<(), StorageError> {
         let mut on_disk = self.shared.log_starts.lock();
         let starts = self.shared.published(|log| {
             let first = log.segments.load().first().map(|first| first.base_offset)?;
-            Some(log.get(&log.log_start)).filter(|start| *start > first)
+            Some(log.get(&log.log_start)).filter(|start| *start > first || log.is_tiered())
         });
         self.shared.write_offsets(LOG_START_CHECKPOINT, &starts)?;
         *on_disk = starts;

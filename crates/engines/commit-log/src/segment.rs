@@ -340,7 +340,8 @@ pub(crate) fn remove_if_there(disk: &dyn Disk, path: &Path) -> Result<(), Storag
     }
 }
 
-fn first_record_at(
+/// Returns the timestamp and offset of the first record in a batch that is at or after both `timestamp` and `from`.
+pub fn first_record_at(
     magic: i8,
     bytes: &[u8],
     timestamp: Millis,

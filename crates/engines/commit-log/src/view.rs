@@ -5,7 +5,7 @@
 //! bytes are not written. It knows nothing of how a log is written.
 
 use std::collections::BTreeSet;
-use std::ops::{ControlFlow, Deref};
+use std::ops::{ControlFlow, Deref, Range};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -36,8 +36,11 @@ pub struct LogStatus {
     pub(crate) segments: ArcSwap<Vec<Arc<Segment>>>,
     /// Where each leader epoch starts. The latest one may have no written batch yet.
     pub(crate) epochs: ArcSwap<EpochCache>,
-    /// The first offset that may be read. It can be inside a segment or a batch.
+    /// The first offset that may be read. It can be inside a segment or a batch, and in a tiered log below the first
+    /// segment.
     pub(crate) log_start: AtomicI64,
+    /// Set before a tiered log deletes its first segment, and cleared after its log start offset has caught up.
+    pub(crate) is_tiered: AtomicBool,
     /// The offset after the written batches. It rises only after their bytes are readable.
     pub(crate) log_end: AtomicI64,
     /// The offset below which records are committed, as set by the log's owner.
@@ -135,6 +138,36 @@ impl LogStatus {
 
     pub fn log_start_offset(&self) -> Offset {
         self.get(&self.log_start)
+    }
+
+    /// Returns whether the topic has `remote.storage.enable=true`.
+    pub fn is_tiered(&self) -> bool {
+        self.is_tiered.load(Ordering::Acquire)
+    }
+
+    /// Returns the first offset that is read from a local segment. Earlier ones are only in the tier.
+    pub fn local_start_offset(&self) -> Offset {
+        match self.is_tiered() {
+            true => self.segments.load()[0].base_offset.max(self.log_start_offset()),
+            false => self.log_start_offset(),
+        }
+    }
+
+    /// Returns the base offset and the size of each segment.
+    pub fn segment_sizes(&self) -> Vec<(Offset, u64)> {
+        self.segments.load().iter().map(|segment| (segment.base_offset, segment.size_bytes())).collect()
+    }
+
+    /// Checks that `segments`, the published ones, reach down to an offset that was not below the log start offset.
+    pub(crate) fn check_local(&self, segments: &[Arc<Segment>], offset: Offset) -> Result<(), ReadError> {
+        if offset >= segments[0].base_offset {
+            Ok(())
+        } else if self.is_tiered() {
+            Err(ReadError::NotLocal { offset })
+        } else {
+            let log_start = self.log_start_offset().max(segments[0].base_offset);
+            Err(ReadError::OffsetOutOfRange { offset, log_start, log_end: self.log_end_offset() })
+        }
     }
 
     pub fn log_end_offset(&self) -> Offset {
@@ -254,7 +287,7 @@ impl LogView {
     /// Plans a read from the batch that holds `fetch_offset` on, below `upper_bound` (from [`LogStatus::limit`]),
     /// of at most `max_bytes`, within one segment.
     ///
-    /// Errors: [`ReadError::OffsetOutOfRange`] outside of log start to log end.
+    /// Errors: [`ReadError::OffsetOutOfRange`] outside of log start to log end, [`ReadError::NotLocal`].
     pub fn read(
         &self,
         fetch_offset: Offset,
@@ -276,6 +309,7 @@ impl LogView {
             return Ok(plan);
         }
         let segments = self.shared.segments.load_full();
+        self.check_local(&segments, fetch_offset)?;
         let mut at = holder(&segments, fetch_offset);
         while let Some(segment) = segments.get(at) {
             let next_base = segments.get(at + 1).map(|next| next.base_offset);
@@ -419,6 +453,17 @@ impl LogView {
         upper_bound: Offset,
     ) -> Result<Vec<AbortedTxn>, StorageError> {
         self.or_offline(aborted_between(&self.shared.segments.load_full(), from, upper_bound))
+    }
+
+    /// As [`Self::aborted_transactions`], for a range that starts in the tier. Also returns the offset from which the
+    /// markers of the result are complete.
+    pub fn local_aborted_transactions(
+        &self,
+        offsets: Range<Offset>,
+    ) -> Result<(Vec<AbortedTxn>, Offset), StorageError> {
+        let segments = self.shared.segments.load_full();
+        let aborted = self.or_offline(aborted_between(&segments, offsets.start, offsets.end))?;
+        Ok((aborted, segments[0].base_offset))
     }
 
     /// ListOffsets by time: the first record with at least this timestamp, from the log start on. The caller compares

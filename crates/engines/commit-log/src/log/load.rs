@@ -174,7 +174,10 @@ impl Loader {
             self.producers = None;
         }
         let first_base = self.segments[0].base_offset;
-        let log_start = self.options.log_start.max(first_base);
+        // The first segment says nothing about the start of a tiered log. If the checkpoint is too low, the tier's
+        // metadata corrects it.
+        let floor = if self.config.tiering.is_some() { Offset::ZERO } else { first_base };
+        let log_start = self.options.log_start.max(floor);
         self.epochs.truncate_from_end(end);
         self.epochs.truncate_from_start(log_start);
         let ends = self.segments.iter().skip(1).map(|next| next.base_offset).chain([end]);
@@ -236,6 +239,7 @@ impl Loader {
             staged: StagedBatches::default(),
             next_offset: end,
             synced_offset: recovery_point,
+            tiered_offset: Offset::ZERO,
             snapshots: self.snapshots,
             roll_markers: self.roll_markers,
             lost_tail: None,
@@ -250,6 +254,7 @@ impl Loader {
             dir: self.dir,
         };
         log.activate(active, end)?;
+        log.apply_tiering();
         log.shared.dirty_bytes.store(report.bytes_scanned, Ordering::Relaxed);
         log.shared.epochs.store(Arc::new(log.epochs.clone()));
         log.set_gaps(gaps);
@@ -262,7 +267,8 @@ impl Loader {
         }
         log.remove_stray_snapshots()?;
         log.shared.recovery_point.store(recovery_point.0, Ordering::Release);
-        let high_watermark = self.options.high_watermark.min(gaps.unconfirmed.unwrap_or(end)).max(log_start);
+        let high_watermark =
+            self.options.high_watermark.min(gaps.unconfirmed.unwrap_or(end)).max(log.local_start_offset());
         log.shared.high_watermark.store(high_watermark.0, Ordering::Release);
         log.update_last_stable_offset();
         // Appends extend the indexes of the active segment, so those are rebuilt at once.

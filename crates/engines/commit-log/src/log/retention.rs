@@ -1,4 +1,6 @@
 //! Retention: deletes old segments by time, size or log start offset, and removes their files after a delay.
+//!
+//! A log that is being copied to a tier applies its local limits instead, and only to the segments that are there.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,6 +8,7 @@ use std::sync::atomic::Ordering;
 use ottla_model::{Millis, Offset};
 
 use super::Log;
+use crate::config::Tiering;
 use crate::error::{ReadError, StorageError};
 use crate::names;
 use crate::segment::Segment;
@@ -42,20 +45,23 @@ impl Log {
         let mut count =
             self.deletable(|_, next_base| Ok(next_base.or(log_end).is_some_and(|next| next <= log_start)))?;
         let mut removed = self.delete_prefix(count, now)?;
-        if !self.config.cleanup_delete {
-            return Ok(removed);
-        }
-        if self.config.retention_bytes >= 0 {
-            let mut excess = (self.size_bytes() as i64).saturating_sub(self.config.retention_bytes);
+        let (retention_ms, retention_bytes) = match self.config.tiering {
+            Some(Tiering::Copying { local_retention_ms, local_retention_bytes }) => {
+                (local_retention_ms, local_retention_bytes)
+            }
+            _ if self.config.cleanup_delete => (self.config.retention_ms, self.config.retention_bytes),
+            _ => return Ok(removed),
+        };
+        if retention_bytes >= 0 {
+            let mut excess = (self.size_bytes() as i64).saturating_sub(retention_bytes);
             count = self.deletable(|segment, _| {
                 let fits = excess - segment.size_bytes() as i64 >= 0;
                 excess -= segment.size_bytes() as i64;
                 Ok(fits)
             })?;
-            removed += self.delete_prefix(count, now)?;
+            removed += self.delete_expired(count, now)?;
         }
-        if self.config.retention_ms >= 0 {
-            let retention_ms = self.config.retention_ms;
+        if retention_ms >= 0 {
             let is_expired =
                 |segment: &Segment| segment.largest_timestamp().map(|time| now - time > retention_ms);
             // A confirmation may have to wait for a rebuild, so all are started before the first one is needed.
@@ -64,9 +70,31 @@ impl Log {
             }
             count =
                 self.deletable(|segment, _| Ok(is_expired(segment)? && segment.confirm_max_timestamp()?))?;
-            removed += self.delete_prefix(count, now)?;
+            removed += self.delete_expired(count, now)?;
         }
         Ok(removed)
+    }
+
+    /// Deletes the first `count` segments, as far as they need not wait for their copy.
+    fn delete_expired(&mut self, count: usize, now: Millis) -> Result<usize, StorageError> {
+        if !self.is_copying() {
+            return self.delete_prefix(count, now);
+        }
+        if count == self.segments.len() {
+            // Only a closed segment is copied.
+            self.roll_unless_full(now)?;
+        }
+        let tiered = self.segments[1..].partition_point(|next| next.base_offset <= self.tiered_offset);
+        self.delete_prefix(count.min(tiered), now)
+    }
+
+    fn roll_unless_full(&mut self, now: Millis) -> Result<(), StorageError> {
+        self.write_staged()?;
+        match self.roll(now) {
+            // Deleting the other segments makes room for the next attempt.
+            Err(error) if error.is_full() => self.discard_staged(),
+            rolled => rolled,
+        }
     }
 
     /// Returns how many leading segments are deletable according to `due`, which receives a segment and the next
@@ -93,11 +121,7 @@ impl Log {
         }
         self.write_staged()?;
         if count == self.segments.len() {
-            match self.roll(now) {
-                // Deleting the other segments makes room for the next attempt.
-                Err(error) if error.is_full() => self.discard_staged()?,
-                rolled => rolled?,
-            }
+            self.roll_unless_full(now)?;
         }
         let removed: Vec<_> = self.segments.drain(..count.min(self.segments.len() - 1)).collect();
         let new_base = self.segments[0].base_offset;
@@ -106,7 +130,7 @@ impl Log {
         for segment in removed {
             self.schedule_removal(segment, now)?;
         }
-        if new_base > self.log_start_offset() {
+        if new_base > self.log_start_offset() && !self.is_copying() {
             self.raise_log_start(new_base);
         }
         // Snapshots below the first segment are no longer needed. The snapshot at its base offset stays, because replay
@@ -136,7 +160,7 @@ impl Log {
         }
     }
 
-    fn raise_log_start(&mut self, offset: Offset) {
+    pub(super) fn raise_log_start(&mut self, offset: Offset) {
         self.shared.log_start.store(offset.0, Ordering::Release);
         if self.high_watermark() < offset {
             self.shared.high_watermark.store(offset.0, Ordering::Release);

@@ -14,7 +14,8 @@ use crate::segment::{Segment, remove_if_there};
 
 impl Log {
     /// Removes the batch that holds `offset` and all later ones, so that the log ends at `offset`. Removes nothing if
-    /// `offset` is at or past the log end. If it is below the log start, the log restarts empty at `offset`.
+    /// `offset` is at or past the log end. If it is below the first segment, the log restarts empty at `offset`, or at
+    /// the log start offset if that is lower, as it may be in a tiered log.
     ///
     /// When it returns the recovery point on the disk is not above `offset`, so that nothing appended later is
     /// believed to be durable.
@@ -31,7 +32,7 @@ impl Log {
         }
         let keep = self.segments.partition_point(|segment| segment.base_offset <= offset);
         let Some(segment) = self.segments[..keep].last().cloned() else {
-            return self.truncate_fully_and_start_at(offset, now);
+            return self.truncate_fully_and_start_at(offset.min(self.log_start_offset()), now);
         };
         let Some(position) = self.or_offline(truncation_position(&segment, offset))? else {
             let reason = format!("cannot truncate to offset {offset}: an earlier batch is damaged");
@@ -44,7 +45,7 @@ impl Log {
     /// Removes everything; the log is empty and begins and ends at `offset`.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.check_online()?;
-        let result = self.restart_at(offset, now);
+        let result = self.remove_all(offset, now).and_then(|()| self.restart_at(offset, offset, now));
         self.or_offline(result)
     }
 
@@ -80,7 +81,8 @@ impl Log {
         self.forget_truncated_gaps()
     }
 
-    fn restart_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+    /// Removes all segments, producers and epochs. [`Self::restart_at`] with the same offset must follow.
+    pub(super) fn remove_all(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.staged = StagedBatches::default();
         self.leader_epoch = None;
         self.lower_recovery_point(offset)?;
@@ -94,15 +96,24 @@ impl Log {
         {
             job.run()?;
         }
+        self.epochs.clear();
+        self.producers = ProducerStates::default();
+        self.drop_snapshots(|_| true)
+    }
+
+    /// Creates the only segment at `offset`. The log start offset is lower only in a tiered log.
+    pub(super) fn restart_at(
+        &mut self,
+        log_start: Offset,
+        offset: Offset,
+        now: Millis,
+    ) -> Result<(), StorageError> {
         let segment = Arc::new(Segment::create(&self.dir.context.files, &self.path, offset, now)?);
         self.segments.push(segment.clone());
         self.publish_segments();
-        self.drop_snapshots(|_| true)?;
-        self.epochs.clear();
         self.publish_epochs();
-        self.producers = ProducerStates::default();
         self.activate(segment, offset)?;
-        self.shared.log_start.store(offset.0, Ordering::Release);
+        self.shared.log_start.store(log_start.0, Ordering::Release);
         self.shared.high_watermark.store(offset.0, Ordering::Release);
         self.shared.recovery_point.store(offset.0, Ordering::Release);
         self.synced_offset = offset;
@@ -116,6 +127,7 @@ impl Log {
     fn lower_recovery_point(&mut self, offset: Offset) -> Result<(), StorageError> {
         self.generation += 1;
         self.retry_window.truncate_to(offset);
+        self.tiered_offset = Offset::ZERO;
         self.synced_offset = self.synced_offset.min(offset);
         if offset < self.recovery_point() {
             self.shared.recovery_point.store(offset.0, Ordering::Release);

@@ -1,0 +1,184 @@
+//! Prepares a closed segment for its copy to a tier.
+//!
+//! The copy will replace the segment on every replica, so each batch is verified first. The same scan builds the offset
+//! and time indexes, whose files have no checksum.
+
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_model::{Millis, Offset};
+
+use super::Log;
+use super::reindex::IndexBuilder;
+use super::replay::replay;
+use crate::checkpoint::EpochEntry;
+use crate::disk::read_file;
+use crate::error::{IoContext, StorageError};
+use crate::file_cache::FileCache;
+use crate::index::IndexEntry;
+use crate::names::{self, offset_file};
+use crate::producer_state::{ProducerStates, decode_snapshot, encode_snapshot};
+use crate::scan::Walk;
+use crate::segment::{Segment, holder};
+
+/// A closed segment to export. Its methods block, and can run on any thread.
+#[derive(Debug)]
+#[must_use]
+pub struct ExportJob {
+    segment: Arc<Segment>,
+    end: Offset,
+    later_bytes: u64,
+    index_interval_bytes: u32,
+    epochs: Vec<EpochEntry>,
+    snapshot: SnapshotSource,
+}
+
+/// A verified segment, with the contents of the files that belong to it.
+#[derive(Debug)]
+pub struct ExportedSegment {
+    segment: Arc<Segment>,
+    /// From the base offset to that of the next segment.
+    pub offsets: Range<Offset>,
+    pub size_bytes: u64,
+    /// The file's modification time if no record has a timestamp.
+    pub max_timestamp: Millis,
+    pub offset_index: Vec<u8>,
+    pub time_index: Vec<u8>,
+    pub txn_index: Vec<u8>,
+    /// The producers at the end of the segment.
+    pub producer_snapshot: Bytes,
+    /// The log's leader epochs up to the end of the segment.
+    pub epochs: Vec<EpochEntry>,
+}
+
+impl Log {
+    /// Returns the job for the segment that holds `offset`, if it is closed and below the last stable offset.
+    pub fn export_job(&self, offset: Offset, now: Millis) -> Option<ExportJob> {
+        let at = holder(&self.segments, offset);
+        let end = self.segments.get(at + 1)?.base_offset;
+        (offset < end && end <= self.last_stable_offset() && !self.is_offline()).then(|| ExportJob {
+            segment: self.segments[at].clone(),
+            end,
+            later_bytes: self.segments[at + 1..].iter().map(|it| it.size_bytes()).sum(),
+            index_interval_bytes: self.config.index_interval_bytes,
+            epochs: self.epochs.entries().iter().copied().take_while(|it| it.start_offset < end).collect(),
+            snapshot: SnapshotSource::of(self, end, now),
+        })
+    }
+}
+
+impl ExportJob {
+    pub fn offsets(&self) -> Range<Offset> {
+        self.segment.base_offset..self.end
+    }
+
+    /// Returns the size of the segments after this one.
+    pub fn later_bytes(&self) -> u64 {
+        self.later_bytes
+    }
+
+    /// Returns the largest timestamp without reading the whole segment.
+    pub fn max_timestamp(&self) -> Result<Millis, StorageError> {
+        self.segment.largest_timestamp()
+    }
+
+    /// Reads the whole segment.
+    ///
+    /// Errors: [`StorageError::Corrupt`] for a batch that is incomplete, out of order, or has a wrong checksum.
+    pub fn run(self) -> Result<ExportedSegment, StorageError> {
+        let Self { segment, end, epochs, .. } = self;
+        let (base, size_bytes) = (segment.base_offset, segment.size_bytes());
+        let mut built = IndexBuilder::new(&segment, self.index_interval_bytes);
+        built
+            .scan(&segment, Walk::Bodies, |batch| batch.header.last_offset() < end && batch.crc_matches())?;
+        if built.position < size_bytes {
+            let reason = format!("the batch at position {} is damaged", built.position);
+            return Err(StorageError::corrupt(segment.log.path(), reason));
+        }
+        if built.max_timestamp.timestamp > built.last_indexed {
+            built.times.push(built.max_timestamp);
+        }
+        let aborted = segment.txn_index.entries().during("read", || segment.txn_index.file().path())?;
+        Ok(ExportedSegment {
+            offsets: base..end,
+            size_bytes,
+            max_timestamp: match built.max_timestamp.timestamp {
+                Millis(..0) => segment.modified()?,
+                timestamp => timestamp,
+            },
+            offset_index: encode(&built.offsets, base),
+            time_index: encode(&built.times, base),
+            txn_index: encode(&aborted, base),
+            producer_snapshot: self.snapshot.read()?,
+            epochs,
+            segment,
+        })
+    }
+}
+
+impl ExportedSegment {
+    /// Reads a part of the segment file. Blocks.
+    pub fn read(&self, positions: Range<u64>) -> Result<Bytes, StorageError> {
+        let mut bytes = vec![0; (positions.end - positions.start) as usize];
+        let read = self.segment.file()?.read_exact_at(&mut bytes, positions.start);
+        read.during("read", || self.segment.log.path())?;
+        Ok(bytes.into())
+    }
+}
+
+fn encode<E: IndexEntry>(entries: &[E], base_offset: Offset) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(entries.len() * E::BYTES);
+    entries.iter().for_each(|entry| entry.write_to(base_offset, &mut bytes));
+    bytes
+}
+
+/// What is needed to read the producer snapshot at the base of a segment, or to rebuild it.
+#[derive(Debug)]
+pub(super) struct SnapshotSource {
+    offset: Offset,
+    files: Arc<FileCache>,
+    dir: PathBuf,
+    /// The snapshots at or below `offset`, ascending.
+    snapshots: Vec<Offset>,
+    segments: Vec<Arc<Segment>>,
+    now: Millis,
+    expiration_ms: i64,
+}
+
+impl SnapshotSource {
+    pub(super) fn of(log: &Log, offset: Offset, now: Millis) -> Self {
+        Self {
+            offset,
+            files: log.files().clone(),
+            dir: log.path.clone(),
+            snapshots: log.snapshots.iter().copied().take_while(|it| *it <= offset).collect(),
+            segments: log.segments[..=holder(&log.segments, offset)].to_vec(),
+            now,
+            expiration_ms: log.config.producer_id_expiration_ms,
+        }
+    }
+
+    /// Returns the contents of the snapshot. One that is missing or damaged is rebuilt from an earlier one.
+    pub(super) fn read(&self) -> Result<Bytes, StorageError> {
+        let (mut producers, mut from) = (ProducerStates::default(), Offset::ZERO);
+        for &offset in self.snapshots.iter().rev() {
+            let path = self.dir.join(offset_file(offset, names::SNAPSHOT));
+            let bytes = match read_file(self.files.disk(), &path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                read => read.during("read", || path)?,
+            };
+            let Ok(entries) = decode_snapshot(&bytes) else { continue };
+            if offset == self.offset {
+                return Ok(bytes.into());
+            }
+            (producers, from) =
+                (ProducerStates::from_snapshot(&entries, self.now, self.expiration_ms), offset);
+            break;
+        }
+        replay(&self.segments, from, self.offset, &mut producers)?;
+        Ok(encode_snapshot(&producers.to_snapshot()).into())
+    }
+}

@@ -1,0 +1,114 @@
+//! The two starts of a tiered log: the log start offset, and the first local segment after it.
+//!
+//! The log knows nothing of the tier itself. Its owner reports how much is there, and supplies the state at the tier's
+//! end when a replica starts from it.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use ottla_model::{Millis, Offset};
+
+use super::Log;
+use super::export::SnapshotSource;
+use crate::checkpoint::{EpochEntry, format_epochs};
+use crate::config::Tiering;
+use crate::disk::write_file_atomically;
+use crate::epoch_cache::EpochCache;
+use crate::error::{IoContext, StorageError};
+use crate::names::{self, offset_file};
+use crate::producer_state::{ProducerStates, decode_snapshot};
+
+/// The state with which a log begins whose earlier records are only in the tier.
+#[derive(Clone, Debug)]
+pub struct LocalStart {
+    pub log_start: Offset,
+    /// The base offset of the first local segment. It is at least `log_start`.
+    pub offset: Offset,
+    /// The leader epochs below `offset`.
+    pub epochs: Vec<EpochEntry>,
+    /// The contents of the producer snapshot at `offset`.
+    pub producer_snapshot: Bytes,
+}
+
+impl Log {
+    /// Records that the tier has every offset from the first segment up to `offset`. A truncation resets it.
+    ///
+    /// It counts only up to the recovery point, because leader epochs that are not durable could not be recovered
+    /// without their segments.
+    pub fn set_tiered_offset(&mut self, offset: Offset) {
+        self.tiered_offset = offset.min(self.recovery_point());
+    }
+
+    /// Adds the epochs that precede the known ones, after their file was lost. The others of `epochs` must be this
+    /// log's own, with a first one that may start earlier.
+    pub fn prepend_epochs(&mut self, epochs: &[EpochEntry]) {
+        let Some(last) = epochs.last() else { return };
+        let later = self.epochs.entries().iter().filter(|it| it.epoch > last.epoch);
+        self.epochs = EpochCache::new(epochs.iter().chain(later).copied().collect());
+        self.epochs.truncate_from_start(self.log_start_offset());
+        self.publish_epochs();
+    }
+
+    /// Removes everything, and continues after records that are only in the tier. A crash leaves a prefix of the old
+    /// log, an empty log at its old start, or the result.
+    ///
+    /// Errors: [`StorageError::Corrupt`] for an invalid snapshot; the log is then unchanged. After any other error the
+    /// log is offline.
+    pub fn restart_after_tier(&mut self, start: &LocalStart, now: Millis) -> Result<(), StorageError> {
+        self.check_online()?;
+        let snapshot_path = self.path.join(offset_file(start.offset, names::SNAPSHOT));
+        let producers = decode_snapshot(&start.producer_snapshot)
+            .map_err(|error| StorageError::corrupt(&snapshot_path, error.to_string()))?;
+        if !self.may_create_files() {
+            return Err(StorageError::Full(self.dir.path.clone()));
+        }
+        let log_start = if self.is_tiered() { start.log_start.min(start.offset) } else { start.offset };
+        let mut restart = || {
+            self.remove_all(start.offset, now)?;
+            self.epochs = EpochCache::new(start.epochs.clone());
+            self.epochs.truncate_from_end(start.offset);
+            self.epochs.truncate_from_start(log_start);
+            let (disk, epochs) = (self.dir.context.files.disk(), format_epochs(self.epochs.entries()));
+            let epochs_path = self.path.join(names::LEADER_EPOCH_CHECKPOINT);
+            disk.sync_dir(&self.path).during("sync", || self.path.clone())?;
+            for (path, bytes) in
+                [(&epochs_path, epochs.as_bytes()), (&snapshot_path, &start.producer_snapshot)]
+            {
+                write_file_atomically(disk, path, bytes).during("write", || path.clone())?;
+            }
+            self.snapshots.push(start.offset);
+            self.producers =
+                ProducerStates::from_snapshot(&producers, now, self.config.producer_id_expiration_ms);
+            self.restart_at(log_start, start.offset, now)
+        };
+        let result = restart();
+        self.or_offline(result)
+    }
+
+    /// Returns the state with which a copy of this log begins. It may read a snapshot.
+    pub fn local_start(&self, now: Millis) -> Result<LocalStart, StorageError> {
+        let offset = self.segments[0].base_offset;
+        Ok(LocalStart {
+            log_start: self.log_start_offset().min(offset),
+            offset,
+            epochs: self.epochs.entries().to_vec(),
+            producer_snapshot: SnapshotSource::of(self, offset, now).read()?,
+        })
+    }
+
+    pub(super) fn is_copying(&self) -> bool {
+        matches!(self.config.tiering, Some(Tiering::Copying { .. }))
+    }
+
+    /// Publishes whether the log is tiered. One that no longer is starts at its first segment.
+    pub(super) fn apply_tiering(&mut self) {
+        let first_base = self.segments[0].base_offset;
+        if self.config.tiering.is_none() && self.is_tiered() {
+            self.tiered_offset = Offset::ZERO;
+            if first_base > self.log_start_offset() {
+                self.raise_log_start(first_base);
+            }
+        }
+        self.shared.is_tiered.store(self.config.tiering.is_some(), Ordering::Release);
+    }
+}
