@@ -1,0 +1,63 @@
+//! The operations on an object store, and their errors.
+
+use std::fmt::Debug;
+use std::ops::Range;
+use std::pin::Pin;
+
+use bytes::Bytes;
+use thiserror::Error;
+
+/// The size of each part of [`Store::put_parts`] except the last.
+pub const PART_BYTES: usize = 8 << 20;
+
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Reads a range of the bytes of an upload. The error is the cause as text.
+pub type Parts<'a> = dyn Fn(Range<u64>) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync + 'a;
+
+/// A bucket, a container or a directory. Keys are complete: they include the configured prefix.
+///
+/// Every call ends within a deadline, and is safe to repeat. An object becomes visible completely or not at all, and
+/// is durable when its call returns.
+pub trait Store: Debug + Send + Sync {
+    /// Returns an object, or exactly the bytes of `range`, which must not be empty.
+    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> BoxFuture<'a, Result<Bytes, StoreError>>;
+
+    /// Creates or replaces an object.
+    fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>>;
+
+    /// Creates or replaces an object of `size` bytes, and holds at most two parts of it in memory.
+    fn put_parts<'a>(
+        &'a self,
+        key: &'a str,
+        size: u64,
+        parts: &'a Parts<'a>,
+    ) -> BoxFuture<'a, Result<(), StoreError>>;
+
+    /// Deletes an object. One that does not exist is no error.
+    fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
+
+    /// Returns the keys that start with `prefix` and their sizes, in the order of the keys.
+    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, StoreError>>;
+}
+
+/// A failed call. Its text names the object and the cause, and contains no secret.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[error("cannot {action} {key}: {cause}")]
+pub struct StoreError {
+    pub kind: StoreErrorKind,
+    /// `read`, `write`, `delete` or `list`.
+    pub action: &'static str,
+    pub key: String,
+    pub cause: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreErrorKind {
+    /// The store works, but the object does not exist, or ends before the requested range does.
+    Missing,
+    /// The store is down, too slow or rejects the credentials, or the bucket does not exist.
+    Unavailable,
+    /// The [`Parts`] of an upload could not be read.
+    Source,
+}

@@ -1,0 +1,94 @@
+//! The directory store.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_store::{Store, StoreConfig};
+
+use crate::contract;
+
+fn open(root: &Path) -> Result<Arc<dyn Store>, String> {
+    let url = format!("file://{}", root.display());
+    StoreConfig::from_properties([("remote.storage.url", url)]).unwrap().unwrap().open()
+}
+
+fn is_empty(directory: &Path) -> bool {
+    fs::read_dir(directory).unwrap().next().is_none()
+}
+
+#[tokio::test]
+async fn directory_store_keeps_the_contract_and_leaves_nothing_behind() {
+    let home = tempfile::tempdir().unwrap();
+    let root = home.path().join("new/root");
+    contract::check(&*open(&root).unwrap()).await;
+    assert!(is_empty(&root));
+}
+
+#[tokio::test]
+async fn root_that_disappears_is_unavailable_and_is_not_created_again() {
+    let home = tempfile::tempdir().unwrap();
+    let root = home.path().join("root");
+    let store = open(&root).unwrap();
+    fs::remove_dir(&root).unwrap();
+    for error in contract::check_unavailable(&*store).await {
+        assert!(error.cause.ends_with("no longer exists"), "{error}");
+    }
+    assert!(is_empty(home.path()));
+    fs::create_dir(&root).unwrap();
+    store.put("a/b", "x".into()).await.unwrap();
+}
+
+#[test]
+fn root_that_is_a_file_cannot_be_opened() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    assert!(open(file.path()).unwrap_err().starts_with("cannot open the store file://"));
+}
+
+#[tokio::test]
+async fn staging_files_of_a_crash_are_hidden_and_deleted_with_their_object() {
+    let root = tempfile::tempdir().unwrap();
+    let store = open(root.path()).unwrap();
+    fs::create_dir_all(root.path().join("t/0")).unwrap();
+    for name in ["t/0/a#1", "t/0/a#17", "t/0/ab#1"] {
+        fs::write(root.path().join(name), "partial").unwrap();
+    }
+    store.put("t/0/a", "x".into()).await.unwrap();
+    assert_eq!(store.list("").await.unwrap(), [("t/0/a".to_owned(), 1)]);
+    store.delete("t/0/a").await.unwrap();
+    assert_eq!(fs::read_dir(root.path().join("t/0")).unwrap().count(), 1);
+    store.delete("t/0/ab").await.unwrap();
+    assert!(is_empty(root.path()));
+}
+
+#[tokio::test]
+async fn put_succeeds_while_its_key_and_its_directories_are_deleted() {
+    let root = tempfile::tempdir().unwrap();
+    let (writer, deleter) = (open(root.path()).unwrap(), open(root.path()).unwrap());
+    let writes = async {
+        for _ in 0..100 {
+            writer.put("a/b/c/d/object", "x".into()).await.unwrap();
+            writer.delete("a/b/c/d/object").await.unwrap();
+        }
+    };
+    let deletions = async {
+        loop {
+            deleter.delete("a/b/c/d/other").await.unwrap();
+            deleter.delete("a/b/c/d/object").await.unwrap();
+        }
+    };
+    tokio::select! { () = writes => (), () = deletions => () }
+}
+
+#[tokio::test]
+async fn key_cannot_leave_the_root_or_name_a_staging_file() {
+    let home = tempfile::tempdir().unwrap();
+    let store = open(&home.path().join("root")).unwrap();
+    let absolute = home.path().join("outside").display().to_string();
+    for key in ["../outside", &absolute, "a//b", "a/", "", "a#1"] {
+        store.put(key, "x".into()).await.unwrap_err();
+        store.delete(key).await.unwrap_err();
+    }
+    store.list("../").await.unwrap_err();
+    assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1);
+}

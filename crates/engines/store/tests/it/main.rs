@@ -1,0 +1,7 @@
+//! Tests of the stores through their public interface. The black-box suite `object_stores` runs [`contract`] on real
+//! servers.
+
+mod bucket;
+mod contract;
+mod directory;
+mod memory;
