@@ -33,7 +33,9 @@ mod spelling;
 mod support;
 #[cfg(test)]
 mod support_tests;
+mod tiering;
 mod unread;
+mod values;
 mod variables;
 
 pub use authorizer::AuthorizerConfig;
@@ -49,6 +51,7 @@ pub use node::{
 };
 pub use properties::{Properties, Property};
 pub use resources::{MemoryBudgets, ResourceConfig};
+pub use tiering::TieringConfig;
 pub use unread::check_system_properties;
 pub use variables::{DEFAULT_CLUSTER_ID, Variables};
 
@@ -111,18 +114,11 @@ mod tests {
             ("create.topic.policy.class.name", "", "x.Policy"),
             ("alter.config.policy.class.name", "", "x.Policy"),
             ("principal.builder.class", builder, ""),
-            ("remote.log.storage.system.enable", "FALSE", "TRUE"),
         ] {
             assert!(load(None, &[format!("{name}={harmless}")]).is_ok(), "{name}");
             let error = load(None, &[format!("{name}={rejected}")]).unwrap_err().to_string();
             assert!(error.starts_with(&format!("--override: {name}={rejected}: ")), "{error}");
         }
-        let controller = [
-            "process.roles=controller",
-            "listeners=CONTROLLER://:9093",
-            "remote.log.storage.system.enable=true",
-        ];
-        assert!(load(None, &controller.map(str::to_owned)).is_ok());
     }
 
     /// Each block of testdata/config-rules.txt has properties, Apache Kafka's verdict, and Ottla's messages.

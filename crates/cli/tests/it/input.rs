@@ -256,17 +256,11 @@ fn directory_that_exists_only_under_its_utf8_name_is_used_with_a_warning() {
 fn dynamic_config_without_effect_is_logged_when_set_and_at_each_start() {
     let mut shell = Shell::new();
     let mut node = shell.start("@server/plain.properties");
-    shell.prints("topics create t --config local.retention.ms=1000");
     shell.write("configs", utf16("metric.reporters=x.Reporter\r\n"));
     shell.prints("kafka-configs {B} --alter --broker 1 --add-config-file configs");
     assert!(node.stop(Signal::TERM).success());
     for log in [&node.log, &shell.start("@server/plain.properties").log] {
-        for words in [
-            "topic t: the dynamic config local.retention.ms",
-            "broker 1: the dynamic config metric.reporters",
-        ] {
-            assert_eq!(log.matches(words).count(), 1, "{log}");
-        }
+        assert_eq!(log.matches("broker 1: the dynamic config metric.reporters").count(), 1, "{log}");
     }
 }
 

@@ -28,8 +28,9 @@ pub use value::{ConfigType, Valid};
 
 use ottla_model::ConfigResourceType;
 
-/// The definition of a node's config, by its name without listener prefix.
+/// The definition of a node's config, by its name without listener prefix. All options of the store share one.
 pub fn broker(name: &str) -> Option<&'static ConfigDef> {
+    let name = if name.starts_with("remote.storage.option.") { "remote.storage.option.<key>" } else { name };
     find(&broker::BROKER, name).or_else(|| find(&broker::OTTLA_BROKER, name))
 }
 
@@ -101,7 +102,7 @@ mod tests {
     fn tables_are_sorted_complete_and_their_defaults_valid() {
         for (table, len) in [
             (&broker::BROKER[..], 382),
-            (&broker::OTTLA_BROKER[..], 11),
+            (&broker::OTTLA_BROKER[..], 16),
             (&topic::TOPIC[..], 38),
             (&topic::OTTLA_TOPIC[..], 1),
             (&group::GROUP[..], 27),

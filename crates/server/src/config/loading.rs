@@ -112,7 +112,7 @@ impl ServerConfig {
         }
         let config = Self::typed(properties, &mut problems);
         rules::check(&config, properties, &mut problems);
-        support::reject_unsupported(&config, properties, &mut problems);
+        support::reject_unsupported(properties, &mut problems);
         match problems.is_empty() {
             true => {
                 let warnings = support::warnings(&config, properties);

@@ -5,14 +5,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ottla_controller::TokenConfig;
-use ottla_metadata::configs::{self, ConfigMap, ConfigValue, Layers, split_host_port};
+use ottla_metadata::configs::{ConfigMap, Layers, split_host_port};
 use ottla_model::NodeId;
+use ottla_store::StoreConfig;
 
 use super::authorizer::AuthorizerConfig;
 use super::http::{HttpConfig, NodeConsoleConfig};
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::properties::Properties;
 use super::resources::ResourceConfig;
+use super::tiering::{self, TieringConfig};
+use super::values::Values;
 
 /// The static configuration of a node. Read dynamic configs (all `log.*` defaults of topics, connection limits, thread
 /// counts) from [`ServerConfig::layers`] combined with the metadata image.
@@ -52,6 +55,10 @@ pub struct ServerConfig {
     pub transactions: TransactionConfig,
     pub shares: ShareCoordinatorConfig,
     pub tokens: TokenConfig,
+    /// The object store of a broker that has one, even if it does not tier.
+    pub store: Option<StoreConfig>,
+    /// Set on a broker with `remote.log.storage.system.enable=true`, which then has a `store`.
+    pub tiering: Option<TieringConfig>,
     /// All properties as written: the layer above the defaults.
     pub static_broker: ConfigMap,
     /// The text of the properties whose values come from config providers.
@@ -324,6 +331,8 @@ impl ServerConfig {
             Some(dir) => PathBuf::from(dir),
             None => log_dirs.first().cloned().unwrap_or_default(),
         };
+        let (store, tiering) =
+            if roles.broker { tiering::read(properties, values, problems) } else { (None, None) };
 
         Self {
             node_id: NodeId(node_id(values, problems)),
@@ -355,6 +364,7 @@ impl ServerConfig {
             resources: ResourceConfig {
                 memory_bytes: values.positive("memory.limit.bytes"),
                 frames_bytes: values.positive("queued.max.request.bytes"),
+                remote_cache_bytes: values.positive("remote.storage.cache.bytes"),
                 moves_connections: values.flag("test.move.connections"),
                 request_threads: values.positive("num.request.threads").map(|count| count as usize),
                 offloaded_threads: values.int("num.io.threads").max(1) as usize,
@@ -479,6 +489,8 @@ impl ServerConfig {
                 renewal_ms: values.long("delegation.token.expiry.time.ms"),
                 sweep_interval_ms: values.long("delegation.token.expiry.check.interval.ms"),
             },
+            store,
+            tiering,
             references: properties
                 .references()
                 .map(|(name, text)| (Arc::from(name), Arc::from(text)))
@@ -555,73 +567,4 @@ fn security_protocols(
         }
     }
     map
-}
-
-/// Typed access to validated configs. Panics if a config is not in the table or has another type.
-pub(super) struct Values<'a> {
-    properties: &'a Properties,
-    layers: Layers,
-}
-
-impl<'a> Values<'a> {
-    fn new(properties: &'a Properties) -> Self {
-        let text = |text: &str| Arc::<str>::from(text);
-        let static_broker = properties.iter().map(|p| (text(&p.name), text(&p.value))).collect();
-        Self { properties, layers: Layers { static_broker, ..Layers::default() } }
-    }
-
-    fn is_set(&self, name: &str) -> bool {
-        self.properties.get(name).is_some()
-    }
-
-    fn get(&self, name: &str) -> Option<ConfigValue> {
-        assert!(configs::broker(name).is_some(), "{name} is not in the table of configs");
-        self.layers.broker(name)
-    }
-
-    fn integer(&self, name: &str) -> i64 {
-        let value = self.get(name).and_then(|value| value.as_i64());
-        value.unwrap_or_else(|| panic!("{name} is an integer with a default"))
-    }
-
-    fn long(&self, name: &str) -> i64 {
-        self.integer(name)
-    }
-
-    fn positive(&self, name: &str) -> Option<u64> {
-        u64::try_from(self.get(name)?.as_i64()?).ok().filter(|value| *value > 0)
-    }
-
-    fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.integer(name)).unwrap_or_else(|_| panic!("{name} is an INT"))
-    }
-
-    fn short(&self, name: &str) -> i16 {
-        i16::try_from(self.integer(name)).unwrap_or_else(|_| panic!("{name} is a SHORT"))
-    }
-
-    fn flag(&self, name: &str) -> bool {
-        let value = self.get(name).and_then(|value| value.as_bool());
-        value.unwrap_or_else(|| panic!("{name} is a BOOLEAN with a default"))
-    }
-
-    fn text(&self, name: &str) -> Option<String> {
-        self.get(name).and_then(|value| value.as_str().map(str::to_owned)).filter(|text| !text.is_empty())
-    }
-
-    fn secret(&self, name: &str) -> Option<ottla_auth::Secret> {
-        self.get(name).map(|value| value.to_string()).filter(|text| !text.is_empty()).map(Into::into)
-    }
-
-    fn list(&self, name: &str) -> Vec<String> {
-        self.get(name).and_then(|value| value.as_list().map(<[String]>::to_vec)).unwrap_or_default()
-    }
-
-    /// Formats the place, name and value of a config for messages.
-    fn place(&self, name: &str) -> String {
-        match self.properties.get(name) {
-            Some(property) => property.to_string(),
-            None => format!("{name} (default)"),
-        }
-    }
 }

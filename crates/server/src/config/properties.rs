@@ -51,7 +51,17 @@ impl Property {
 
 /// Returns whether `text` contains a word that marks the name of a secret, also one that only a plugin knows.
 pub(super) fn names_secret(text: &str) -> bool {
-    ["password", "passphrase", "secret", "jaas.config", "keystore.key"].iter().any(|word| text.contains(word))
+    let general = ["password", "passphrase", "secret", "jaas.config", "keystore.key"];
+    let of_stores = [
+        "access.key",
+        "account.key",
+        "connection.string",
+        "credentials.json",
+        "remote.storage.option",
+        "sas.token",
+        "session.token",
+    ];
+    general.iter().chain(&of_stores).any(|word| text.contains(word))
 }
 
 impl fmt::Display for Property {

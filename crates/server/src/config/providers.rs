@@ -12,6 +12,7 @@ use super::properties::{Properties, Property};
 use super::protections::{DIRECTORIES, is_protection};
 use super::security::needs_secured_listener;
 use super::support::{definition, has_effect};
+use super::tiering::may_select_store;
 
 /// The references that could not be resolved in configs that have an effect.
 #[derive(Default)]
@@ -52,8 +53,10 @@ pub(super) fn resolve(properties: &mut Properties, warnings: &mut Vec<String>) -
         unresolved.problems.push(Unapplied::new(place, &name, why).to_string());
     }
     for Property { name, value, place, .. } in referring {
+        let selects_store = may_select_store(properties, &name);
         // `directories` checks paths, because a node may have its data under the literal text.
-        let is_strict = definition(&name).is_some_and(ConfigDef::is_sensitive)
+        let is_strict = selects_store
+            || definition(&name).is_some_and(ConfigDef::is_sensitive)
             || is_protection(&name) && !DIRECTORIES.contains(&name.as_str());
         let resolve = if is_strict { Providers::resolve_fully } else { Providers::resolve };
         // A non-ASCII path or key may exist only in UTF-8.
@@ -68,7 +71,7 @@ pub(super) fn resolve(properties: &mut Properties, warnings: &mut Vec<String>) -
                 warnings.extend(resolved.warnings.iter().map(|why| format!("{place}: {name}: {why}")));
                 properties.resolve(&name, resolved.value);
             }
-            Err(why) if has_effect(&name) && !needs_secured_listener(&name) => {
+            Err(why) if selects_store || has_effect(&name) && !needs_secured_listener(&name) => {
                 unresolved.problems.push(Reference { place, name, why }.problem());
             }
             Err(why) => {

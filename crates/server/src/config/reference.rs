@@ -166,6 +166,8 @@ fn every_honoured_config_is_named_by_the_code_of_a_node() {
         "../pure/controller/src",
         "../pure/coordinator/src",
         "../engines/providers/src",
+        "../engines/remote-log/src",
+        "../engines/store/src",
         "../engines/tls/src",
         "../engines/login/src",
     ] {

@@ -19,6 +19,8 @@ pub struct ResourceConfig {
     pub memory_bytes: Option<u64>,
     /// `queued.max.request.bytes`, if it is positive.
     pub frames_bytes: Option<u64>,
+    /// `remote.storage.cache.bytes`
+    pub remote_cache_bytes: Option<u64>,
     /// `num.request.threads`
     pub request_threads: Option<usize>,
     /// `test.move.connections`
@@ -44,6 +46,8 @@ pub struct MemoryBudgets {
     pub tail_cache: u64,
     /// The key maps of the log cleaner, unless `log.cleaner.dedupe.buffer.size` is set.
     pub cleaner: u64,
+    /// Chunks and indexes of remote segments.
+    pub remote_cache: u64,
 }
 
 impl ResourceConfig {
@@ -100,6 +104,7 @@ impl ResourceConfig {
             receive_buffers: part(64, 1024),
             tail_cache: part(128, 1024),
             cleaner: part(8, 128),
+            remote_cache: self.remote_cache_bytes.unwrap_or(part(32, 1024)),
         }
     }
 }
@@ -109,15 +114,17 @@ impl MemoryBudgets {
     pub fn summary(&self) -> [String; 2] {
         let [frames, decoded, responses, sessions] =
             [self.frames, self.decoded, self.responses, self.fetch_sessions].map(|bytes| bytes.div_ceil(MIB));
-        let [buffers, tail, cleaner] =
-            [self.receive_buffers, self.tail_cache, self.cleaner].map(|bytes| bytes.div_ceil(MIB));
+        let [buffers, tail, cleaner, remote] =
+            [self.receive_buffers, self.tail_cache, self.cleaner, self.remote_cache]
+                .map(|bytes| bytes.div_ceil(MIB));
         [
             format!(
                 "request budgets in MiB: frames {frames}, decoded {decoded}, responses {responses}, \
                  fetch sessions {sessions}"
             ),
             format!(
-                "other budgets in MiB: receive buffers {buffers}, tail cache {tail}, log cleaner {cleaner}"
+                "other budgets in MiB: receive buffers {buffers}, tail cache {tail}, log cleaner {cleaner}, \
+                 remote cache {remote}"
             ),
         ]
     }
@@ -155,8 +162,8 @@ mod tests {
         for mib in [64, 100, 256, 512, 1024, 2048, 16_384, 1 << 20] {
             let b = resources(&[&format!("memory.limit.bytes={}", mib * MIB)]).budgets();
             let requests = b.frames + b.decoded + b.responses + 2 * b.fetch_sessions;
-            let total = requests + b.receive_buffers + b.tail_cache + b.cleaner;
-            assert!(total < mib * MIB * 2 / 3, "{mib} MiB: {b:?}");
+            let total = requests + b.receive_buffers + b.tail_cache + b.cleaner + b.remote_cache;
+            assert!(total < mib * MIB * 7 / 10, "{mib} MiB: {b:?}");
         }
     }
 
@@ -169,6 +176,12 @@ mod tests {
     }
 
     #[test]
+    fn remote_cache_is_a_bounded_part_of_the_memory_unless_it_is_set() {
+        assert_eq!(resources(&["memory.limit.bytes=1099511627776"]).budgets().remote_cache, 1024 * MIB);
+        assert_eq!(resources(&["remote.storage.cache.bytes=2147483648"]).budgets().remote_cache, 2048 * MIB);
+    }
+
+    #[test]
     fn explicit_request_budget_overrides_the_derived_one() {
         let budgets =
             resources(&["memory.limit.bytes=536870912", "queued.max.request.bytes=209715200"]).budgets();
@@ -176,7 +189,7 @@ mod tests {
             budgets.summary(),
             [
                 "request budgets in MiB: frames 200, decoded 64, responses 64, fetch sessions 32",
-                "other budgets in MiB: receive buffers 8, tail cache 4, log cleaner 64"
+                "other budgets in MiB: receive buffers 8, tail cache 4, log cleaner 64, remote cache 16"
             ]
         );
     }

@@ -6,7 +6,7 @@ use ottla_providers::is_provider_config;
 use super::authorizer::POLICY_CONFIGS;
 use super::node::ServerConfig;
 use super::properties::{Properties, Property};
-use super::security;
+use super::{security, tiering};
 
 /// The configs besides those of TLS and SASL that are honoured with the prefix `listener.name.<listener>.`.
 const PER_LISTENER: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
@@ -60,15 +60,13 @@ pub(super) fn wrong_values(properties: &Properties) -> Vec<String> {
 }
 
 /// Adds a message for each unsupported config that is not safe to ignore.
-pub(super) fn reject_unsupported(config: &ServerConfig, properties: &Properties, problems: &mut Vec<String>) {
+pub(super) fn reject_unsupported(properties: &Properties, problems: &mut Vec<String>) {
     for def in configs::all_broker() {
         let (Support::Rejected(reason), Some(property)) = (def.support, properties.get(def.name)) else {
             continue;
         };
-        // A node that is only a controller stores no topic data.
-        let applies = def.name != "remote.log.storage.system.enable" || config.roles.broker;
         // An empty class name is the same as no class.
-        if applies && def.parse(&property.value).ok() != def.parse(def.default.unwrap_or_default()).ok() {
+        if def.parse(&property.value).ok() != def.parse(def.default.unwrap_or_default()).ok() {
             problems.push(format!("{property}: {reason}"));
         }
     }
@@ -97,12 +95,23 @@ pub(super) fn warnings(config: &ServerConfig, properties: &Properties) -> Vec<St
                 warnings.push(format!("{place}: {name} has no effect without authorizer.class.name"));
             }
             _ if has_effect(name) || is_provider_config(name) => (),
+            None if tiering::is_manager_config(properties, name) => {
+                // Without tiering, the warning about the store covers the managers' configs.
+                if config.tiering.is_some() && !tiering::is_honoured(config.store.as_ref(), properties, name)
+                {
+                    warnings
+                        .push(format!("{place}: {} is not supported and is ignored", name.escape_default()));
+                }
+            }
             // Escaping shows invisible characters that keep a name from being recognised.
             None => warnings
                 .push(format!("{place}: {} is not a known config and is ignored", name.escape_default())),
             Some(def) if def.support == Support::JvmTuning => tuning.push(name.as_str()),
             Some(_) => warnings.push(format!("{place}: {name} is not supported and is ignored")),
         }
+    }
+    if config.roles.broker && config.tiering.is_none() {
+        warnings.extend(tiering::warnings_if_disabled(properties));
     }
     if !tuning.is_empty() {
         warnings.push(format!("ignoring configs that only tune Apache Kafka's JVM: {}", tuning.join(", ")));

@@ -18,6 +18,7 @@ fn harmless_value(def: &ConfigDef) -> String {
         "early.start.listeners" | "inter.broker.listener.name" => "PLAINTEXT",
         "http.listener" => "127.0.0.1:9404",
         "listener.security.protocol.map" => "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "remote.storage.cache.bytes" => "1048576",
         "replica.selector.class" => "org.apache.kafka.common.replica.RackAwareReplicaSelector",
         name => built_in.value(name).or(def.default).unwrap_or("1"),
     };
@@ -32,6 +33,12 @@ fn warnings(overrides: &[&str]) -> Vec<String> {
 #[test]
 fn every_config_in_the_file_is_honoured_warned_about_or_rejected() {
     for def @ ConfigDef { name, .. } in configs::all_broker() {
+        // These are valid only in combination, which the tests of `tiering` cover.
+        if name.starts_with("remote.storage.") && *name != "remote.storage.cache.bytes"
+            || *name == "remote.log.storage.manager.class.name"
+        {
+            continue;
+        }
         let expected = match def.support {
             Support::Honoured | Support::Partial(_) => vec![],
             Support::Ignored => vec![format!("--override: {name} is not supported and is ignored")],
@@ -118,8 +125,8 @@ fn every_dynamic_config_without_effect_is_warned_about() {
 #[test]
 fn resources_share_a_warning_and_other_brokers_cause_none() {
     assert_eq!(
-        dynamic_warnings(Topic, &["a", "b", "c"], "local.retention.ms"),
-        ["topic a and 2 more: the dynamic config local.retention.ms is not supported and is ignored"]
+        dynamic_warnings(Topic, &["a", "b", "c"], "plugin.option"),
+        ["topic a and 2 more: the dynamic config plugin.option is not supported and is ignored"]
     );
     assert_eq!(
         dynamic_warnings(Broker, &["", "2"], "plugin.token"),

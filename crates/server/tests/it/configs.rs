@@ -159,16 +159,11 @@ async fn connection_limits_follow_dynamic_configs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_rejected_topic_config_fails_the_request() {
-    use ottla_metadata::configs::{Support, all_topic};
+async fn topic_cannot_be_tiered_without_tiered_storage() {
     let node = TestNode::start("").await;
     let mut client = node.client().await;
     create(&mut client, "t", 1).await;
-    let rejected: Vec<_> = all_topic().filter(|def| matches!(def.support, Support::Rejected(_))).collect();
-    assert!(!rejected.is_empty());
-    for def in rejected {
-        assert_eq!(set(&mut client, TOPIC, "t", def.name, "true").await.0, 40, "{}", def.name);
-    }
+    assert_eq!(set(&mut client, TOPIC, "t", "remote.storage.enable", "true").await.0, 40);
     node.running.stop().await;
 }
 

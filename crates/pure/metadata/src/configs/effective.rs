@@ -162,7 +162,7 @@ impl Layers {
     /// Describes one broker config, known or not.
     pub fn describe_broker(&self, name: &str) -> Described {
         let def = broker_or_listener(name);
-        let sensitive = def.is_none_or(ConfigDef::is_sensitive);
+        let sensitive = def.is_none_or(ConfigDef::is_sensitive) || self.is_url_with_credentials(name);
         let synonyms = self.synonyms(name, sensitive);
         Described {
             name: name.to_owned(),
@@ -178,6 +178,15 @@ impl Layers {
             sensitive,
             doc: def.map(|def| def.doc),
         }
+    }
+
+    /// Returns whether a URL of the store may contain credentials. A broker rejects that, but a controller ignores it.
+    fn is_url_with_credentials(&self, name: &str) -> bool {
+        ["remote.storage.url", "remote.storage.endpoint"].contains(&name)
+            && self
+                .layers()
+                .iter()
+                .any(|(layer, _)| layer.get(name).is_some_and(|url| url.contains(['@', '?'])))
     }
 
     /// Describes all configs of a topic that are not internal.
@@ -443,6 +452,18 @@ mod tests {
             ["listener.name.in.plain.sasl.jaas.config", "sasl.jaas.config"]
         );
         assert!(layers.describe_broker("listener.name.in.plain.sasl.jaas.config").sensitive);
+    }
+
+    #[test]
+    fn description_hides_the_secrets_of_the_store() {
+        let static_broker = map(&[
+            ("remote.storage.endpoint", "https://host?sig=hunter1"),
+            ("remote.storage.option.aws_secret_access_key", "hunter2"),
+            ("remote.storage.url", "s3://bucket/prefix"),
+            ("rsm.config.storage.aws.secret.access.key", "hunter3"),
+        ]);
+        let described = format!("{:?}", Layers { static_broker, ..Layers::default() }.describe_node());
+        assert!(described.contains("s3://bucket/prefix") && !described.contains("hunter"));
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Validates the tiered storage configs of a topic (KIP-405, KIP-950, KIP-1241). The messages are Kafka's.
 //!
-//! Ottla's brokers do not tier, but its controller decides for Apache Kafka brokers that do. Without these checks, a
-//! config change could make a topic's remote data unreadable.
+//! Without these checks, a config change could make a topic's remote data unreadable.
 
 use super::effective::{ConfigMap, Layers};
 use super::value::ConfigError;

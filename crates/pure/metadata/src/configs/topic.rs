@@ -31,8 +31,8 @@ config_table! {
     Int "index.interval.bytes" = "4096", AtLeast(0), [same("log.index.interval.bytes")], Honoured, "Bytes of log per entry of the offset index.";
     Int "internal.segment.bytes" = none, Any, [] internal, Honoured, "Segment size without lower bound, for tests.";
     List "leader.replication.throttled.replicas" = "", ThrottledReplicas, [], Honoured, "Leaders whose sending to followers is throttled, as partition:broker, or `*`.";
-    Long "local.retention.bytes" = "-2", AtLeast(-2), [same("log.local.retention.bytes")], Ignored, "Bytes of a tiered partition kept locally; -2 is `retention.bytes`.";
-    Long "local.retention.ms" = "-2", AtLeast(-2), [same("log.local.retention.ms")], Ignored, "Time that data of a tiered partition is kept locally; -2 is `retention.ms`.";
+    Long "local.retention.bytes" = "-2", AtLeast(-2), [same("log.local.retention.bytes")], Honoured, "Bytes of a tiered partition kept locally; -2 is `retention.bytes`.";
+    Long "local.retention.ms" = "-2", AtLeast(-2), [same("log.local.retention.ms")], Honoured, "Time that data of a tiered partition is kept locally; -2 is `retention.ms`.";
     Long "max.compaction.lag.ms" = "9223372036854775807", AtLeast(1), [same("log.cleaner.max.compaction.lag.ms")], Honoured, "Longest time a record may stay uncompacted.";
     Int "max.decompressed.message.bytes" = "2147483639", Between(1, 2_147_483_639), [same("max.decompressed.message.bytes")], Honoured, "Largest size of a batch after decompression.";
     Int "max.message.bytes" = "1048588", AtLeast(0), [same("message.max.bytes")], Honoured, "Largest record batch that may be appended, after compression.";
@@ -43,11 +43,11 @@ config_table! {
     Long "min.compaction.lag.ms" = "0", AtLeast(0), [same("log.cleaner.min.compaction.lag.ms")], Honoured, "Shortest time a record stays uncompacted.";
     Int "min.insync.replicas" = "1", AtLeast(1), [same("min.insync.replicas")], Honoured, "In-sync replicas that must hold a batch before acks=all is acknowledged.";
     Boolean "preallocate" = "false", Any, [same("log.preallocate")], PREALLOCATES_AHEAD, "Whether segment files are allocated in full when created.";
-    Long "remote.copy.lag.bytes" = "-1", AtLeast(-1), [same("log.remote.copy.lag.bytes")], Ignored, "Distance in bytes from the end of the log at which closed segments are tiered.";
-    Long "remote.copy.lag.ms" = "0", AtLeast(-1), [same("log.remote.copy.lag.ms")], Ignored, "Age at which closed segments are tiered.";
-    Boolean "remote.log.copy.disable" = "false", Any, [], Ignored, "Whether copying to remote storage is stopped while reading goes on.";
-    Boolean "remote.log.delete.on.disable" = "false", Any, [], Ignored, "Whether remote data is deleted when tiered storage is turned off.";
-    Boolean "remote.storage.enable" = "false", Any, [], Rejected("tiered storage is not supported"), "Whether the topic uses tiered storage.";
+    Long "remote.copy.lag.bytes" = "-1", AtLeast(-1), [same("log.remote.copy.lag.bytes")], Honoured, "Distance in bytes from the end of the log at which closed segments are tiered.";
+    Long "remote.copy.lag.ms" = "0", AtLeast(-1), [same("log.remote.copy.lag.ms")], Honoured, "Age at which closed segments are tiered.";
+    Boolean "remote.log.copy.disable" = "false", Any, [], Honoured, "Whether copying to remote storage is stopped while reading goes on.";
+    Boolean "remote.log.delete.on.disable" = "false", Any, [], Honoured, "Whether remote data is deleted when tiered storage is turned off.";
+    Boolean "remote.storage.enable" = "false", Any, [], Honoured, "Whether the topic uses tiered storage.";
     Long "retention.bytes" = "-1", Any, [same("log.retention.bytes")], Honoured, "Size of a partition above which its oldest segments are deleted; -1 is unlimited.";
     Long "retention.ms" = "604800000", AtLeast(-1), [same("log.retention.ms"), minutes("log.retention.minutes"), hours("log.retention.hours")], Honoured, "Age at which segments are deleted; -1 is unlimited.";
     Int "segment.bytes" = "1073741824", AtLeast(1_048_576), [same("log.segment.bytes")], Honoured, "Largest segment file.";

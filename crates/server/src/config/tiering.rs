@@ -1,0 +1,256 @@
+//! The static configs of tiered storage, and the rules that connect them with the store.
+//!
+//! `ottla-store` reads the store's own configs. A node that is only a controller ignores all of this, so that it can
+//! share a file with the brokers.
+
+use std::time::Duration;
+
+use ottla_store::StoreConfig;
+
+use super::properties::Properties;
+use super::values::Values;
+
+const ENABLE: &str = "remote.log.storage.system.enable";
+const URL: &str = "remote.storage.url";
+const BACKUP_INTERVAL: &str = "remote.backup.interval.ms";
+const STORAGE_CLASS: &str = "remote.log.storage.manager.class.name";
+const METADATA_CLASS: &str = "remote.log.metadata.manager.class.name";
+const TOPIC_BASED: &str =
+    "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager";
+
+/// The configs of `__remote_log_metadata`, which follow the prefix of the metadata manager's configs.
+const METADATA_TOPIC_CONFIGS: [&str; 3] = [
+    "remote.log.metadata.topic.num.partitions",
+    "remote.log.metadata.topic.replication.factor",
+    "remote.log.metadata.topic.min.isr",
+];
+
+/// The configs of a broker that tiers. Read the dynamic ones from the layers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TieringConfig {
+    /// The time between a leader's checks for segments to copy or delete.
+    pub task_interval: Duration,
+    /// The first wait after a failure.
+    pub backoff: Duration,
+    /// The longest wait after a failure; at least `backoff`.
+    pub backoff_max: Duration,
+    /// `None` writes no backups.
+    pub backup_interval: Option<Duration>,
+    /// The number of partitions with which `__remote_log_metadata` is created.
+    pub metadata_partitions: i32,
+    pub metadata_replication_factor: i16,
+    pub metadata_min_isr: i16,
+}
+
+/// Returns the store and the tiering configs of a broker.
+pub(super) fn read(
+    properties: &Properties,
+    values: &Values<'_>,
+    problems: &mut Vec<String>,
+) -> (Option<StoreConfig>, Option<TieringConfig>) {
+    let is_enabled = values.flag(ENABLE);
+    let store = match store(properties) {
+        Ok(None) if is_enabled => {
+            problems.push(format!(
+                "{}: tiered storage needs a store; set {URL}, such as s3://bucket/prefix or file:///directory, or \
+                 keep the configs of Aiven's plug-in",
+                values.place(ENABLE)
+            ));
+            None
+        }
+        Ok(store) => store,
+        // Without tiering, Apache Kafka does not load the plug-in, so its configs may be anything.
+        Err(_) if !is_enabled && !properties.iter().any(|it| it.name.starts_with("remote.storage.")) => None,
+        Err(problem) => {
+            problems.push(problem);
+            None
+        }
+    };
+    (store, is_enabled.then(|| TieringConfig::read(properties, values, problems)))
+}
+
+/// Reads the store. An error names the place of its config, but never the value.
+fn store(properties: &Properties) -> Result<Option<StoreConfig>, String> {
+    StoreConfig::from_properties(properties.iter().map(|it| (&it.name, &it.value))).map_err(|error| {
+        match error.split_once(": ").and_then(|(name, _)| properties.get(name)) {
+            Some(property) => format!("{}: {error}", property.place),
+            None => error,
+        }
+    })
+}
+
+impl TieringConfig {
+    fn read(properties: &Properties, values: &Values<'_>, problems: &mut Vec<String>) -> Self {
+        if values.text(METADATA_CLASS).as_deref() != Some(TOPIC_BASED) {
+            problems.push(format!(
+                "{}: Java classes cannot be loaded, and only the metadata of {TOPIC_BASED} can be read",
+                values.place(METADATA_CLASS)
+            ));
+        }
+        let mut count = |config: &str, max: i32| {
+            let property = properties.get(&format!("{}{config}", metadata_prefix(properties)))?;
+            let count = property.value.trim().parse::<i32>().ok().filter(|count| (1..=max).contains(count));
+            if count.is_none() {
+                problems.push(format!("{property}: must be a number from 1 to {max}"));
+            }
+            count
+        };
+        let [partitions, factor, min_isr] = METADATA_TOPIC_CONFIGS;
+        let metadata_partitions = count(partitions, i32::MAX).unwrap_or(50);
+        let [factor, min_isr] =
+            [factor, min_isr].map(|name| count(name, i16::MAX.into()).map(|it| it as i16));
+        // Apache Kafka's default of 3 would fail on a single node.
+        let factor = factor.unwrap_or_else(|| values.short("offsets.topic.replication.factor"));
+        let millis = |name: &str| values.positive(name).map(Duration::from_millis);
+        let backoff = millis("remote.log.manager.task.retry.backoff.ms").unwrap_or_default();
+        Self {
+            task_interval: millis("remote.log.manager.task.interval.ms").unwrap_or_default(),
+            backoff,
+            backoff_max: millis("remote.log.manager.task.retry.backoff.max.ms")
+                .unwrap_or_default()
+                .max(backoff),
+            backup_interval: millis(BACKUP_INTERVAL),
+            metadata_partitions,
+            metadata_replication_factor: factor,
+            metadata_min_isr: min_isr.unwrap_or(factor.min(2)),
+        }
+    }
+}
+
+fn storage_prefix(properties: &Properties) -> &str {
+    properties.value("remote.log.storage.manager.impl.prefix").map_or("rsm.config.", str::trim)
+}
+
+fn metadata_prefix(properties: &Properties) -> &str {
+    properties.value("remote.log.metadata.manager.impl.prefix").map_or("rlmm.config.", str::trim)
+}
+
+/// Returns whether a config that is not in the table is addressed to the storage manager or the metadata manager.
+pub(super) fn is_manager_config(properties: &Properties, name: &str) -> bool {
+    name.starts_with(storage_prefix(properties)) || name.starts_with(metadata_prefix(properties))
+}
+
+/// Returns whether a broker's store or metadata topic depends on the config of a manager.
+pub(super) fn is_honoured(store: Option<&StoreConfig>, properties: &Properties, name: &str) -> bool {
+    store.is_some_and(|store| store.uses(name))
+        || name
+            .strip_prefix(metadata_prefix(properties))
+            .is_some_and(|it| METADATA_TOPIC_CONFIGS.contains(&it))
+}
+
+/// Returns whether a config of the storage manager may choose the objects or the credentials of this node. It must
+/// then not be dropped. The properties may still contain references to config providers.
+pub(super) fn may_select_store(properties: &Properties, name: &str) -> bool {
+    let is_off = properties.value(ENABLE).is_none_or(|value| value.trim().eq_ignore_ascii_case("false"));
+    let is_controller = properties.value("process.roles").is_some_and(|roles| roles.trim() == "controller");
+    !is_off && !is_controller && name.starts_with(storage_prefix(properties))
+}
+
+/// Returns the warnings of a broker that does not tier, although it has configs for that.
+pub(super) fn warnings_if_disabled(properties: &Properties) -> Vec<String> {
+    let set = [URL, STORAGE_CLASS, BACKUP_INTERVAL].into_iter().filter_map(|name| properties.get(name));
+    set.filter(|property| !["", "0"].contains(&property.value.trim()))
+        .map(|it| {
+            format!("{}: {} is set, but this broker does not tier without {ENABLE}=true", it.place, it.name)
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{ServerConfig, load};
+
+    const ENABLED: &str = "remote.log.storage.system.enable=true";
+    const DIRECTORY: &str = "remote.storage.url=file:///tier";
+    const PLUGIN: &str = "remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager \
+        rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage \
+        rsm.config.storage.root=/bucket rsm.config.key.prefix=tier/ rsm.config.chunk.size=65536";
+
+    /// Loads the built-in properties with overrides that are separated by spaces.
+    fn loaded(overrides: &[&str]) -> Result<(ServerConfig, Vec<String>), String> {
+        let overrides: Vec<String> = overrides.join(" ").split_whitespace().map(str::to_owned).collect();
+        load(None, &overrides).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn metadata_topic_follows_the_offsets_topic_by_default() {
+        for (factor, min_isr) in [(1, 1), (3, 2)] {
+            let offsets = format!("offsets.topic.replication.factor={factor}");
+            let (config, warnings) = loaded(&[ENABLED, DIRECTORY, &offsets]).unwrap();
+            let expected = TieringConfig {
+                task_interval: Duration::from_secs(30),
+                backoff: Duration::from_millis(500),
+                backoff_max: Duration::from_secs(30),
+                backup_interval: None,
+                metadata_partitions: 50,
+                metadata_replication_factor: factor,
+                metadata_min_isr: min_isr,
+            };
+            assert_eq!((config.tiering, warnings), (Some(expected), vec![]));
+        }
+    }
+
+    #[test]
+    fn plugin_configs_warn_only_if_they_are_ignored() {
+        let topic = "remote.log.metadata.manager.impl.prefix=m. m.remote.log.metadata.topic.num.partitions=3";
+        let (config, warnings) =
+            loaded(&[ENABLED, PLUGIN, topic, "rsm.config.fetch.chunk.cache.size=1"]).unwrap();
+        assert_eq!(config.store.unwrap().to_string(), "file:///bucket/tier");
+        assert_eq!(config.tiering.unwrap().metadata_partitions, 3);
+        assert_eq!(
+            warnings,
+            ["--override: rsm.config.fetch.chunk.cache.size is not supported and is ignored"]
+        );
+    }
+
+    #[test]
+    fn broker_with_tiering_does_not_start_without_a_usable_store_or_metadata() {
+        let unresolved = "config.providers=dir rsm.config.key.prefix=${dir:/nowhere:x} \
+            config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider";
+        for (overrides, words) in [
+            (&[ENABLED][..], "needs a store; set remote.storage.url"),
+            (&[ENABLED, PLUGIN, DIRECTORY], "--override: remote.storage.url: cannot be combined with"),
+            (&[ENABLED, PLUGIN, unresolved], "cannot read /nowhere/x"),
+            (&[ENABLED, DIRECTORY, "remote.log.metadata.manager.class.name=x.Own"], "x.Own: Java classes"),
+            (&[ENABLED, DIRECTORY, "rlmm.config.remote.log.metadata.topic.min.isr=0"], "min.isr=0: must be"),
+        ] {
+            let error = loaded(overrides).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+
+    #[test]
+    fn store_without_tiering_causes_a_warning() {
+        let (config, warnings) = loaded(&[DIRECTORY]).unwrap();
+        assert!(config.store.is_some() && config.tiering.is_none());
+        assert!(
+            matches!(&warnings[..], [warning] if warning.contains("does not tier without")),
+            "{warnings:?}"
+        );
+        let (config, warnings) = loaded(&["remote.log.storage.manager.class.name=x.Own"]).unwrap();
+        assert_eq!((config.store.is_none(), warnings.len()), (true, 1));
+    }
+
+    #[test]
+    fn controller_ignores_the_store_and_tiering() {
+        let controller = "process.roles=controller listeners=CONTROLLER://:9093";
+        let (config, warnings) = loaded(&[controller, ENABLED, PLUGIN, DIRECTORY]).unwrap();
+        assert!(config.store.is_none() && config.tiering.is_none() && warnings.is_empty(), "{warnings:?}");
+    }
+
+    #[test]
+    fn secrets_of_the_store_are_never_shown() {
+        let keys =
+            "remote.storage.option.access_key_id=hunter1 remote.storage.option.secret_access_key=hunter2";
+        let store = "remote.storage.url=s3://bucket remote.storage.endpoint=http://127.0.0.1:1";
+        let (config, warnings) = loaded(&[ENABLED, store, keys]).unwrap();
+        let mut shown = format!("{warnings:?} {:?} {:?}", config.store, config.layers().describe_node());
+        for wrong in
+            ["remote.storage.url=s3://a:hunter3@bucket", "rsm.config.storage.azure.sas.token:hunter4"]
+        {
+            shown += &loaded(&[ENABLED, store, keys, wrong]).unwrap_err();
+        }
+        assert!(!shown.contains("hunter"), "{shown}");
+    }
+}
