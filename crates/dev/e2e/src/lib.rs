@@ -4,9 +4,9 @@
 //! Owns: downloads of Apache Kafka and foreign clients ([`artifacts`]), node processes ([`node`]), clusters
 //! ([`cluster`]) on networks and disks with injected faults ([`network`], [`disk`]), audited load ([`load`]), Apache's
 //! tools in one long-lived JVM ([`tools`]), raw frames ([`wire`]), recorded output ([`recording`]), the tiers
-//! ([`tier`]), certificates and users ([`security`]), the nodes that tests share ([`world`]), and ZooKeeper
-//! ensembles with brokers on them ([`zookeeper`], [`zookeeper_mode`]). It uses none of Ottla's crates, so it sees what
-//! a client sees.
+//! ([`tier`]), certificates and users ([`security`]), the nodes that tests share ([`world`]), servers for S3 and Azure
+//! ([`object_store`]), and ZooKeeper ensembles with brokers on them ([`zookeeper`], [`zookeeper_mode`]). It uses none
+//! of Ottla's crates, so it sees what a client sees.
 //!
 //! Invariants: no process outlives the test binary; every file except the recordings is stored in the target directory
 //! or a temporary one; a test that cannot run fails and names what is missing.
@@ -21,6 +21,7 @@ pub mod load;
 pub mod mask;
 pub mod network;
 pub mod node;
+pub mod object_store;
 pub mod old_broker;
 pub mod process;
 pub mod prometheus;

@@ -28,6 +28,8 @@ pub enum Need {
     Packages,
     /// Chromium and its WebDriver server.
     Chromium,
+    /// MinIO and Azurite.
+    ObjectStores,
     /// More time than the standard tier can spare. No code requires it.
     Time,
 }
@@ -44,6 +46,7 @@ impl fmt::Display for Need {
             Need::Prometheus => "Prometheus",
             Need::Packages => "the packages",
             Need::Chromium => "Chromium",
+            Need::ObjectStores => "MinIO and Azurite",
             Need::Time => "more time",
         })
     }

@@ -22,6 +22,7 @@ mod leaders;
 mod mixed;
 mod monitoring;
 mod needs;
+mod object_stores;
 mod old_brokers;
 mod operations;
 mod packages;
@@ -65,6 +66,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("clients", clients::TESTS),
     ("clients_suite", clients_suite::TESTS),
     ("security", security::TESTS),
+    ("object_stores", object_stores::TESTS),
     ("old_brokers", old_brokers::TESTS),
     ("readme", readme::TESTS),
     ("packages", packages::TESTS),

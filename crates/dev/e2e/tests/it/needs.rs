@@ -1,8 +1,8 @@
 //! The tests that only the full tier runs, and why. Every other test runs in both tiers.
 
 use ottla_e2e::tier::Need::{
-    self, ApacheKafka, Chromium, Frameworks, Kerberos, LibrdkafkaBuild, Packages, Prometheus, ReleaseBuild,
-    Root, Time,
+    self, ApacheKafka, Chromium, Frameworks, Kerberos, LibrdkafkaBuild, ObjectStores, Packages, Prometheus,
+    ReleaseBuild, Root, Time,
 };
 
 /// Test names, in which one `*` matches any text, with a need. A test has the needs of all rows that match it.
@@ -32,6 +32,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("security::migration", Root),
     ("console::*", Chromium),
     ("console::*_apache", ApacheKafka),
+    ("object_stores::*", ObjectStores),
     ("old_brokers::*", ApacheKafka),
     ("packages::*", Packages),
     ("packages::*", Root),

@@ -9,7 +9,7 @@ use self::Tiers::{Both, Full, Standard};
 use super::cargo_users;
 use super::prerequisite::Prerequisite::{self, Probe, Program};
 use super::prerequisite::{
-    CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, LIMITS, PACKAGES, PROMETHEUS, ROOT,
+    CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, LIMITS, OBJECT_STORES, PACKAGES, PROMETHEUS, ROOT,
 };
 use crate::command::{self, cargo, run};
 use crate::{e2e, fuzz, schemas, sim, tidy};
@@ -75,8 +75,12 @@ pub const PARTS: &[Part] = &[
     part("rustdoc", Both(Packages), &[], rustdoc),
     Part { is_background: true, ..part("simulator", Both(Faults), &[], sim::run_fresh_seeds) },
     part("black-box", Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
-    part("black-box-faults", Full(Faults), &[CLIENTS, CLUSTERS], || run(&mut black_box("faults")?)),
-    part("black-box-kafka", Full(Kafka), &[CLIENTS, CLUSTERS], || run(&mut black_box("kafka")?)),
+    part("black-box-faults", Full(Faults), &[CLIENTS, CLUSTERS, OBJECT_STORES], || {
+        run(&mut black_box("faults")?)
+    }),
+    part("black-box-kafka", Full(Kafka), &[CLIENTS, CLUSTERS, OBJECT_STORES], || {
+        run(&mut black_box("kafka")?)
+    }),
     part(
         "black-box-packages",
         Full(Packages),

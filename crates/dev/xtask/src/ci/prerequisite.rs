@@ -63,6 +63,12 @@ pub const KDC: &[Prerequisite] = &[
 /// For the black-box test of the metrics, the dashboard and the alert rules.
 pub const PROMETHEUS: &[Prerequisite] = &[Program("prometheus"), Program("promtool")];
 
+/// For the black-box tests of tiered storage.
+pub const OBJECT_STORES: &[Prerequisite] = &[
+    Probe("MinIO (minio-server on conda-forge)", "command -v minio"),
+    Probe("Azurite (azurite on npm)", "command -v azurite-blob"),
+];
+
 /// For building the container image.
 pub const IMAGE: &[Prerequisite] = &[
     Probe("bash-static", "test -x /bin/bash-static"),
