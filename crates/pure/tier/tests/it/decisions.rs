@@ -1,0 +1,183 @@
+//! Which segments a replica reads, and which ones a leader deletes.
+
+use std::sync::Arc;
+
+use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
+use ottla_tier::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+use ottla_tier::{
+    Catalog, CatalogEntry, CopyLag, ExpiryPlan, LocalLog, RemoteSegment, Retention, Tier, TierRecord,
+    complete_epochs,
+};
+use proptest::prelude::*;
+
+use crate::segment;
+
+/// Returns a log with one byte per offset. `bounds` has the base offsets of its segments, and then its end.
+fn log(log_start: i64, bounds: &[i64], epochs: &[(i32, i64)]) -> LocalLog {
+    LocalLog {
+        log_start: Offset(log_start),
+        segments: bounds.windows(2).map(|pair| (Offset(pair[0]), (pair[1] - pair[0]) as u64)).collect(),
+        log_end: Offset(bounds[bounds.len() - 1]),
+        epochs: epochs.iter().map(|(epoch, start)| (LeaderEpoch(*epoch), Offset(*start))).collect(),
+    }
+}
+
+fn finished(segments: impl IntoIterator<Item = Arc<RemoteSegment>>) -> Vec<CatalogEntry> {
+    segments.into_iter().map(|segment| CatalogEntry { segment, state: CopyFinished }).collect()
+}
+
+fn of_epoch_0(ranges: &[(i64, i64)]) -> Vec<CatalogEntry> {
+    finished(ranges.iter().map(|(start, end)| segment(*start, *end, &[(0, *start)])))
+}
+
+/// Returns the new log start offset and the deleted ranges.
+fn expire(
+    catalog: &[CatalogEntry],
+    log: &LocalLog,
+    retention: Retention,
+    now: i64,
+) -> (i64, Vec<(i64, i64)>) {
+    let plan = ExpiryPlan::new(catalog, log, &Tier::new(catalog, log), retention, Millis(now));
+    (plan.log_start.0, plan.deleted.iter().map(|it| (it.start.0, it.end.0)).collect())
+}
+
+fn by_size(bytes: u64) -> Retention {
+    Retention { ms: None, bytes: Some(bytes) }
+}
+
+/// KAFKA-20732
+#[test]
+fn size_retention_counts_a_segment_once_that_is_both_local_and_remote() {
+    let (catalog, log) =
+        (of_epoch_0(&[(0, 100), (100, 200), (200, 300)]), log(0, &[0, 100, 200, 300, 350], &[(0, 0)]));
+    assert_eq!(expire(&catalog, &log, by_size(350), 0), (0, vec![]));
+    assert_eq!(expire(&catalog, &log, by_size(251), 0), (0, vec![]));
+    assert_eq!(expire(&catalog, &log, by_size(250), 0), (100, vec![(0, 100)]));
+}
+
+/// KAFKA-15168, KAFKA-16511, KAFKA-17020
+#[test]
+fn overlapping_segments_are_found_counted_once_and_all_deleted() {
+    let catalog = of_epoch_0(&[(0, 100), (0, 80), (60, 160), (70, 90), (160, 200)]);
+    let log = log(0, &[150, 190, 230, 240], &[(0, 0)]);
+    let tier = Tier::new(&catalog, &log);
+    let found = [0, 99, 100, 199, 200].map(|offset| tier.find(Offset(offset)).map(|it| it.end.0));
+    assert_eq!(found, [Some(100), Some(100), Some(160), Some(200), None]);
+    assert_eq!(
+        (tier.size_bytes(), tier.pending_offset(), tier.last_offset()),
+        (200, Offset(200), Some(Offset(199)))
+    );
+    let by_time = Retention { ms: Some(10), bytes: None };
+    assert_eq!(expire(&catalog, &log, by_time, 111), (100, vec![(0, 80), (70, 90), (0, 100)]));
+}
+
+#[test]
+fn segments_of_a_diverged_leader_are_not_read_and_go_with_the_log_start() {
+    let (kept, diverged) = (segment(0, 100, &[(0, 0), (2, 50)]), segment(0, 120, &[(0, 0), (1, 50)]));
+    let catalog = finished([kept, diverged, segment(0, 60, &[(0, 0)])]);
+    let early = log(0, &[100, 200], &[(0, 0), (2, 50)]);
+    assert_eq!(Tier::new(&catalog, &early).segments_from(Offset(0)), [catalog[0].segment.clone()]);
+    assert_eq!(expire(&catalog, &early, Retention::default(), 0), (0, vec![]));
+    let later = log(70, &[100, 200], &[(2, 70)]);
+    assert_eq!(expire(&catalog, &later, Retention::default(), 0), (70, vec![(0, 60), (0, 120)]));
+}
+
+#[test]
+fn replica_that_lost_its_disk_does_not_delete_the_tier() {
+    let catalog = of_epoch_0(&[(0, 100), (100, 200)]);
+    assert_eq!(expire(&catalog, &log(0, &[0, 500], &[(5, 0)]), by_size(1), 0), (0, vec![]));
+}
+
+/// Redpanda #8945, #26052
+#[test]
+fn copying_starts_at_the_local_start_with_an_empty_tier_or_a_log_start_inside_a_segment() {
+    let empty = Tier::new(&[], &log(0, &[300, 400, 450], &[(0, 300)]));
+    assert_eq!(
+        (empty.first_offset(), empty.pending_offset(), empty.last_offset()),
+        (Offset(300), Offset(300), None)
+    );
+    let inside = log(350, &[300, 400, 450], &[(0, 350)]);
+    assert_eq!(Tier::new(&of_epoch_0(&[(200, 300)]), &inside).pending_offset(), Offset(350));
+    assert_eq!(Tier::new(&of_epoch_0(&[(300, 400)]), &inside).pending_offset(), Offset(400));
+}
+
+#[test]
+fn missing_segment_is_a_hole_and_its_local_copy_is_uploaded_again() {
+    let catalog = of_epoch_0(&[(100, 200), (300, 400)]);
+    let tier = Tier::new(&catalog, &log(0, &[400, 450], &[(0, 0)]));
+    assert_eq!([50, 150, 250, 420].map(|it| tier.hole_at(Offset(it))), [None, None, Some(Offset(300)), None]);
+    assert_eq!(
+        Tier::new(&catalog, &log(0, &[100, 200, 300, 400, 450], &[(0, 0)])).pending_offset(),
+        Offset(200)
+    );
+}
+
+#[test]
+fn unfinished_copy_is_deleted_only_when_other_segments_have_its_offsets() {
+    let log = log(0, &[0, 100, 150], &[(0, 0)]);
+    let mut catalog = vec![CatalogEntry { segment: segment(0, 90, &[(0, 0)]), state: CopyStarted }];
+    assert_eq!(expire(&catalog, &log, Retention::default(), 0), (0, vec![]));
+    catalog.extend(of_epoch_0(&[(0, 100)]));
+    assert_eq!(expire(&catalog, &log, Retention::default(), 0), (0, vec![(0, 90)]));
+}
+
+#[test]
+fn lost_epochs_are_recovered_from_the_catalog() {
+    let catalog = finished([segment(0, 100, &[(0, 0), (2, 50)]), segment(100, 200, &[(2, 100), (4, 150)])]);
+    let complete = log(0, &[200, 300], &[(0, 0), (2, 50), (4, 150), (6, 250)]);
+    assert_eq!(
+        complete_epochs(&catalog, &log(0, &[200, 300], &[(4, 200), (6, 250)])),
+        Some(complete.epochs.clone())
+    );
+    assert_eq!(complete_epochs(&catalog, &complete), None);
+}
+
+/// Kafka #14576
+#[test]
+fn catalog_skips_updates_of_unknown_segments_and_states_that_go_back() {
+    let (known, unknown, mut catalog) =
+        (segment(0, 9, &[(0, 0)]), segment(9, 20, &[(0, 9)]), Catalog::default());
+    let mut replay = |segment, state| {
+        catalog.replay(TierRecord::of(segment, state, NodeId(1), Millis(1)));
+        (catalog.state(segment), catalog.partitions().count())
+    };
+    assert_eq!(replay(&unknown, CopyFinished), (None, 0));
+    assert_eq!(replay(&known, CopyStarted), (Some(CopyStarted), 1));
+    assert_eq!(replay(&known, DeleteStarted), (Some(DeleteStarted), 1));
+    assert_eq!(replay(&known, CopyFinished), (Some(DeleteStarted), 1));
+    assert_eq!(replay(&known, CopyStarted), (Some(DeleteStarted), 1));
+    assert_eq!(replay(&known, DeleteFinished), (None, 0));
+}
+
+#[test]
+fn copy_waits_until_either_lag_is_reached() {
+    let due =
+        |ms, bytes, age: i64, later| CopyLag { ms, bytes }.is_due(Millis(100 - age), later, Millis(100));
+    assert!(due(None, None, 0, 0) && due(Some(0), Some(9), 0, 0) && due(Some(9), None, -1, 0));
+    assert!(!due(Some(9), Some(9), 8, 8) && !due(None, Some(9), 99, 8));
+    assert!(due(Some(9), Some(9), 9, 0) && due(Some(9), Some(9), 0, 9));
+}
+
+proptest! {
+    /// Leaders that roll at random offsets copy a log. Retention is interrupted after any number of deletions, and the
+    /// new log start offset may be lost with it.
+    #[test]
+    fn every_offset_from_the_first_on_stays_readable(
+        rolls in prop::collection::vec((0..40i64, 1..60i64), 1..20),
+        bytes in 0..600u64,
+        deletions in 0..20usize,
+    ) {
+        let (mut ranges, mut end) = (Vec::new(), 0);
+        for (back, forward) in rolls {
+            ranges.push(((end - back).max(0), end + forward));
+            end += forward;
+        }
+        let (mut catalog, log) = (of_epoch_0(&ranges), log(0, &[end, end + 5], &[(0, 0)]));
+        let (log_start, deleted) = expire(&catalog, &log, by_size(bytes), 0);
+        prop_assert!(end + 5 - log_start >= (bytes as i64).min(end + 5));
+        catalog.retain(|it| !deleted.iter().take(deletions).any(|gone| gone.1 == it.segment.end.0));
+        let tier = Tier::new(&catalog, &log);
+        prop_assert!(tier.first_offset().0 <= log_start);
+        prop_assert!((tier.first_offset().0..end).all(|offset| tier.find(Offset(offset)).is_some()));
+    }
+}
