@@ -10,3 +10,4 @@ pub mod offload;
 pub mod random;
 pub mod threads;
 pub mod watch;
+pub mod workers;

@@ -14,6 +14,7 @@ mod life;
 mod model;
 mod retries;
 mod support;
+mod tiering;
 mod topic_ids;
 mod transaction_model;
 mod transactions;

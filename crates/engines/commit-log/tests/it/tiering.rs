@@ -1,0 +1,127 @@
+//! A tiered log has two starts, and keeps both through retention, restarts and truncation.
+
+use ottla_commit_log::producer_state::decode_snapshot;
+use ottla_commit_log::{Disk, FirstBatch, Log, LogConfig, LogDir, ReadError, SimDisk, StorageError, Tiering};
+use ottla_model::{LeaderEpoch, Offset, ProducerId};
+
+use crate::support::*;
+
+fn tiered(local_retention_ms: i64, local_retention_bytes: i64) -> LogConfig {
+    let tiering = Some(Tiering::Copying { local_retention_ms, local_retention_bytes });
+    let segment_bytes = 10 * producer_batch(1, 0, 0, 1, false).bytes.len() as u32;
+    LogConfig { tiering, segment_bytes, index_interval_bytes: 100, ..config() }
+}
+
+/// Returns a synced log with 35 committed records of one producer, ten per segment, in epoch 0 and from 15 on in 2.
+fn filled(config: &LogConfig) -> (SimDisk, LogDir, Log) {
+    let (disk, dir, mut log) = new_log(config);
+    for sequence in 0..35 {
+        stage(&mut log, producer_batch(1, 0, sequence, 1, false), if sequence < 15 { 0 } else { 2 }, CLIENT);
+        log.write_staged().unwrap();
+    }
+    log.set_high_watermark(Offset(35));
+    checkpoint(&dir, &mut log);
+    (disk, dir, log)
+}
+
+fn starts(log: &Log) -> (i64, i64) {
+    (log.log_start_offset().0, log.local_start_offset().0)
+}
+
+fn retain(log: &mut Log, tiered_offset: i64) {
+    log.set_tiered_offset(Offset(tiered_offset));
+    log.apply_retention(NOW + 1).unwrap();
+}
+
+#[test]
+fn local_retention_deletes_only_tiered_segments_and_keeps_the_log_start() {
+    let (_, _, mut log) = filled(&tiered(-1, 1));
+    log.apply_retention(NOW).unwrap();
+    assert_eq!(starts(&log), (0, 0));
+    retain(&mut log, 29);
+    assert_eq!((starts(&log), log.epochs().epoch_of(Offset(0))), ((0, 20), Some(LeaderEpoch(0))));
+    assert!(matches!(
+        log.read(Offset(19), Offset(35), 999, FirstBatch::Whole),
+        Err(ReadError::NotLocal { .. })
+    ));
+}
+
+#[test]
+fn active_segment_past_local_retention_is_rolled_but_not_deleted() {
+    let (_, _, mut log) = filled(&tiered(0, -1));
+    retain(&mut log, 30);
+    assert_eq!((starts(&log), log.segment_count()), ((0, 30), 2));
+}
+
+/// KAFKA-15351
+#[test]
+fn local_start_does_not_become_the_log_start_after_a_restart() {
+    let config = tiered(-1, 1);
+    let (disk, dir, mut log) = filled(&config);
+    retain(&mut log, 30);
+    assert_eq!(starts(&restart(&disk, &config).2), (0, 30), "without a checkpoint");
+    log.delete_records(Offset(12)).unwrap();
+    dir.checkpoint_log_starts().unwrap();
+    let (_, _, crashed) = restart(&disk, &config);
+    assert_eq!((starts(&crashed), crashed.high_watermark()), ((12, 30), Offset(30)));
+    assert_eq!(crashed.epochs().epoch_of(Offset(14)), Some(LeaderEpoch(0)));
+    stop(&dir, log);
+    assert_eq!(starts(&restart(&disk, &config).2), (12, 30));
+}
+
+#[test]
+fn truncation_into_the_tier_restarts_at_the_log_start() {
+    let (_, _, mut log) = filled(&tiered(-1, 1));
+    retain(&mut log, 30);
+    log.truncate_to(Offset(25), NOW).unwrap();
+    assert_eq!((starts(&log), log.log_end_offset()), ((0, 0), Offset(0)));
+}
+
+#[test]
+fn disabling_raises_the_log_start_and_a_read_only_tier_keeps_it() {
+    let (_, _, mut log) = filled(&tiered(-1, 1));
+    retain(&mut log, 20);
+    log.set_config(LogConfig { tiering: Some(Tiering::ReadOnly), ..tiered(-1, 1) });
+    retain(&mut log, 30);
+    assert_eq!(starts(&log), (0, 20));
+    log.set_config(config());
+    assert_eq!(starts(&log), (20, 20));
+}
+
+#[test]
+fn replica_that_starts_after_the_tier_has_its_epochs_and_producers_after_a_crash() {
+    let config = tiered(-1, 1);
+    let (_, _, mut leader) = filled(&config);
+    retain(&mut leader, 30);
+    let (disk, _dir, mut follower) = new_log(&config);
+    append(&mut follower, batch(1, 1, 1));
+    follower.restart_after_tier(&leader.local_start(NOW).unwrap(), NOW).unwrap();
+    for log in [&restart(&disk, &config).2, &follower] {
+        assert_eq!((starts(log), log.fetch_position()), ((0, 30), (Offset(30), LeaderEpoch(2))));
+        assert_eq!(log.epochs(), leader.epochs());
+        assert_eq!(log.producers().get(ProducerId(1)).unwrap().last_sequence(), 29);
+    }
+}
+
+#[test]
+fn export_has_the_files_of_the_segment_and_rebuilds_a_missing_snapshot() {
+    let (disk, _dir, log) = filled(&tiered(-1, 1));
+    let stored = read(&disk, "00000000000000000020.snapshot");
+    disk.remove_file(&path_of("00000000000000000020.snapshot")).unwrap();
+    let exported = log.export_job(Offset(12), NOW).unwrap().run().unwrap();
+    assert_eq!((exported.offsets.clone(), exported.epochs.len()), (Offset(10)..Offset(20), 2));
+    assert_eq!(exported.read(0..exported.size_bytes).unwrap(), read(&disk, "00000000000000000010.log"));
+    assert_eq!(exported.offset_index, read(&disk, "00000000000000000010.index"));
+    assert_eq!(exported.time_index, read(&disk, "00000000000000000010.timeindex"));
+    assert_eq!(decode_snapshot(&exported.producer_snapshot), decode_snapshot(&stored));
+    assert!(log.export_job(Offset(30), NOW).is_none());
+}
+
+#[test]
+fn damaged_segment_is_not_exported() {
+    let (disk, _dir, log) = filled(&tiered(-1, 1));
+    let mut bytes = read(&disk, "00000000000000000000.log");
+    *bytes.last_mut().unwrap() ^= 1;
+    write(&disk, "00000000000000000000.log", &bytes);
+    assert!(matches!(log.export_job(Offset(0), NOW).unwrap().run(), Err(StorageError::Corrupt { .. })));
+}
