@@ -16,6 +16,7 @@ pub mod markers;
 pub mod partition;
 mod parts;
 pub mod peers;
+mod producer;
 mod producer_ids;
 pub mod reconcile;
 mod replication;
@@ -23,6 +24,7 @@ mod session;
 pub(crate) mod share_groups;
 pub(crate) mod share_leader;
 mod share_state;
+pub mod tiering;
 pub(crate) mod transactions;
 mod verification;
 

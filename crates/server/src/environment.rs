@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ottla_commit_log::{Disk, RealDisk};
 pub use ottla_login::SystemProperties;
 use ottla_runtime::threads::Threads;
+use ottla_store::Store;
 use ottla_transport::{Network, Tcp};
 use tokio::runtime::Handle;
 
@@ -28,6 +29,8 @@ pub struct Environment {
     pub http_runtime: Option<Handle>,
     /// The `-D` options of `KAFKA_OPTS`, which name the JAAS file and the allowed OAuth URLs. The default has none.
     pub system_properties: SystemProperties,
+    /// Replaces the object store that the configs name.
+    pub store: Option<Arc<dyn Store>>,
     /// Intercepts requests before they are handled. Set in tests only.
     pub hook: Option<Arc<dyn RequestHook>>,
     /// The services that the node hosts if it is a broker.
@@ -43,6 +46,7 @@ impl Default for Environment {
             quorum_runtime: None,
             http_runtime: None,
             system_properties: SystemProperties::default(),
+            store: None,
             hook: None,
             services: Vec::new(),
         }

@@ -20,6 +20,7 @@ use ottla_commit_log::{FileCache, FileCacheConfig, LogContext, TailBudget};
 use ottla_model::BrokerEpoch;
 use ottla_protocol::Listener;
 use ottla_runtime::threads::Threads;
+use ottla_store::Store;
 use ottla_transport::ListenError;
 use thiserror::Error;
 use tokio::runtime::Handle;
@@ -34,6 +35,7 @@ use crate::broker::Broker;
 use crate::broker::context::BrokerContext;
 use crate::broker::lifecycle::{self, BrokerRole, Registration};
 use crate::broker::log_dirs::BrokerDir;
+use crate::broker::tiering::TierAccess;
 use crate::config::{Endpoint, ServerConfig, ServerConfigError};
 use crate::controller::{self, ControllerClient, registration};
 use crate::environment::Environment;
@@ -106,6 +108,7 @@ impl RunningNode {
             quorum_runtime,
             http_runtime,
             system_properties,
+            store,
             hook,
             services,
         } = environment;
@@ -117,6 +120,7 @@ impl RunningNode {
         let security = Security::new(&config, system_properties, &machine);
         loops::run_long_here(|| security.load())?;
         security.watch_outbound_stores();
+        let tier = open_tier(&config, store).map_err(ServerConfigError::one)?;
         let (budgets, mut descriptors) =
             (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
         let http_connections_max = config.http.as_ref().map_or(0, |_| descriptors.take_for_http());
@@ -156,6 +160,7 @@ impl RunningNode {
             security.to_brokers(),
             &running.metadata,
             threads,
+            tier,
         );
         let node =
             Node::new(broker, running.metadata.clone(), running.controller.clone(), Arc::clone(&security));
@@ -308,6 +313,7 @@ fn new_broker(
     network: Arc<RpcNetwork>,
     metadata: &MetadataHandle,
     threads: Arc<Threads>,
+    tier: Option<TierAccess>,
 ) -> Arc<Broker> {
     let data = directories.data.iter().filter(|_| config.roles.broker);
     let dirs = data.map(|directory| BrokerDir::new(directory.id, directory.log_dir.clone())).collect();
@@ -318,7 +324,20 @@ fn new_broker(
         metadata.shared(),
         threads,
     );
-    Broker::new(context, network, dirs, directories.offline.clone())
+    Broker::new(context, network, dirs, directories.offline.clone(), tier.map(|it| (it, metadata.clone())))
+}
+
+/// Opens the object store of a broker that tiers, which takes no request to it.
+fn open_tier(
+    config: &ServerConfig,
+    replacement: Option<Arc<dyn Store>>,
+) -> Result<Option<TierAccess>, String> {
+    let Some(location) = config.store.as_ref().filter(|_| config.tiering.is_some()) else { return Ok(None) };
+    let store = replacement.map_or_else(|| location.open(), Ok)?;
+    info!("tiered storage in {location}");
+    TierAccess::new(store)
+        .map(Some)
+        .map_err(|error| format!("cannot start the threads of tiered storage: {error}"))
 }
 
 /// Starts the broker role and opens the client ports. Fails early if the quorum thread of this node exits.

@@ -26,6 +26,7 @@ mod security;
 mod server;
 #[cfg(target_os = "linux")]
 mod server_scripts;
+mod tiered_takeover;
 mod transactions;
 mod units;
 mod waiting;

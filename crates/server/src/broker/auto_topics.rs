@@ -10,6 +10,7 @@ use ottla_protocol::api::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
 };
 use ottla_runtime::clock;
+use ottla_tier::METADATA_TOPIC;
 use parking_lot::Mutex;
 
 use super::context::BrokerContext;
@@ -212,6 +213,17 @@ fn automatic_topic(config: &ServerConfig, name: Str) -> CreatableTopic {
                 ("segment.bytes", config.shares.topic_segment_bytes.to_string()),
                 ("retention.ms", text("-1")),
                 ("min.insync.replicas", config.shares.topic_min_insync_replicas.to_string()),
+            ],
+        ),
+        METADATA_TOPIC if let Some(tiering) = &config.tiering => topic(
+            tiering.metadata_partitions,
+            tiering.metadata_replication_factor,
+            &[
+                ("cleanup.policy", text("delete")),
+                ("retention.ms", text("-1")),
+                ("retention.bytes", text("-1")),
+                ("remote.storage.enable", text("false")),
+                ("min.insync.replicas", tiering.metadata_min_isr.to_string()),
             ],
         ),
         _ => {

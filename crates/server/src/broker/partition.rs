@@ -10,6 +10,7 @@ mod leadership;
 mod log_wait;
 mod read;
 mod read_gate;
+mod read_tier;
 mod registry;
 mod replica;
 mod settings;

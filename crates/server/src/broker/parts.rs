@@ -24,8 +24,10 @@ use super::session::Session;
 use super::share_groups::{ShareGroups, StateClient};
 use super::share_leader::ShareLeader;
 use super::share_state::ShareState;
+use super::tiering::{TierAccess, Tiering};
 use super::transactions::Transactions;
 use super::verification::Verifier;
+use crate::metadata::MetadataHandle;
 use crate::quotas::Client;
 
 /// The parts of a broker that request handlers work with. A node that is only a controller has them too, but empty.
@@ -46,6 +48,8 @@ pub struct Broker {
     pub(crate) share_leader: Arc<ShareLeader>,
     /// Verifies transactional writes with their coordinators.
     pub(crate) verifier: Arc<Verifier>,
+    /// Set with `remote.log.storage.system.enable`.
+    pub tiering: Option<Arc<Tiering>>,
     pub reconciler: Arc<Mutex<Reconciler>>,
     pub(crate) consumer_sessions: Arc<FetchSessions>,
     pub(crate) follower_sessions: Arc<FetchSessions>,
@@ -62,11 +66,16 @@ impl Broker {
         network: Arc<RpcNetwork>,
         dirs: Vec<BrokerDir>,
         unopened_dirs: Vec<PathBuf>,
+        tier: Option<(TierAccess, MetadataHandle)>,
     ) -> Arc<Self> {
         // Fetch session ids must differ from those of an earlier run.
         let seed = clock::now().0 as u64;
         let partitions = Partitions::new(context.node_id, context.shared_image());
-        let replication = Replication::new(context.clone(), network.clone());
+        let auto_topics = AutoTopics::new(context.clone());
+        let tiering = tier.map(|it| {
+            Tiering::new(context.clone(), partitions.clone(), network.clone(), auto_topics.clone(), it)
+        });
+        let replication = Replication::new(context.clone(), network.clone(), tiering.clone());
         let groups = groups::runtime(&context);
         let producer_ids = ProducerIds::new(context.clone());
         let transactions = Transactions::new(
@@ -76,7 +85,6 @@ impl Broker {
             groups.clone(),
             producer_ids.clone(),
         );
-        let auto_topics = AutoTopics::new(context.clone());
         let share_state = ShareState::new(&context);
         let state_client =
             StateClient::new(context.clone(), network.clone(), share_state.clone(), auto_topics.clone());
@@ -84,13 +92,15 @@ impl Broker {
         let share_leader =
             Arc::new(ShareLeader::new(context.clone(), &network, partitions.clone(), share_state.clone()));
         let verifier = Verifier::new(context.clone(), network, transactions.clone());
-        let listeners = LeadershipListeners(vec![
+        let mut listeners = LeadershipListeners(vec![
             replication.fetchers.clone(),
             groups.clone(),
             transactions.coordinators.clone(),
             share_state.coordinators.clone(),
             share_leader.clone(),
         ]);
+        // A follower's first fetch may need the tier.
+        listeners.0.splice(..0, tiering.iter().map(|it| it.clone() as _));
         let log_dirs =
             LogDirs::new(context.clone(), partitions.clone(), listeners.clone(), dirs, unopened_dirs);
         let log_dir_moves = LogDirMoves::new(context.clone(), partitions.clone(), log_dirs.clone());
@@ -116,6 +126,7 @@ impl Broker {
             share_groups,
             share_leader,
             verifier,
+            tiering,
             reconciler: Arc::new(Mutex::new(reconciler)),
             consumer_sessions: FetchSessions::new(slots_max, bytes_max, ids),
             follower_sessions: FetchSessions::new(usize::MAX, bytes_max, SessionIds::From(seed)),

@@ -350,7 +350,7 @@ impl Reconciler {
         table: &mut PartitionTable,
     ) {
         let known = table.topic_by_id(topic.id).cloned();
-        let settings = TopicSettings::resolve(layers, &image.configs.topic(&topic.name));
+        let settings = TopicSettings::resolve(layers, image, &topic.name);
         let count = topic.partitions.keys().next_back().map_or(0, |last| *last as usize + 1);
         let mut partitions = match &known {
             Some(known) => Cow::Borrowed(&known.partitions[..]),
@@ -370,7 +370,7 @@ impl Reconciler {
                     let name = TopicPartition::new(Arc::clone(&topic.name), *index);
                     match self.create(&name, topic.id, registration, &settings) {
                         Ok(handle) => {
-                            self.tiered_topics.set_tiered(&handle, settings.is_tiered);
+                            self.tiered_topics.check(&handle);
                             self.apply_registration(&handle, registration);
                             partitions.to_mut()[slot] = Some(handle);
                         }
@@ -497,8 +497,7 @@ impl Reconciler {
             (from, old)
         };
         self.loaded.insert(handle.name.clone(), current);
-        let settings =
-            TopicSettings::resolve(&self.broker.layers_of(&image), &image.configs.topic(&topic.name));
+        let settings = TopicSettings::resolve(&self.broker.layers_of(&image), &image, &topic.name);
         let moved = match self.create(&handle.name, topic.id, registration, &settings) {
             Ok(moved) => moved,
             Err(error) => {
@@ -596,15 +595,17 @@ impl Reconciler {
             changed.filter_map(|resource| image.topics.by_name(&resource.name)).collect()
         };
         for topic in topics {
-            let settings = TopicSettings::resolve(layers, &image.configs.topic(&topic.name));
+            let settings = TopicSettings::resolve(layers, image, &topic.name);
             let table = self.partitions.table();
             let Some(known) = table.topic_by_id(topic.id) else { continue };
             for handle in known.partitions.iter().flatten() {
-                self.tiered_topics.set_tiered(handle, settings.is_tiered);
-                let settings = settings.clone();
+                let (settings, was_tiered) = (settings.clone(), handle.view().is_tiered());
                 handle.run_blocking(move |partition| partition.set_settings(settings, clock::steady()));
-                // `num.replica.fetchers` may have changed.
-                if broker_changed && let Some(registration) = topic.partitions.get(&handle.name.partition) {
+                self.tiered_topics.check(handle);
+                // `num.replica.fetchers` or the tier's retention may have changed.
+                if (broker_changed || was_tiered || handle.view().is_tiered())
+                    && let Some(registration) = topic.partitions.get(&handle.name.partition)
+                {
                     self.notify_role(handle, registration);
                 }
             }
@@ -664,7 +665,7 @@ fn disposition(
     topic_id: Option<Uuid>,
 ) -> Disposition {
     if is_assigned_here(image, node_id, partition, topic_id) {
-        return Disposition::Load(TopicSettings::resolve(layers, &image.configs.topic(&partition.topic)).log);
+        return Disposition::Load(TopicSettings::resolve(layers, image, &partition.topic).log);
     }
     let topic = image.topics.by_name(&partition.topic);
     let registration = topic.and_then(|topic| topic.partitions.get(&partition.partition));

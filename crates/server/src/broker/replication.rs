@@ -14,6 +14,7 @@ use std::sync::Arc;
 use ottla_rpc::RpcNetwork;
 
 use super::context::BrokerContext;
+use super::tiering::Tiering;
 
 pub use fetchers::ReplicaFetchers;
 pub use isr_changes::IsrChanges;
@@ -30,9 +31,9 @@ pub struct Replication {
 
 impl Replication {
     /// Must be called inside a runtime.
-    pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>) -> Self {
+    pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, tiering: Option<Arc<Tiering>>) -> Self {
         let quotas = Arc::<ReplicationQuotas>::default();
-        let fetchers = ReplicaFetchers::new(broker, Arc::clone(&quotas), network);
+        let fetchers = ReplicaFetchers::new(broker, Arc::clone(&quotas), network, tiering);
         Self { fetchers, quotas }
     }
 }

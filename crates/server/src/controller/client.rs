@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
-use ottla_model::{ErrorCode, NodeId};
+use ottla_commit_log::METADATA_TOPIC;
+use ottla_model::{ErrorCode, NodeId, Offset};
 use ottla_protocol::api::allocate_producer_ids::AllocateProducerIdsRequest;
 use ottla_protocol::api::alter_configs::AlterConfigsRequest;
 use ottla_protocol::api::alter_partition::AlterPartitionRequest;
@@ -20,6 +21,9 @@ use ottla_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::api::broker_registration::BrokerRegistrationRequest;
 use ottla_protocol::api::controller_registration::ControllerRegistrationRequest;
 use ottla_protocol::api::create_topics::CreateTopicsRequest;
+use ottla_protocol::api::describe_quorum::{
+    DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
+};
 use ottla_protocol::api::envelope::EnvelopeRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use ottla_protocol::{ApiKey, Request, Versions};
@@ -130,6 +134,23 @@ impl ControllerClient {
             |response| response.responses.first().map_or(0, |resource| resource.error_code);
         incremental_alter_configs(IncrementalAlterConfigsRequest),
             |response| response.responses.first().map_or(0, |resource| resource.error_code);
+    }
+
+    /// Returns an offset of the metadata log that is at or after every committed record, according to the node that
+    /// this one takes for the active controller.
+    pub async fn last_offset(&self) -> Option<Offset> {
+        let leader = self.leader();
+        if leader.is_active {
+            return Some(self.0.local.describe_quorum().await.ok()?.high_watermark + -1);
+        }
+        let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
+        let topics = vec![DescribeQuorumRequestTopicData { topic_name: METADATA_TOPIC.into(), partitions }];
+        let response = self.remote(&leader, &DescribeQuorumRequest { topics }).await?;
+        let quorum = response.topics.first()?.partitions.first().filter(|it| it.error_code == 0)?;
+        // A new leader's high watermark may lag behind, but its log is complete.
+        let leader = quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id)?;
+        Some(Offset(leader.log_end_offset.max(quorum.high_watermark) - 1))
+            .filter(|last| *last >= Offset::ZERO)
     }
 
     /// Forwards a client's request and returns the response, including its header. Returns `None` if the controller is

@@ -40,6 +40,7 @@ mod share_groups;
 mod storage;
 mod streams_groups;
 mod tiered_topics;
+mod tiering;
 mod transaction_coordinator;
 mod transaction_requests;
 mod unusual_requests;

@@ -22,14 +22,15 @@ use ottla_protocol::api::share_fetch::{
 };
 use ottla_record::{BatchBuilder, Batches, Record};
 use ottla_server::node::RunningNode;
+use ottla_store::MemoryStore;
 use tokio::io::AsyncWriteExt;
 
 use crate::cluster::within;
 use crate::configs::resource;
 use crate::node::{Client, TestNode, frame_of};
 use crate::quorum::create;
-use crate::replication;
 use crate::transaction_requests::error;
+use crate::{replication, tiering};
 
 const VERSION: i16 = 2;
 const ACCEPT: i8 = 1;
@@ -237,4 +238,27 @@ fn acquired(response: &ShareFetchResponse) -> Vec<Acquired> {
 fn records_of(records: &Records) -> Vec<Record> {
     let batches = Batches::new(records.to_bytes().unwrap());
     batches.flat_map(|batch| batch.unwrap().records().unwrap()).map(Result::unwrap).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_are_only_in_the_tier_are_delivered_in_order() {
+    let store = MemoryStore::new();
+    let node =
+        TestNode::start_in(tiering::environment(&store), &format!("{CONFIGS}{}", tiering::CONFIGS)).await;
+    let mut topic = Topic::create(&node.running, 1).await;
+    topic.initialize(1, 0).await;
+    tiering::configure(&mut topic.client, &tiering::TIERED).await;
+    for first in (0..90).step_by(3) {
+        topic.produce_to(0, first..first + 3, 300, Millis(1)).await;
+    }
+    tiering::await_local_start(&mut topic.client, 70).await;
+    let (mut member, mut next) = (topic.member(&node.running, "a").await, 0);
+    while next < 90 {
+        for (first, last, count) in member.fetch().await {
+            assert_eq!((first, count), (next, 1));
+            member.will_acknowledge(0, (first, last), &[ACCEPT]);
+            next = last + 1;
+        }
+    }
+    node.running.stop().await;
 }

@@ -34,6 +34,7 @@ mod security;
 mod share_groups;
 mod soak;
 mod takeover;
+mod tiering;
 mod tools;
 mod transactions;
 mod wrappers;
@@ -67,6 +68,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("clients_suite", clients_suite::TESTS),
     ("security", security::TESTS),
     ("object_stores", object_stores::TESTS),
+    ("tiering", tiering::TESTS),
     ("old_brokers", old_brokers::TESTS),
     ("readme", readme::TESTS),
     ("packages", packages::TESTS),

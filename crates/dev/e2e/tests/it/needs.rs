@@ -33,6 +33,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("console::*", Chromium),
     ("console::*_apache", ApacheKafka),
     ("object_stores::*", ObjectStores),
+    ("tiering::*", ObjectStores),
     ("old_brokers::*", ApacheKafka),
     ("packages::*", Packages),
     ("packages::*", Root),

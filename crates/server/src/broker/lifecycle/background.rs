@@ -9,12 +9,14 @@ use tokio::time::Instant;
 
 use crate::broker::log_dirs::{self, Cleaner, Maintenance, TICK, Withdrawals};
 use crate::broker::parts::Broker;
+use crate::broker::tiering::{Tiering, TieringTasks};
 
 /// The running threads. Dropping it stops them.
 pub struct Background {
     stops: Vec<mpsc::UnboundedSender<()>>,
     /// The threads that must have ended before the logs are closed.
     joined: Vec<Loop>,
+    tiering: Option<TieringTasks>,
 }
 
 impl Background {
@@ -41,11 +43,14 @@ impl Background {
             "ottla-watch",
             log_dirs::watch(lag_ms_max, partitions.clone(), log_dirs.clone(), withdrawals, signal()),
         );
-        Self { stops, joined }
+        Self { stops, joined, tiering: broker.tiering.as_ref().map(Tiering::start) }
     }
 
     pub async fn stop(self) {
         drop(self.stops);
+        if let Some(tiering) = self.tiering {
+            tiering.stop().await;
+        }
         for running in self.joined {
             running.ended().await;
         }

@@ -255,7 +255,7 @@ impl LogDirMoves {
         let Some(future) = task.future.take() else {
             let config = {
                 let image = self.broker.image();
-                TopicSettings::resolve(&self.broker.layers(), &image.configs.topic(&handle.name.topic)).log
+                TopicSettings::resolve(&self.broker.layers(), &image, &handle.name.topic).log
             };
             return Ok(Some(dir.create_future_log(&handle.name, handle.topic_id, config, clock::now())?));
         };
@@ -340,10 +340,16 @@ fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveError> 
             future.truncate_fully_and_start_at(view.log_start_offset(), now)?;
         }
         truncate_diverged(view, future, now)?;
+        if future.log_end_offset() < view.local_start_offset() && view.is_tiered() {
+            let state = handle.run_blocking(move |it| (it.log.config().clone(), it.log.local_start(now)));
+            let Some((config, start)) = state else { return Ok(0) };
+            future.set_config(config);
+            future.restart_after_tier(&start?, now)?;
+        }
         let from = future.log_end_offset();
         let read = handle.read_bytes(from, CHUNK_BYTES);
         // A read that overlaps a truncation may return a mix of old and new data.
-        if generation() == known && from >= view.log_start_offset() {
+        if generation() == known && from >= view.local_start_offset() {
             break (from, read?);
         }
     };

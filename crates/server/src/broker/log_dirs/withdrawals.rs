@@ -76,8 +76,7 @@ impl Withdrawals {
                     None => [**dir, full_directory::id_of(**dir)].contains(&assigned),
                 };
                 let Some(&dir) = online.iter().find(stores) else { continue };
-                let configured =
-                    || TopicSettings::resolve(&layers, &image.configs.topic(&topic.name)).min_insync_replicas;
+                let configured = || TopicSettings::resolve(&layers, &image, &topic.name).min_insync_replicas;
                 let replica = Replica {
                     id,
                     dir,

@@ -119,6 +119,13 @@ impl Partition {
                 info!(%partition, %offset, "log ends before the leader's log start offset: truncating fully");
                 self.log.truncate_fully_and_start_at(offset, now)?;
             }
+            // Until this broker knows that the topic is tiered, its log could not keep the leader's log start offset.
+            Correction::Tiered(start) if self.log.is_tiered() && start.offset > self.log.log_end_offset() => {
+                info!(partition = %self.handle.name, offset = %start.offset, "starting the replica after the tiered records");
+                self.log.restart_after_tier(&start, now)?;
+                self.handle.tier.get().iter().for_each(|(_, refresh)| refresh.notify_one());
+            }
+            Correction::Tiered(_) => {}
         }
         Ok(self.follower_log())
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_commit_log::{AppendError, StorageError};
+use ottla_commit_log::{AppendError, LocalStart, StorageError};
 use ottla_model::{LeaderEpoch, Offset, Uuid};
 use ottla_record::Batch;
 use ottla_replication::EpochEnd;
@@ -39,7 +39,7 @@ pub struct Replicated {
 }
 
 /// How a follower's log differs from the leader's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum Correction {
     /// The logs diverge. Holds the leader's end offset for the follower's last epoch (or an earlier epoch), and the
     /// leader's log start offset.
@@ -48,6 +48,8 @@ pub enum Correction {
     EndsAt(Offset),
     /// The leader's log starts at this offset, past the follower's log end offset.
     BeginsAt(Offset),
+    /// The follower skips records that are in the tier.
+    Tiered(Box<LocalStart>),
 }
 
 /// Why a follower could not apply a fetch response.

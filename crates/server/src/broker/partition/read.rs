@@ -37,6 +37,8 @@ pub struct ReadBudget {
     pub is_urgent: bool,
     /// Whether a read has reached a size limit.
     pub is_cut: bool,
+    /// Whether records are being loaded from the tier. Their partition's subscribers are notified when that ends.
+    pub awaits_tier: bool,
 }
 
 impl ReadBudget {
@@ -47,12 +49,13 @@ impl ReadBudget {
             found_bytes: 0,
             is_urgent: false,
             is_cut: false,
+            awaits_tier: false,
         }
     }
 
     /// Returns whether the response can be sent without waiting for more records.
     pub fn is_ready(&self) -> bool {
-        self.is_urgent || self.found_bytes >= self.min_bytes
+        self.is_urgent || self.found_bytes >= self.min_bytes.max(self.awaits_tier.into())
     }
 
     /// Returns the bytes that are left.
@@ -61,7 +64,7 @@ impl ReadBudget {
     }
 
     /// The first batch of a response may exceed every limit. Otherwise the client could never get past it.
-    fn first_batch(&self) -> FirstBatch {
+    pub(super) fn first_batch(&self) -> FirstBatch {
         if self.found_bytes == 0 { FirstBatch::Whole } else { FirstBatch::WithinLimit }
     }
 }
@@ -69,7 +72,10 @@ impl ReadBudget {
 impl PartitionHandle {
     /// Reads at most `max_bytes` of one segment, from the batch that holds `offset`, and charges them to `budget`.
     ///
-    /// Errors: [`ReadError::OffsetOutOfRange`] outside of the log.
+    /// Records that are only in the tier come from its cache. If they are not there yet, the result has none.
+    ///
+    /// Errors: [`ReadError::OffsetOutOfRange`] outside of the log, [`ReadError::Remote`], and for
+    /// [`ReadLimit::LogEnd`] [`ReadError::NotLocal`].
     #[inline(always)]
     pub fn read(
         &self,
@@ -88,12 +94,21 @@ impl PartitionHandle {
             return Ok(read);
         }
         let (room, first_batch) = (budget.room().min(max_bytes), budget.first_batch());
-        match &mut read.aborted {
+        let records = match &mut read.aborted {
             Some(aborted) => {
-                (read.records, *aborted) = self.view.read_committed(offset, end, room, first_batch)?
+                self.view.read_committed(offset, end, room, first_batch).map(|(records, found)| {
+                    *aborted = found;
+                    records
+                })
             }
-            None => read.records = self.view.read(offset, end, room, first_batch)?,
-        }
+            None => self.view.read(offset, end, room, first_batch),
+        };
+        read.records = match records {
+            Err(ReadError::NotLocal { .. }) => {
+                return self.read_tier(read, (offset, limit), max_bytes, budget);
+            }
+            records => records?,
+        };
         budget.found_bytes += read.records.found_bytes;
         budget.is_cut |= read.records.found_bytes >= room;
         if read.records.found_bytes > 0 && !budget.is_ready() {
@@ -124,12 +139,15 @@ impl PartitionHandle {
         limit: ReadLimit,
         budget: &ReadBudget,
     ) -> Result<Option<BatchRun>, ReadError> {
-        let run = self.view.read_run(wanted, limit, budget.room())?;
+        let run = match self.view.read_run(wanted.clone(), limit, budget.room()) {
+            Err(ReadError::NotLocal { .. }) => self.read_tier_run(wanted, limit, budget)?,
+            run => run?,
+        };
         Ok(run
             .filter(|run| run.plan.size_bytes <= budget.room() || budget.first_batch() == FirstBatch::Whole))
     }
 
-    /// Reads at least one batch into memory, unless the log ends at `offset`. The last one may be incomplete.
+    /// Reads at least one local batch into memory, unless the log ends at `offset`. The last one may be incomplete.
     pub fn read_bytes(&self, offset: Offset, max_bytes: usize) -> Result<Bytes, ReadError> {
         self.view.read_bytes(offset, self.view.log_end_offset(), max_bytes)
     }
@@ -139,7 +157,7 @@ impl PartitionHandle {
         CheckedReader::new(self.view.clone(), offsets.start, offsets.end)
     }
 
-    /// Finds the first record with at least `timestamp`, or with the largest timestamp of the log for `None`.
+    /// Finds the first local record with at least `timestamp`, or with the largest timestamp of the log for `None`.
     pub fn find_timestamp(
         &self,
         timestamp: Option<Millis>,

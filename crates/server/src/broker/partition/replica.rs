@@ -6,8 +6,8 @@
 mod isr;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use ottla_commit_log::{
@@ -19,12 +19,14 @@ use ottla_model::{
     Uuid,
 };
 use ottla_record::validate::ProduceRules;
+use ottla_remote_log::RemoteLog;
 use ottla_replication::{
     AlterIsr, FollowerFetch, FollowerProgress, Leader, LeaderActions, LeaderConfig, LogOffsets, Purgatory,
     Registration,
 };
 use ottla_runtime::clock;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::append::{Acks, AppendOutcome, Appended, Completion, Durability, StagedAppend};
 use super::follower_task::{FollowError, FollowerLog, FollowerTask};
@@ -82,6 +84,8 @@ pub struct PartitionHandle {
     is_withdrawn: AtomicBool,
     pub(super) is_starved: AtomicBool,
     pub(super) view: LogView,
+    /// Set once the partition has been tiered. See [`Self::attach_tier`].
+    pub(super) tier: OnceLock<(Arc<RemoteLog>, Arc<Notify>)>,
 }
 
 impl PartitionHandle {
@@ -314,6 +318,7 @@ impl Partition {
             is_withdrawn: AtomicBool::default(),
             is_starved: AtomicBool::default(),
             view: log.view(),
+            tier: OnceLock::new(),
         });
         Self {
             handle,

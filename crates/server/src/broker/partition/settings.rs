@@ -1,13 +1,16 @@
 //! Resolves a topic's configs for the log and for produce validation. A topic override takes precedence over the
 //! broker's config, which takes precedence over the default.
 
-use ottla_commit_log::LogConfig;
-use ottla_metadata::configs::{ConfigMap, ConfigValue, Layers};
+use ottla_commit_log::{LogConfig, Tiering};
+use ottla_metadata::MetadataImage;
+use ottla_metadata::configs::{ConfigValue, Layers};
 use ottla_model::NodeId;
 use ottla_record::validate::ProduceRules;
 use ottla_record::{Codec, Compression, TimestampType};
+use ottla_tier::METADATA_TOPIC;
 
 use super::append::Durability;
+use crate::broker::internal_topics::is_internal;
 
 /// The resolved topic configs that a partition uses.
 #[derive(Clone, Debug)]
@@ -21,8 +24,6 @@ pub struct TopicSettings {
     pub throttled_leaders: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`
     pub throttled_followers: ThrottledReplicas,
-    /// `remote.storage.enable`, which this broker does not support.
-    pub is_tiered: bool,
 }
 
 /// The side of replication that a throttle applies to.
@@ -47,9 +48,11 @@ impl ThrottledReplicas {
 }
 
 impl TopicSettings {
-    /// Resolves the topic's `overrides` against the broker's configs.
-    pub fn resolve(layers: &Layers, overrides: &ConfigMap) -> Self {
-        let value = |name: &str| layers.topic(overrides, name);
+    /// Resolves a topic's overrides in `image` against the broker's configs.
+    pub fn resolve(layers: &Layers, image: &MetadataImage, topic: &str) -> Self {
+        let overrides = image.configs.topic(topic);
+        let value = |name: &str| layers.topic(&overrides, name);
+        let flag = |name: &str| value(name).and_then(|value| value.as_bool()).unwrap_or_default();
         let long = |name: &str| value(name).and_then(|value| value.as_i64()).unwrap_or_default();
         let text = |name: &str| match value(name) {
             Some(ConfigValue::String(text)) => text,
@@ -63,6 +66,21 @@ impl TopicSettings {
         let has_policy = |policy: &str| policies.iter().any(|known| known == policy);
         let broker_long = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
         let default = LogConfig::default();
+        let may_be_tiered = !has_policy("compact") && !is_internal(topic) && topic != METADATA_TOPIC;
+        let tiering = (flag("remote.storage.enable") && may_be_tiered).then(|| {
+            let has_store =
+                layers.broker("remote.log.storage.system.enable").and_then(|it| it.as_bool()) == Some(true);
+            // -2 stands for the total retention.
+            let local =
+                |local, total| Some(long(local)).filter(|it| *it != -2).unwrap_or_else(|| long(total));
+            match has_store && !flag("remote.log.copy.disable") {
+                true => Tiering::Copying {
+                    local_retention_ms: local("local.retention.ms", "retention.ms"),
+                    local_retention_bytes: local("local.retention.bytes", "retention.bytes"),
+                },
+                false => Tiering::ReadOnly,
+            }
+        });
         let log = LogConfig {
             // `internal.segment.bytes` is Kafka's config for tests. It has no lower bound.
             segment_bytes: match long("internal.segment.bytes") {
@@ -87,13 +105,14 @@ impl TopicSettings {
             flush_messages: long("flush.messages"),
             flush_ms: long("flush.ms"),
             max_message_bytes: long("max.message.bytes") as u32,
-            preallocate: value("preallocate").and_then(|value| value.as_bool()).unwrap_or_default(),
+            preallocate: flag("preallocate"),
             producer_id_expiration_ms: broker_long("producer.id.expiration.ms")
                 .unwrap_or(default.producer_id_expiration_ms),
             transaction_verification: layers
                 .broker("transaction.partition.verification.enable")
                 .and_then(|value| value.as_bool())
                 .unwrap_or(default.transaction_verification),
+            tiering,
         };
         let rules = ProduceRules {
             max_message_bytes: log.max_message_bytes as usize,
@@ -121,7 +140,6 @@ impl TopicSettings {
             min_insync_replicas: long("min.insync.replicas").max(1) as usize,
             throttled_leaders: ThrottledReplicas(list("leader.replication.throttled.replicas")),
             throttled_followers: ThrottledReplicas(list("follower.replication.throttled.replicas")),
-            is_tiered: value("remote.storage.enable").and_then(|value| value.as_bool()).unwrap_or_default(),
         }
     }
 }

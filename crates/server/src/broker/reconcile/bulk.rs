@@ -45,7 +45,7 @@ impl Reconciler {
         let dirs = self.log_dirs.opened();
         let mut created: Vec<Vec<(Log, Uuid)>> = dirs.iter().map(|_| Vec::new()).collect();
         'topics: for partitions in new.chunk_by(|a, b| a.0 == b.0) {
-            let config = TopicSettings::resolve(layers, &image.configs.topic(&partitions[0].1.topic)).log;
+            let config = TopicSettings::resolve(layers, image, &partitions[0].1.topic).log;
             for (id, name, registration) in partitions {
                 let dir = self.log_dirs.choose(registration);
                 let Ok(log) = dir.dir.create_log_without_id(name, config.clone(), clock::now()) else {

@@ -27,6 +27,7 @@ use crate::broker::partition::Side;
 use crate::broker::partition::{
     Correction, FollowError, FollowerLog, FollowerTask, FollowerWrites, PartitionHandle, Replicated,
 };
+use crate::broker::tiering::{Restart, RestartFrom, Tiering};
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 use ottla_runtime::clock;
 
@@ -48,7 +49,8 @@ pub struct Fetcher {
     leader: NodeId,
     broker: Arc<BrokerContext>,
     quotas: Arc<ReplicationQuotas>,
-    tiered_topics: Arc<TieredTopics>,
+    /// The broker's tiering, or where to report that it has none.
+    tiering: Result<Arc<Tiering>, Arc<TieredTopics>>,
     session: FetchSession,
     client: Option<NodeClient>,
     inbox: Arc<Inbox>,
@@ -82,14 +84,14 @@ impl Fetcher {
         leader: NodeId,
         broker: Arc<BrokerContext>,
         quotas: Arc<ReplicationQuotas>,
-        tiered_topics: Arc<TieredTopics>,
+        tiering: Result<Arc<Tiering>, Arc<TieredTopics>>,
         inbox: Arc<Inbox>,
     ) -> Self {
         Self {
             leader,
             broker,
             quotas,
-            tiered_topics,
+            tiering,
             session: FetchSession::default(),
             client: None,
             inbox,
@@ -324,6 +326,21 @@ impl Fetcher {
         let Some(step) = followed.state.on_response((epoch, offset), outcome, now, backoff_ms) else {
             return;
         };
+        let has_moved = matches!(step, Step::Retry(ErrorCode::OffsetMovedToTieredStorage));
+        let may_skip = matches!(step, Step::Append) && offset == followed.handle.log_start_offset();
+        if has_moved || may_skip && data.records.as_ref().is_some_and(|it| !it.is_empty()) {
+            match restart(&self.tiering, &self.broker, &followed.handle, (self.leader, epoch), has_moved) {
+                Restart::At(start) => {
+                    let task = FollowerTask::Correct(epoch, Correction::Tiered(start));
+                    return self.writes.push(&followed.handle, task);
+                }
+                Restart::Pending if may_skip => {
+                    followed.state.fail(now, backoff_ms);
+                    return self.session.touch(key);
+                }
+                Restart::Pending | Restart::Failed => {}
+            }
+        }
         match step {
             Step::Append => match batches(data.records, epoch) {
                 Ok(batches) => self.writes.push(
@@ -349,9 +366,6 @@ impl Fetcher {
                 out_of_range.push(key);
             }
             Step::Retry(error) => {
-                if error == ErrorCode::OffsetMovedToTieredStorage {
-                    self.tiered_topics.offset_moved(&followed.handle, self.leader);
-                }
                 debug!(partition = %name, leader, %error, "fetch failed for the partition: retrying");
                 self.session.touch(key);
             }
@@ -462,6 +476,32 @@ impl Fetcher {
             Some((_, code)) => Err(ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)),
             None => Err(ErrorCode::UnknownServerError),
         })
+    }
+}
+
+/// Returns where a follower continues if the leader `has_moved` its next records to the tier. An empty follower may
+/// also skip tiered records that the leader still has (KIP-1023).
+#[cold]
+fn restart(
+    tiering: &Result<Arc<Tiering>, Arc<TieredTopics>>,
+    broker: &BrokerContext,
+    partition: &PartitionHandle,
+    leader: (NodeId, LeaderEpoch),
+    has_moved: bool,
+) -> Restart {
+    let view = partition.view();
+    let skips_all = view.is_tiered()
+        && view.log_end_offset() == view.log_start_offset()
+        && broker.layers().broker("follower.fetch.last.tiered.offset.enable").and_then(|it| it.as_bool())
+            == Some(true);
+    match tiering {
+        Ok(tiering) if skips_all => tiering.restart(partition, leader, RestartFrom::LastTiered),
+        Ok(tiering) if has_moved => tiering.restart(partition, leader, RestartFrom::LocalStart),
+        Err(topics) if has_moved => {
+            topics.offset_moved(partition, leader.0);
+            Restart::Failed
+        }
+        _ => Restart::Failed,
     }
 }
 

@@ -20,6 +20,7 @@ use super::tiered_topics::TieredTopics;
 use crate::broker::context::BrokerContext;
 use crate::broker::leadership::{LeadershipListener, ReplicaRole};
 use crate::broker::partition::PartitionHandle;
+use crate::broker::tiering::Tiering;
 
 type FetcherKey = (NodeId, u32);
 
@@ -29,6 +30,7 @@ pub struct ReplicaFetchers {
     quotas: Arc<ReplicationQuotas>,
     network: Arc<RpcNetwork>,
     pub tiered_topics: Arc<TieredTopics>,
+    tiering: Option<Arc<Tiering>>,
     state: Mutex<State>,
 }
 
@@ -46,8 +48,10 @@ impl ReplicaFetchers {
         broker: Arc<BrokerContext>,
         quotas: Arc<ReplicationQuotas>,
         network: Arc<RpcNetwork>,
+        tiering: Option<Arc<Tiering>>,
     ) -> Arc<Self> {
-        Arc::new(Self { broker, quotas, network, tiered_topics: Arc::default(), state: Mutex::default() })
+        let tiered_topics = Arc::new(TieredTopics::new(tiering.is_some()));
+        Arc::new(Self { broker, quotas, network, tiered_topics, tiering, state: Mutex::default() })
     }
 
     /// Starts to replicate a partition from `leader` in `epoch`. The partition must already be a follower. Must also be
@@ -140,8 +144,8 @@ impl ReplicaFetchers {
         let inbox = state.fetchers.entry(fetcher).or_insert_with(|| {
             let inbox = Arc::<Inbox>::default();
             let (broker, quotas) = (Arc::clone(&self.broker), Arc::clone(&self.quotas));
-            let task =
-                Fetcher::new(fetcher.0, broker, quotas, Arc::clone(&self.tiered_topics), Arc::clone(&inbox));
+            let tiering = self.tiering.clone().ok_or_else(|| Arc::clone(&self.tiered_topics));
+            let task = Fetcher::new(fetcher.0, broker, quotas, tiering, Arc::clone(&inbox));
             let task = Box::pin(task.run(fetcher.1, Arc::clone(&self.network)));
             self.broker.network_threads.threads.spawn(inbox.seat.clone(), task);
             inbox

@@ -1,7 +1,7 @@
-//! Reports the tiered topics that have replicas on this broker, which does not support tiered storage.
+//! Reports the tiered topics that have replicas on this broker, if it is not configured for tiered storage.
 //!
-//! Tiering is a topic config, so an Apache Kafka cluster can place such a replica here whatever this broker's own
-//! configs are. The replica is served like any other. Each problem is logged once per topic.
+//! Tiering is a topic config, so the controller can place such a replica here whatever this broker's own
+//! configs are. The replica keeps its log start offset, and serves its local records. Each problem is logged once per topic.
 
 use std::collections::HashSet;
 
@@ -12,8 +12,8 @@ use tracing::error;
 use crate::broker::partition::PartitionHandle;
 
 /// The problems that have been logged, by topic id.
-#[derive(Default)]
 pub struct TieredTopics {
+    has_store: bool,
     reported: Mutex<HashSet<(Uuid, Problem)>>,
 }
 
@@ -24,16 +24,20 @@ enum Problem {
 }
 
 impl TieredTopics {
-    /// Records whether the topic of a local replica has `remote.storage.enable=true`, and logs an error if it does.
-    pub fn set_tiered(&self, replica: &PartitionHandle, is_tiered: bool) {
-        if !is_tiered {
+    pub fn new(has_store: bool) -> Self {
+        Self { has_store, reported: Mutex::default() }
+    }
+
+    /// Logs an error if a replica is tiered and the broker has no store.
+    pub fn check(&self, replica: &PartitionHandle) {
+        if self.has_store || !replica.view().is_tiered() {
             self.forget(replica.topic_id);
         } else if self.reported.lock().insert((replica.topic_id, Problem::Hosted)) {
             error!(
                 topic = %replica.name.topic,
-                "this broker has a replica of a tiered topic (remote.storage.enable=true), but does not support tiered \
-                 storage. While it leads a partition, nothing is copied to remote storage, and records that are only \
-                 there cannot be read and may be deleted. Reassign the topic's replicas to Apache Kafka brokers"
+                "this broker has a replica of a tiered topic (remote.storage.enable=true), but is not configured for \
+                 tiered storage. While it leads a partition, nothing is copied to remote storage, and records that are \
+                 only there cannot be read. Set remote.log.storage.system.enable=true and the store's configs"
             );
         }
     }
@@ -47,7 +51,7 @@ impl TieredTopics {
                 leader = leader.0,
                 "cannot replicate a tiered topic: the leader has moved the next records to remote storage, which this \
                  broker cannot read. The replica will not join the ISR, and a reassignment to this broker will not \
-                 complete. Cancel the reassignment, or reassign the topic's replicas to Apache Kafka brokers"
+                 complete. Set remote.log.storage.system.enable=true and the store's configs"
             );
         }
     }

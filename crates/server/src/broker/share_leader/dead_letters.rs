@@ -10,17 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_commit_log::ReadError;
+use ottla_commit_log::{ReadError, ReadLimit};
 use ottla_delivery::{Cause, DeadLetters};
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, NodeId, Offset, Uuid};
-use ottla_protocol::Records;
+use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_protocol::api::produce::{
-    PartitionProduceData, PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
-    TopicProduceResponse,
-};
-use ottla_record::{Batch, BatchBuilder, HEADER_BYTES, Headers, Record, RecordIter, validate};
+use ottla_record::{Batch, BatchBuilder, HEADER_BYTES, Headers, Record, RecordIter};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::{clock, loops};
 use tokio::time::sleep;
@@ -28,12 +23,11 @@ use tracing::warn;
 
 use super::group::Group;
 use crate::broker::context::BrokerContext;
-use crate::broker::partition::{PartitionHandle, Partitions};
+use crate::broker::partition::{PartitionHandle, Partitions, ReadBudget};
 use crate::broker::peers::PeerClient;
+use crate::broker::producer::Destination;
 
 const TOPIC_ENABLE: &str = "errors.deadletterqueue.group.enable";
-/// How long the leader waits for its replicas. It is shorter than the timeout of a request to another broker.
-const WRITE_TIMEOUT_MS: i32 = 20_000;
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 /// The size at which a batch of dead letters is complete, if the topic allows more.
@@ -54,15 +48,6 @@ pub struct DeadLetterWriter {
 
 /// The offset, the delivery count and the cause of one dead letter.
 type Letter = (Offset, i16, Cause);
-
-/// The partition of the dead-letter topic for one source partition.
-struct Destination {
-    topic_id: Uuid,
-    index: i32,
-    leader: NodeId,
-    /// `max.message.bytes`
-    bytes_max: usize,
-}
 
 #[derive(Debug, thiserror::Error)]
 enum Failure {
@@ -128,25 +113,24 @@ impl DeadLetterWriter {
         letters: &VecDeque<Letter>,
     ) -> Result<usize, Failure> {
         let image = Arc::clone(&self.broker.image());
-        let Some(destination) = self.destination(&image, topic, source.name.partition)? else {
+        let Some((destination, bytes_max)) = self.destination(&image, topic, source.name.partition)? else {
             return Err(self.create(topic).await.into());
         };
         let originals = group.config().copies_dead_letters.then(|| Originals { source, batch: None });
-        let batch = loops::run_long_here(|| {
-            build_batch(&group.id, source, letters, originals, destination.bytes_max)
-        })?;
+        let batch = loops::run_long_here(|| build_batch(&group.id, source, letters, originals, bytes_max))?;
         let count = batch.record_count() as usize;
-        let error = self.produce(topic, &destination, batch.build()).await?;
-        if error.is_ok() { Ok(count) } else { Err(error.into()) }
+        destination.produce(&self.client, &self.partitions, batch.build()).await?;
+        Ok(count)
     }
 
-    /// Checks that the group may use `topic`. Returns `None` if the topic must be created.
+    /// Checks that the group may use `topic`, and returns the partition for `source` and its `max.message.bytes`. Returns
+    /// `None` if the topic must be created.
     fn destination(
         &self,
         image: &MetadataImage,
         topic: &str,
         source: i32,
-    ) -> Result<Option<Destination>, Failure> {
+    ) -> Result<Option<(Destination, usize)>, Failure> {
         let (layers, own) = (self.broker.layers_of(image), image.configs.topic(topic));
         let prefix = layers.broker("errors.deadletterqueue.topic.name.prefix");
         if topic.starts_with("__")
@@ -165,15 +149,9 @@ impl DeadLetterWriter {
             return Err(Failure::Misconfigured("the topic's errors.deadletterqueue.group.enable is false"));
         }
         let index = source % (known.partitions.len() as i32).max(1);
-        let leader = known.partitions.get(&index).map(|it| it.leader).filter(|leader| leader.is_some());
         let bytes_max =
             layers.topic(&own, "max.message.bytes").and_then(|it| it.as_i64()).unwrap_or(0) as usize;
-        Ok(Some(Destination {
-            topic_id: known.id,
-            index,
-            leader: leader.ok_or(ErrorCode::LeaderNotAvailable)?,
-            bytes_max,
-        }))
+        Ok(Some((Destination::new(known, index)?, bytes_max)))
     }
 
     /// Requests the topic from the controller. Returns a retriable error unless the controller has rejected it.
@@ -197,42 +175,6 @@ impl DeadLetterWriter {
             }
             Some(error) => error,
         }
-    }
-
-    /// Appends to a partition that this broker leads, as a producer with `acks=all` would.
-    async fn append(&self, destination: &Destination, batch: Bytes) -> Result<ErrorCode, ErrorCode> {
-        let handle = self.partitions.by_id(destination.topic_id, destination.index)?;
-        let batch = Batch::parse(&batch).expect("invariant: a newly built batch is valid");
-        let validate = || validate::produce_batch(batch, &handle.rules.load(), &handle.name, clock::now());
-        let batch = loops::run_long_here(validate).map_err(|invalid| invalid.error)?;
-        Ok(handle.produce(batch, clock::steady() + i64::from(WRITE_TIMEOUT_MS)).await.error)
-    }
-
-    async fn produce(
-        &self,
-        topic: &str,
-        destination: &Destination,
-        batch: Bytes,
-    ) -> Result<ErrorCode, ErrorCode> {
-        let partition_data = vec![PartitionProduceData {
-            index: destination.index,
-            records: Some(Records::Bytes(batch.clone())),
-        }];
-        let topic_data =
-            vec![TopicProduceData { name: topic.into(), topic_id: destination.topic_id, partition_data }];
-        let request =
-            ProduceRequest { transactional_id: None, acks: -1, timeout_ms: WRITE_TIMEOUT_MS, topic_data };
-        let local = |_| async move {
-            let (Ok(error) | Err(error)) = self.append(destination, batch).await;
-            let partition = PartitionProduceResponse { error_code: error.code(), ..Default::default() };
-            let topic = TopicProduceResponse { partition_responses: vec![partition], ..Default::default() };
-            ProduceResponse { responses: vec![topic], ..Default::default() }
-        };
-        let response = self.client.call(destination.leader, request, local).await;
-        let topic = response.as_ref().map_err(|_| ErrorCode::NetworkException)?.responses.first();
-        let error =
-            topic.and_then(|topic| ErrorCode::from_code(topic.partition_responses.first()?.error_code));
-        error.ok_or(ErrorCode::UnknownServerError)
     }
 }
 
@@ -267,7 +209,10 @@ fn build_batch(
             let copied = original.into_iter().flat_map(|it| [&it.key, &it.value]).flatten().map(Bytes::len);
             RECORD_OVERHEAD_BYTES + header_bytes + copied.sum::<usize>()
         };
-        let original = originals.as_mut().map(|it| it.record_at(offset)).transpose()?.flatten();
+        let original = match originals.as_mut().map(|it| it.record_at(offset)).transpose() {
+            Err(_) if !batch.is_empty() => break,
+            original => original?.flatten(),
+        };
         let original = original.filter(|it| HEADER_BYTES + size_with(Some(it)) <= bytes_max);
         if !batch.is_empty()
             && batch.size_bytes() + size_with(original.as_ref()) > bytes_max.min(BATCH_BYTES_MAX)
@@ -292,14 +237,17 @@ struct Originals<'a> {
 impl Originals<'_> {
     /// Returns the record at `offset`, unless it has been deleted or cannot be decoded.
     ///
-    /// Errors: KAFKA_STORAGE_ERROR.
+    /// Errors: KAFKA_STORAGE_ERROR, and REPLICA_NOT_AVAILABLE while it is being loaded from the tier.
     fn record_at(&mut self, offset: Offset) -> Result<Option<Record>, ErrorCode> {
         if self.batch.as_ref().is_none_or(|(end, _)| offset >= *end) {
-            let bytes = match self.source.read_bytes(offset, 1) {
+            let mut budget = ReadBudget::new(0, 1);
+            let bytes = match self.source.read(offset, ReadLimit::HighWatermark, 1, &mut budget) {
+                Ok(_) if budget.awaits_tier => return Err(ErrorCode::ReplicaNotAvailable),
+                Ok(read) => read.records.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?,
                 Err(ReadError::Storage(error)) if error.error_code() == ErrorCode::KafkaStorageError => {
                     return Err(ErrorCode::KafkaStorageError);
                 }
-                read => read.unwrap_or_default(),
+                Err(_) => Bytes::new(),
             };
             self.batch = Batch::parse(&bytes).ok().map(|batch| {
                 let is_readable = !batch.header.is_control() && batch.verify_crc().is_ok();

@@ -1,14 +1,19 @@
 //! Loads a share-partition from its share coordinator, and chooses the start offset of a new one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_delivery::{SharePartition, StateWrite};
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
-use ottla_runtime::{clock, loops};
+use ottla_runtime::clock;
+use tokio::time::timeout;
 
 use super::group::{Group, OffsetReset, PartitionKey};
 use super::persister::Persister;
 use crate::broker::partition::PartitionHandle;
+
+/// How long a search by time waits for the tier's store.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Reads the stored state, which fences earlier leaders.
 ///
@@ -48,9 +53,9 @@ async fn reset_offset(handle: Arc<PartitionHandle>, reset: OffsetReset) -> Resul
         OffsetReset::Latest => Ok(latest),
         OffsetReset::ByDuration { ms } => {
             let timestamp = Millis(clock::now().0.saturating_sub(ms).max(0));
-            let found = loops::run_long(move || handle.find_timestamp(Some(timestamp))).await;
+            let found = timeout(SEARCH_TIMEOUT, handle.find_timestamp_with_tier(timestamp)).await;
             let found =
-                found.map_err(|_| ErrorCode::NotLeaderOrFollower)?.map_err(|error| error.error_code())?;
+                found.map_err(|_| ErrorCode::OffsetNotAvailable)?.map_err(|error| error.error_code())?;
             Ok(found.map_or(latest, |(_, offset)| offset.min(latest)))
         }
     }

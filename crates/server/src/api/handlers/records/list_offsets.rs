@@ -1,4 +1,6 @@
 //! ListOffsets (2): versions 1 to 11. Finds the offset of a log's start or end, its largest timestamp, or a given time.
+//!
+//! The lookups that need the tier run concurrently on its threads, and the response waits for them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +12,8 @@ use ottla_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
 };
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
@@ -36,12 +40,20 @@ const DEBUGGING: i32 = -2;
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 /// The first version whose response contains the leader epoch.
 const LEADER_EPOCH_VERSION: i16 = 4;
+/// How long a lookup of the tier's end waits for a broker that has just started to read the tier's metadata.
+const TIER_WAIT: Duration = Duration::from_secs(2);
 /// The CPU time after which a request starts no more searches by timestamp, which may have to decompress a batch.
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(1_500);
 
 /// The result of a lookup: a timestamp, an offset, and the leader epoch of that offset.
 type Found = (Millis, Offset, LeaderEpoch);
 const NOTHING: Found = (Millis::NONE, Offset::NONE, LeaderEpoch::NONE);
+
+enum Lookup {
+    Done(Found),
+    /// It runs on the threads of tiering.
+    Started(oneshot::Receiver<Result<Found, ErrorCode>>),
+}
 
 pub async fn handle(
     broker: &Arc<Broker>,
@@ -58,8 +70,9 @@ pub async fn handle(
     let requested = request.topics.into_iter().map(|topic| {
         (topic.name, topic.partitions.into_iter().map(|entry| (entry.partition_index, Ok(entry))))
     });
-    let (mut topics, mut denied, mut search_time) = (Vec::new(), Vec::new(), Duration::ZERO);
-    let mut wait = LogWait::new(&broker.partitions);
+    let (mut topics, mut denied, mut search_time) =
+        (Vec::<ListOffsetsTopicResponse>::new(), Vec::new(), Duration::ZERO);
+    let (mut wait, began, mut started) = (LogWait::new(&broker.partitions), Instant::now(), Vec::new());
     for (name, entries) in repeats::merge(requested, |entry, _| *entry = Err(ErrorCode::InvalidRequest)) {
         let authorized = Access::new(broker, context).check(Operation::Describe, ResourceType::Topic, &name);
         if authorized.is_ok() {
@@ -67,28 +80,55 @@ pub async fn handle(
                 wait.ready(TopicRef::Name(&name), *index).await;
             }
         }
-        let partitions = entries.into_iter().map(|(partition_index, entry)| {
+        let partitions = entries.into_iter().enumerate().map(|(at, (partition_index, entry))| {
             let found = authorized.and(limit).and_then(|limit| {
                 list(broker, context.api_version, &name, &entry?, (limit, served), &mut search_time)
             });
-            let (timestamp, offset, epoch) = found.unwrap_or(NOTHING);
-            ListOffsetsPartitionResponse {
-                partition_index,
-                error_code: found.err().unwrap_or(ErrorCode::None).code(),
-                timestamp: timestamp.0,
-                offset: offset.0,
-                leader_epoch: if context.api_version >= LEADER_EPOCH_VERSION { epoch.0 } else { -1 },
-            }
+            let found = found.and_then(|lookup| match lookup {
+                Lookup::Done(found) => Ok(found),
+                Lookup::Started(result) => {
+                    started.push((topics.len(), at, result));
+                    Err(ErrorCode::RequestTimedOut)
+                }
+            });
+            response(partition_index, found, context.api_version)
         });
         let partitions = partitions.collect();
         let results = if authorized.is_ok() { &mut topics } else { &mut denied };
         results.push(ListOffsetsTopicResponse { name, partitions });
+    }
+    if !started.is_empty() {
+        let default_ms =
+            || broker.context.layers().broker("remote.list.offsets.request.timeout.ms")?.as_i64();
+        let timeout_ms = Some(i64::from(request.timeout_ms)).filter(|ms| *ms > 0).or_else(default_ms);
+        let deadline = began + Duration::from_millis(timeout_ms.unwrap_or(0).min(i32::MAX.into()) as u64);
+        for (topic, at, result) in started {
+            if let Ok(Ok(found)) = timeout_at(deadline, result).await {
+                let partition = &mut topics[topic].partitions[at];
+                *partition = response(partition.partition_index, found, context.api_version);
+            }
+        }
     }
     topics.append(&mut denied);
     if search_time >= SEARCH_TIME_MAX {
         limits::warn_of(context, &OverLimit::SearchTime { limit: SEARCH_TIME_MAX });
     }
     ListOffsetsResponse { topics, ..Default::default() }
+}
+
+fn response(
+    partition_index: i32,
+    found: Result<Found, ErrorCode>,
+    version: i16,
+) -> ListOffsetsPartitionResponse {
+    let (timestamp, offset, epoch) = found.unwrap_or(NOTHING);
+    ListOffsetsPartitionResponse {
+        partition_index,
+        error_code: found.err().unwrap_or(ErrorCode::None).code(),
+        timestamp: timestamp.0,
+        offset: offset.0,
+        leader_epoch: if version >= LEADER_EPOCH_VERSION { epoch.0 } else { -1 },
+    }
 }
 
 fn list(
@@ -98,7 +138,7 @@ fn list(
     partition: &ListOffsetsPartition,
     (limit, served): (ReadLimit, Served),
     search_time: &mut Duration,
-) -> Result<Found, ErrorCode> {
+) -> Result<Lookup, ErrorCode> {
     let version_min = match partition.timestamp {
         MAX_TIMESTAMP => 7,
         EARLIEST_LOCAL => 8,
@@ -121,29 +161,48 @@ fn list(
         OFFSET_NOT_AVAILABLE_VERSION.. => ErrorCode::OffsetNotAvailable,
         _ => ErrorCode::LeaderNotAvailable,
     };
-    match partition.timestamp {
-        LATEST if !is_known => Err(unknown),
-        LATEST => Ok((Millis::NONE, latest, leader_epoch)),
-        EARLIEST | EARLIEST_LOCAL => {
-            let start = view.log_start_offset();
-            let epoch = view.epochs().earliest().filter(|first| first.start_offset <= start);
-            Ok((Millis::NONE, start, epoch.map_or(LeaderEpoch::NONE, |first| first.epoch)))
+    let epochs = view.epochs();
+    let at = move |offset| (Millis::NONE, offset, epochs.epoch_of(offset).unwrap_or(LeaderEpoch::NONE));
+    let searched = move |at: &dyn Fn(Offset) -> Found, found: Option<(Millis, Offset)>| match found {
+        Some((timestamp, offset)) if offset < latest => Ok((timestamp, offset, at(offset).2)),
+        _ if !is_known => Err(unknown),
+        _ => Ok(NOTHING),
+    };
+    let found = match (partition.timestamp, handle.remote().zip(broker.tiering.as_ref())) {
+        (LATEST, _) if !is_known => return Err(unknown),
+        (LATEST, _) => (Millis::NONE, latest, leader_epoch),
+        (EARLIEST, _) => at(view.log_start_offset()),
+        (EARLIEST_LOCAL, _) => at(view.local_start_offset()),
+        (LATEST_TIERED | EARLIEST_PENDING_UPLOAD, None) => NOTHING,
+        (timestamp @ (LATEST_TIERED | EARLIEST_PENDING_UPLOAD), Some((remote, tiering))) => {
+            let (remote, log_start) = (remote.clone(), view.log_start_offset());
+            return Ok(Lookup::Started(tiering.run(async move {
+                let Ok(tier) = timeout(TIER_WAIT, remote.loaded_tier()).await else { return Ok(NOTHING) };
+                Ok(match tier.last_offset() {
+                    last if timestamp == LATEST_TIERED => last.map_or(NOTHING, at),
+                    last => at(last.map_or(log_start, |last| log_start.max(last + 1))),
+                })
+            })));
         }
-        // Tiered storage is not implemented.
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(NOTHING),
-        _ if *search_time >= SEARCH_TIME_MAX => Err(ErrorCode::RequestTimedOut),
-        timestamp => {
+        (timestamp @ 0.., Some((_, tiering))) => {
+            let handle = handle.clone();
+            return Ok(Lookup::Started(tiering.run(async move {
+                let found = handle.find_timestamp_with_tier(Millis(timestamp)).await;
+                searched(&at, found.map_err(|error| error.error_code())?)
+            })));
+        }
+        _ if *search_time >= SEARCH_TIME_MAX => return Err(ErrorCode::RequestTimedOut),
+        // Only a broker with a store can search the records that are not local.
+        (0.., None) if view.local_start_offset() > view.log_start_offset() && view.is_tiered() => {
+            return Err(ErrorCode::UnknownServerError);
+        }
+        (timestamp, _) => {
             let before = clock::thread_cpu_time();
             let timestamp = (timestamp != MAX_TIMESTAMP).then_some(Millis(timestamp));
             let found = loops::run_long_here(|| handle.find_timestamp(timestamp));
             *search_time += clock::thread_cpu_time().saturating_sub(before);
-            match found.map_err(|error| error.error_code())? {
-                Some((timestamp, offset)) if offset < latest => {
-                    Ok((timestamp, offset, view.epochs().epoch_of(offset).unwrap_or(LeaderEpoch::NONE)))
-                }
-                _ if !is_known => Err(unknown),
-                _ => Ok(NOTHING),
-            }
+            searched(&at, found.map_err(|error| error.error_code())?)?
         }
-    }
+    };
+    Ok(Lookup::Done(found))
 }

@@ -127,6 +127,8 @@ impl Follower<'_> {
         }
         if !(view.log_start_offset()..=view.log_end_offset()).contains(&Offset(request.fetch_offset)) {
             return Err(ErrorCode::OffsetOutOfRange);
+        } else if view.is_tiered() && Offset(request.fetch_offset) < view.local_start_offset() {
+            return Err(ErrorCode::OffsetMovedToTieredStorage);
         }
         Ok(if replicas.in_sync.contains(&self.id) { Position::InSync } else { Position::OutOfSync })
     }

@@ -1,11 +1,13 @@
 //! The loop of a fetch: it reads the partitions that are due, and again after each change until it has enough.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::fetch::{
     AbortedTransaction, EpochEndOffset, FetchPartition, FetchableTopicResponse, PartitionData,
 };
+use tokio::time::Instant;
 
 use super::responses::failed_partition;
 use crate::api::handlers::shared::record_files::Files;
@@ -73,7 +75,14 @@ impl<R: Reader> Passes<'_, R> {
 
     /// Replaces `found`, the result of the first pass, until it is ready or the wait is over.
     pub async fn complete(&mut self, found: &mut Found) -> Result<(), ErrorCode> {
-        while !found.budget.is_ready() && self.wait.for_change(&self.session.waiter).await {
+        let requested = (self.wait.now(), self.wait.deadline);
+        while !found.budget.is_ready() {
+            if found.budget.awaits_tier {
+                self.wait_for_tier(requested, found.budget.found_bytes);
+            }
+            if !self.wait.for_change(&self.session.waiter).await {
+                break;
+            }
             *found = self.read().await?;
         }
         if found.budget.found_bytes == 0 && !self.session.lock()?.has_read_all() {
@@ -81,6 +90,15 @@ impl<R: Reader> Passes<'_, R> {
             *found = self.read().await?;
         }
         Ok(())
+    }
+
+    /// Replaces the request's waiting time by `remote.fetch.max.wait.ms`, which never delays records that were found.
+    #[cold]
+    fn wait_for_tier(&mut self, (began, requested): (Instant, Instant), found_bytes: usize) {
+        let wait_ms =
+            self.broker.context.layers().broker("remote.fetch.max.wait.ms").and_then(|it| it.as_i64());
+        let deadline = began + Duration::from_millis(wait_ms.unwrap_or(0) as u64);
+        self.wait.deadline = if found_bytes > 0 { deadline.min(requested) } else { deadline };
     }
 }
 

@@ -1,0 +1,78 @@
+//! Deletes the segments of deleted topics.
+//!
+//! The leader of the metadata partition that lists them does that, so it survives the loss of any broker. That leader
+//! may be an Apache Kafka broker, which does not. Every broker therefore also deletes those that stay for long.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_model::Offset;
+use ottla_tier::{PartitionId, metadata_partition};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::{debug, info};
+
+use super::shared::{Shared, TierError};
+
+/// A broker reads the metadata partitions that it does not lead in one of this many rounds.
+const FOREIGN_ROUNDS: u64 = 10;
+
+#[derive(Default)]
+pub struct Orphans {
+    rounds: u64,
+    /// The orphans at the last read of all metadata partitions.
+    earlier: BTreeSet<PartitionId>,
+}
+
+impl Orphans {
+    /// Runs one round. Returns the other partitions that have segments.
+    pub async fn clean_up(&mut self, shared: &Arc<Shared>) -> Vec<PartitionId> {
+        let Some(topic) = shared.metadata.topic() else { return Vec::new() };
+        let (reads_all, began) = (self.rounds.is_multiple_of(FOREIGN_ROUNDS), Instant::now());
+        self.rounds += 1;
+        let leads = |index| topic.partitions.get(&index).is_some_and(|it| it.leader == shared.broker.node_id);
+        for index in topic.partitions.keys().copied().filter(|index| reads_all || leads(*index)) {
+            if let Err(error) = shared.metadata.read(&topic, index, Some(began), Offset::ZERO).await {
+                debug!(%error, "cannot look for the segments of deleted topics");
+            }
+        }
+        let all: Vec<_> = shared.metadata.with_catalog(|it| it.partitions().map(|(id, _)| id).collect());
+        let (orphans, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|id| is_deleted(shared, id));
+        let is_due = |id: &PartitionId| {
+            leads(metadata_partition(*id, topic.partitions.len())) || reads_all && self.earlier.contains(id)
+        };
+        let due: Vec<_> = orphans.iter().copied().filter(is_due).collect();
+        if reads_all {
+            self.earlier = orphans.into_iter().collect();
+        }
+        if !due.is_empty()
+            && let Err(error) = delete(shared, due).await
+        {
+            debug!(%error, "cannot delete the segments of deleted topics");
+        }
+        others
+    }
+}
+
+fn is_deleted(shared: &Shared, partition: &PartitionId) -> bool {
+    shared.broker.image().topics.by_id(partition.topic_id).is_none()
+}
+
+async fn delete(shared: &Arc<Shared>, partitions: Vec<PartitionId>) -> Result<(), TierError> {
+    shared.await_current_image().await?;
+    let mut deletions = JoinSet::new();
+    for id in partitions.into_iter().filter(|id| is_deleted(shared, id)) {
+        let shared = shared.clone();
+        deletions.spawn(async move {
+            shared.metadata.catch_up(id, Instant::now()).await?;
+            let segments: Vec<_> = shared.metadata.segments(id).into_iter().map(|it| it.segment).collect();
+            shared.delete(&segments).await?;
+            if let Some(first) = segments.first() {
+                let (topic, partition, count) = (&*first.topic, id.index, segments.len());
+                info!(topic, partition, count, "deleted the remote segments of a deleted topic");
+            }
+            Ok(())
+        });
+    }
+    deletions.join_all().await.into_iter().collect()
+}

@@ -1,0 +1,92 @@
+//! The requests that tiering sends to the leader of a partition on another broker.
+
+use std::future::ready;
+
+use bytes::Bytes;
+use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::api::offset_for_leader_epoch::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use ottla_protocol::{Records, Request};
+
+use crate::broker::peers::PeerClient;
+use crate::broker::producer::{Destination, checked};
+
+pub const LATEST: i64 = -1;
+pub const EARLIEST: i64 = -2;
+pub const EARLIEST_LOCAL: i64 = -4;
+pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+/// A client of one remote leader.
+pub struct Leader<'a> {
+    pub peers: &'a PeerClient,
+    pub partition: &'a Destination,
+    /// This broker and the leader epoch if it is a follower. Otherwise it queries as a consumer.
+    pub follower: Option<(NodeId, LeaderEpoch)>,
+}
+
+impl Leader<'_> {
+    async fn call<R: Request>(&self, request: R) -> Result<R::Response, ErrorCode> {
+        self.peers.call(self.partition.leader, request, |_| ready(R::Response::default())).await
+    }
+
+    fn ids(&self) -> (i32, i32) {
+        self.follower.map_or((-1, -1), |(id, epoch)| (id.0, epoch.0))
+    }
+
+    /// Returns the offset for one of the special timestamps of ListOffsets.
+    pub async fn list_offset(&self, timestamp: i64) -> Result<Offset, ErrorCode> {
+        let (replica_id, current_leader_epoch) = self.ids();
+        let partitions = vec![ListOffsetsPartition {
+            partition_index: self.partition.index,
+            current_leader_epoch,
+            timestamp,
+        }];
+        let topics = vec![ListOffsetsTopic { name: (&*self.partition.topic).into(), partitions }];
+        let response = self.call(ListOffsetsRequest { replica_id, topics, ..Default::default() }).await?;
+        let found = response.topics.first().and_then(|it| it.partitions.first());
+        found.map_or(Err(ErrorCode::UnknownServerError), |it| {
+            checked(it.error_code).map(|()| Offset(it.offset))
+        })
+    }
+
+    /// Returns the offset after `epoch`, if the leader's log has that epoch.
+    pub async fn epoch_end(&self, epoch: LeaderEpoch) -> Result<Option<Offset>, ErrorCode> {
+        let (replica_id, current_leader_epoch) = self.ids();
+        let partitions = vec![OffsetForLeaderPartition {
+            partition: self.partition.index,
+            current_leader_epoch,
+            leader_epoch: epoch.0,
+        }];
+        let topics = vec![OffsetForLeaderTopic { topic: (&*self.partition.topic).into(), partitions }];
+        let response = self.call(OffsetForLeaderEpochRequest { replica_id, topics }).await?;
+        let found = response.topics.first().and_then(|it| it.partitions.first());
+        let found = found.ok_or(ErrorCode::UnknownServerError)?;
+        checked(found.error_code)
+            .map(|()| (found.leader_epoch == epoch.0).then_some(Offset(found.end_offset)))
+    }
+
+    /// Returns committed batches from `offset` on without waiting, and the high watermark.
+    pub async fn fetch(&self, offset: Offset, max_bytes: i32) -> Result<(Bytes, Offset), ErrorCode> {
+        let partitions = vec![FetchPartition {
+            partition: self.partition.index,
+            fetch_offset: offset.0,
+            partition_max_bytes: max_bytes,
+            ..Default::default()
+        }];
+        let (topic, topic_id) = ((&*self.partition.topic).into(), self.partition.topic_id);
+        let request =
+            FetchRequest { topics: vec![FetchTopic { topic, topic_id, partitions }], ..Default::default() };
+        let response = self.call(request).await?;
+        checked(response.error_code)?;
+        // A response has no partitions while the client is throttled.
+        let data = response.responses.first().and_then(|it| it.partitions.first());
+        let data = data.ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
+        checked(data.error_code)?;
+        let records =
+            if let Some(Records::Bytes(bytes)) = &data.records { bytes.clone() } else { Bytes::new() };
+        Ok((records, Offset(data.high_watermark)))
+    }
+}

@@ -1,0 +1,122 @@
+//! Finds the point at which a follower continues after records that are only in the tier, or that it need not copy.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_commit_log::LocalStart;
+use ottla_model::{LeaderEpoch, NodeId};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::queries::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, Leader};
+use super::shared::{Shared, TierError, partition_id};
+use crate::broker::partition::PartitionHandle;
+use crate::broker::producer::Destination;
+
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How much of the tier a follower skips.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestartFrom {
+    /// What the leader no longer has locally.
+    LocalStart,
+    /// All of it (KIP-1023).
+    LastTiered,
+}
+
+/// The state of the search.
+pub enum Restart {
+    Pending,
+    At(Box<LocalStart>),
+    /// There is nothing to skip, or the search has failed. The next call searches again.
+    Failed,
+}
+
+/// The search of one replica.
+#[derive(Default)]
+pub struct Restarts(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// The leader epoch of the search, and its outcome.
+    search: Option<(LeaderEpoch, Restart)>,
+    /// When the follower last restarted.
+    restarted_at: Option<Instant>,
+    warned_at: Option<Instant>,
+}
+
+impl Restarts {
+    /// Returns the outcome of the search in this leader epoch, or starts one.
+    pub fn poll(
+        &self,
+        shared: &Arc<Shared>,
+        handle: &Arc<PartitionHandle>,
+        (leader, epoch): (NodeId, LeaderEpoch),
+        from: RestartFrom,
+    ) -> Restart {
+        let mut state = self.0.lock();
+        match state.search.take_if(|(_, outcome)| !matches!(outcome, Restart::Pending)) {
+            Some((searched_in, outcome)) if searched_in == epoch => {
+                state.restarted_at =
+                    matches!(outcome, Restart::At(_)).then(Instant::now).or(state.restarted_at);
+                return outcome;
+            }
+            _ if state.search.is_some() => return Restart::Pending,
+            _ => state.search = Some((epoch, Restart::Pending)),
+        }
+        // A follower that the leader's local retention has just overtaken needs a larger head start.
+        let is_repeated = state.restarted_at.is_some_and(|at| at.elapsed() < LOG_INTERVAL);
+        let from = if is_repeated { RestartFrom::LastTiered } else { from };
+        let (state, tasks, shared, handle) = (self.0.clone(), &shared.tasks, shared.clone(), handle.clone());
+        tasks.spawn(async move {
+            let found = search(&shared, &handle, (leader, epoch), from).await;
+            let mut state = state.lock();
+            if let Err(error) = &found
+                && !matches!(error, TierError::Partition(_))
+                && state.warned_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL)
+            {
+                state.warned_at = Some(Instant::now());
+                warn!(partition = %handle.name, %error, "cannot start the replica from the tier");
+            }
+            state.search =
+                Some((epoch, found.ok().flatten().map_or(Restart::Failed, |it| Restart::At(Box::new(it)))));
+        });
+        Restart::Pending
+    }
+}
+
+async fn search(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    (leader, epoch): (NodeId, LeaderEpoch),
+    from: RestartFrom,
+) -> Result<Option<LocalStart>, TierError> {
+    let (topic, topic_id, index) = (handle.name.topic.clone(), handle.topic_id, handle.name.partition);
+    let partition = &Destination { topic, topic_id, index, leader };
+    let leader = Leader { peers: &shared.peers, partition, follower: Some((shared.broker.node_id, epoch)) };
+    let mut offset = leader.list_offset(EARLIEST_LOCAL).await?;
+    if from == RestartFrom::LastTiered {
+        // An older leader does not know this timestamp, and a new one may not know the offset yet.
+        offset =
+            leader.list_offset(EARLIEST_PENDING_UPLOAD).await.map_or(offset, |pending| offset.max(pending));
+    }
+    let log_start = leader.list_offset(EARLIEST).await?;
+    if offset <= log_start.max(handle.view().log_end_offset()) {
+        return Ok(None);
+    }
+    shared.metadata.catch_up(partition_id(handle), Instant::now()).await?;
+    let mut candidates = shared.metadata.segments(partition_id(handle));
+    candidates.retain(|it| it.is_readable() && it.segment.contains(offset + -1));
+    candidates.sort_by_key(|it| (Reverse(it.segment.end), it.segment.id));
+    for segment in candidates.iter().map(|it| &it.segment) {
+        // The segment is a part of the leader's log if that has its last epoch up to its end.
+        let last_epoch = segment.last_epoch();
+        if !last_epoch.is_some() || leader.epoch_end(last_epoch).await?.is_some_and(|end| end >= segment.end)
+        {
+            return Ok(Some(shared.storage.start_after(segment, log_start).await?));
+        }
+    }
+    Err(TierError::NoSegment(offset + -1))
+}
