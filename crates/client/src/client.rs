@@ -25,7 +25,7 @@ use arc_swap::ArcSwap;
 use hashbrown::HashMap;
 use ottla_model::{Address, ErrorCode, NodeId, Uuid};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
-use ottla_protocol::{ApiKey, Request, Str};
+use ottla_protocol::{ApiKey, PrivateRequest, Request, Str};
 pub(crate) use ottla_rpc::api_versions_request as probe;
 use ottla_rpc::{RpcNetwork, common_version};
 use ottla_transport::{Budget, BufferPool};
@@ -38,7 +38,7 @@ use self::node::{Node, Shared};
 pub(crate) use self::portable::{Feature, OFFSETS_BY_NAME_MAX, Portable};
 pub use self::refresh::Interest;
 use self::refresh::Refresh;
-use self::request::{Call, Conversion};
+use self::request::{Call, Conversion, PrivateCall, decode_private};
 pub(crate) use self::request::{Outgoing, decode};
 use self::sockets::Sockets;
 use self::timers::Timers;
@@ -245,6 +245,23 @@ impl Client {
     ) -> Result<R::Response> {
         let node = self.route(target, options.lane).await?;
         self.inner.call(&node, request, Conversion::NONE, options).await
+    }
+
+    /// Sends a request of an API that only Ottla serves, like [`Self::call`].
+    ///
+    /// # Errors
+    ///
+    /// UNSUPPORTED_VERSION, without sending anything, if the broker does not advertise the API: it is Apache Kafka or an
+    /// older Ottla, or the API's feature is off. Otherwise as [`Self::call`].
+    pub async fn call_private<R: PrivateRequest>(&self, target: Target, request: R) -> Result<R::Response> {
+        let node = self.route(target, Lane::Main).await?;
+        if self.inner.closed.load(Ordering::Acquire) {
+            return Err(Error::Closed);
+        }
+        let (reply, response) = oneshot::channel();
+        node.send(Box::new(PrivateCall { request, timeout: self.inner.shared.request_timeout, reply }));
+        let (frame, version) = response.await.unwrap_or(Err(Error::Closed))?;
+        decode_private::<R>(frame, version, node.address())
     }
 
     /// Sends a request like [`Self::call`], but converts it from the newest version and the response back to that.

@@ -177,10 +177,11 @@ impl RequestHook for Faults {
             return None;
         }
         let state = &mut *self.state.lock();
-        if !state.armed.iter().any(|(fault, _)| fault.filter.key == request.api_key) {
+        let key = request.api_key.kafka()?;
+        if !state.armed.iter().any(|(fault, _)| fault.filter.key == key) {
             return None;
         }
-        let decoded = RequestTree::decode(request.api_key, request.api_version, body).ok();
+        let decoded = RequestTree::decode(key, request.api_version, body).ok();
         let node = state.node.upgrade();
         let name_of = |id: Uuid| Some(node.as_ref()?.image().topics.by_id(id)?.name.to_string());
         let mut chosen = None;
@@ -243,7 +244,7 @@ impl FaultBuilder {
         name_of: &dyn Fn(Uuid) -> Option<String>,
     ) -> bool {
         let client = self.client_id.as_deref();
-        self.key == request.api_key
+        request.api_key == self.key
             && client.is_none_or(|client| request.client_id.as_deref() == Some(client))
             && self.partition.as_ref().is_none_or(|(topic, partition)| {
                 decoded.is_some_and(|decoded| decoded.names(topic, *partition, name_of))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_client::blocking::block_on;
 use ottla_protocol::api::api_versions::ApiVersion;
-use ottla_protocol::{ApiKey, Listener};
+use ottla_protocol::{ApiKey, Listener, RequestKey};
 
 use super::options::{Options, Outcome};
 use super::{java, session};
@@ -37,7 +37,10 @@ fn lines(versions: &[ApiVersion]) -> Vec<String> {
     let expected = ApiKey::ALL.iter().filter(|key| key.is_served_on(Listener::Broker));
     let mut lines: BTreeMap<_, _> =
         expected.map(|key| (*key as i16, format!("{key}({}): UNSUPPORTED", *key as i16))).collect();
-    lines.extend(versions.iter().map(|api| (api.api_key, line(api))));
+    // Apache Kafka's script is not told about Ottla's private APIs.
+    let is_public =
+        |api: &&ApiVersion| !matches!(RequestKey::from_i16(api.api_key), Some(RequestKey::Private(_)));
+    lines.extend(versions.iter().filter(is_public).map(|api| (api.api_key, line(api))));
     lines.into_values().collect()
 }
 
@@ -59,7 +62,7 @@ mod tests {
 
     #[test]
     fn versions_of_older_and_newer_brokers_are_marked() {
-        let apis = [(1, 0, 3), (2, 90, 99), (3, 5, 5), (999, 0, 1)];
+        let apis = [(1, 0, 3), (2, 90, 99), (3, 5, 5), (999, 0, 1), (20002, 0, 0)];
         let lines = lines(&apis.map(|(api_key, min_version, max_version)| ApiVersion {
             api_key,
             min_version,

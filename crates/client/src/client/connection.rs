@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use ottla_protocol::api::api_versions::ApiVersionsResponse;
 use ottla_rpc::{Completed, Expect, RpcError};
 
-use super::request::{Outgoing, unencodable};
+use super::request::{Outgoing, unencodable, unsupported};
 use super::waits::Wait;
 use crate::error::Error;
 
@@ -100,8 +100,7 @@ impl Connection {
         }
         let key = request.key();
         let Some(version) = self.rpc.version_of(key, request.versions()) else {
-            let error = Error::Unsupported { key, node: Arc::clone(&self.address) };
-            return request.complete(Err(error), 0, &self.address);
+            return request.complete(Err(unsupported(key, &self.address)), 0, &self.address);
         };
         if let Err(feature) = request.downgrade(version) {
             return request.complete(Err(feature.missing_at(&self.address)), 0, &self.address);

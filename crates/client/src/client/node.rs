@@ -221,7 +221,7 @@ impl NodeTask {
         match ottla_rpc::connect(network, &self.endpoint, client_id.clone(), timeout).await {
             Ok(rpc) => Ok(Connection::new(rpc, Arc::clone(&self.address))),
             Err(RpcError::Refused(code)) => Err(code.into()),
-            Err(RpcError::Encode(error)) => Err(unencodable(ApiKey::ApiVersions, error)),
+            Err(RpcError::Encode(error)) => Err(unencodable(ApiKey::ApiVersions.into(), error)),
             Err(error) => Err(connection_error(&self.address, error)),
         }
     }

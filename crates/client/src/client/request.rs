@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::{ApiKey, EncodeError, Request, Segment, Str, Versions, decode_response, encode_request};
+use ottla_model::ErrorCode;
+use ottla_protocol::{
+    EncodeError, PrivateRequest, Request, RequestKey, Segment, Str, Versions, decode_private_response,
+    decode_response, encode_private_request, encode_request,
+};
 use tokio::sync::oneshot;
 
 use super::portable::{Feature, Portable};
@@ -11,7 +15,7 @@ use crate::error::{Error, Result};
 
 /// A request of any API, with the callback for its response.
 pub(crate) trait Outgoing: Send {
-    fn key(&self) -> ApiKey;
+    fn key(&self) -> RequestKey;
     /// Returns the versions in which this request can be sent.
     fn versions(&self) -> Versions;
     fn timeout(&self) -> Duration;
@@ -63,8 +67,8 @@ impl<R: Portable> Conversion<R> {
 }
 
 impl<R: Request> Outgoing for Call<R> {
-    fn key(&self) -> ApiKey {
-        R::KEY
+    fn key(&self) -> RequestKey {
+        R::KEY.into()
     }
 
     fn versions(&self) -> Versions {
@@ -94,6 +98,50 @@ impl<R: Request> Outgoing for Call<R> {
     }
 }
 
+/// A [`Call`] of an API that only Ottla serves.
+pub(crate) struct PrivateCall<R> {
+    pub request: R,
+    pub timeout: Duration,
+    pub reply: oneshot::Sender<Result<(Bytes, i16)>>,
+}
+
+impl<R: PrivateRequest> Outgoing for PrivateCall<R> {
+    fn key(&self) -> RequestKey {
+        R::KEY.into()
+    }
+
+    fn versions(&self) -> Versions {
+        R::VERSIONS
+    }
+
+    fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.reply.is_closed()
+    }
+
+    fn encode(&self, version: i16, correlation_id: i32, client_id: Str) -> Result<Vec<Segment>, EncodeError> {
+        encode_private_request(&self.request, version, correlation_id, Some(client_id))
+    }
+
+    fn complete(self: Box<Self>, response: Result<Bytes>, version: i16, _node: &str) {
+        // The caller may have given up meanwhile.
+        let _ = self.reply.send(response.map(|frame| (frame, version)));
+    }
+}
+
+/// As [`decode`], for a private API.
+pub(crate) fn decode_private<R: PrivateRequest>(
+    frame: Bytes,
+    version: i16,
+    node: &str,
+) -> Result<R::Response> {
+    let response = decode_private_response::<R>(frame, version);
+    response.map(|(_, response)| response).map_err(|error| malformed(node, error))
+}
+
 /// Decodes the response to an `R`.
 pub(crate) fn decode<R: Request>(frame: Bytes, version: i16, node: &str) -> Result<R::Response> {
     let response = decode_response::<R>(frame, version);
@@ -104,7 +152,18 @@ fn malformed(node: &str, reason: impl std::fmt::Display) -> Error {
     Error::Malformed { node: node.into(), reason: reason.to_string().into() }
 }
 
+/// Returns the error for an API of which `node` has no version in common with this client.
+pub(crate) fn unsupported(key: RequestKey, node: &str) -> Error {
+    match key {
+        RequestKey::Kafka(key) => Error::Unsupported { key, node: node.into() },
+        RequestKey::Private(_) => Error::broker(
+            ErrorCode::UnsupportedVersion,
+            Some(format!("{node} does not serve Ottla's {key} API")),
+        ),
+    }
+}
+
 /// Returns the error for a request with a value that its version cannot represent. Retrying does not help.
-pub(crate) fn unencodable(key: ApiKey, error: EncodeError) -> Error {
+pub(crate) fn unencodable(key: RequestKey, error: EncodeError) -> Error {
     Error::invalid(format!("cannot encode {key:?}: {error}"))
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ottla_model::{NodeId, Uuid};
 use ottla_protocol::api::produce::{ProduceRequest, ProduceResponse};
-use ottla_protocol::{ApiKey, EncodeError, Request, Segment, Str, Versions, encode_request};
+use ottla_protocol::{ApiKey, EncodeError, Request, RequestKey, Segment, Str, Versions, encode_request};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::client::{Outgoing, decode};
@@ -38,8 +38,8 @@ pub(super) struct ProduceCall {
 }
 
 impl Outgoing for ProduceCall {
-    fn key(&self) -> ApiKey {
-        ApiKey::Produce
+    fn key(&self) -> RequestKey {
+        ApiKey::Produce.into()
     }
 
     fn versions(&self) -> Versions {

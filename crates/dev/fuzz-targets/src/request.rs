@@ -10,9 +10,9 @@ use crate::round_trip::assert_round_trip;
 
 pub fn check(frame: &[u8]) {
     let mut decoder = Decoder::new(Bytes::copy_from_slice(frame));
-    let Ok((key, header)) = RequestHeader::decode_frame(&mut decoder) else { return };
+    let Ok((key, header)) = RequestHeader::decode_any_frame(&mut decoder) else { return };
     let (schema, version) = (key.request_schema(), header.request_api_version);
-    if !key.versions().contains(version) {
+    if !schema.versions.contains(version) {
         return;
     }
     let Ok(request) = schema.decode(&mut decoder, version) else { return };

@@ -17,7 +17,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use ottla_protocol::api::api_versions::ApiVersionsResponse;
-use ottla_protocol::{ApiKey, Decoder, EncodeError, Segment, Str, Versions};
+use ottla_protocol::{Decoder, EncodeError, RequestKey, Segment, Str, Versions};
 use tokio::time::Instant;
 
 use crate::channel::Channel;
@@ -72,7 +72,7 @@ pub struct Completed<T> {
 struct InFlight<T> {
     attachment: T,
     correlation_id: i32,
-    key: ApiKey,
+    key: RequestKey,
     version: i16,
     expect: Expect,
     /// The request occupies `begin..end` of all bytes queued on the channel.
@@ -141,7 +141,7 @@ impl<T> Connection<T> {
     }
 
     /// Returns the highest version in `ours` that the peer supports for `key`.
-    pub fn version_of(&self, key: ApiKey, ours: Versions) -> Option<i16> {
+    pub fn version_of(&self, key: impl Into<RequestKey>, ours: Versions) -> Option<i16> {
         common_version(&self.peer.api_keys, key, ours)
     }
 
@@ -168,7 +168,7 @@ impl<T> Connection<T> {
     pub fn push(
         &mut self,
         attachment: T,
-        key: ApiKey,
+        key: impl Into<RequestKey>,
         version: i16,
         expect: Expect,
         encode: impl FnOnce(&T, i32, Str) -> Result<Vec<Segment>, EncodeError>,
@@ -181,7 +181,7 @@ impl<T> Connection<T> {
         self.renew_session_if_due();
         let begin = self.channel.queued_bytes();
         segments.into_iter().for_each(|segment| self.channel.push(bytes_of(segment)));
-        let end = self.channel.queued_bytes();
+        let (end, key) = (self.channel.queued_bytes(), key.into());
         self.in_flight.push_back(InFlight { attachment, correlation_id, key, version, expect, begin, end });
         Ok(())
     }
@@ -304,6 +304,7 @@ fn bytes_of(segment: Segment) -> Bytes {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::ApiKey;
     use ottla_protocol::api::api_versions::ApiVersionsRequest;
     use ottla_protocol::encode_request;
 

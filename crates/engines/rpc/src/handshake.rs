@@ -131,10 +131,13 @@ async fn negotiate(
     }
 }
 
+/// The `ClientSoftwareName` of Ottla's client and nodes. A node advertises its private APIs only to this software.
+pub const SOFTWARE_NAME: &str = "ottla";
+
 /// Returns the ApiVersions request that identifies this software to a peer.
 pub fn api_versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest {
-        client_software_name: "ottla".into(),
+        client_software_name: SOFTWARE_NAME.into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..Default::default()
     }

@@ -28,7 +28,7 @@ mod versions;
 
 pub use connection::{Completed, Connection, Expect};
 pub use error::RpcError;
-pub use handshake::{SetupTimeout, api_versions_request, connect};
+pub use handshake::{SOFTWARE_NAME, SetupTimeout, api_versions_request, connect};
 pub use network::{NodeAddress, RpcNetwork};
 pub use node_client::NodeClient;
 pub use security::{ConfigNames, Security};

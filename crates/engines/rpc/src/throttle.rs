@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::{ApiKey, Decoder, Message, ResponseHeader, Tree};
+use ottla_protocol::{ApiKey, Decoder, Message, RequestKey, ResponseHeader, Tree};
 
 const FIELD: &str = "ThrottleTimeMs";
 
 /// Returns how long the sender must pause after this response, which starts with its header. Returns `None` if there
 /// is no pause, or if the response is malformed; the caller reports that when it decodes the response.
-pub(crate) fn pause_after(key: ApiKey, version: i16, frame: &Bytes) -> Option<Duration> {
-    if version < first_pausing_version(key) {
+pub(crate) fn pause_after(key: RequestKey, version: i16, frame: &Bytes) -> Option<Duration> {
+    if version < key.kafka().map_or(0, first_pausing_version) {
         return None;
     }
     let ms = u64::try_from(throttle_time_ms(key, version, frame)?).ok()?;
@@ -36,10 +36,10 @@ fn first_pausing_version(key: ApiKey) -> i16 {
 }
 
 /// Reads the field. Only rare responses are decoded in full for that.
-fn throttle_time_ms(key: ApiKey, version: i16, frame: &Bytes) -> Option<i64> {
+fn throttle_time_ms(key: RequestKey, version: i16, frame: &Bytes) -> Option<i64> {
     if key == ApiKey::Produce {
         // The field comes last, except for the count of tagged fields in flexible versions.
-        let tail_len = 4 + usize::from(key.is_flexible(version));
+        let tail_len = 4 + usize::from(ApiKey::Produce.is_flexible(version));
         if frame.ends_with(&[0; 5][..tail_len]) {
             return Some(0);
         }
@@ -76,7 +76,7 @@ mod tests {
         let mut e = Encoder::new();
         ResponseHeader { correlation_id: 9 }.encode(&mut e, key.response_header_version(version)).unwrap();
         response.encode(&mut e, version).unwrap();
-        pause_after(key, version, &e.finish_bytes().unwrap()).map(|pause| pause.as_millis())
+        pause_after(key.into(), version, &e.finish_bytes().unwrap()).map(|pause| pause.as_millis())
     }
 
     /// Checks that a positive throttle time pauses in exactly the versions from `first` on, and no other time does.
@@ -124,7 +124,7 @@ mod tests {
     fn response_without_a_readable_throttle_time_causes_no_pause() {
         assert_eq!(pause_ms(&EnvelopeResponse { error_code: 41, ..Default::default() }, 0), None);
         for key in [ApiKey::Produce, ApiKey::Fetch] {
-            assert_eq!(pause_after(key, 9, &vec![1; 5].into()), None);
+            assert_eq!(pause_after(key.into(), 9, &vec![1; 5].into()), None);
         }
     }
 }

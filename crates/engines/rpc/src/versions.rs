@@ -1,23 +1,26 @@
 //! Chooses API versions from a peer's ApiVersions response.
 
 use ottla_protocol::api::api_versions::ApiVersion;
-use ottla_protocol::{ApiKey, Versions};
+use ottla_protocol::{RequestKey, Versions};
 
 /// Returns the versions of `key` listed in an ApiVersions response. The range is empty if `key` is not listed.
-pub fn range_of(keys: &[ApiVersion], key: ApiKey) -> Versions {
+pub fn range_of(keys: &[ApiVersion], key: impl Into<RequestKey>) -> Versions {
+    let number = key.into().number();
     keys.iter()
-        .find(|row| row.api_key == key as i16)
+        .find(|row| row.api_key == number)
         .map_or(Versions::NONE, |row| Versions::new(row.min_version, row.max_version))
 }
 
 /// Returns the highest version in `ours` that an ApiVersions response lists for `key`.
-pub fn common_version(keys: &[ApiVersion], key: ApiKey, ours: Versions) -> Option<i16> {
+pub fn common_version(keys: &[ApiVersion], key: impl Into<RequestKey>, ours: Versions) -> Option<i16> {
     let common = range_of(keys, key).intersect(ours);
     (!common.is_empty()).then_some(common.max)
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::ApiKey;
+
     use super::*;
 
     #[test]

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ottla_model::{ErrorCode, Uuid};
 
 use crate::schema::{FieldSchema, StructSchema, Type};
-use crate::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, ResponseHeader, Tree};
+use crate::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, RequestKey, ResponseHeader, Tree};
 
 /// APIs whose top-level error code does not apply to the named resources. For Fetch, it applies to the session.
 const PARTS_FIRST: &[ApiKey] = &[ApiKey::Fetch, ApiKey::Metadata];
@@ -28,12 +28,13 @@ pub fn has_error_field(key: ApiKey) -> bool {
 ///
 /// Returns `None` if this version of the response has no top-level error code.
 pub fn top_level_error(
-    key: ApiKey,
+    key: impl Into<RequestKey>,
     version: i16,
     correlation_id: i32,
     code: ErrorCode,
     message: &str,
 ) -> Option<Bytes> {
+    let key: RequestKey = key.into();
     let (builder, schema) = (ErrorBuilder { version, code }, key.response_schema().body);
     builder.present(schema).find(|field| is_error(field))?;
     let mut fields = builder.of_struct(schema, &Tree::Null).fields().to_vec();
@@ -89,7 +90,7 @@ impl RequestTree {
     }
 
     fn encode(&self, correlation_id: i32, response: &Tree) -> Bytes {
-        encode(self.key, self.version, correlation_id, response)
+        encode(self.key.into(), self.version, correlation_id, response)
             .expect("invariant: names that were decoded can be encoded in the same version")
     }
 }
@@ -262,7 +263,7 @@ fn names(named: &Tree, topic: &str, partition: i32, name_of: &dyn Fn(Uuid) -> Op
 }
 
 /// Encodes the header and body of a response, without the frame length.
-fn encode(key: ApiKey, version: i16, correlation_id: i32, response: &Tree) -> Result<Bytes, EncodeError> {
+fn encode(key: RequestKey, version: i16, correlation_id: i32, response: &Tree) -> Result<Bytes, EncodeError> {
     let schema = key.response_schema();
     let mut e = Encoder::new();
     ResponseHeader { correlation_id }.encode(&mut e, key.response_header_version(version))?;
@@ -291,7 +292,7 @@ mod tests {
                     RequestTree::decode(key, version, e.finish_bytes().unwrap()).expect("the sample decodes");
                 let response = (ErrorBuilder { version, code }).of_request(key, &request.body);
                 let response = response.unwrap_or_else(|| panic!("{key:?} {version} has no error response"));
-                let mut d = Decoder::new(encode(key, version, 7, &response).unwrap());
+                let mut d = Decoder::new(encode(key.into(), version, 7, &response).unwrap());
                 let header = ResponseHeader::decode(&mut d, key.response_header_version(version)).unwrap();
                 assert_eq!(header.correlation_id, 7);
                 let decoded = key.response_schema().decode(&mut d, version).unwrap();

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::{
-    AnyMessage, ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, Request, RequestHeader,
-    ResponseHeader, Segment,
+    AnyMessage, ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, PrivateRequest, Request,
+    RequestHeader, RequestKey, ResponseHeader, Segment,
 };
 
 /// Encodes a request frame, including its length prefix.
@@ -14,7 +14,7 @@ pub fn encode_request<R: Request>(
     correlation_id: i32,
     client_id: Option<crate::Str>,
 ) -> Result<Vec<Segment>, EncodeError> {
-    let mut e = begin_request(R::KEY, version, correlation_id, client_id)?;
+    let mut e = begin_request(R::KEY.into(), version, correlation_id, client_id)?;
     request.encode(&mut e, version)?;
     e.finish_frame()
 }
@@ -27,20 +27,32 @@ pub fn encode_any_request(
     correlation_id: i32,
     client_id: Option<crate::Str>,
 ) -> Result<Vec<Segment>, EncodeError> {
-    let mut e = begin_request(key, version, correlation_id, client_id)?;
+    let mut e = begin_request(key.into(), version, correlation_id, client_id)?;
+    request.encode(&mut e, version)?;
+    e.finish_frame()
+}
+
+/// As [`encode_request`], for a private API.
+pub fn encode_private_request<R: PrivateRequest>(
+    request: &R,
+    version: i16,
+    correlation_id: i32,
+    client_id: Option<crate::Str>,
+) -> Result<Vec<Segment>, EncodeError> {
+    let mut e = begin_request(R::KEY.into(), version, correlation_id, client_id)?;
     request.encode(&mut e, version)?;
     e.finish_frame()
 }
 
 fn begin_request(
-    key: ApiKey,
+    key: RequestKey,
     version: i16,
     correlation_id: i32,
     client_id: Option<crate::Str>,
 ) -> Result<Encoder, EncodeError> {
     let mut e = Encoder::frame();
     let header = RequestHeader {
-        request_api_key: key as i16,
+        request_api_key: key.number(),
         request_api_version: version,
         correlation_id,
         client_id,
@@ -66,6 +78,16 @@ pub fn encode_response<M: Message>(
 pub fn decode_response<R: Request>(frame: Bytes, version: i16) -> Result<(i32, R::Response), DecodeError> {
     let mut d = Decoder::new(frame);
     let header = ResponseHeader::decode(&mut d, R::KEY.response_header_version(version))?;
+    Ok((header.correlation_id, R::Response::decode(&mut d, version)?))
+}
+
+/// As [`decode_response`], for a private API.
+pub fn decode_private_response<R: PrivateRequest>(
+    frame: Bytes,
+    version: i16,
+) -> Result<(i32, R::Response), DecodeError> {
+    let mut d = Decoder::new(frame);
+    let header = ResponseHeader::decode(&mut d, RequestKey::from(R::KEY).response_header_version(version))?;
     Ok((header.correlation_id, R::Response::decode(&mut d, version)?))
 }
 

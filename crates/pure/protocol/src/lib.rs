@@ -3,7 +3,8 @@
 //!
 //! The struct is the schema: `#[derive(Message)]` generates the codec from the fields and their attributes (described
 //! in `ottla-protocol-derive`), and `cargo xtask schemas` compares all structs with the schemas in Apache Kafka's
-//! published jars. This crate handles bytes and versions only; it does not interpret messages.
+//! published jars. This crate handles bytes and versions only; it does not interpret messages. It also has the
+//! [APIs that only Ottla serves](PrivateKey).
 //!
 //! Invariants:
 //! - decoding never panics, allocates only in proportion to the frame size, and copies no payload: strings, bytes and
@@ -22,6 +23,7 @@ mod header;
 mod message;
 pub mod records;
 mod records_field;
+mod request_key;
 pub mod schema;
 mod str;
 pub mod tree;
@@ -29,20 +31,24 @@ mod versions;
 pub mod wire;
 
 pub use api_key::{ApiKey, Listener, Request};
-pub use frame::{decode_any_response, decode_response, encode_any_request, encode_request, encode_response};
+pub use frame::{
+    decode_any_response, decode_private_response, decode_response, encode_any_request,
+    encode_private_request, encode_request, encode_response,
+};
 pub use header::{RequestHeader, ResponseHeader};
 pub use message::Message;
 pub use message::any::AnyMessage;
 /// Derives [`Message`](trait@Message) and its parts.
 pub use ottla_protocol_derive::Message;
 pub use records_field::Records;
+pub use request_key::{PrivateKey, PrivateRequest, RequestKey};
 pub use str::Str;
 pub use tree::Tree;
 pub use versions::Versions;
 pub use wire::decoder::{DecodeError, DecodeErrorKind, Decoder};
 pub use wire::encoder::{EncodeError, EncodeErrorKind, Encoder, Segment};
 
-/// Returns the schemas of all messages: requests, responses, headers and records.
+/// Returns the schemas of all of Apache Kafka's messages: requests, responses, headers and records.
 pub fn schemas() -> impl Iterator<Item = &'static schema::MessageSchema> {
     let apis = ApiKey::ALL.iter().flat_map(|key| [key.request_schema(), key.response_schema()]);
     apis.chain([RequestHeader::SCHEMA, ResponseHeader::SCHEMA]).chain(records::schemas())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_auth::SecurityProtocol;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
-use ottla_protocol::{ApiKey, Str};
+use ottla_protocol::{RequestKey, Str};
 
 use super::long_poll::LongPoll;
 use crate::quotas::Client;
@@ -13,7 +13,7 @@ use crate::quotas::Client;
 /// Everything about a request except its body.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
-    pub api_key: ApiKey,
+    pub api_key: RequestKey,
     pub api_version: i16,
     pub correlation_id: i32,
     pub client_id: Option<Str>,

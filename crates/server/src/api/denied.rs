@@ -30,33 +30,35 @@ pub fn respond(
     let RequestContext { api_key: key, api_version: version, correlation_id, .. } = *context;
     let message = denial_message(error).unwrap_or(Str::from_static("The node has not loaded the ACLs yet."));
     let failure = (error.code(), Some(message.clone()));
-    match key {
-        ApiKey::AlterClientQuotas => {
+    match key.kafka() {
+        Some(ApiKey::AlterClientQuotas) => {
             let entries = AlterClientQuotasRequest::decode(&mut body, version)?.entries;
             stages::respond(context, alter_client_quotas::failed(entries, failure).into_reply())
         }
-        ApiKey::AlterPartitionReassignments => {
+        Some(ApiKey::AlterPartitionReassignments) => {
             let request = AlterPartitionReassignmentsRequest::decode(&mut body, version)?;
             stages::respond(context, failed_reassignments(request, failure).into_reply())
         }
-        ApiKey::AlterUserScramCredentials => {
+        Some(ApiKey::AlterUserScramCredentials) => {
             let changes = scram::changes_of(&AlterUserScramCredentialsRequest::decode(&mut body, version)?);
             stages::respond(context, scram::failed(&changes, failure).into_reply())
         }
         // Clients of the versions without an error code read an empty list as CLUSTER_AUTHORIZATION_FAILED.
-        ApiKey::DescribeLogDirs => {
+        Some(ApiKey::DescribeLogDirs) => {
             let response = DescribeLogDirsResponse { error_code: error.code(), ..Default::default() };
             stages::respond(context, response.into_reply())
         }
-        ApiKey::ElectLeaders => {
+        Some(ApiKey::ElectLeaders) => {
             let topics =
                 ElectLeadersRequest::decode(&mut body, version)?.topic_partitions.unwrap_or_default();
             stages::respond(context, decisions::elect_leaders::failed(topics, version, failure).into_reply())
         }
-        _ => {
-            let response = match top_level_error(key, version, correlation_id, error, &message) {
-                Some(response) => Some(response),
-                None => RequestTree::decode(key, version, body.rest())?.error_response(correlation_id, error),
+        kafka => {
+            let response = match (top_level_error(key, version, correlation_id, error, &message), kafka) {
+                (None, Some(key)) => {
+                    RequestTree::decode(key, version, body.rest())?.error_response(correlation_id, error)
+                }
+                (response, _) => response,
             };
             Ok(EncodedResponse::from_bytes(response.ok_or(Rejected::Unauthorized(key))?))
         }

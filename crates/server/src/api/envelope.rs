@@ -9,7 +9,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use ottla_model::ErrorCode;
 use ottla_protocol::api::envelope::EnvelopeRequest;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
-use ottla_protocol::{ApiKey, Decoder, EncodeError, Encoder, Message, RequestHeader, ResponseHeader, Tree};
+use ottla_protocol::{
+    ApiKey, Decoder, EncodeError, Encoder, Message, RequestHeader, RequestKey, ResponseHeader, Tree,
+};
 
 use super::context::RequestContext;
 use super::limits;
@@ -20,7 +22,7 @@ const PRINCIPAL_VERSION: i16 = 0;
 pub fn seal(context: &RequestContext, body: &Bytes) -> Result<EnvelopeRequest, EncodeError> {
     let mut e = Encoder::new();
     let header = RequestHeader {
-        request_api_key: context.api_key as i16,
+        request_api_key: context.api_key.number(),
         request_api_version: context.api_version,
         correlation_id: context.correlation_id,
         client_id: context.client_id.clone(),
@@ -56,7 +58,7 @@ pub fn open(
     let peer = SocketAddr::new(peer, 0);
     let (api_key, header) =
         limits::decode_header(&mut inner, peer).map_err(|_| ErrorCode::UnsupportedVersion)?;
-    if !api_key.is_forwarded() {
+    if !api_key.kafka().is_some_and(ApiKey::is_forwarded) {
         return Err(ErrorCode::InvalidRequest);
     }
     let context = RequestContext {
@@ -76,7 +78,7 @@ pub fn open(
 }
 
 /// Returns whether any error code of an encoded response is NOT_CONTROLLER.
-pub fn says_not_controller(api_key: ApiKey, version: i16, response: &Bytes) -> bool {
+pub fn says_not_controller(api_key: RequestKey, version: i16, response: &Bytes) -> bool {
     fn contains_not_controller(tree: &Tree) -> bool {
         const NOT_CONTROLLER: Tree = Tree::Int(ErrorCode::NotController.code() as i64);
         match tree {
@@ -114,7 +116,7 @@ mod tests {
     #[test]
     fn principal_encoding_matches_kafka() {
         let context = RequestContext {
-            api_key: ApiKey::DeleteTopics,
+            api_key: ApiKey::DeleteTopics.into(),
             api_version: 6,
             correlation_id: 5,
             client_id: Some("c".into()),

@@ -31,7 +31,7 @@ pub async fn send<R: Request>(
     if controller.is_local() {
         return Ok(None);
     }
-    let context = RequestContext { api_key: R::KEY, api_version: version, ..context.clone() };
+    let context = RequestContext { api_key: R::KEY.into(), api_version: version, ..context.clone() };
     // Only a length can prevent the encoding of what was decoded.
     let envelope = request.encode_to_bytes(version).and_then(|body| envelope::seal(&context, &body));
     let envelope = envelope.map_err(|_| ControllerError::TooManyRecords)?;
@@ -48,9 +48,9 @@ pub async fn send<R: Request>(
 /// Waits until the ACLs that a forwarded request has created or deleted are in force on this node, so that the client's
 /// next request here is subject to them. Returns at once for any other API.
 pub async fn await_acls(node: &Node, context: &RequestContext, request: Bytes, response: &Bytes) {
-    let (changed, should_exist) = match context.api_key {
-        ApiKey::CreateAcls => (created(context.api_version, request, response.clone()), true),
-        ApiKey::DeleteAcls => (deleted(context.api_version, response.clone()), false),
+    let (changed, should_exist) = match context.api_key.kafka() {
+        Some(ApiKey::CreateAcls) => (created(context.api_version, request, response.clone()), true),
+        Some(ApiKey::DeleteAcls) => (deleted(context.api_version, response.clone()), false),
         _ => return,
     };
     let (Some(changed), Some(authorizer)) = (changed, &node.broker().context.authorizer) else { return };

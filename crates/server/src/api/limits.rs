@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::error_response::top_level_error;
-use ottla_protocol::{ApiKey, DecodeErrorKind, Decoder, RequestHeader};
+use ottla_protocol::{ApiKey, DecodeErrorKind, Decoder, RequestHeader, RequestKey};
 use ottla_runtime::clock;
 use parking_lot::Mutex;
 
@@ -29,7 +29,7 @@ pub const HEADER_ENTRIES_MAX: usize = 1_000;
 const WARNING_INTERVAL_MS: i64 = 10_000;
 
 /// The time of the last warning of one kind, by API.
-type Warned = Mutex<BTreeMap<Option<ApiKey>, Millis>>;
+type Warned = Mutex<BTreeMap<Option<RequestKey>, Millis>>;
 
 static REACHED: AtomicU64 = AtomicU64::new(0);
 
@@ -53,9 +53,9 @@ pub enum Placement {
 }
 
 /// Decodes the header of a request that `peer` sent, directly or through a broker.
-pub fn decode_header(frame: &mut Decoder, peer: SocketAddr) -> Result<(ApiKey, RequestHeader), Rejected> {
+pub fn decode_header(frame: &mut Decoder, peer: SocketAddr) -> Result<(RequestKey, RequestHeader), Rejected> {
     frame.limit_entries(HEADER_ENTRIES_MAX);
-    RequestHeader::decode_frame(frame).map_err(|error| {
+    RequestHeader::decode_any_frame(frame).map_err(|error| {
         if let DecodeErrorKind::UnknownKey(key) = error.kind() {
             warn_of_unsupported(None, peer, None, &format_args!("the API key {key} is unknown"));
         }
@@ -64,7 +64,7 @@ pub fn decode_header(frame: &mut Decoder, peer: SocketAddr) -> Result<(ApiKey, R
         }
         let over = OverLimit::HeaderEntries { count: frame.entries(), limit: HEADER_ENTRIES_MAX };
         frame.rewind(0);
-        warn(frame.i16().ok().and_then(ApiKey::from_i16), peer, None, &over);
+        warn(frame.i16().ok().and_then(RequestKey::from_i16), peer, None, &over);
         over.into()
     })
 }
@@ -86,11 +86,11 @@ pub fn warn_of(context: &RequestContext, reason: &dyn Display) {
 }
 
 /// As [`warn_of`], for a client whose request may be unknown.
-pub fn warn(key: Option<ApiKey>, peer: SocketAddr, client_id: Option<&str>, reason: &dyn Display) {
+pub fn warn(key: Option<RequestKey>, peer: SocketAddr, client_id: Option<&str>, reason: &dyn Display) {
     static WARNED: Warned = Mutex::new(BTreeMap::new());
     REACHED.fetch_add(1, Ordering::Relaxed);
     if is_due(&WARNED, key) {
-        let (client_id, api) = (client_id.map(shortened), key.map(ApiKey::name));
+        let (client_id, api) = (client_id.map(shortened), key.map(RequestKey::name));
         tracing::warn!(%peer, client_id, api, "a client reached a limit: {reason}");
     }
 }
@@ -102,7 +102,7 @@ pub fn reached_count() -> u64 {
 
 /// Logs a request of an API or a version that the listener does not serve, unless one of its API was logged recently.
 pub fn warn_of_unsupported(
-    key: Option<ApiKey>,
+    key: Option<RequestKey>,
     peer: SocketAddr,
     client_id: Option<&str>,
     reason: &dyn Display,
@@ -114,7 +114,7 @@ pub fn warn_of_unsupported(
     }
 }
 
-fn is_due(warned: &Warned, key: Option<ApiKey>) -> bool {
+fn is_due(warned: &Warned, key: Option<RequestKey>) -> bool {
     let (mut warned, now) = (warned.lock(), clock::steady());
     let is_due = warned.get(&key).is_none_or(|last| !(0..WARNING_INTERVAL_MS).contains(&(now - *last)));
     if is_due {

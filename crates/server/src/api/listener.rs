@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_auth::SecurityProtocol;
-use ottla_protocol::{ApiKey, Listener};
+use ottla_protocol::{Listener, RequestKey};
 
 use super::hook::RequestHook;
 use crate::broker::Broker;
@@ -16,8 +16,8 @@ pub struct ListenerContext {
     /// The listener's name, such as `PLAINTEXT`.
     pub name: Arc<str>,
     pub kind: Listener,
-    /// The API keys that ApiVersions lists, in ascending order.
-    pub advertised: Vec<ApiKey>,
+    /// The API keys that ApiVersions may list, in ascending order.
+    pub advertised: Vec<RequestKey>,
     pub security_protocol: SecurityProtocol,
     /// Set in tests only.
     pub hook: Option<Arc<dyn RequestHook>>,

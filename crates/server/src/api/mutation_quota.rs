@@ -1,16 +1,16 @@
 //! The controller mutation quota (KIP-599) of CreateTopics, CreatePartitions and DeleteTopics.
 
 use ottla_controller::MutationBudget;
-use ottla_protocol::ApiKey;
+use ottla_protocol::{ApiKey, RequestKey};
 
 use super::context::RequestContext;
 use crate::broker::Broker;
 
 /// Returns the first version whose topics are rejected while the quota is exceeded. Older clients are only throttled.
-fn first_strict_version(key: ApiKey) -> i16 {
-    match key {
-        ApiKey::CreateTopics => 6,
-        ApiKey::DeleteTopics => 5,
+fn first_strict_version(key: RequestKey) -> i16 {
+    match key.kafka() {
+        Some(ApiKey::CreateTopics) => 6,
+        Some(ApiKey::DeleteTopics) => 5,
         _ => 3,
     }
 }

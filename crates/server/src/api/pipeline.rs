@@ -106,10 +106,13 @@ pub fn admit(
 
 /// Returns whether a request is one that only nodes send, and comes from a node. Client quotas do not apply to it.
 pub fn is_from_node(listener: &ListenerContext, admission: Admission, context: &RequestContext) -> bool {
-    let is_for_nodes = match context.api_key {
-        ApiKey::WriteTxnMarkers => true,
-        ApiKey::AddPartitionsToTxn => context.api_version >= 4,
-        key => table::required_acl(key, listener.kind) == Some(Acl::Cluster(Operation::ClusterAction)),
+    let is_for_nodes = match context.api_key.kafka() {
+        Some(ApiKey::WriteTxnMarkers) => true,
+        Some(ApiKey::AddPartitionsToTxn) => context.api_version >= 4,
+        _ => {
+            table::required_acl(context.api_key, listener.kind)
+                == Some(Acl::Cluster(Operation::ClusterAction))
+        }
     };
     let access = Access::new(listener.node.broker(), context).quiet();
     is_for_nodes && admission.is_allowed() && access.allows_cluster(Operation::ClusterAction)

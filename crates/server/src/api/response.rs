@@ -7,8 +7,8 @@ use bytes::Bytes;
 use ottla_protocol::api::fetch::FetchResponse;
 use ottla_protocol::api::produce::ProduceResponse;
 use ottla_protocol::{
-    ApiKey, DecodeError, Decoder, EncodeError, EncodeErrorKind, Encoder, Message, Records, ResponseHeader,
-    Segment, encode_response,
+    ApiKey, DecodeError, Decoder, EncodeError, EncodeErrorKind, Encoder, Message, Records, RequestKey,
+    ResponseHeader, Segment, encode_response,
 };
 use ottla_transport::{FileRange, Outgoing};
 use thiserror::Error;
@@ -55,13 +55,13 @@ pub enum Rejected {
     #[error("cannot decode the request: {0}")]
     Undecodable(#[from] DecodeError),
     #[error("{key:?} version {version} is not supported on this listener")]
-    NotServed { key: ApiKey, version: i16 },
+    NotServed { key: RequestKey, version: i16 },
     #[error("cannot encode the response: {0}")]
     Unencodable(#[from] EncodeError),
     #[error("a produce request with acks=0 failed")]
     UnacknowledgedFailure,
     #[error("the {0:?} request is not authorized, and has no response that could report this")]
-    Unauthorized(ApiKey),
+    Unauthorized(RequestKey),
     #[error("the request hook dropped the request")]
     DroppedByHook,
     #[error(transparent)]
@@ -179,12 +179,12 @@ impl EncodedResponse {
     }
 
     /// Returns the throttle time of a response whose first field it is.
-    pub fn leading_throttle_time_ms(&self, key: ApiKey, version: i16) -> i32 {
+    pub fn leading_throttle_time_ms(&self, key: RequestKey, version: i16) -> i32 {
         throttle_time::read_leading(&self.segments, key, version)
     }
 
     /// Sets the throttle time, if this version of the response has one.
-    pub fn set_throttle_time_ms(&mut self, key: ApiKey, version: i16, ms: i32) {
+    pub fn set_throttle_time_ms(&mut self, key: RequestKey, version: i16, ms: i32) {
         throttle_time::write(&mut self.segments, key, version, ms);
     }
 

@@ -1,6 +1,7 @@
 //! The API table: for each API key, its required ACLs, its limits, and how each kind of listener serves it.
 //!
-//! A row reads `Key: ACLs, limits, route on a broker listener, route on a controller listener;`.
+//! A row reads `Key: ACLs, limits, route on a broker listener, route on a controller listener;`. The rows after
+//! `@private` are the APIs that only Ottla has; `api_versions.rs` decides when a listener advertises them.
 //!
 //! The ACLs are one of the following, or `{on a broker listener, on a controller listener}` if these differ. A row
 //! without them does not compile.
@@ -37,7 +38,7 @@ use ottla_protocol::api::fetch_snapshot::FetchSnapshotRequest;
 use ottla_protocol::api::remove_raft_voter::RemoveRaftVoterRequest;
 use ottla_protocol::api::update_raft_voter::UpdateRaftVoterRequest;
 use ottla_protocol::api::vote::VoteRequest;
-use ottla_protocol::{ApiKey, Decoder, Listener};
+use ottla_protocol::{ApiKey, Decoder, Listener, PrivateKey, RequestKey};
 
 use super::access::Acl;
 use super::context::RequestContext;
@@ -90,26 +91,25 @@ impl Api {
 }
 
 /// Returns the keys that a listener of this kind serves, in ascending order.
-pub fn advertised(listener: Listener) -> Vec<ApiKey> {
-    let is_served = |key: &ApiKey| row(*key).is_some_and(|api| api.route(listener).is_some());
-    ApiKey::ALL.iter().copied().filter(is_served).collect()
+pub fn advertised(listener: Listener) -> Vec<RequestKey> {
+    RequestKey::all().filter(|key| required_acl(*key, listener).is_some()).collect()
 }
 
 /// Returns how a listener of this kind authorizes an API, or `None` if it does not serve the API.
-pub fn required_acl(key: ApiKey, listener: Listener) -> Option<Acl> {
-    row(key).filter(|api| api.route(listener).is_some()).map(|api| api.acl(listener))
+pub fn required_acl(key: impl Into<RequestKey>, listener: Listener) -> Option<Acl> {
+    row(key.into()).filter(|api| api.route(listener).is_some()).map(|api| api.acl(listener))
 }
 
 /// Defines [`row`] and [`call_handler`] from the rows of the table.
 macro_rules! api_table {
-    ($(
-        $key:ident: $acls:tt, $placement:ident($entries_max:expr, $bytes_max:expr),
+    (@rows $(
+        [$key:pat] $acls:tt, $placement:ident($entries_max:expr, $bytes_max:expr),
         $broker:ident $(($on_broker:expr))?, $controller:ident $(($on_controller:expr))?;
     )*) => {
         /// Returns the row of `key`, or `None` if the API is not implemented.
-        pub fn row(key: ApiKey) -> Option<&'static Api> {
+        pub fn row(key: RequestKey) -> Option<&'static Api> {
             match key {
-                $(ApiKey::$key => Some(const { &Api {
+                $($key => Some(const { &Api {
                     acls: api_table!(@acls $acls),
                     limits: Limits {
                         entries_max: $entries_max,
@@ -133,10 +133,10 @@ macro_rules! api_table {
         ) -> Result<EncodedResponse, Unhandled> {
             match (context.api_key, kind) {
                 $(
-                    $((ApiKey::$key, Listener::Broker) => {
+                    $(($key, Listener::Broker) => {
                         api_table!(@call $broker $on_broker, listener, context, body, placement)
                     })?
-                    $((ApiKey::$key, Listener::Controller) => {
+                    $(($key, Listener::Controller) => {
                         api_table!(@call $controller $on_controller, listener, context, body, placement)
                     })?
                 )*
@@ -172,6 +172,20 @@ macro_rules! api_table {
         let response = Box::pin($handler(Role::of($listener), $context, request)).await;
         response.map_err(Unhandled::Rejected)
     }};
+    (
+        $($key:ident: $acls:tt, $placement:ident $limits:tt,
+            $broker:ident $(($on_broker:expr))?, $controller:ident $(($on_controller:expr))?;)*
+        @private
+        $($own:ident: $own_acls:tt, $own_placement:ident $own_limits:tt,
+            $own_broker:ident $(($own_on_broker:expr))?, $own_controller:ident $(($own_on_controller:expr))?;)*
+    ) => {
+        api_table! { @rows
+            $([RequestKey::Kafka(ApiKey::$key)] $acls, $placement $limits,
+                $broker $(($on_broker))?, $controller $(($on_controller))?;)*
+            $([RequestKey::Private(PrivateKey::$own)] $own_acls, $own_placement $own_limits,
+                $own_broker $(($own_on_broker))?, $own_controller $(($own_on_controller))?;)*
+        }
+    };
 }
 
 api_table! {
@@ -306,14 +320,17 @@ api_table! {
         local(streams_group_topology_description_update::handle), none;
     UnregisterController: [Alter Cluster], offloaded(1_000, MIB),
         forward, local(decisions::unregister_controller::handle);
+
+    @private
+    DescribeTiering: filtered, offloaded(250_000, 32 * MIB), local(describe_tiering::handle), none;
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn rows() -> impl Iterator<Item = (ApiKey, &'static Api)> {
-        ApiKey::ALL.iter().filter_map(|key| Some((*key, row(*key)?)))
+    fn rows() -> impl Iterator<Item = (RequestKey, &'static Api)> {
+        RequestKey::all().filter_map(|key| Some((key, row(key)?)))
     }
 
     #[test]
@@ -321,12 +338,15 @@ mod tests {
         for (key, api) in rows() {
             for listener in [Listener::Broker, Listener::Controller] {
                 assert!(
-                    api.route(listener).is_none() || key.is_served_on(listener),
+                    api.route(listener).is_none() || key.kafka().is_none_or(|key| key.is_served_on(listener)),
                     "{key:?} on {listener:?}"
                 );
             }
             if api.on_broker == Some(Route::Forward) {
-                assert!(key.is_forwarded() && api.on_controller == Some(Route::Local), "{key:?}");
+                assert!(
+                    key.kafka().is_some_and(ApiKey::is_forwarded) && api.on_controller == Some(Route::Local),
+                    "{key:?}"
+                );
             }
         }
     }
@@ -341,7 +361,7 @@ mod tests {
 
     #[test]
     fn documentation_states_the_limits_of_every_api() {
-        let line = |(key, api): (ApiKey, &Api)| {
+        let line = |(key, api): (RequestKey, &Api)| {
             let Limits { entries_max, bytes_max, placement } = api.limits;
             let bytes = if bytes_max == ANY_SIZE { "any".to_owned() } else { (bytes_max / MIB).to_string() };
             let thread = if placement == Placement::Inline { "inline" } else { "offloaded" };
@@ -356,7 +376,7 @@ mod tests {
 
     #[test]
     fn forwarded_requests_are_offloaded_and_fit_into_an_envelope() {
-        let envelope = row(ApiKey::Envelope).unwrap().limits;
+        let envelope = row(ApiKey::Envelope.into()).unwrap().limits;
         for (key, api) in rows().filter(|(_, api)| api.on_broker == Some(Route::Forward)) {
             let Limits { bytes_max, placement, .. } = api.limits;
             assert!(placement == Placement::Offloaded && bytes_max < envelope.bytes_max, "{key:?}");
@@ -366,8 +386,8 @@ mod tests {
     #[test]
     fn only_the_apis_that_apache_kafka_leaves_open_need_no_acl() {
         let open = |listener| {
-            let is_open = |key: &ApiKey| required_acl(*key, listener) == Some(Acl::Open);
-            ApiKey::ALL.iter().copied().filter(is_open).collect::<Vec<_>>()
+            let is_open = |key: &RequestKey| required_acl(*key, listener) == Some(Acl::Open);
+            RequestKey::all().filter(is_open).collect::<Vec<_>>()
         };
         let mut expected = vec![
             ApiKey::SaslHandshake,

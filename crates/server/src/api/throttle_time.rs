@@ -11,26 +11,26 @@ use ottla_protocol::api::expire_delegation_token::ExpireDelegationTokenResponse;
 use ottla_protocol::api::offset_delete::OffsetDeleteResponse;
 use ottla_protocol::api::produce::ProduceResponse;
 use ottla_protocol::api::renew_delegation_token::RenewDelegationTokenResponse;
-use ottla_protocol::{ApiKey, Message, Segment};
+use ottla_protocol::{ApiKey, Message, RequestKey, Segment};
 
 const FIELD: &str = "ThrottleTimeMs";
 /// The frame length and the correlation id.
 const PREFIX_BYTES: usize = 8;
 
 /// Returns the position of the field among those of a response, if this version has it.
-fn field_index(key: ApiKey, version: i16) -> Option<usize> {
+fn field_index(key: RequestKey, version: i16) -> Option<usize> {
     let mut fields =
         key.response_schema().body.fields.iter().filter(|field| field.versions.contains(version));
     fields.position(|field| field.name == FIELD)
 }
 
 /// Returns the offset of the body in a frame. Nodes send no tagged fields in response headers.
-fn body_offset(key: ApiKey, version: i16) -> usize {
+fn body_offset(key: RequestKey, version: i16) -> usize {
     PREFIX_BYTES + usize::from(key.response_header_version(version) > 0)
 }
 
 /// Returns the throttle time of a response that starts with it, and 0 for any other.
-pub(super) fn read_leading(segments: &[Segment], key: ApiKey, version: i16) -> i32 {
+pub(super) fn read_leading(segments: &[Segment], key: RequestKey, version: i16) -> i32 {
     if field_index(key, version) != Some(0) {
         return 0;
     }
@@ -39,7 +39,7 @@ pub(super) fn read_leading(segments: &[Segment], key: ApiKey, version: i16) -> i
 }
 
 /// Sets the throttle time of a response, if this version has one.
-pub(super) fn write(segments: &mut Vec<Segment>, key: ApiKey, version: i16, ms: i32) {
+pub(super) fn write(segments: &mut Vec<Segment>, key: RequestKey, version: i16, ms: i32) {
     let start = body_offset(key, version);
     match field_index(key, version) {
         None => {}
@@ -82,10 +82,10 @@ fn overwrite(segments: &mut Vec<Segment>, offset: usize, new: &[u8]) {
 }
 
 /// Returns a body with another throttle time, for the responses in which other fields precede it.
-fn encode_again(key: ApiKey, version: i16, body: Bytes, ms: i32) -> Option<Bytes> {
+fn encode_again(key: RequestKey, version: i16, body: Bytes, ms: i32) -> Option<Bytes> {
     macro_rules! by_key {
         ($($key:ident: $response:ident),+) => {
-            match key {
+            match key.kafka()? {
                 $(ApiKey::$key => {
                     let response = $response::decode_all(body, version).ok()?;
                     $response { throttle_time_ms: ms, ..response }.encode_to_bytes(version).ok()
@@ -115,6 +115,7 @@ mod tests {
     #[test]
     fn throttle_time_is_set_in_every_version_however_the_frame_is_split() {
         fn check<M: Message>(key: ApiKey) {
+            let key = RequestKey::from(key);
             for version in M::VERSIONS.iter().filter(|version| field_index(key, *version).is_some()) {
                 let start = body_offset(key, version);
                 let frame = [&vec![7; start][..], &M::default().encode_to_bytes(version).unwrap()].concat();
@@ -143,8 +144,9 @@ mod tests {
     #[test]
     fn every_response_has_the_field_first_or_can_be_encoded_again() {
         use ApiKey::*;
-        let is_later =
-            |key: &ApiKey| key.stable_versions().iter().any(|version| field_index(*key, version) > Some(0));
+        let is_later = |key: &ApiKey| {
+            key.stable_versions().iter().any(|version| field_index((*key).into(), version) > Some(0))
+        };
         let later: Vec<ApiKey> = ApiKey::ALL.iter().copied().filter(is_later).collect();
         assert_eq!(
             later,

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ottla_protocol::ApiKey;
+use ottla_protocol::{ApiKey, RequestKey};
 
 /// The upper bounds of the duration buckets in microseconds. A last bucket has no bound.
 pub const BUCKET_BOUNDS_US: [u64; 17] = [
@@ -17,7 +17,7 @@ pub const BUCKET_BOUNDS_US: [u64; 17] = [
 const BUCKETS: usize = BUCKET_BOUNDS_US.len() + 1;
 /// More than the highest version of any API.
 const VERSIONS: usize = 24;
-const KINDS: usize = ApiKey::ALL.len() + 1;
+const KINDS: usize = RequestKey::COUNT + 1;
 /// Threads beyond this number share stripes.
 const STRIPES: usize = 64;
 
@@ -32,12 +32,12 @@ thread_local! {
 pub struct RequestKind(usize);
 
 impl RequestKind {
-    pub const PRODUCE: Self = Self::of(ApiKey::Produce);
-    pub const CONSUMER_FETCH: Self = Self::of(ApiKey::Fetch);
-    pub const REPLICA_FETCH: Self = Self(ApiKey::ALL.len());
+    pub const PRODUCE: Self = Self(ApiKey::Produce as usize);
+    pub const CONSUMER_FETCH: Self = Self(ApiKey::Fetch as usize);
+    pub const REPLICA_FETCH: Self = Self(RequestKey::COUNT);
 
-    pub const fn of(key: ApiKey) -> Self {
-        Self(key as usize)
+    pub fn of(key: RequestKey) -> Self {
+        Self(key.index())
     }
 
     /// Returns the name in Apache Kafka's request metrics.
@@ -45,7 +45,7 @@ impl RequestKind {
         match self {
             Self::CONSUMER_FETCH => "FetchConsumer",
             Self::REPLICA_FETCH => "FetchFollower",
-            Self(key) => ApiKey::ALL[key].name(),
+            Self(index) => RequestKey::all().nth(index).expect("invariant: every other kind is a key").name(),
         }
     }
 }
@@ -136,6 +136,6 @@ mod tests {
 
     #[test]
     fn every_version_of_every_api_has_a_counter() {
-        assert!(ApiKey::ALL.iter().all(|key| !key.versions().contains(VERSIONS as i16)));
+        assert!(RequestKey::all().all(|key| !key.request_schema().versions.contains(VERSIONS as i16)));
     }
 }

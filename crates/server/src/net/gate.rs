@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::Millis;
-use ottla_protocol::ApiKey;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
+use ottla_protocol::{ApiKey, RequestKey};
 use ottla_runtime::{clock, loops};
 use ottla_transport::{Admission, Admitted, Connection, FairSemaphore, FirstMessage, Holder, WhenFull};
 use tokio::time::{sleep, timeout};
@@ -259,7 +259,7 @@ impl Gate {
 
 impl SaslSession {
     /// Decides on a request of the API `key`, and logs if the session has expired.
-    pub fn check(&self, key: ApiKey, peer: SocketAddr) -> Verdict {
+    pub fn check(&self, key: RequestKey, peer: SocketAddr) -> Verdict {
         let now = clock::steady();
         if key == ApiKey::SaslHandshake
             && self.renewed.is_none_or(|at| now - at >= REAUTHENTICATION_INTERVAL_MS)

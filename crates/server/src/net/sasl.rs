@@ -280,12 +280,14 @@ impl Login<'_> {
 
     async fn request(&mut self) -> Result<Request, Failure> {
         let mut body = Decoder::new(self.frame().await?);
-        let (key, header) = limits::decode_header(&mut body, self.peer).map_err(|_| {
-            Failure::new(
-                Cause::Protocol,
-                "the client sent something other than a Kafka request before its login",
-            )
-        })?;
+        let decoded = limits::decode_header(&mut body, self.peer).ok();
+        let (key, header) =
+            decoded.and_then(|(key, header)| Some((key.kafka()?, header))).ok_or_else(|| {
+                Failure::new(
+                    Cause::Protocol,
+                    "the client sent something other than a Kafka request before its login",
+                )
+            })?;
         Ok(Request { key, version: header.request_api_version, correlation_id: header.correlation_id, body })
     }
 

@@ -8,7 +8,7 @@ use std::mem;
 use std::pin::Pin;
 use std::time::Duration;
 
-use ottla_protocol::ApiKey;
+use ottla_protocol::{ApiKey, RequestKey};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -98,21 +98,21 @@ impl<'a> Throttle<'a> {
     pub fn respond(
         &mut self,
         client: Client<'_>,
-        (key, version): (ApiKey, i16),
+        (key, version): (RequestKey, i16),
         bytes: usize,
         response: &mut EncodedResponse,
     ) {
-        let own = match key {
-            ApiKey::Produce => self.produce(client, bytes),
+        let own = match key.kafka() {
+            Some(ApiKey::Produce) => self.produce(client, bytes),
             _ => self.charge_time(client),
         };
         // The handlers of these APIs apply a quota themselves, possibly on the controller.
-        let of_handler = match key {
-            ApiKey::Fetch | ApiKey::ShareFetch if !self.quotas.limits(Kind::Fetch) => 0,
-            ApiKey::Fetch | ApiKey::ShareFetch => {
+        let of_handler = match key.kafka() {
+            Some(ApiKey::Fetch | ApiKey::ShareFetch) if !self.quotas.limits(Kind::Fetch) => 0,
+            Some(ApiKey::Fetch | ApiKey::ShareFetch) => {
                 self.counted(Throttled::Fetch, response.leading_throttle_time_ms(key, version))
             }
-            ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics => {
+            Some(ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics) => {
                 self.counted(Throttled::Mutation, response.leading_throttle_time_ms(key, version))
             }
             _ => 0,

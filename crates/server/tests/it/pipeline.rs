@@ -24,7 +24,7 @@ pub struct Recorder(pub Mutex<Vec<(ApiKey, bool)>>);
 
 impl RequestHook for Recorder {
     fn intervene(&self, request: &RequestContext, _: Bytes) -> Option<Intervention> {
-        self.0.lock().push((request.api_key, request.is_forwarded));
+        self.0.lock().push((request.api_key.kafka()?, request.is_forwarded));
         None
     }
 }

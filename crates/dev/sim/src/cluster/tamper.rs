@@ -52,7 +52,7 @@ impl Tamper {
 impl RequestHook for Tamper {
     fn intervene(&self, context: &RequestContext, body: Bytes) -> Option<Intervention> {
         let is_of_quorum = &*context.listener == "CONTROLLER";
-        match (self.planted_bug, context.api_key) {
+        match (self.planted_bug, context.api_key.kafka()?) {
             (PlantedBug::SkipDivergence, ApiKey::Fetch) if !is_of_quorum => {
                 of_partitions(context, body, |partition| partition.last_fetched_epoch = -1)
             }
@@ -222,7 +222,7 @@ pub(super) fn replace<M: Message>(
 }
 
 pub(super) fn answer<M: Message>(context: &RequestContext, response: &M) -> Option<Intervention> {
-    let (key, version) = (context.api_key, context.api_version);
+    let (key, version) = (context.api_key.kafka()?, context.api_version);
     let segments = encode_response(key, version, context.correlation_id, response).ok()?;
     // Without the frame's length.
     Some(Intervention::Respond(joined(segments).slice(4..)))

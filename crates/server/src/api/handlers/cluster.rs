@@ -1,4 +1,4 @@
-//! The APIs about nodes, their log directories and the quorum.
+//! The APIs about nodes, their log directories and stores, and the quorum.
 
 pub mod alter_replica_log_dirs;
 pub mod api_versions;
@@ -7,5 +7,6 @@ pub mod decisions;
 pub mod describe_cluster;
 pub mod describe_log_dirs;
 pub mod describe_quorum;
+pub mod describe_tiering;
 pub mod find_coordinator;
 pub mod quorum;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use ottla_protocol::Decoder;
+use ottla_protocol::{ApiKey, Decoder};
 
 use super::Session;
 use crate::api::{EncodedResponse, Intervention, RequestContext};
@@ -35,8 +35,8 @@ impl Session<'_> {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the SASL session has expired"));
         };
         self.finish().await?;
-        let RequestContext { api_key: key, api_version: version, correlation_id, .. } = context;
-        let handshake = sasl::Request { key, version, correlation_id, body };
+        let RequestContext { api_version: version, correlation_id, .. } = context;
+        let handshake = sasl::Request { key: ApiKey::SaslHandshake, version, correlation_id, body };
         self.credentials = session.renew(&mut self.connection, self.peer, handshake).await?;
         Ok(())
     }

@@ -132,7 +132,7 @@ impl<'a> Session<'a> {
         body: Decoder,
     ) -> io::Result<EncodedResponse> {
         let Self { connection, unsent, listener, long_poll, .. } = self;
-        let mut reads_ahead = matches!(context.api_key, ApiKey::Fetch | ApiKey::ShareFetch);
+        let mut reads_ahead = matches!(context.api_key.kafka(), Some(ApiKey::Fetch | ApiKey::ShareFetch));
         if reads_ahead {
             context.long_poll = Some(Arc::clone(long_poll));
         }

@@ -1,6 +1,6 @@
 //! The metrics stage of a connection: counts its requests with their durations.
 
-use ottla_protocol::ApiKey;
+use ottla_protocol::{ApiKey, RequestKey};
 use tokio::time::Instant;
 
 use crate::counters::{Counters, RequestCounters, RequestKind};
@@ -26,7 +26,7 @@ impl<'a> Timing<'a> {
     }
 
     /// Counts any other request.
-    pub fn handled(self, (key, version): (ApiKey, i16), is_from_replica: bool, read_at: Option<Instant>) {
+    pub fn handled(self, (key, version): (RequestKey, i16), is_from_replica: bool, read_at: Option<Instant>) {
         if let Some((requests, read_at)) = self.0.zip(read_at) {
             let is_replica_fetch = key == ApiKey::Fetch && is_from_replica;
             let kind = if is_replica_fetch { RequestKind::REPLICA_FETCH } else { RequestKind::of(key) };

@@ -32,7 +32,7 @@ impl GroupTamper {
 impl RequestHook for GroupTamper {
     fn intervene(&self, context: &RequestContext, body: Bytes) -> Option<Intervention> {
         let mut epochs = self.epochs.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-        match (self.planted_bug, context.api_key) {
+        match (self.planted_bug, context.api_key.kafka()?) {
             (PlantedBug::AssumeRevoked, ApiKey::ConsumerGroupHeartbeat) => {
                 replace(context, body, |request: &mut ConsumerGroupHeartbeatRequest| {
                     request.topic_partitions = Some(Vec::new());

@@ -100,7 +100,7 @@ impl TransactionTamper {
 impl RequestHook for TransactionTamper {
     fn intervene(&self, context: &RequestContext, body: Bytes) -> Option<Intervention> {
         let mut seen = self.seen.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-        match (self.planted_bug, context.api_key) {
+        match (self.planted_bug, context.api_key.kafka()?) {
             (PlantedBug::AcceptLateEndTxn, ApiKey::EndTxn) if context.api_version >= 5 => {
                 replace(context, body, |request: &mut EndTxnRequest| {
                     if !seen.epochs.insert((request.producer_id, request.producer_epoch)) {

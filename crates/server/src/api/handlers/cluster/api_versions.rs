@@ -2,13 +2,17 @@
 //!
 //! A request with an unknown version gets a version 0 response, so that every client can negotiate a common version.
 //! Version 5 checks that the client reached the intended broker. See KIP-35, KIP-511 and KIP-584.
+//!
+//! Private APIs are listed only to Ottla's own client, and only while their feature is on. Every other client and tool
+//! therefore sees the keys of Apache Kafka and no others.
 
 use ottla_metadata::features::KRAFT_VERSION;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use ottla_protocol::{ApiKey, Listener, Str, Versions};
+use ottla_protocol::{ApiKey, Listener, PrivateKey, RequestKey, Str, Versions};
+use ottla_rpc::SOFTWARE_NAME;
 
 use crate::api::context::RequestContext;
 use crate::api::listener::ListenerContext;
@@ -22,7 +26,7 @@ pub async fn handle(
     request: ApiVersionsRequest,
 ) -> ApiVersionsResponse {
     match check(listener, context.api_version, &request) {
-        ErrorCode::None => offer(listener, context.api_version),
+        ErrorCode::None => offer(listener, context.api_version, &request),
         error => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
     }
 }
@@ -35,7 +39,7 @@ pub fn before_login(
     request: &ApiVersionsRequest,
 ) -> ApiVersionsResponse {
     match check(listener, version, request) {
-        ErrorCode::None | ErrorCode::RebootstrapRequired => offer(listener, version),
+        ErrorCode::None | ErrorCode::RebootstrapRequired => offer(listener, version, request),
         error => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
     }
 }
@@ -44,7 +48,7 @@ pub fn before_login(
 pub fn unsupported_version(listener: Listener) -> ApiVersionsResponse {
     ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
-        api_keys: vec![row(ApiKey::ApiVersions, listener)],
+        api_keys: vec![row(ApiKey::ApiVersions.into(), listener)],
         ..Default::default()
     }
 }
@@ -72,11 +76,13 @@ fn check(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest)
     ErrorCode::None
 }
 
-fn offer(listener: &ListenerContext, version: i16) -> ApiVersionsResponse {
+fn offer(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+    let is_ottla = request.client_software_name == SOFTWARE_NAME;
+    let keys = listener.advertised.iter().filter(|key| is_ottla || key.kafka().is_some());
     let image = listener.node.image();
     let features = &image.features;
     ApiVersionsResponse {
-        api_keys: listener.advertised.iter().filter_map(|key| offered(listener, *key)).collect(),
+        api_keys: keys.filter_map(|key| offered(listener, *key)).collect(),
         supported_features: ottla_metadata::features::SUPPORTED
             .iter()
             .filter(|feature| version > MIN_LEVEL_ABOVE_ZERO_VERSION || feature.min > 0)
@@ -103,10 +109,13 @@ fn offer(listener: &ListenerContext, version: i16) -> ApiVersionsResponse {
 
 /// Returns the versions to advertise for `key`. For a forwarded API, a broker advertises only the versions that the
 /// active controller also serves.
-fn offered(listener: &ListenerContext, key: ApiKey) -> Option<ApiVersion> {
+fn offered(listener: &ListenerContext, key: RequestKey) -> Option<ApiVersion> {
+    if key == RequestKey::Private(PrivateKey::DescribeTiering) && listener.node.broker().tiering.is_none() {
+        return None;
+    }
     let mut row = row(key, listener.kind);
     if listener.kind == Listener::Broker
-        && key.is_forwarded()
+        && let Some(key) = key.kafka().filter(|key| key.is_forwarded())
         && let Some(served) = listener.node.broker().context.controller.served(key)
     {
         let common = Versions::new(row.min_version, row.max_version).intersect(served);
@@ -118,10 +127,10 @@ fn offered(listener: &ListenerContext, key: ApiKey) -> Option<ApiVersion> {
     Some(row)
 }
 
-fn row(key: ApiKey, listener: Listener) -> ApiVersion {
+fn row(key: RequestKey, listener: Listener) -> ApiVersion {
     let versions = key.stable_versions();
     ApiVersion {
-        api_key: key as i16,
+        api_key: key.number(),
         // Old librdkafka versions fail without version 0: they conclude that the broker does not support batches.
         min_version: if key == ApiKey::Produce && listener == Listener::Broker { 0 } else { versions.min },
         max_version: versions.max,

@@ -343,7 +343,7 @@ mod tests {
     #[test]
     fn produce_response_from_non_leader_names_the_leader_and_its_endpoint() {
         let context = |api_version| RequestContext {
-            api_key: ApiKey::Produce,
+            api_key: ApiKey::Produce.into(),
             api_version,
             correlation_id: 0,
             client_id: None,

@@ -55,7 +55,8 @@ pub async fn create_for_client(
     context: RequestContext,
     request: CreateTopicsRequest,
 ) -> Result<CreateTopicsResponse, ControllerError> {
-    let context = RequestContext { api_key: ApiKey::CreateTopics, api_version: FORWARDED_VERSION, ..context };
+    let context =
+        RequestContext { api_key: ApiKey::CreateTopics.into(), api_version: FORWARDED_VERSION, ..context };
     if let Some(response) = forwarding::send(&broker, &context, &request, FORWARDED_VERSION).await? {
         return Ok(response);
     }

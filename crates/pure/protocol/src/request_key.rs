@@ -1,0 +1,207 @@
+//! The APIs that only Ottla has, and the key that stands for an API of either kind.
+//!
+//! [`ApiKey`] has exactly Apache Kafka's keys, so that programs can match it exhaustively. Private keys start at 20000,
+//! far from Kafka's and from those of other vendors. Their messages are flexible in every version, and each response
+//! starts with `ThrottleTimeMs` and `ErrorCode`.
+
+use std::fmt;
+
+use crate::schema::MessageSchema;
+use crate::{ApiKey, Message, Versions};
+
+/// A request of a private API. Its response has the same version.
+pub trait PrivateRequest: Message {
+    const KEY: PrivateKey;
+    type Response: Message;
+}
+
+/// Generates the enum from the table's rows: `Name = key: module::{Request, Response};`.
+macro_rules! private_keys {
+    ($($name:ident = $key:literal: $module:ident::{$request:ident, $response:ident};)*) => {
+        /// The type of a request that only Ottla serves.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        #[repr(i16)]
+        #[non_exhaustive]
+        pub enum PrivateKey {
+            $($name = $key,)*
+        }
+
+        impl PrivateKey {
+            /// All keys in ascending order.
+            pub const ALL: &'static [Self] = &[$(Self::$name),*];
+
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)*
+                }
+            }
+
+            /// Returns the schemas of the request and of the response.
+            fn schemas(self) -> [&'static MessageSchema; 2] {
+                match self {
+                    $(Self::$name => [crate::api::$module::$request::SCHEMA, crate::api::$module::$response::SCHEMA],)*
+                }
+            }
+        }
+
+        $(impl PrivateRequest for crate::api::$module::$request {
+            const KEY: PrivateKey = PrivateKey::$name;
+            type Response = crate::api::$module::$response;
+        })*
+    };
+}
+
+// 20000 is reserved for mirrors, and 20001 for diagnosis.
+private_keys! {
+    DescribeTiering = 20002: describe_tiering::{DescribeTieringRequest, DescribeTieringResponse};
+}
+
+/// The key in the header of any request. `Debug` and `Display` give the API's name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum RequestKey {
+    Kafka(ApiKey),
+    Private(PrivateKey),
+}
+
+impl RequestKey {
+    /// The number of keys.
+    pub const COUNT: usize = ApiKey::ALL.len() + PrivateKey::ALL.len();
+
+    /// Returns all keys in ascending order.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let private = PrivateKey::ALL.iter().copied().map(Self::Private);
+        ApiKey::ALL.iter().copied().map(Self::Kafka).chain(private)
+    }
+
+    /// Returns the key with this number.
+    #[inline]
+    pub fn from_i16(number: i16) -> Option<Self> {
+        let private = || PrivateKey::ALL.iter().copied().find(|key| *key as i16 == number);
+        ApiKey::from_i16(number).map(Self::Kafka).or_else(|| private().map(Self::Private))
+    }
+
+    /// Returns the number in the request header.
+    pub fn number(self) -> i16 {
+        match self {
+            Self::Kafka(key) => key as i16,
+            Self::Private(key) => key as i16,
+        }
+    }
+
+    /// Returns the position in [`Self::all`].
+    #[inline]
+    pub fn index(self) -> usize {
+        match self {
+            Self::Kafka(key) => key as usize,
+            Self::Private(key) => ApiKey::ALL.len() + PrivateKey::ALL.partition_point(|it| *it < key),
+        }
+    }
+
+    /// Returns the key if Apache Kafka has it too.
+    #[inline]
+    pub fn kafka(self) -> Option<ApiKey> {
+        match self {
+            Self::Kafka(key) => Some(key),
+            Self::Private(_) => None,
+        }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Kafka(key) => key.name(),
+            Self::Private(key) => key.name(),
+        }
+    }
+
+    /// Returns the versions that a node advertises. May be empty.
+    #[inline]
+    pub fn stable_versions(self) -> Versions {
+        self.kafka().map_or_else(|| self.request_schema().versions, ApiKey::stable_versions)
+    }
+
+    pub fn request_schema(self) -> &'static MessageSchema {
+        match self {
+            Self::Kafka(key) => key.request_schema(),
+            Self::Private(key) => key.schemas()[0],
+        }
+    }
+
+    pub fn response_schema(self) -> &'static MessageSchema {
+        match self {
+            Self::Kafka(key) => key.response_schema(),
+            Self::Private(key) => key.schemas()[1],
+        }
+    }
+
+    /// As [`ApiKey::request_header_version`].
+    #[inline]
+    pub fn request_header_version(self, version: i16) -> i16 {
+        self.kafka().map_or(2, |key| key.request_header_version(version))
+    }
+
+    /// As [`ApiKey::response_header_version`].
+    #[inline]
+    pub fn response_header_version(self, version: i16) -> i16 {
+        self.kafka().map_or(1, |key| key.response_header_version(version))
+    }
+}
+
+impl From<ApiKey> for RequestKey {
+    #[inline]
+    fn from(key: ApiKey) -> Self {
+        Self::Kafka(key)
+    }
+}
+
+impl From<PrivateKey> for RequestKey {
+    fn from(key: PrivateKey) -> Self {
+        Self::Private(key)
+    }
+}
+
+impl PartialEq<ApiKey> for RequestKey {
+    #[inline]
+    fn eq(&self, other: &ApiKey) -> bool {
+        self.kafka() == Some(*other)
+    }
+}
+
+impl fmt::Display for RequestKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+impl fmt::Debug for RequestKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_ascend_and_are_found_by_number_and_by_index() {
+        assert!(RequestKey::all().map(RequestKey::number).is_sorted());
+        for (index, key) in RequestKey::all().enumerate() {
+            assert_eq!((key.index(), RequestKey::from_i16(key.number())), (index, Some(key)));
+        }
+        assert_eq!(RequestKey::all().count(), RequestKey::COUNT);
+        assert_eq!([-1, 19_999, i16::MAX].map(RequestKey::from_i16), [None; 3]);
+    }
+
+    #[test]
+    fn private_messages_are_flexible_and_responses_start_with_throttle_time_and_error() {
+        for key in PrivateKey::ALL {
+            let [request, response] = key.schemas();
+            assert!(*key as i16 >= 20_000 && request.versions == response.versions, "{key:?}");
+            for schema in [request, response] {
+                assert!(schema.api_key == Some(*key as i16) && schema.flexible.contains(0), "{key:?}");
+            }
+            let first: Vec<_> = response.body.fields.iter().take(2).map(|field| field.name).collect();
+            assert_eq!(first, ["ThrottleTimeMs", "ErrorCode"]);
+        }
+    }
+}
