@@ -11,6 +11,7 @@ mod partitions;
 mod quorum;
 mod recent;
 mod requests;
+mod tiering;
 mod transactions;
 
 use std::sync::Arc;
@@ -92,6 +93,9 @@ impl Sources {
         partitions::write_log_dirs(page, broker);
         partitions::write_traffic(page, counters, &image);
         partitions::write(page, broker, &image, is_current);
+        if let Some(tiering) = &broker.tiering {
+            tiering::write(page, limits, tiering, is_current);
+        }
         let summaries: Vec<_> = broker.transactions.coordinators.inspect(|it| it.summary()).collect();
         transactions::write(page, &summaries);
         limits.add_fullest("transactional_id_bytes", summaries.iter().map(|(_, it)| it.memory_usage));

@@ -41,6 +41,7 @@ mod storage;
 mod streams_groups;
 mod tiered_topics;
 mod tiering;
+mod tiering_state;
 mod transaction_coordinator;
 mod transaction_requests;
 mod unusual_requests;

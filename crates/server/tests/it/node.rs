@@ -82,9 +82,13 @@ impl TestNode {
     }
 
     /// Restarts the node with the additional configs in `extra`.
-    pub async fn restart_with(mut self, extra: &str) -> Self {
+    pub async fn restart_with(self, extra: &str) -> Self {
+        self.restart_with_in(Environment::default(), extra).await
+    }
+
+    pub async fn restart_with_in(mut self, environment: Environment, extra: &str) -> Self {
         self.config = format!("{}\n{extra}", self.config);
-        self.restart(|| ()).await
+        self.restart_in(environment, || ()).await
     }
 
     /// Returns the path of the log directory.

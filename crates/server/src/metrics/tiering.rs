@@ -1,0 +1,59 @@
+//! The series of tiered storage. A broker that does not tier has none of them.
+
+use ottla_http::metrics::{Labels, Page};
+use ottla_remote_log::RemoteStorage;
+
+use super::limits::{Limits, WhenFull};
+use crate::broker::tiering::{TierStatus, Tiering};
+
+const OPERATIONS: [&str; 4] = ["read", "write", "delete", "list"];
+
+/// Omits the series of partitions unless `is_current`, because another broker may have taken them over.
+pub fn write(page: &mut Page, limits: &mut Limits, tiering: &Tiering, is_current: bool) {
+    write_store(page, tiering.storage());
+    let cache = tiering.storage().cache_usage();
+    limits.add("tier_cache_bytes", WhenFull::Evict, (cache.used_bytes, cache.limit_bytes));
+    page.counter("ottla_tier_cache_hits_total", "Blocks that were cached or being read ahead when needed.")
+        .value(cache.hits);
+    page.counter("ottla_tier_cache_misses_total", "Blocks that a reader had to request from the store.")
+        .value(cache.misses);
+    let statuses = tiering.statuses();
+    page.gauge("ottla_tier_failing_replicas", "Replicas whose segments cannot be copied or deleted.")
+        .value(statuses.iter().filter(|status| status.problem.is_some()).count());
+    if is_current {
+        write_partitions(page, &statuses);
+    }
+}
+
+fn write_store(page: &mut Page, storage: &RemoteStorage) {
+    let store = storage.store();
+    page.gauge(
+        "ottla_tier_store_available",
+        "0 if the last request of some kind found the store unavailable.",
+    )
+    .value(store.outage().is_none());
+    page.gauge("ottla_tier_damaged_objects", "Missing or damaged objects that readers needed recently.")
+        .value(store.damages().len());
+    let totals = OPERATIONS.map(|operation| (Labels::of("operation", operation), store.counters(operation)));
+    page.counter("ottla_tier_store_requests_total", "Calls to the object store.")
+        .samples(totals.iter().map(|(labels, it)| (labels, it.requests)));
+    page.counter("ottla_tier_store_errors_total", "Calls to the object store that failed.")
+        .samples(totals.iter().map(|(labels, it)| (labels, it.errors)));
+    page.counter("ottla_tier_store_bytes_total", "Bytes read from and written to the object store.")
+        .samples(totals[..2].iter().map(|(labels, it)| (labels, it.bytes)));
+}
+
+/// Writes the series of the led partitions. A partition has none until the tier's metadata has been read.
+fn write_partitions(page: &mut Page, statuses: &[TierStatus]) {
+    let rows = statuses.iter().filter(|status| status.handle.leadership().leads).filter_map(|status| {
+        let (name, remote_bytes) = (&status.handle.name, status.tier.as_ref()?.size_bytes());
+        Some((Labels::of("topic", &*name.topic).and("partition", name.partition), remote_bytes, status))
+    });
+    let rows: Vec<_> = rows.collect();
+    page.gauge("ottla_tier_remote_bytes", "Bytes of the partition's segments in the object store.")
+        .samples(rows.iter().map(|(labels, bytes, _)| (labels, *bytes)));
+    page.gauge("ottla_tier_copy_lag_segments", "Closed segments that have not been copied to the store.")
+        .samples(rows.iter().map(|(labels, _, status)| (labels, status.lag_segments)));
+    page.gauge("ottla_tier_copy_lag_bytes", "Bytes of the closed segments that have not been copied.")
+        .samples(rows.iter().map(|(labels, _, status)| (labels, status.lag_bytes)));
+}
