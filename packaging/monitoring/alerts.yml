@@ -97,3 +97,45 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.subject }} in the {{ $labels.store }} store of {{ $labels.listener }} on {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
+      - alert: OttlaTierStoreUnavailable
+        expr: ottla_tier_store_available == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its object store, so its disk fills. `ottla cluster health` names the cause."
+      - alert: OttlaTierStoreErrors
+        expr: >
+          sum without (operation) (rate(ottla_tier_store_errors_total[10m]))
+          / sum without (operation) (rate(ottla_tier_store_requests_total[10m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests of {{ $labels.instance }} to its object store fail."
+      - alert: OttlaTierObjectsDamaged
+        expr: ottla_tier_damaged_objects > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read {{ $value }} objects of the tier. `ottla cluster health` names them."
+      - alert: OttlaTierReplicasFailing
+        expr: ottla_tier_failing_replicas > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot tier {{ $value }} replicas. `ottla cluster health` names the cause."
+      - alert: OttlaTierCopyLag
+        expr: >
+          ottla_tier_copy_lag_segments > (ottla_tier_copy_lag_segments offset 30m) + 2
+          and min_over_time(ottla_tier_copy_lag_segments[30m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }}-{{ $labels.partition }} has {{ $value }} segments to copy to the tier and is falling behind."
+      - alert: OttlaTierCacheTooSmall
+        # Blocks may take three quarters of the cache.
+        expr: >
+          rate(ottla_tier_cache_misses_total[10m]) > rate(ottla_tier_cache_hits_total[10m])
+          and on (job, instance) ottla_limit_used{limit="tier_cache_bytes"} / ottla_limit_capacity > 0.7
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Most reads of the tier on {{ $labels.instance }} miss its full cache. Raise remote.storage.cache.bytes."

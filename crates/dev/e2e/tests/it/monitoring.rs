@@ -2,11 +2,12 @@
 //!
 //! Its counters and lags must match a known load, and every query of the dashboard must return data. Killing one node
 //! and then a second must fire exactly the expected alerts, whose `for` the test shortens to one second.
+//! The alerts of tiered storage take longer to develop, so `promtool` tests them on given series.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -36,6 +37,8 @@ const OF_MACHINE: &str = "OttlaDiskAlmostFull|OttlaNetworkThreadsBusy";
 const CONFIGS: &str = "broker.session.timeout.ms=4000\nbroker.heartbeat.interval.ms=500\nmin.insync.replicas=2\n\
     offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n\
     share.coordinator.state.topic.num.partitions=3\ngroup.share.min.heartbeat.interval.ms=200\n\
+    remote.log.storage.system.enable=true\nremote.log.manager.task.interval.ms=500\n\
+    rlmm.config.remote.log.metadata.topic.num.partitions=1\n\
     group.share.heartbeat.interval.ms=200\nsasl.enabled.mechanisms=PLAIN\n\
     listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT,SSL:SSL\n\
     listener.name.sasl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
@@ -52,8 +55,8 @@ fn packaged(name: &str) -> PathBuf {
     artifacts::crate_dir().join("../../../packaging/monitoring").join(name)
 }
 
-/// Formats three combined nodes on loopback.
-fn formatted() -> Result<Vec<Monitored>> {
+/// Formats three combined nodes on loopback, which tier to the directory `store`.
+fn formatted(store: &Path) -> Result<Vec<Monitored>> {
     let ports: [SocketAddr; 15] = free_ports()?;
     let ports = || (1..).zip(ports.as_chunks::<5>().0);
     let voters: Vec<String> = ports().map(|(id, [_, controller, ..])| format!("{id}@{controller}")).collect();
@@ -61,9 +64,11 @@ fn formatted() -> Result<Vec<Monitored>> {
         let listeners = format!("PLAINTEXT://{broker},CONTROLLER://{controller},SASL://{sasl},SSL://{tls}");
         let extra = format!(
             "{CONFIGS}controller.quorum.voters={}\nhttp.listener={http}\nlisteners={listeners}\n\
-             advertised.listeners={listeners}\nssl.keystore.type=PEM\nssl.keystore.location={}\n",
+             advertised.listeners={listeners}\nssl.keystore.type=PEM\nssl.keystore.location={}\n\
+             remote.storage.url=file://{}\n",
             voters.join(","),
-            artifacts::crate_dir().join("../../engines/tls/testdata/ed25519.pem").display()
+            artifacts::crate_dir().join("../../engines/tls/testdata/ed25519.pem").display(),
+            store.display()
         );
         let place =
             Place { id, roles: Roles::Combined, broker, controller, namespace: None, disk: Disk::Plain };
@@ -92,10 +97,15 @@ fn scrapes_and_alerts() -> Result<()> {
     check.args(["check", "rules"]).arg(packaged("alerts.yml"));
     let checked = process::output(check, TIMEOUT)?;
     ensure!(checked.status.success(), "{checked:?}");
+    let mut test = process::bound("promtool");
+    test.args(["test", "rules"]).arg(artifacts::crate_dir().join("testdata/tier-alerts.yml"));
+    let tested = process::output(test, TIMEOUT)?;
+    ensure!(tested.status.success(), "{tested:?}");
     let rules = fs::read_to_string(packaged("alerts.yml"))?;
     let rules = Regex::new(r"for: \d+m")?.replace_all(&rules, "for: 1s");
 
-    let mut nodes = formatted()?;
+    let store = tempfile::tempdir()?;
+    let mut nodes = formatted(store.path())?;
     let prometheus = Prometheus::start(&Vec::from_iter(nodes.iter().map(|it| it.http)), &rules)?;
     nodes[0].node.spawn_as(Implementation::Ottla)?;
     await_readiness(nodes[0].http, "not ready: no active controller is reachable")?;
@@ -140,6 +150,7 @@ fn load(nodes: &[Monitored]) -> Result<()> {
     let mut connection = nodes[0].node.connect(TIMEOUT)?;
     connection.request_topic("orders", PARTITIONS, 3, &[])?;
     connection.request_topic("jobs", 1, 3, &[("max.message.bytes", "1000")])?;
+    connection.request_topic("archive", 1, 3, &[("remote.storage.enable", "true")])?;
 
     let producer = Producer::new(&config(&[])?)?;
     let mut receipts = Vec::new();
@@ -208,6 +219,8 @@ fn check_counters(prometheus: &Prometheus, nodes: &[Monitored]) -> Result<()> {
         ("sum(kafka_topic_partition_in_sync_replica{topic='orders'})", 9.0),
         ("kafka_topic_partitions{topic='orders'}", 3.0),
         ("kafka_brokers", 3.0),
+        ("sum(ottla_tier_store_available)", 3.0),
+        ("count(ottla_tier_remote_bytes{topic='archive'})", 1.0),
         ("count(kafka_broker_info)", 3.0),
         ("sum(kafka_controller_kafkacontroller_activecontrollercount)", 1.0),
         ("count(kafka_server_raftmetrics_current_state{current_state='follower'})", 2.0),
