@@ -1,4 +1,5 @@
-//! The health of a cluster: its metadata quorum, the nodes that respond, and partitions that lack a leader or replicas.
+//! The health of a cluster: its metadata quorum, the nodes that respond, partitions that lack a leader or replicas,
+//! and tiered storage.
 //!
 //! Brokers keep serving their last metadata when the quorum is lost, so that metadata alone looks healthy. The check
 //! therefore contacts every node and the active controller. It sends each request once, and ends within its timeout.
@@ -7,27 +8,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Client, Error, Lane, Peers, Result, Target};
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
-use ottla_protocol::Request;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
 };
+use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
+use ottla_protocol::{PrivateKey, Request};
 
 use crate::quorum::QuorumView;
 use crate::survey::within;
+use crate::tiering::{self, Tiers};
+use crate::units::plural;
 
 /// A separate connection, because a broker that cannot forward DescribeQuorum delays all later requests on it.
 pub(crate) const QUORUM_LANE: Lane = Lane::Coordinator(u64::MAX);
 /// The number of brokers that are asked for the state of the quorum and the cluster.
 const WITNESSES_MAX: usize = 3;
-/// The number of partitions that a problem names.
+/// The number of partitions or objects that a kind of problem names.
 const NAMED_MAX: usize = 5;
 
 /// The result of [`Health::check`].
@@ -47,6 +51,10 @@ pub struct Health {
     pub under_replicated: Vec<TopicPartition>,
     /// Those of `under_replicated` that reject `acks=all`, as far as this client may read `min.insync.replicas`.
     pub under_min_isr: Vec<TopicPartition>,
+    /// The stores of the brokers that tier, and the replicas with a problem.
+    pub tiers: Tiers,
+    /// The number of brokers that tier and have not reported on that.
+    tiers_pending: usize,
     /// Whether `metadata` is from an earlier call, because no node has sent any in time.
     is_metadata_old: bool,
     /// Whether the request for the fenced brokers has had no response.
@@ -91,7 +99,7 @@ pub enum NodeState {
 pub enum Status {
     /// No problem was found.
     Healthy,
-    /// Everything works, with less redundancy than configured.
+    /// Clients are served, with less redundancy than configured or without tiering.
     Degraded,
     /// Some reads, writes or metadata changes fail.
     Unavailable,
@@ -166,6 +174,8 @@ impl Health {
             offline,
             under_replicated,
             under_min_isr,
+            tiers: Tiers::default(),
+            tiers_pending: 0,
             is_metadata_old: true,
             lacks_fenced: peers == Peers::Brokers,
         }
@@ -234,9 +244,12 @@ impl Health {
                 problems.push((status, format!("{count} {subject} {condition}: {}{more}", named.join(", "))));
             }
         }
-        for (is_unknown, what) in
-            [(self.is_metadata_old, "current metadata"), (self.lacks_fenced, "list of fenced brokers")]
-        {
+        problems.extend(self.tier_problems());
+        for (is_unknown, what) in [
+            (self.is_metadata_old, "current metadata"),
+            (self.lacks_fenced, "list of fenced brokers"),
+            (self.tiers_pending > 0, "state of tiered storage"),
+        ] {
             // Any other problem is the likely cause.
             if is_unknown && problems.is_empty() {
                 problems.push((
@@ -246,6 +259,34 @@ impl Health {
             }
         }
         problems.sort_by_key(|(status, _)| std::cmp::Reverse(*status));
+        problems
+    }
+
+    /// Describes the outages of the store, its damaged objects, and the replicas that cannot be tiered.
+    fn tier_problems(&self) -> Vec<(Status, String)> {
+        let (Tiers { stores, problems: replicas, .. }, mut problems) = (&self.tiers, Vec::new());
+        for (id, store) in stores {
+            if let Some(cause) = &store.outage {
+                let text =
+                    format!("the object store {} is unavailable to broker {id}: {cause}", store.location);
+                problems.push((Status::Degraded, text));
+            }
+        }
+        let damages: BTreeSet<_> =
+            stores.values().flat_map(|store| &store.damages).map(|it| it.as_str()).collect();
+        let damages = damages.iter().map(|damage| format!("records cannot be read from the tier: {damage}"));
+        let replicas =
+            replicas.iter().map(|((of, id), cause)| format!("{of} cannot be tiered on broker {id}: {cause}"));
+        for (status, mut lines, noun, condition) in [
+            (Status::Unavailable, damages.collect::<Vec<_>>(), "more object", "cannot be read from the tier"),
+            (Status::Degraded, replicas.collect(), "more replica", "cannot be tiered"),
+        ] {
+            if lines.len() > NAMED_MAX {
+                let more = lines.split_off(NAMED_MAX).len();
+                lines.push(format!("{} {condition}", plural(more, noun)));
+            }
+            problems.extend(lines.into_iter().map(|line| (status, line)));
+        }
         problems
     }
 
@@ -285,7 +326,10 @@ impl Probe<'_> {
             client_software_version: env!("CARGO_PKG_VERSION").into(),
             ..Default::default()
         };
-        let state = match self.call(id, Lane::Main, request).await {
+        let response = self.call(id, Lane::Main, request).await;
+        let key = PrivateKey::DescribeTiering as i16;
+        let has_tiering = response.as_ref().is_ok_and(|it| it.api_keys.iter().any(|api| api.api_key == key));
+        let state = match response {
             Ok(_) => NodeState::Up,
             Err(Error::Disconnected { reason, .. }) => NodeState::Unreachable(reason.to_string()),
             Err(error) => NodeState::Unreachable(error.to_string()),
@@ -296,14 +340,32 @@ impl Probe<'_> {
             health.nodes.entry(id).and_modify(|node| node.state = state);
             health.nodes_up()
         };
-        match self.client.peers() {
-            // Only the active controller describes the quorum.
-            Peers::Controllers if is_up => self.quorum(id).await,
-            Peers::Brokers if is_up && rank == 1 => {
-                futures_util::future::join3(self.quorum(id), self.fenced(id), self.min_isr(id)).await;
+        let cluster = async {
+            match self.client.peers() {
+                // Only the active controller describes the quorum.
+                Peers::Controllers if is_up => self.quorum(id).await,
+                Peers::Brokers if is_up && rank == 1 => {
+                    futures_util::future::join3(self.quorum(id), self.fenced(id), self.min_isr(id)).await;
+                }
+                Peers::Brokers if is_up && rank <= WITNESSES_MAX => self.quorum(id).await,
+                _ => {}
             }
-            Peers::Brokers if is_up && rank <= WITNESSES_MAX => self.quorum(id).await,
-            _ => {}
+        };
+        let tiering = async {
+            if has_tiering {
+                self.tiering(id).await;
+            }
+        };
+        join(tiering, cluster).await;
+    }
+
+    async fn tiering(&self, node: NodeId) {
+        self.health().tiers_pending += 1;
+        let request = DescribeTieringRequest { topics: None, problems_only: true };
+        if let Ok(response) = tiering::describe(self.client, node, request).await {
+            let mut health = self.health();
+            health.tiers_pending -= 1;
+            health.tiers.add(node, response);
         }
     }
 
@@ -376,6 +438,7 @@ fn address(host: &str, port: i32) -> String {
 #[cfg(test)]
 mod tests {
     use ottla_client::admin::QuorumDescription;
+    use ottla_protocol::api::describe_tiering::TieringStore;
 
     use super::*;
     use crate::quorum::ReplicaState;
@@ -402,5 +465,25 @@ mod tests {
         };
         let problem = |id| (Status::Degraded, format!("broker {id} does not replicate the metadata log"));
         assert_eq!(health.problems(), [3, 4].map(problem));
+    }
+
+    #[test]
+    fn tier_problems_name_each_damage_once_and_only_the_first_replicas() {
+        let mut health = Health::of(Arc::default(), Peers::Brokers, Duration::ZERO);
+        (health.quorum, health.is_metadata_old, health.lacks_fenced) = (Quorum::Unknown(""), false, false);
+        health.tiers_pending = 1;
+        assert!(health.problems()[0].1.ends_with("the state of tiered storage did not arrive in time"));
+
+        let store = TieringStore { damages: vec!["x is missing".into()], outage: None, ..Default::default() };
+        health.tiers.stores.extend([1, 2].map(|id| (NodeId(id), store.clone())));
+        let replica = |index| ((TopicPartition::new("t", index), NodeId(1)), "corrupt".to_owned());
+        health.tiers.problems.extend((0..7).map(replica));
+        let problems = health.problems();
+        assert_eq!(
+            problems[0],
+            (Status::Unavailable, "records cannot be read from the tier: x is missing".into())
+        );
+        assert_eq!(problems[1], (Status::Degraded, "t-0 cannot be tiered on broker 1: corrupt".into()));
+        assert_eq!(problems[6..], [(Status::Degraded, "2 more replicas cannot be tiered".into())]);
     }
 }

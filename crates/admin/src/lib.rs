@@ -25,6 +25,7 @@ pub mod selection;
 pub mod start;
 pub mod streams;
 pub mod survey;
+pub mod tiering;
 pub mod topics;
 pub mod transactions;
 pub mod units;

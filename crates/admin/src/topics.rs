@@ -20,6 +20,7 @@ use ottla_protocol::api::describe_topic_partitions::{
 use crate::Result;
 use crate::pattern::Glob;
 use crate::selection::{self, ids};
+use crate::tiering;
 
 /// A topic with its partitions and configs.
 #[derive(Clone, Debug)]
@@ -121,6 +122,13 @@ impl TopicView {
     /// Returns the largest replication factor of any partition.
     pub fn replication_factor(&self) -> usize {
         self.partitions.iter().map(PartitionView::replication_factor).max().unwrap_or(0)
+    }
+
+    /// Returns whether the configs turn tiered storage on.
+    pub fn is_tiered(&self) -> bool {
+        self.configs
+            .iter()
+            .any(|config| config.name == tiering::ENABLE && config.value.as_deref() == Some("true"))
     }
 
     /// Returns whether a partition of this topic is in the given condition.

@@ -7,6 +7,7 @@ use ottla_admin::configs::{self, Scope};
 use ottla_admin::offsets::Leaderless;
 use ottla_admin::reset::{ResetPlan, ResetTo};
 use ottla_admin::selection::{self, Selection};
+use ottla_admin::tiering::{PartitionTier, Tiers};
 use ottla_admin::topics::{self, Detail};
 use ottla_admin::{Error, groups};
 use ottla_client::admin::{ConfigResourceType, NewTopic, Resource};
@@ -57,6 +58,21 @@ fn reset_plans_stay_within_the_log_and_lag_follows_the_commit() {
         let group = groups::describe(&admin, &groups::list(&admin, &[]).await.unwrap()[0]).await.unwrap();
         let lags: Vec<_> = groups::lag(&admin, &group).await.unwrap().iter().map(|row| row.lag()).collect();
         assert_eq!(lags, [Some(6), Some(0)]);
+    });
+}
+
+#[test]
+fn tier_of_a_broker_without_the_private_api_has_only_offsets() {
+    block_on(async {
+        let (_broker, admin, partitions) = broker().await;
+        let (metadata, timeout) = (admin.metadata().await.unwrap(), admin.client().api_timeout());
+        assert!(!Tiers::of_topic(&admin, &metadata, &"t".into(), timeout).await.is_tiered("t"));
+        let tiers = Tiers::of_tiered(&admin, &metadata, &["t".into()], timeout).await;
+        assert_eq!(
+            tiers.partition(&partitions[0]),
+            PartitionTier { local_start: Some(2), ..Default::default() }
+        );
+        assert_eq!(tiers.sum(metadata.topic("t").unwrap(), |it| it.remote_bytes), None);
     });
 }
 
