@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_admin::reach::Reach;
 use ottla_admin::selection;
 use ottla_admin::survey::{self, Progress};
+use ottla_admin::tiering::{PartitionTier, Tiers};
 use ottla_admin::units;
 use ottla_client::admin::{ConfigEntry, ConfigResourceType, OffsetSpec, Resource};
 use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
@@ -75,14 +76,16 @@ impl Topic {
 
 pub async fn partitions(visit: &Visit) -> Outcome {
     let topic = Topic::find(visit).await?;
-    let (usage, ()) = Usage::fetch(visit, &topic.metadata, std::slice::from_ref(&topic.name), async {}).await;
-    let (known, reach) = (topic.known(), visit.reach().await);
+    let tiers = Tiers::of_topic(visit.admin(), &topic.metadata, &topic.name, visit.detail_timeout());
+    let (usage, tiers) = Usage::fetch(visit, &topic.metadata, std::slice::from_ref(&topic.name), tiers).await;
+    let (known, reach, is_tiered) = (topic.known(), visit.reach().await, tiers.is_tiered(&topic.name));
     let rows = selection::partitions_of(known).zip(&known.partitions).map(|(of, partition)| {
         let (start, end) = (usage.starts.get(&of).copied(), usage.ends.get(&of).copied());
         let ids: Vec<_> = partition.replicas.iter().map(ToString::to_string).collect();
         let reassign =
             Url::new("/reassignments/start").with("topic", &topic.name).with("partition", of.partition);
-        vec![
+        let (tier, size) = (tiers.partition(&of), usage.sizes.get(&of).copied());
+        let mut cells = vec![
             Cell::link(of.partition, topic.url("").with("partition", of.partition))
                 .sorted_as(Key::Number(of.partition.into())),
             partition.leader.map_or(Cell::badge("No leader", Tone::Bad), |id| Cell::id(i64::from(id.0))),
@@ -90,27 +93,57 @@ pub async fn partitions(visit: &Visit) -> Outcome {
             Cell::count(start),
             Cell::count(end),
             Cell::count(end.zip(start).map(|(end, start)| end - start)),
-            Cell::bytes(usage.sizes.get(&of).copied()),
-            Cell::default().and_action("Reassign", &of.to_string(), reassign.with("replicas", ids.join(","))),
-        ]
+            Cell::bytes(tier.local_bytes.or(size)),
+        ];
+        if is_tiered {
+            cells.extend(tier_cells(&tier));
+        }
+        cells.push(Cell::default().and_action(
+            "Reassign",
+            &of.to_string(),
+            reassign.with("replicas", ids.join(",")),
+        ));
+        cells
     });
-    let columns = [
+    let mut columns = vec![
         Id("Partition"),
         Id("Leader"),
         Text("Replicas"),
         Number("Start offset"),
         Number("End offset"),
         Number("Records"),
-        Number("Size"),
-        Actions,
     ];
+    match is_tiered {
+        true => columns.extend([
+            Number("Local size"),
+            Number("Local start"),
+            Number("Remote size"),
+            Number("Copy lag"),
+            Actions,
+        ]),
+        false => columns.extend([Number("Size"), Actions]),
+    }
     let empty = Empty::new("topics", "No partitions", "The broker reports no partitions for this topic yet.");
-    let figures = Figures::default()
-        .with("Records", Cell::count(usage.records(known)))
-        .with("Size without replication", Cell::bytes(usage.size(known)));
+    let figures = Figures::default().with("Records", Cell::count(usage.records(known)));
+    let figures = match is_tiered {
+        true => figures
+            .with("Local size", Cell::bytes(tiers.sum(known, |it| it.local_bytes).or(usage.size(known))))
+            .with("Remote size", Cell::bytes(tiers.sum(known, |it| it.remote_bytes)))
+            .with("Copy lag", Cell::bytes(tiers.sum(known, |it| it.lag_bytes))),
+        false => figures.with("Size without replication", Cell::bytes(usage.size(known))),
+    };
     let figures = health::with_alarms(figures, &reach, known.partitions.iter());
     let page = topic.page(visit, "/partitions").await.with(figures).with(chart(visit.session(), &topic.name));
     Ok(page.with(List::new(visit, "partition", &columns).table(rows.collect(), empty)).live().into())
+}
+
+/// Returns the local start, the remote size and the copy lag. The notice of the cluster's health has a problem's cause.
+fn tier_cells(tier: &PartitionTier) -> [Cell; 3] {
+    let segments =
+        tier.lag_segments.filter(|count| *count > 0).map(|count| units::plural(count as usize, "segment"));
+    let lag = Cell::bytes(tier.lag_bytes).note(segments.unwrap_or_default());
+    let lag = if tier.problem.is_some() { lag.and_badge("Failing", Tone::Warn) } else { lag };
+    [Cell::count(tier.local_start), Cell::bytes(tier.remote_bytes), lag]
 }
 
 fn replicas(reach: &Reach, partition: &PartitionMetadata) -> Cell {

@@ -7,6 +7,7 @@ use futures_util::future::{join, join4};
 use ottla_admin::reach::{Condition, Coordinated, Reach};
 use ottla_admin::selection;
 use ottla_admin::survey::{self, Offsets, Progress, Storage};
+use ottla_admin::tiering::Tiers;
 use ottla_admin::units;
 use ottla_client::admin::{GroupListing, OffsetSpec};
 use ottla_client::metadata::{Metadata, TopicMetadata};
@@ -84,6 +85,15 @@ pub fn state(reach: &Reach, topic: &TopicMetadata) -> Cell {
     Cell::badge(label, tone).sorted_as(Key::Number(-(condition as i64)))
 }
 
+/// Returns the note on the local size of a topic, which is empty unless the topic is tiered.
+fn remote_size(tiers: &Tiers, topic: &TopicMetadata) -> String {
+    match tiers.sum(topic, |tier| tier.remote_bytes) {
+        _ if !tiers.is_tiered(&topic.name) => String::new(),
+        Some(bytes) => format!("local, {} remote", units::bytes(bytes as f64)),
+        None => "local".to_owned(),
+    }
+}
+
 /// Returns the largest lag in each topic, or `None` if the offsets of any group are unknown.
 fn max_lags<'a>(
     groups: &[GroupListing],
@@ -125,7 +135,8 @@ pub async fn list(visit: &Visit) -> Outcome {
     }
     let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
     let progress = Progress::of_all(visit.admin(), visit.detail_timeout());
-    let (usage, progress) = Usage::fetch(visit, &metadata, &names, progress).await;
+    let tiers = Tiers::fetch(visit.admin(), &metadata, &names, visit.detail_timeout());
+    let (usage, (progress, tiers)) = Usage::fetch(visit, &metadata, &names, join(progress, tiers)).await;
     let (groups, progress) = progress.unwrap_or_default();
     let lags = max_lags(&groups, &progress, &metadata, &usage.ends).unwrap_or_default();
     let history = visit.session().history.borrow();
@@ -137,7 +148,7 @@ pub async fn list(visit: &Visit) -> Outcome {
             Cell::count(topic.partitions.len() as i64),
             Cell::count(replication_factor(topic)),
             Cell::count(usage.records(topic)),
-            Cell::bytes(usage.size(topic)),
+            Cell::bytes(usage.size(topic)).note(remote_size(&tiers, topic)),
             Cell::number(rate, |hundredths| units::short(hundredths as f64 / 100.0)),
             Cell::count(lags.get(&*topic.name).copied().flatten()),
         ]

@@ -1,9 +1,14 @@
 //! The list of topics, and changes to a topic.
 
-use ottla_client::Record;
-use ottla_model::{Offset, TopicPartition};
+use std::path::Path;
+use std::time::Duration;
 
-use crate::browser::World;
+use ottla_client::Record;
+use ottla_client::admin::NewTopic;
+use ottla_model::{Offset, TopicPartition};
+use ottla_testing::TestBroker;
+
+use crate::browser::{Browser, Page, World};
 
 #[tokio::test]
 async fn topic_is_created_changed_and_deleted_only_after_confirmation() {
@@ -106,4 +111,52 @@ async fn list_is_searched_paged_and_sorted_also_by_fetched_details() {
     browser.get("/topics?q=none").await.shows(200, "Nothing matches");
     browser.get("/topics?show=internal").await.shows(200, "__consumer_offsets");
     assert_eq!(browser.get("/topics/t52/groups").await.rows(), ["g Classic Empty 2"]);
+}
+
+/// Loads a page until it has this text.
+async fn once_shown(browser: &mut Browser, url: &str, expected: &str) -> Page {
+    let mut poll = tokio::time::interval(Duration::from_millis(50));
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    loop {
+        poll.tick().await;
+        let page = browser.get(url).await;
+        if page.text().contains(expected) || tokio::time::Instant::now() > deadline {
+            page.shows(200, expected);
+            return page;
+        }
+    }
+}
+
+#[tokio::test]
+async fn tiered_topic_shows_both_sizes_and_the_lag_when_the_store_fails() {
+    let store = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("console-tier-{}", std::process::id()));
+    let builder = TestBroker::builder()
+        .property("remote.log.storage.system.enable", true)
+        .property("remote.storage.url", format!("file://{}", store.display()))
+        .property("rlmm.config.remote.log.metadata.topic.num.partitions", 1)
+        .property("remote.log.manager.task.interval.ms", 50);
+    let world = World::of(builder).await;
+    // Each segment has one batch of 69 bytes.
+    let configs = [("remote.storage.enable", "true"), ("internal.segment.bytes", "100")];
+    let configs = configs.map(|(name, value)| (name.into(), value.into())).into();
+    world.admin.create_topic(&NewTopic { name: "t".into(), configs, ..Default::default() }).await.unwrap();
+    world.topic("plain", 1).await;
+    for _ in 0..3 {
+        world.send(Record::to("t").value("v")).await;
+    }
+    let mut browser = world.console(|_| {});
+    let url = "/topics/t/partitions";
+    once_shown(&mut browser, url, "Local size 207 B Remote size 138 B Copy lag 0 B").await;
+    browser.get("/topics").await.shows(200, "207 B local, 138 B remote");
+    assert!(!browser.get("/topics/plain/partitions").await.text().contains("Remote size"));
+
+    std::fs::remove_dir_all(&store).unwrap();
+    world.send(Record::to("t").value("v")).await;
+    let row = once_shown(&mut browser, url, "Failing").await.rows().remove(0);
+    assert!(row.contains("276 B 0 138 B 69 B") && row.contains("1 segment"), "{row}");
+    browser
+        .get("/")
+        .await
+        .shows(200, "The cluster is degraded")
+        .shows(200, "is unavailable to broker 1: cannot");
 }
