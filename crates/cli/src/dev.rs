@@ -35,6 +35,9 @@ pub struct Args {
     /// Stop when stdin is closed, for example because the test that started the node was killed
     #[arg(long)]
     until_stdin_closes: bool,
+    /// Enable tiered storage, with short intervals. The store is the data directory's name with -tier appended
+    #[arg(long)]
+    tiered: bool,
     #[command(flatten)]
     options: server::Options,
     #[command(flatten)]
@@ -69,13 +72,41 @@ impl Security {
     }
 
     fn directory(&self, data: &Path) -> PathBuf {
-        self.security_dir.clone().unwrap_or_else(|| {
-            // Collecting the components removes a trailing slash.
-            let mut name = data.components().collect::<PathBuf>().into_os_string();
-            name.push("-security");
-            name.into()
-        })
+        self.security_dir.clone().unwrap_or_else(|| beside(data, "-security"))
     }
+}
+
+/// Returns a directory next to the data directory, which as a log directory may contain only partitions.
+fn beside(data: &Path, suffix: &str) -> PathBuf {
+    // Collecting the components removes a trailing slash.
+    let mut name = data.components().collect::<PathBuf>().into_os_string();
+    name.push(suffix);
+    name.into()
+}
+
+/// Returns the configs of `--tiered`.
+fn tiering_overrides(data: &Path) -> Result<[String; 5]> {
+    let data = std::path::absolute(data).with_context(|| format!("resolve {}", data.display()))?;
+    let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"/-._".contains(byte) {
+        true => char::from(*byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    let path: String = beside(&data, "-tier").as_os_str().as_encoded_bytes().iter().map(escape).collect();
+    Ok([
+        "remote.log.storage.system.enable=true".to_owned(),
+        format!("remote.storage.url=file://{path}"),
+        "rlmm.config.remote.log.metadata.topic.num.partitions=1".to_owned(),
+        "remote.log.manager.task.interval.ms=1000".to_owned(),
+        "log.retention.check.interval.ms=1000".to_owned(),
+    ])
+}
+
+/// Logs a command that creates a topic whose records move to the store within seconds.
+fn suggest_tiered_topic(connection: &str) {
+    info!(
+        "to try tiered storage, run `ottla topics create events --config remote.storage.enable=true \
+         --config local.retention.ms=1s {connection}`, produce a record, and describe the topic a few seconds later"
+    );
 }
 
 pub fn run(args: &Args) -> Result<()> {
@@ -106,6 +137,9 @@ pub fn run(args: &Args) -> Result<()> {
         "offsets.topic.num.partitions=1".to_owned(),
         "transaction.state.log.num.partitions=1".to_owned(),
     ];
+    if args.tiered {
+        overrides.extend(tiering_overrides(&data)?);
+    }
     overrides.extend(security.iter().flat_map(GeneratedSecurity::node_overrides));
     overrides.extend(args.options.overrides.iter().cloned());
     if let Some(file) = &args.ready_file {
@@ -118,6 +152,12 @@ pub fn run(args: &Args) -> Result<()> {
         let bootstrap = clients.map(|(_, address)| address.to_string()).collect::<Vec<_>>().join(",");
         if let Some(security) = &security {
             prepare_clients(security, &directory, &bootstrap)?;
+        }
+        if args.tiered {
+            suggest_tiered_topic(&match security {
+                Some(_) => format!("-c {}", directory.join("client.properties").display()),
+                None => format!("-b {bootstrap}"),
+            });
         }
         if let Some(file) = &args.ready_file {
             write_ready_file(&bootstrap, file).with_context(|| format!("write {}", file.display()))?;

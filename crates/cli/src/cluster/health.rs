@@ -1,5 +1,6 @@
 //! `ottla cluster health`: checks a cluster once, or waits until it is healthy.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use ottla_model::TopicPartition;
 use serde_json::{Value, json};
 
 use crate::connect::{self, Options};
+use crate::escape;
 use crate::exit::{self, Reported};
 use crate::print::labelled;
 use crate::table::{Format, print_json};
@@ -121,8 +123,20 @@ impl Report {
                 if is_stale { " (as of the last metadata update)" } else { "" }
             )?;
         }
+        let mut stores = BTreeMap::<&str, (usize, usize)>::new();
+        for store in health.tiers.stores.values() {
+            let (available, all) = stores.entry(store.location.as_str()).or_default();
+            (*available, *all) = (*available + usize::from(store.outage.is_none()), *all + 1);
+        }
+        for (location, (available, all)) in stores {
+            writeln!(
+                out,
+                "store        {}, available to {available} of {all} brokers",
+                escape::line(location)
+            )?;
+        }
         for problem in &self.problems {
-            writeln!(out, "problem      {problem}")?;
+            writeln!(out, "problem      {}", escape::line(problem))?;
         }
         for note in &self.notes {
             writeln!(out, "note         {note}")?;
@@ -145,6 +159,16 @@ impl Report {
             };
             json!({"node": id.0, "address": node.address, "state": state})
         });
+        let stores = health.tiers.stores.iter().map(|(id, store)| {
+            json!({
+                "node": id.0,
+                "location": store.location.as_str(),
+                "outage": store.outage.as_deref(),
+                "damaged_objects": Value::from_iter(store.damages.iter().map(|damage| damage.as_str())),
+                "cache_used_bytes": store.cache_used_bytes,
+                "cache_limit_bytes": store.cache_limit_bytes,
+            })
+        });
         let names =
             |partitions: &[TopicPartition]| Value::from_iter(partitions.iter().map(ToString::to_string));
         json!({
@@ -158,6 +182,7 @@ impl Report {
             "under_replicated": names(&health.under_replicated),
             "under_min_isr": names(&health.under_min_isr),
             "notes": self.notes,
+            "stores": Value::from_iter(stores),
         })
     }
 }

@@ -1,4 +1,6 @@
 //! `ottla topics describe`: prints topics with their config overrides and the state of their partitions.
+//!
+//! A tiered topic has a second table, whose fields JSON adds to each partition.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -8,6 +10,7 @@ use anyhow::Result;
 use ottla_admin::pattern::Glob;
 use ottla_admin::selection;
 use ottla_admin::survey::{self, Storage};
+use ottla_admin::tiering::{PartitionTier, Tiers};
 use ottla_admin::topics::{self, Detail, Health, PartitionView, TopicView};
 use ottla_client::Admin;
 use ottla_client::admin::OffsetSpec;
@@ -19,6 +22,16 @@ use crate::table::{Format, Severity, Table, print_json};
 
 const PARTITION: &[&str] =
     &["partition", "leader", "leader_epoch", "replicas", "isr", "offline", "beginning", "end", "size_bytes"];
+const TIER: &[&str] = &[
+    "partition",
+    "local_start",
+    "last_tiered",
+    "local_bytes",
+    "remote_bytes",
+    "copy_lag_segments",
+    "copy_lag_bytes",
+    "tier_problem",
+];
 /// Offsets and sizes that take longer are shown as unknown.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -71,15 +84,18 @@ pub async fn run(admin: &Admin, patterns: &[Glob], filter: &Filter, format: Form
         return if format == Format::Json { print_json(&json!([])) } else { Ok(()) };
     }
     let names: Vec<Arc<str>> = topics.iter().map(|topic| topic.name.as_str().into()).collect();
-    let (starts, ends, storage) = tokio::join!(
+    let tiered = topics.iter().filter(|topic| topic.is_tiered());
+    let tiered: Vec<Arc<str>> = tiered.map(|topic| topic.name.as_str().into()).collect();
+    let (starts, ends, storage, tiers) = tokio::join!(
         survey::offsets(admin, &metadata, &names, OffsetSpec::Earliest, LOOKUP_TIMEOUT),
         survey::offsets(admin, &metadata, &names, OffsetSpec::Latest, LOOKUP_TIMEOUT),
         Storage::fetch(admin, &metadata, Some(&names), LOOKUP_TIMEOUT),
+        Tiers::of_tiered(admin, &metadata, &tiered, LOOKUP_TIMEOUT),
     );
     let sizes = storage.partition_bytes();
     let mut described = Vec::new();
     for (topic, name) in topics.iter().zip(names) {
-        let mut table = Table::new(PARTITION);
+        let (mut table, mut tier) = (Table::new(PARTITION), Table::new(TIER));
         for partition in topic.partitions.iter().filter(|partition| is_shown(topic, partition)) {
             let of = TopicPartition::new(Arc::clone(&name), partition.index);
             table.row([
@@ -95,13 +111,32 @@ pub async fn run(admin: &Admin, patterns: &[Glob], filter: &Filter, format: Form
             ]);
             table.mark_if(topic.is(partition, Health::UnderReplicated), Severity::Warning);
             table.mark_if(partition.leader.is_none() || !partition.offline.is_empty(), Severity::Error);
+            if tiers.is_tiered(&name) {
+                add_tier(&mut tier, partition.index, tiers.partition(&of), sizes.get(&of).copied());
+            }
         }
-        described.push((topic, table));
+        described.push((topic, [table, tier]));
     }
     match format {
-        Format::Json => print_json(&described.iter().map(|(topic, table)| to_json(topic, table)).collect()),
-        Format::Table => described.iter().try_for_each(|(topic, table)| write(topic, table)),
+        Format::Json => print_json(&described.iter().map(|(topic, tables)| to_json(topic, tables)).collect()),
+        Format::Table => described.iter().try_for_each(|(topic, tables)| write(topic, tables)),
     }
+}
+
+/// Adds a row of [`TIER`]. `size` is that of the largest replica, which stands in for the leader's on Apache Kafka.
+fn add_tier(table: &mut Table, index: i32, tier: PartitionTier, size: Option<i64>) {
+    let has_problem = tier.problem.is_some();
+    table.row([
+        index.into(),
+        tier.local_start.into(),
+        tier.last_tiered.into(),
+        tier.local_bytes.or(size).into(),
+        tier.remote_bytes.into(),
+        tier.lag_segments.into(),
+        tier.lag_bytes.into(),
+        tier.problem.into(),
+    ]);
+    table.mark_if(has_problem, Severity::Warning);
 }
 
 /// Returns the configs that are set on the topic, sorted by name.
@@ -112,7 +147,13 @@ fn overrides(topic: &TopicView) -> Vec<(&str, Option<&str>)> {
     own
 }
 
-fn to_json(topic: &TopicView, partitions: &Table) -> Value {
+fn to_json(topic: &TopicView, [partitions, tier]: &[Table; 2]) -> Value {
+    let (mut partitions, tier) = (partitions.to_json(), tier.to_json());
+    for (at, row) in tier.as_array().into_iter().flatten().enumerate() {
+        for field in TIER {
+            partitions[at][*field] = row[*field].clone();
+        }
+    }
     let configs = overrides(topic).into_iter().map(|(name, value)| (name.to_owned(), value.into()));
     json!({
         "topic": topic.name,
@@ -120,11 +161,11 @@ fn to_json(topic: &TopicView, partitions: &Table) -> Value {
         "internal": topic.is_internal,
         "replication_factor": topic.replication_factor(),
         "configs": configs.collect::<Map<_, _>>(),
-        "partitions": partitions.to_json(),
+        "partitions": partitions,
     })
 }
 
-fn write(topic: &TopicView, partitions: &Table) -> Result<()> {
+fn write(topic: &TopicView, [partitions, tier]: &[Table; 2]) -> Result<()> {
     let mut out = io::stdout().lock();
     let (count, replicas) = (topic.partitions.len(), topic.replication_factor());
     write!(out, "{}  id={}  partitions={count}  replication={replicas}", topic.name, topic.id)?;
@@ -136,5 +177,10 @@ fn write(topic: &TopicView, partitions: &Table) -> Result<()> {
         )?;
     }
     writeln!(out)?;
-    partitions.write(&mut out, "  ")
+    partitions.write(&mut out, "  ")?;
+    if !tier.is_empty() {
+        writeln!(out)?;
+        tier.write(&mut out, "  ")?;
+    }
+    Ok(())
 }

@@ -27,6 +27,7 @@ mod server;
 #[cfg(target_os = "linux")]
 mod server_scripts;
 mod tiered_takeover;
+mod tiering;
 mod transactions;
 mod units;
 mod waiting;
