@@ -27,6 +27,23 @@ storage:
   # Default: the cluster's default class.
   className: ""
 
+# Moves the closed segments of topics with remote.storage.enable=true to an object store.
+tieredStorage:
+  enabled: false
+  # s3://bucket/prefix, gs://bucket/prefix or az://container/prefix.
+  url: ""
+  # Another server than the cloud's own, such as http://minio:9000.
+  endpoint: ""
+  # A Secret whose entries become variables: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or
+  # AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY. Without it, the nodes use the pod's cloud identity.
+  secretName: ""
+  # The annotations that give the pods' ServiceAccount a cloud identity, such as eks.amazonaws.com/role-arn.
+  serviceAccountAnnotations: {}
+  # The memory for reads from the store. Default: derived from the memory limit.
+  cacheBytes: 0
+  # The time between the backups from which `ottla restore` rebuilds a cluster. Default: no backups.
+  backupIntervalMs: 0
+
 # TLS on every listener, including HTTP. Without SASL, the nodes authenticate each other by their certificate,
 # but clients are anonymous and may do anything.
 tls:

@@ -4,7 +4,7 @@ Fails if the values ask for a protection that would not apply. Takes `values`, a
 {{- define "ottla.checkProtections" -}}
 {{- $values := .values -}}
 {{- $configs := .configs -}}
-{{- range $switch := list "tls" "sasl" "networkPolicy" -}}
+{{- range $switch := list "tls" "sasl" "networkPolicy" "tieredStorage" -}}
 {{- $section := index $values $switch -}}
 {{- range $name, $value := $section -}}
 {{- if and $value (not $section.enabled) -}}

@@ -29,6 +29,21 @@ transaction.state.log.min.isr: {{ $minIsr }}
 share.coordinator.state.topic.replication.factor: {{ $replicas }}
 share.coordinator.state.topic.min.isr: {{ $minIsr }}
 
+{{- if ($values.tieredStorage).enabled }}
+remote.log.storage.system.enable: true
+remote.storage.url: {{ required "tieredStorage.enabled needs tieredStorage.url" $values.tieredStorage.url | quote }}
+rlmm.config.remote.log.metadata.topic.min.isr: {{ $minIsr }}
+{{- with $values.tieredStorage.endpoint }}
+remote.storage.endpoint: {{ quote . }}
+{{- end }}
+{{- with $values.tieredStorage.cacheBytes }}
+remote.storage.cache.bytes: {{ int64 . }}
+{{- end }}
+{{- with $values.tieredStorage.backupIntervalMs }}
+remote.backup.interval.ms: {{ int64 . }}
+{{- end }}
+{{- end }}
+
 {{- if or $values.tls.enabled $values.sasl.enabled }}
 config.providers: dir
 config.providers.dir.class: org.apache.kafka.common.config.provider.DirectoryConfigProvider

@@ -1,6 +1,7 @@
 {{- $name := include "ottla.name" . }}
 {{- $derivedId := printf "%s/%s" .Release.Namespace .Release.Name | sha256sum | trunc 21 | printf "%sA" }}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled }}
+{{- $tiering := .Values.tieredStorage | default dict }}
 {{- $secrets := dict }}
 {{- range $kind := list "tls" "sasl" }}
 {{- with index $.Values $kind }}
@@ -43,8 +44,14 @@ spec:
         {{- include "ottla.labels" $ | nindent 8 }}
         app.kubernetes.io/component: {{ $role }}
         ottla/voters: {{ $.Values.controllers | quote }}
+        {{- if hasKey ($tiering.serviceAccountAnnotations | default dict) "azure.workload.identity/client-id" }}
+        azure.workload.identity/use: "true"
+        {{- end }}
       annotations: {{ toJson $.Values.podAnnotations }}
     spec:
+      {{- if $tiering.enabled }}
+      serviceAccountName: {{ $name }}
+      {{- end }}
       automountServiceAccountToken: false
       # A Service named kafka would otherwise set KAFKA_* variables.
       enableServiceLinks: false
@@ -85,6 +92,11 @@ spec:
             {{- with $.Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+          {{- with $tiering.secretName }}
+          envFrom:
+            - secretRef:
+                name: {{ quote . }}
+          {{- end }}
           ports:
             - {name: kafka, containerPort: 9092}
             {{- if eq $role "controller" }}

@@ -21,6 +21,7 @@ const DOMAIN: &str = "demo-ottla-nodes.data.svc.cluster.local";
 
 const TLS: &str = "tls.enabled=true,tls.secretName=certificate";
 const SASL: &str = "sasl.enabled=true,sasl.secretName=passwords";
+const TIERED: &str = "tieredStorage.enabled=true,tieredStorage.url=s3://bucket/prefix";
 const TRUST: &str = "-X ssl.truststore.type=PEM -X ssl.truststore.location=/etc/kafka/secrets/tls/ca.crt";
 const ADMIN: &str = "-X sasl.mechanism=PLAIN -X sasl.username=admin -X sasl.password=admin-secret";
 
@@ -34,7 +35,7 @@ struct Pod<'a> {
 }
 
 pub fn passes_lint_and_rejects_wrong_values() -> Result<()> {
-    for values in [String::new(), format!("{TLS},{SASL},brokers=2")] {
+    for values in [String::new(), format!("{TLS},{SASL},{TIERED},brokers=2")] {
         helm(&["lint", "--strict", "--set", &values])?;
     }
     for (values, cause) in [
@@ -42,6 +43,9 @@ pub fn passes_lint_and_rejects_wrong_values() -> Result<()> {
         ("sasl.enabled=true", "sasl.enabled needs sasl.secretName"),
         ("sasl.enable=true", "enable"),
         ("controllers=2", "controllers"),
+        ("tieredStorage.enabled=true", "tieredStorage.enabled needs tieredStorage.url"),
+        ("tieredStorage.url=s3://bucket", "set tieredStorage.enabled=true"),
+        ("tieredStorage.enabled=true,tieredStorage.url=file:///tier", "pattern"),
         ("tls.secretName=certificate", "set tls.enabled=true"),
         ("sasl.secretName=passwords", "set sasl.enabled=true"),
         ("networkPolicy.http[0].ipBlock.cidr=10.0.0.0/8", "set networkPolicy.enabled=true"),
@@ -74,7 +78,44 @@ pub fn passes_lint_and_rejects_wrong_values() -> Result<()> {
     ensure!(json!(values) == json!(["604800000", "1", r"\\"]), "{variables:?}");
     let budget = objects.iter().find(|object| object["kind"] == "PodDisruptionBudget");
     ensure!(budget.is_some_and(|budget| budget["spec"]["maxUnavailable"] == 1), "{budget:?}");
+    check_tiered_storage()?;
     check_exposure()
+}
+
+/// Every pod gets the store's configs, its credentials and its identity, and has none of them by default.
+fn check_tiered_storage() -> Result<()> {
+    let values = r#"tieredStorage={"enabled": true, "url": "s3://bucket/prefix", "endpoint": "http://127.0.0.1:1",
+        "secretName": "keys", "serviceAccountAnnotations": {"eks.amazonaws.com/role-arn": "role"},
+        "cacheBytes": 268435456, "backupIntervalMs": 60000}"#;
+    let objects = render(&["--set", "brokers=1", "--set-json", &values.replace('\n', "")])?;
+    let account =
+        objects.iter().find(|object| object["kind"] == "ServiceAccount").context("find the account")?;
+    ensure!(account["metadata"]["annotations"]["eks.amazonaws.com/role-arn"] == "role", "{account}");
+    let names = [
+        "LOG_STORAGE_SYSTEM_ENABLE",
+        "STORAGE_URL",
+        "STORAGE_ENDPOINT",
+        "STORAGE_CACHE_BYTES",
+        "BACKUP_INTERVAL_MS",
+    ];
+    for pod in pods(&objects)? {
+        let variables = variables(&pod)?;
+        let values = names.map(|name| variables.get(&format!("KAFKA_REMOTE_{name}")));
+        let expected = json!(["true", "s3://bucket/prefix", "http://127.0.0.1:1", "268435456", "60000"]);
+        ensure!(json!(values) == expected, "{variables:?}");
+        ensure!(pod.spec["serviceAccountName"] == account["metadata"]["name"], "{}", pod.spec);
+        ensure!(
+            pod.spec["containers"][0]["envFrom"] == json!([{"secretRef": {"name": "keys"}}]),
+            "{}",
+            pod.spec
+        );
+    }
+    let plain = helm(&["template", "demo"])?;
+    ensure!(
+        !["KAFKA_REMOTE", "kind: ServiceAccount", "envFrom"].iter().any(|it| plain.contains(it)),
+        "{plain}"
+    );
+    Ok(())
 }
 
 /// The console shows records without a login only if every pod can read them from port 9092 too.
