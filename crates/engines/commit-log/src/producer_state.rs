@@ -277,6 +277,7 @@ impl ProducerStates {
     /// Whether a data batch of a producer may be appended.
     ///
     /// `must_verify`: the first batch of a transaction needs a current [`VerificationGuard`].
+    #[inline]
     pub fn check_data(
         &self,
         header: &BatchHeader,
@@ -389,6 +390,7 @@ impl ProducerStates {
         })
     }
 
+    #[inline]
     fn state_mut(&mut self, producer_id: ProducerId) -> &mut ProducerState {
         self.producers.entry(producer_id).or_insert_with(|| ProducerState::new(producer_id))
     }

@@ -171,6 +171,7 @@ impl Tail {
     }
 
     /// Where the bytes below `upper_bound` end, if that is here.
+    #[inline(always)]
     pub(crate) fn position_below(&self, upper_bound: Offset) -> Option<u64> {
         if upper_bound >= self.end_offset {
             return Some(self.end_position);

@@ -504,6 +504,7 @@ impl LogView {
 }
 
 /// Returns `len` bytes from the tail's `first` batch on: from memory if the tail has them, or else as a file range.
+#[inline(always)]
 pub(crate) fn tail_part(tail: &mut Tail, first: usize, len: usize) -> ReadPart {
     let position = tail.batches[first].position;
     match tail.bytes(position, len) {

@@ -5,6 +5,12 @@
 /// Inlining would compile all SIMD variants again in each calling crate, at that crate's optimisation level.
 #[inline(never)]
 pub fn crc32c(bytes: &[u8]) -> u32 {
+    // Without AVX-512, `crc_fast` computes two shift constants on each call. At these sizes that costs it a fifth more time
+    // than the tables of `crc32c`.
+    #[cfg(target_arch = "x86_64")]
+    if (768..=4096).contains(&bytes.len()) && !is_x86_feature_detected!("avx512vl") {
+        return crc32c::crc32c(bytes);
+    }
     crc_fast::crc32_iscsi(bytes)
 }
 
@@ -74,7 +80,7 @@ mod tests {
 
     #[test]
     fn replacing_the_head_equals_recomputing_the_checksum() {
-        for tail_bytes in [0usize, 1, 7, 64, 1000, 16_384, 100_001] {
+        for tail_bytes in [0usize, 1, 7, 64, 727, 728, 1000, 4056, 4057, 16_384, 100_001] {
             let tail: Vec<u8> = (0..tail_bytes).map(|i| (i * 31 % 251) as u8).collect();
             let old = [b"old head, forty bytes of it, or so it is".as_slice(), &tail].concat();
             let new = [b"NEW head, forty bytes of it, or so it is".as_slice(), &tail].concat();

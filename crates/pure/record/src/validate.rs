@@ -229,6 +229,9 @@ pub fn produce_batch_with(
         TimestampType::CreateTime => walk.max_timestamp,
         TimestampType::LogAppendTime => now,
     };
+    if header.max_timestamp == max_timestamp && header.timestamp_type() == rules.timestamp_type {
+        return Ok(ValidBatch(batch));
+    }
     Ok(ValidBatch::with_timestamps(batch, rules.timestamp_type, max_timestamp))
 }
 
@@ -346,15 +349,14 @@ impl ValidBatch {
     }
 
     /// Corrects the maximum timestamp and the timestamp type. The checksum is adjusted, not recomputed.
+    #[inline(never)]
     fn with_timestamps(mut batch: Batch, timestamp_type: TimestampType, max_timestamp: Millis) -> Self {
         let header = &mut batch.header;
-        if header.max_timestamp != max_timestamp || header.timestamp_type() != timestamp_type {
-            header.attributes = header.attributes.known().with_timestamp_type(timestamp_type);
-            header.max_timestamp = max_timestamp;
-            let old = &batch.bytes[CRC_START..HEADER_BYTES];
-            let new = &header.to_array()[CRC_START..];
-            header.crc = crc::replace_head(header.crc, old, new, batch.bytes.len() - HEADER_BYTES);
-        }
+        header.attributes = header.attributes.known().with_timestamp_type(timestamp_type);
+        header.max_timestamp = max_timestamp;
+        let old = &batch.bytes[CRC_START..HEADER_BYTES];
+        let new = &header.to_array()[CRC_START..];
+        header.crc = crc::replace_head(header.crc, old, new, batch.bytes.len() - HEADER_BYTES);
         Self(batch)
     }
 }

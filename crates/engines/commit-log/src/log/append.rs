@@ -176,6 +176,8 @@ impl Log {
         Ok(None)
     }
 
+    // A call would copy the batch once more.
+    #[inline(always)]
     fn push(
         &mut self,
         batch: StampedBatch,

@@ -18,18 +18,24 @@ impl Log {
         }
         let (start, stable) = (self.log_start_offset(), self.last_stable_offset());
         let (high_watermark, end) = (self.high_watermark(), self.log_end_offset());
+        // The messages read the offsets again, so that the usual path keeps them in registers.
         assert!(
             start <= stable && stable <= high_watermark && high_watermark <= end && end <= self.next_offset,
-            "{}: offsets are out of order: log start {start}, last stable {stable}, high watermark \
-             {high_watermark}, log end {end}, next offset {}",
+            "{}: offsets are out of order: log start {}, last stable {}, high watermark {}, log end {}, next offset {}",
             self.partition(),
+            self.log_start_offset(),
+            self.last_stable_offset(),
+            self.high_watermark(),
+            self.log_end_offset(),
             self.next_offset,
         );
-        let (recovery_point, synced) = (self.recovery_point(), self.synced_offset);
         assert!(
-            recovery_point <= synced && synced <= end,
-            "{}: durable offsets are out of order: recovery point {recovery_point}, synced {synced}, log end {end}",
+            self.recovery_point() <= self.synced_offset && self.synced_offset <= end,
+            "{}: durable offsets are out of order: recovery point {}, synced {}, log end {}",
             self.partition(),
+            self.recovery_point(),
+            self.synced_offset,
+            self.log_end_offset(),
         );
     }
 

@@ -203,12 +203,12 @@ impl Decoder {
     }
 
     /// Reads the length prefix of bytes, records or an array. `None` means null.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn len(&mut self) -> Result<Option<usize>, DecodeError> {
         if self.flexible { self.compact_len() } else { self.i32().map(Self::signed_len) }
     }
 
-    #[inline]
+    #[inline(always)]
     fn compact_len(&mut self) -> Result<Option<usize>, DecodeError> {
         let plus_one = self.uvarint()?;
         if plus_one > i32::MAX as u32 {

@@ -204,9 +204,17 @@ impl Encoder {
         if value < 0x80 {
             self.buffer.push(value as u8);
         } else {
-            let (bytes, len) = uvarint_bytes(value);
-            self.buffer.extend_from_slice(bytes.get(..len).unwrap_or_default());
+            self.long_uvarint(value);
         }
+    }
+
+    #[inline(never)]
+    fn long_uvarint(&mut self, value: u32) {
+        if value < 0x4000 {
+            return self.buffer.extend_from_slice(&[value as u8 | 0x80, (value >> 7) as u8]);
+        }
+        let (bytes, len) = uvarint_bytes(value);
+        self.buffer.extend_from_slice(bytes.get(..len).unwrap_or_default());
     }
 
     /// Writes bytes without a length prefix. A large payload becomes a separate segment.
@@ -254,7 +262,7 @@ impl Encoder {
     }
 
     /// Writes the length prefix of bytes, records or an array.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn put_len(&mut self, len: usize) -> Result<(), EncodeError> {
         let len = i32::try_from(len).map_err(|_| EncodeError::new(EncodeErrorKind::TooLong))?;
         if self.flexible {

@@ -184,6 +184,7 @@ impl Walk {
     }
 
     /// Whether the batch may be appended, after all records.
+    #[inline]
     pub fn verdict(&self, partition: &TopicPartition) -> Result<(), InvalidBatch> {
         if !self.blamed.is_empty() {
             return Err(self.rejection(partition));
@@ -194,6 +195,7 @@ impl Walk {
         Ok(())
     }
 
+    #[cold]
     fn rejection(&self, partition: &TopicPartition) -> InvalidBatch {
         let record_errors: Vec<RecordError> = self
             .blamed
