@@ -28,6 +28,7 @@ mod quorum;
 mod quotas;
 mod reassign;
 mod records;
+mod restore;
 mod scripts;
 mod server;
 mod tokens;
@@ -95,6 +96,8 @@ enum Command {
     Format(format::FormatArgs),
     /// Convert a node of a stopped ZooKeeper-mode Kafka cluster to KRaft, in place of format
     MigrateZookeeper(migrate_zookeeper::Args),
+    /// Build a node of a new cluster from the tiered storage and backup of a lost one, in place of format
+    Restore(restore::Args),
     /// Print the cluster id, node id and state of a node's log directories
     Info(format::InfoArgs),
     /// Print a new random UUID, for use as a cluster or directory id
@@ -167,6 +170,7 @@ fn main() -> ExitCode {
         Command::Console(args) => console::run(&args),
         Command::Format(args) => format::format(args),
         Command::MigrateZookeeper(args) => migrate_zookeeper::run(&args),
+        Command::Restore(args) => restore::run(&args),
         Command::Info(args) => format::info(&args),
         Command::RandomUuid => {
             format::random_uuid();

@@ -9,7 +9,8 @@ mod open;
 pub mod scram;
 
 pub use format::{
-    FormatError, FormatOptions, Formatted, FormattedDirectory, InitialController, Quorum, format,
+    FormatError, FormatOptions, Formatted, FormattedDirectory, InitialController, Quorum, check_quorum,
+    format, format_restored,
 };
 pub use layout::{BOOTSTRAP_CHECKPOINT, META_PROPERTIES, METADATA_PARTITION, directories};
 pub use open::{Directories, Directory, OpenError, info, is_formatted, open};

@@ -21,6 +21,8 @@ mod reassign;
 mod records;
 mod released;
 mod remarks;
+#[cfg(target_os = "linux")]
+mod restore;
 mod scripts;
 mod security;
 mod server;

@@ -75,6 +75,12 @@ impl BrokerContext {
         image.configs.layers(self.node_id, self.config.static_broker.clone())
     }
 
+    /// Returns whether this is the unfenced broker with the lowest id, which does the work that a cluster needs once.
+    /// Two brokers may briefly both believe it, so each step of that work must be safe to repeat.
+    pub fn is_designated(&self) -> bool {
+        self.image().cluster.alive_brokers().next().is_some_and(|lowest| lowest.id == self.node_id)
+    }
+
     /// Returns the epoch of this broker's registration, or -1 before it has registered.
     pub fn epoch(&self) -> BrokerEpoch {
         self.image().cluster.broker(self.node_id).map_or(BrokerEpoch::NONE, |known| known.epoch)

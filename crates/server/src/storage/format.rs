@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ottla_backup::RESTORE_MARKER;
 use ottla_commit_log::disk::write_file_atomically;
 use ottla_commit_log::{Disk, IoContext, MetaProperties, OpenDirError, StorageError, read_meta_properties};
 use ottla_metadata::features::{self, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, SupportedFeature};
-use ottla_model::{Address, Millis, NodeId, Uuid};
+use ottla_model::{Address, Millis, NodeId, Offset, Uuid};
 use ottla_protocol::EncodeError;
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord, UserScramCredentialRecord};
 use ottla_raft::{Endpoint, ReplicaKey, VersionRange, Voter, VoterSet};
@@ -16,6 +17,9 @@ use super::open::check_migrated;
 use crate::config::ServerConfig;
 use crate::quorum::KRAFT_VERSIONS;
 use crate::quorum::snapshot::{self, SnapshotError, SnapshotHead, SnapshotId};
+
+/// The snapshot with which a restored cluster begins. No log that began at offset 0 ever gets this far.
+const RESTORED: SnapshotId = SnapshotId { end: Offset(1_000_000_000_000), ..SnapshotId::BOOTSTRAP };
 
 /// The options of `ottla format`.
 #[derive(Clone, Debug, Default)]
@@ -119,6 +123,40 @@ pub fn format(
     config: &ServerConfig,
     options: &FormatOptions,
     now: Millis,
+    new_id: impl FnMut() -> Uuid,
+) -> Result<Formatted, FormatError> {
+    let entries = disk.list(&config.metadata_log_dir).unwrap_or_default();
+    let has = |name: &str| entries.iter().any(|entry| entry.name == name);
+    if has(RESTORE_MARKER) && !has(META_PROPERTIES) {
+        return Err(FormatError::Usage(format!(
+            "{} holds an incomplete restore: run `ottla restore` again, or empty the node's directories",
+            config.metadata_log_dir.display()
+        )));
+    }
+    format_with(disk, config, options, None, now, new_id)
+}
+
+/// Like [`format()`], for `ottla restore`. The cluster begins with `records`, which are encoded metadata records.
+pub fn format_restored(
+    disk: &dyn Disk,
+    config: &ServerConfig,
+    options: &FormatOptions,
+    records: &[Bytes],
+    now: Millis,
+) -> Result<(), FormatError> {
+    // A node that does not know the voters fetches the snapshot from the leader, to learn them too.
+    let knows_voters =
+        !config.quorum.voters.is_empty() || matches!(options.quorum, Quorum::Standalone | Quorum::Initial(_));
+    let restored = knows_voters.then_some(records);
+    format_with(disk, config, options, restored, now, ottla_runtime::random::uuid).map(drop)
+}
+
+fn format_with(
+    disk: &dyn Disk,
+    config: &ServerConfig,
+    options: &FormatOptions,
+    restored: Option<&[Bytes]>,
+    now: Millis,
     mut new_id: impl FnMut() -> Uuid,
 ) -> Result<Formatted, FormatError> {
     if options.cluster_id.is_empty() {
@@ -155,8 +193,8 @@ pub fn format(
         };
         let id = own.filter(|_| holds_metadata).map_or_else(&mut new_id, |entry| entry.directory);
         disk.create_dir(&path).during("create", || path.clone())?;
-        if holds_metadata && config.roles.controller {
-            write_snapshot(disk, config, options, &levels, &path, id, now)?;
+        if holds_metadata && (config.roles.controller || restored.is_some()) {
+            write_snapshot(disk, config, options, (&levels, restored), &path, id, now)?;
         }
         let properties = MetaProperties {
             cluster_id: options.cluster_id.clone(),
@@ -198,7 +236,8 @@ fn check_owner(
     }
 }
 
-fn check_quorum(config: &ServerConfig, options: &FormatOptions) -> Result<(), FormatError> {
+/// Checks that the options and the config together say where the first voters come from.
+pub fn check_quorum(config: &ServerConfig, options: &FormatOptions) -> Result<(), FormatError> {
     let usage = |text: &str| Err(FormatError::Usage(text.to_string()));
     if !config.quorum.voters.is_empty() && options.quorum != Quorum::Configured {
         return usage(
@@ -308,7 +347,7 @@ fn write_snapshot(
     disk: &dyn Disk,
     config: &ServerConfig,
     options: &FormatOptions,
-    levels: &FeatureLevels,
+    (levels, restored): (&FeatureLevels, Option<&[Bytes]>),
     directory: &Path,
     id: Uuid,
     now: Millis,
@@ -317,11 +356,15 @@ fn write_snapshot(
     disk.create_dir(&directory).during("create", || directory.clone())?;
     let voters = voters(config, options, id)?;
     let head = SnapshotHead {
-        id: SnapshotId::BOOTSTRAP,
+        id: if restored.is_some() { RESTORED } else { SnapshotId::BOOTSTRAP },
         last_contained_log_timestamp: now,
         kraft_version: levels.kraft_version,
         voters: voters.as_ref(),
     };
+    if let Some(records) = restored {
+        snapshot::write(disk, &directory, head, now, records.iter().cloned())?;
+        return Ok(());
+    }
     let level = |name: &str, feature_level| {
         MetadataRecord::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level })
     };

@@ -39,7 +39,7 @@ impl Decoder {
     pub fn new(options: &Options) -> Outcome<Option<Self>> {
         if options.has("remote-log-metadata-decoder") {
             return Err(Exit::Failed(
-                "--remote-log-metadata-decoder is not supported: Ottla has no tiered storage".into(),
+                "--remote-log-metadata-decoder is not supported; use Apache Kafka's script".into(),
             ));
         }
         let plain = Self::Plain {

@@ -28,6 +28,8 @@ const NEVER: &[(&str, &str)] = &[
     ("server client admin testing", "zk-protocol"),
     ("ensemble zk-migration", "server"),
     ("server testing ensemble zk-migration", "client"),
+    // A restore works on the store and the disks alone.
+    ("restore", "server client"),
     ("cli", "testing"),
 ];
 

@@ -1,0 +1,300 @@
+//! `ottla restore`: builds one node of a new cluster from the tier and the backup of a lost one.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Result, anyhow, bail};
+use ottla_admin::pattern::TopicRegex;
+use ottla_commit_log::{Disk, RealDisk};
+use ottla_model::{Millis, NodeId};
+use ottla_restore::{Contents, Node, Plan, Role, Source, check_directories, default_brokers, write_node};
+use ottla_server::config::{self, ServerConfig};
+use ottla_server::storage::{self, FormatOptions, Quorum};
+use ottla_store::StoreConfig;
+use serde_json::{Value, json};
+
+use crate::connect;
+use crate::exit::usage;
+use crate::table::{Format, Table, print_json};
+use crate::utc::Timestamp;
+
+const URL: &str = "remote.storage.url";
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The store of the lost cluster: s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or
+    /// file:///directory
+    #[arg(long, value_name = "URL")]
+    from: String,
+    /// The new node's server.properties, which also supplies the store's endpoint and credentials
+    #[arg(short, long, value_name = "FILE")]
+    config: PathBuf,
+    /// Restore only the topics whose whole name matches; the same on all nodes [default: all]
+    #[arg(long, value_name = "REGEX", value_parser = TopicRegex::new)]
+    topics: Option<TopicRegex>,
+    /// The id of the cluster to restore, if the store has backups of several
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    source_cluster: Option<String>,
+    /// The ids of the new cluster's brokers, separated by commas; the same on all nodes [default: the voters if they
+    /// are brokers too, or else the former brokers]
+    #[arg(long, value_name = "IDS", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    brokers: Vec<i32>,
+    /// For a dynamic quorum, make this node the only initial controller
+    #[arg(short, long, conflicts_with_all = ["initial_controllers", "no_initial_controllers"])]
+    standalone: bool,
+    /// For a dynamic quorum, the initial controllers as id@host:port:directory-id, separated by commas; the same on all
+    /// nodes
+    #[arg(short = 'I', long, value_name = "CONTROLLERS", conflicts_with = "no_initial_controllers")]
+    initial_controllers: Option<String>,
+    /// For a dynamic quorum, restore a controller that joins it later
+    #[arg(short = 'N', long)]
+    no_initial_controllers: bool,
+    /// Print what would be restored, and change nothing. The old cluster may be running
+    #[arg(long)]
+    dry_run: bool,
+    /// The output format
+    #[arg(long, value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
+    output: Format,
+}
+
+pub fn run(args: &Args) -> Result<()> {
+    let (config, warnings) = config::load(Some(&args.config), &[])?;
+    warnings.iter().for_each(|warning| warning!("{warning}"));
+    let options = FormatOptions { quorum: args.quorum()?, ..FormatOptions::default() };
+    storage::check_quorum(&config, &options)?;
+    let (disk, metadata_log_dir) = (Arc::new(RealDisk) as Arc<dyn Disk>, config.metadata_log_dir.clone());
+    let node = Node { id: config.node_id, metadata_log_dir, log_dirs: config.log_dirs.clone() };
+    match check_directories(&*disk, &node) {
+        Err(error) if args.dry_run => warning!("{error}"),
+        result => result?,
+    }
+    let store = store_config(&config, &args.from)?;
+    let (source, contents) = connect::run(read(args, &store))?;
+    let plan = Plan::new(&contents, &args.brokers(&config, &options.quorum, &contents.brokers)?)?;
+    check_config(args, &config, &store, &plan)?;
+    plan.warnings.iter().for_each(|warning| warning!("{warning}"));
+    if !args.dry_run {
+        let (options, now) =
+            (FormatOptions { cluster_id: plan.cluster_id.clone(), ..options }, Timestamp::now());
+        write_node(&disk, &node, &plan, Millis(now.0), || {
+            anyhow::Ok(storage::format_restored(&*disk, &config, &options, &plan.snapshot, Millis(now.0))?)
+        })?;
+    }
+    print(args, node.id, (&source, &contents), &plan)
+}
+
+impl Args {
+    fn quorum(&self) -> Result<Quorum> {
+        Ok(match &self.initial_controllers {
+            Some(list) => {
+                Quorum::Initial(list.split(',').map(|it| it.trim().parse()).collect::<Result<_, _>>()?)
+            }
+            None if self.standalone => Quorum::Standalone,
+            None if self.no_initial_controllers => Quorum::None,
+            None => Quorum::Configured,
+        })
+    }
+
+    /// Returns the brokers of the new cluster.
+    fn brokers(&self, config: &ServerConfig, quorum: &Quorum, former: &[NodeId]) -> Result<Vec<NodeId>> {
+        if !self.brokers.is_empty() {
+            return Ok(self.brokers.iter().copied().map(NodeId).collect());
+        }
+        let voters: Vec<NodeId> = match quorum {
+            Quorum::Standalone => vec![config.node_id],
+            Quorum::Initial(controllers) => controllers.iter().map(|it| it.id).collect(),
+            Quorum::Configured | Quorum::None => config.quorum.voters.iter().map(|it| it.id).collect(),
+        };
+        let role = match (config.roles.broker, config.roles.controller) {
+            (true, true) => Role::Combined,
+            (true, false) => Role::Broker,
+            (false, _) => Role::Controller,
+        };
+        match default_brokers(config.node_id, role, &voters, former) {
+            Some(brokers) => Ok(brokers),
+            None => usage(format!(
+                "this node's config does not show which brokers the new cluster has; name them with --brokers, on \
+                 all nodes. The old cluster had {}",
+                id_list(former)
+            )),
+        }
+    }
+}
+
+/// Returns the store at `url`, with the endpoint and the options of the node's own. No error quotes the URL.
+fn store_config(config: &ServerConfig, url: &str) -> Result<StoreConfig> {
+    // A controller has no store, but may share the brokers' configs.
+    let own = StoreConfig::from_properties(config.static_broker.iter()).ok().flatten();
+    let is_directory = url.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("file:"));
+    match own {
+        Some(own) if own.to_string() == url.trim_end_matches('/') => return Ok(own),
+        Some(own) if !is_directory && !config.static_broker.contains_key(URL) => {
+            return usage(format!("--from: must be {own}, which the configs of Aiven's plug-in name"));
+        }
+        _ => {}
+    }
+    let properties = config.static_broker.iter().map(|(name, value)| (&**name, &**value));
+    let options =
+        properties.filter(|(name, _)| name.starts_with("remote.storage.") && *name != URL && !is_directory);
+    match StoreConfig::from_properties(options.chain([(URL, url)])) {
+        Ok(Some(store)) => Ok(store),
+        Ok(None) => usage("--from: needs a URL"),
+        Err(error) => {
+            usage(error.strip_prefix(URL).map_or_else(|| error.clone(), |rest| format!("--from{rest}")))
+        }
+    }
+}
+
+/// Returns the id of the source cluster and its backup. Unless this is a dry run, that cluster must have stopped.
+async fn read(args: &Args, store: &StoreConfig) -> Result<(String, Contents)> {
+    // Opening a directory would create it.
+    if store.to_string().strip_prefix("file://").is_some_and(|path| !Path::new(path).exists()) {
+        bail!("{store} has no backup: the directory does not exist");
+    }
+    let opened = store.open().map_err(|cause| anyhow!(cause))?;
+    let source = Source::find(opened, store.prefix(), args.source_cluster.as_deref()).await?;
+    if !args.dry_run && !source.watch_time().is_zero() {
+        let seconds = source.watch_time().as_secs_f64().ceil();
+        note!(
+            "watching the heartbeats for {seconds} s, to confirm that cluster {} has stopped",
+            source.cluster_id
+        );
+        source.watch().await?;
+    }
+    // A name on which the pattern backtracks too much does not match.
+    let selects = |name: &str| args.topics.as_ref().is_none_or(|it| it.matches(name).unwrap_or(false));
+    let contents = Contents::read(&source, &selects).await;
+    if !args.dry_run {
+        source.check_unchanged().await?;
+    }
+    Ok((source.cluster_id, contents?))
+}
+
+/// Fails if the node could not serve its replicas, and warns if it would be less protected than the old cluster.
+fn check_config(args: &Args, config: &ServerConfig, store: &StoreConfig, plan: &Plan) -> Result<()> {
+    let (id, file) = (config.node_id, args.config.display());
+    if !plan.image.acls.is_empty() && config.authorizer.is_none() {
+        warning!("authorizer.class.name is not set, so this node will not enforce the ACLs");
+    }
+    match (config.roles.broker, plan.brokers.contains(&id)) {
+        (false, true) => return usage(format!("--brokers includes node {id}, which is not a broker")),
+        (false, false) => return Ok(()),
+        (true, false) => {
+            warning!("broker {id} gets no replicas; to change that, pass --brokers on all nodes")
+        }
+        (true, true) => {}
+    }
+    let Some((tiering, own)) = config.tiering.as_ref().zip(config.store.as_ref()) else {
+        let problem =
+            format!("{file} must set remote.log.storage.system.enable=true and {URL}, to serve the tier");
+        if !args.dry_run {
+            bail!(problem);
+        }
+        warning!("{problem}");
+        return Ok(());
+    };
+    if own.to_string() != store.to_string() {
+        warning!("the node will read the restored records from {own}, which must have a copy of {store}");
+    }
+    if tiering.backup_interval.is_none() {
+        warning!("remote.backup.interval.ms is not set, so this node will write no backups");
+    }
+    Ok(())
+}
+
+fn print(args: &Args, node: NodeId, (source, contents): (&str, &Contents), plan: &Plan) -> Result<()> {
+    let time = |time: Millis| Timestamp(time.0).to_string();
+    let (image, partitions) = (&plan.image, partitions(plan));
+    let own = plan.partitions.iter().filter(|it| !it.is_internal);
+    let counts = [
+        ("topics", "topics", own.filter(|it| it.name.partition == 0).count()),
+        ("configs", "configs", image.configs.iter().map(|(_, configs)| configs.len()).sum()),
+        ("acls", "ACLs", image.acls.iter().count()),
+        ("scram_credentials", "SCRAM credentials", image.scram.iter().count()),
+        ("quotas", "quotas", image.client_quotas.iter().map(|(_, quotas)| quotas.len()).sum()),
+        ("groups", "groups", plan.groups),
+        ("group_offsets", "group offsets", plan.group_offsets),
+    ];
+    let mut withheld = Table::new(&["broker", "config"]);
+    for config in &plan.withheld {
+        let broker = Some(&*config.resource.name).filter(|name| !name.is_empty()).unwrap_or("default");
+        withheld.row([broker.into(), config.name.as_str().into()]);
+    }
+    if args.output == Format::Json {
+        let mut document = json!({
+            "source_cluster_id": source,
+            "metadata_time": time(contents.written_at),
+            "heartbeat_time": time(contents.last_seen_at),
+            "cluster_id": plan.cluster_id,
+            "node": node.0,
+            "brokers": ids(&plan.brokers),
+            "dry_run": args.dry_run,
+            "partitions": partitions.to_json(),
+            "configs_to_set": withheld.to_json(),
+            "warnings": plan.warnings,
+        });
+        counts.iter().for_each(|(field, _, count)| document[*field] = (*count).into());
+        return print_json(&document);
+    }
+    println!("Found the backup of cluster {}:", source.escape_debug());
+    println!("  metadata written: {}", time(contents.written_at));
+    println!("  last heartbeat: {}", time(contents.last_seen_at));
+    counts.iter().for_each(|(_, label, count)| println!("  {label}: {count}"));
+    if !partitions.is_empty() {
+        println!();
+        partitions.print(Format::Table)?;
+    }
+    if !withheld.is_empty() {
+        println!("\nThese dynamic configs are not restored, and must be set again:");
+        withheld.print(Format::Table)?;
+    }
+    let cluster = format!("cluster {} with the brokers {}", plan.cluster_id, id_list(&plan.brokers));
+    match args.dry_run {
+        true => println!("\nNode {node} would become part of {cluster}. Nothing was changed."),
+        false => println!(
+            "\nRestored node {node} of {cluster}. Restore all other nodes, check that they print the same id, and then \
+             start `ottla server` on each."
+        ),
+    }
+    Ok(())
+}
+
+/// Returns a row for each partition of the selected topics.
+fn partitions(plan: &Plan) -> Table {
+    let mut table = Table::new(&[
+        "topic",
+        "partition",
+        "replicas",
+        "beginning",
+        "last_offset",
+        "last_time",
+        "aborted",
+        "end",
+        "segments",
+        "size_bytes",
+    ]);
+    for it in plan.partitions.iter().filter(|it| !it.is_internal) {
+        table.row([
+            (&*it.name.topic).into(),
+            it.name.partition.into(),
+            ids(&it.replicas),
+            it.offsets.start.0.into(),
+            (!it.offsets.is_empty()).then(|| it.offsets.end.0 - 1).into(),
+            it.max_timestamp().map(|time| Timestamp(time.0).to_string()).into(),
+            it.aborted_transactions.into(),
+            (it.offsets.end.0 + it.aborted_transactions as i64).into(),
+            it.segments.len().into(),
+            it.segments.iter().map(|segment| u64::from(segment.size_bytes)).sum::<u64>().into(),
+        ]);
+    }
+    table.total(&["aborted", "segments", "size_bytes"]);
+    table
+}
+
+fn ids(nodes: &[NodeId]) -> Value {
+    nodes.iter().map(|id| id.0).collect()
+}
+
+fn id_list(nodes: &[NodeId]) -> String {
+    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}

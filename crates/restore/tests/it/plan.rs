@@ -1,0 +1,144 @@
+//! The plan for what a store contains.
+
+use ottla_backup::{LogStart, LogStarts, Series, Version};
+use ottla_metadata::ConfigResource;
+use ottla_model::ConfigResourceType::{Broker, Topic};
+use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
+use ottla_restore::Plan;
+use ottla_tier::SegmentObject;
+
+use crate::bucket::{Bucket, CLUSTER, EPOCH, config, error_of, partition, topic, topic_id};
+
+#[track_caller]
+fn assert_warns(plan: &Plan, words: &str) {
+    assert!(plan.warnings.iter().any(|it| it.contains(words)), "{:?}", plan.warnings);
+}
+
+#[tokio::test]
+async fn epochs_and_producer_ids_exceed_those_in_the_tier() {
+    let bucket = Bucket::new([]);
+    bucket.segment(("orders", 0), 0..10, &[]);
+    bucket.segment(("orders", 0), 10..20, &[(5_000_000, -1), (7, 15), (1 << 41, -1)]);
+    let plan = bucket.plan().await;
+    let orders = partition(&plan, "orders-0");
+    assert_eq!((orders.offsets.clone(), orders.max_timestamp()), (Offset(0)..Offset(20), Some(Millis(20))));
+    assert_eq!((orders.aborted_transactions, &orders.replicas[..]), (1, &[NodeId(2), NodeId(1)][..]));
+    assert!(plan.image.topics.partition(topic_id("orders"), 0).unwrap().leader_epoch > EPOCH);
+    assert!((5_000_001..1 << 40).contains(&plan.image.producer_ids.next_producer_id));
+    assert_eq!(plan.warnings, [""; 0]);
+}
+
+#[tokio::test]
+async fn cluster_id_is_the_same_only_for_the_same_plan() {
+    let bucket = Bucket::new([]);
+    bucket.segment(("orders", 0), 0..10, &[]);
+    let first = bucket.plan().await.cluster_id;
+    assert_eq!(bucket.plan_of(&|_| true, &[2, 1, 2]).await.unwrap().cluster_id, first);
+    assert_ne!(bucket.plan_of(&|_| true, &[1, 3]).await.unwrap().cluster_id, first);
+    assert_ne!(bucket.plan_of(&|name| name == "orders", &[1, 2]).await.unwrap().cluster_id, first);
+    bucket.segment(("orders", 0), 10..20, &[]);
+    assert_ne!(bucket.plan().await.cluster_id, first);
+}
+
+#[tokio::test]
+async fn log_stops_before_a_segment_whose_object_is_missing_and_takes_the_producers_there() {
+    for object in [SegmentObject::Log, SegmentObject::Indexes] {
+        let bucket = Bucket::new([]);
+        bucket.segment(("orders", 0), 0..10, &[(7, 5)]);
+        let key = bucket.segment(("orders", 0), 10..20, &[]).of(object);
+        bucket.segment(("orders", 0), 20..30, &[]);
+        bucket.0.remove(&key);
+        let plan = bucket.plan().await;
+        let orders = partition(&plan, "orders-0");
+        assert_eq!((orders.offsets.end, orders.aborted_transactions), (Offset(10), 1));
+        assert_warns(&plan, &key);
+        assert_warns(
+            &plan,
+            "orders-0 stops at offset 10, because no segment has the offsets from there to 19",
+        );
+    }
+}
+
+#[tokio::test]
+async fn log_start_of_the_latest_leader_wins() {
+    let bucket = Bucket::new([]);
+    bucket.segment(("orders", 0), 0..10, &[]);
+    bucket.segment(("orders", 0), 10..20, &[]);
+    for (broker, epoch, offset) in [(1, EPOCH, 12), (2, LeaderEpoch(3), 2)] {
+        let starts =
+            LogStarts([((topic_id("orders"), 0), LogStart { epoch, offset: Offset(offset) })].into());
+        bucket.put(CLUSTER, Series::LogStarts(NodeId(broker)), Version(1, 1), &starts);
+    }
+    let plan = bucket.plan().await;
+    let orders = partition(&plan, "orders-0");
+    assert_eq!((orders.offsets.clone(), orders.segments.len()), (Offset(12)..Offset(20), 1));
+}
+
+#[tokio::test]
+async fn segments_decide_about_topics_that_have_changed_after_the_backup() {
+    let disabled = config(Topic, "disabled", "remote.log.delete.on.disable", "true");
+    let bucket = Bucket::new([topic("enabled"), topic("disabled")].into_iter().flatten().chain([disabled]));
+    for partition in [("orders", 2), ("enabled", 0), ("disabled", 0), ("state", 0), ("deleted", 0)] {
+        bucket.segment(partition, 0..10, &[]);
+    }
+    let plan = bucket.plan().await;
+    let names = ["orders-1", "orders-2", "enabled-0", "disabled-0", "state-0"];
+    assert_eq!(names.map(|name| partition(&plan, name).offsets.end.0), [0, 10, 10, 0, 0]);
+    assert_eq!(&*plan.image.configs.topic("enabled")["remote.storage.enable"], "true");
+    assert_eq!(&*plan.image.configs.topic("state")["cleanup.policy"], "compact");
+    assert!(plan.image.topics.by_name("deleted").is_none());
+    assert_warns(&plan, "1 segments of topic deleted");
+}
+
+#[tokio::test]
+async fn selection_leaves_out_other_topics_with_their_configs_and_manifests() {
+    let bucket = Bucket::new([]);
+    bucket.0.insert(&bucket.segment(("orders", 0), 0..10, &[]).of(SegmentObject::Manifest), "damaged");
+    let plan = bucket.plan_of(&|name| name == "state", &[9]).await.unwrap();
+    let names: Vec<_> = plan.image.topics.iter_by_name("").map(|it| &*it.name).collect();
+    assert_eq!(names, ["__consumer_offsets", "state"]);
+    assert!(plan.image.configs.topic("orders").is_empty());
+    assert_eq!(
+        plan.warnings,
+        ["lowering the replication factor of 2 partitions to 1, the number of brokers"]
+    );
+    assert!(error_of(bucket.plan_of(&|_| false, &[9]).await).contains("matches none"));
+}
+
+#[tokio::test]
+async fn secret_configs_and_those_of_former_machines_are_listed_instead_of_restored() {
+    let bucket = Bucket::new([
+        config(Broker, "", "log.retention.ms", "5"),
+        config(Broker, "1", "log.retention.ms", "6"),
+        config(Broker, "1", "listener.name.ssl.ssl.key.password", "secret"),
+        config(Broker, "1", "listener.name.ssl.ssl.keystore.location", "/old"),
+        config(Broker, "2", "log.retention.ms", "7"),
+    ]);
+    let plan = bucket.plan_of(&|_| true, &[1]).await.unwrap();
+    let withheld: Vec<_> =
+        plan.withheld.iter().map(|it| format!("{} {}", it.resource.name, it.name)).collect();
+    let expected = [
+        "1 listener.name.ssl.ssl.key.password",
+        "1 listener.name.ssl.ssl.keystore.location",
+        "2 log.retention.ms",
+    ];
+    assert_eq!(withheld, expected);
+    let count = |name| plan.image.configs.of(&ConfigResource::new(Broker, name)).len();
+    assert_eq!(["", "1", "2"].map(count), [1, 1, 0]);
+}
+
+#[tokio::test]
+async fn damaged_object_is_an_error_that_names_it() {
+    let bucket = Bucket::new([]);
+    let keys = bucket.segment(("orders", 0), 0..10, &[]);
+    let starts = bucket.put(CLUSTER, Series::LogStarts(NodeId(1)), Version(1, 1), &LogStarts::default());
+    let image = bucket.put_image(CLUSTER, []);
+    for key in [image, starts, keys.of(SegmentObject::Manifest), keys.of(SegmentObject::Indexes)] {
+        let mut bytes = bucket.0.object(&key).unwrap().to_vec();
+        bytes[5] ^= 1;
+        let intact = bucket.0.insert(&key, bytes).unwrap();
+        let error = error_of(bucket.plan_of(&|_| true, &[1]).await);
+        assert!(error.starts_with(&format!("the object {key} is damaged")), "{error}");
+        bucket.0.insert(&key, intact);
+    }
+}
