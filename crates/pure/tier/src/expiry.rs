@@ -39,7 +39,10 @@ impl ExpiryPlan {
         retention: Retention,
         now: Millis,
     ) -> Self {
-        let untiered = log.segments.iter().filter(|(base, _)| *base >= tier.pending_offset());
+        // The pending offset is lower than this if the local log begins before the tier, as after a restart that has
+        // lost an increase of the log start offset.
+        let last_tiered = tier.last_offset();
+        let untiered = log.segments.iter().filter(|(base, _)| Some(*base) > last_tiered);
         let total = tier.size_bytes() + untiered.map(|(_, bytes)| bytes).sum::<u64>();
         let mut excess = retention.bytes.map_or(0, |limit| total.saturating_sub(limit));
         let mut log_start = tier.first_offset();
