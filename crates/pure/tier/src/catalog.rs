@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_model::Uuid;
+use ottla_model::{Offset, Uuid};
 
 use crate::record::TierRecord;
 use crate::segment::{PartitionId, RemoteSegment, SegmentState};
@@ -12,6 +12,8 @@ use crate::segment::{PartitionId, RemoteSegment, SegmentState};
 #[derive(Debug, Default)]
 pub struct Catalog {
     partitions: BTreeMap<PartitionId, BTreeMap<Uuid, CatalogEntry>>,
+    /// The highest end of a segment that was deleted after it had been readable.
+    deleted_ends: BTreeMap<PartitionId, Offset>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +40,10 @@ impl Catalog {
             }
             TierRecord::Update(update) => {
                 if let Some(entry) = segments.get_mut(&update.id).filter(|it| it.state < update.state) {
+                    if entry.is_readable() {
+                        let end = self.deleted_ends.entry(partition).or_insert(entry.segment.end);
+                        *end = entry.segment.end.max(*end);
+                    }
                     entry.state = update.state;
                     if update.custom_metadata.is_some() {
                         Arc::make_mut(&mut entry.segment).custom_metadata = update.custom_metadata;
@@ -61,6 +67,11 @@ impl Catalog {
 
     pub fn segments(&self, partition: PartitionId) -> impl Iterator<Item = &CatalogEntry> {
         self.partitions.get(&partition).into_iter().flat_map(BTreeMap::values)
+    }
+
+    /// Returns the highest end of a readable segment whose deletion has started.
+    pub fn deleted_end(&self, partition: PartitionId) -> Offset {
+        self.deleted_ends.get(&partition).copied().unwrap_or(Offset::ZERO)
     }
 
     /// Returns the state of a segment, or `None` if it is unknown or deleted.

@@ -1,8 +1,8 @@
 //! The remote segments that belong to one replica's log.
 //!
 //! Two logs that have a record of the same leader epoch at the same offset are equal up to it. A segment therefore
-//! belongs to a log if the log has the segment's last epoch at least up to the segment's end. After an unclean election,
-//! the store also has segments that fail this test.
+//! belongs to a log if the log has the segment's last epoch at least up to the segment's end. After an unclean
+//! election, the store also has segments that fail this test.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -63,6 +63,23 @@ impl Tier {
         let extend = |end: Offset, next: &Arc<RemoteSegment>| if next.contains(end) { next.end } else { end };
         let pending_offset = segments.iter().fold(local_start, extend);
         Self { segments, first_offset, local_start, pending_offset }
+    }
+
+    /// Raises the first offset past the holes that end at or below [`crate::Catalog::deleted_end`].
+    ///
+    /// Such a hole appears if this replica has dropped its local copy of segments that were then deleted, and a leader
+    /// that still had them has copied only some again. That happens when tiering is switched off and on.
+    #[must_use]
+    pub fn after_deletions(mut self, deleted_end: Offset) -> Self {
+        let remote = self.segments.iter().map(|it| (it.start.min(self.local_start), it.end));
+        let mut covered = self.first_offset;
+        for (start, end) in remote.chain([(self.local_start, Offset::MAX)]) {
+            if covered < start && start <= deleted_end {
+                self.first_offset = start;
+            }
+            covered = covered.max(end);
+        }
+        self
     }
 
     /// Returns the segments that end after `offset`, in order.

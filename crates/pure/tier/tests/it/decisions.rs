@@ -55,6 +55,13 @@ fn size_retention_counts_a_segment_once_that_is_both_local_and_remote() {
     assert_eq!(expire(&catalog, &log, by_size(250), 0), (100, vec![(0, 100)]));
 }
 
+#[test]
+fn size_retention_counts_a_segment_once_if_the_local_log_begins_before_the_tier() {
+    let (catalog, log) = (of_epoch_0(&[(100, 200), (200, 300)]), log(0, &[0, 100, 200, 300, 350], &[(0, 0)]));
+    assert_eq!(expire(&catalog, &log, by_size(250), 0), (0, vec![]));
+    assert_eq!(expire(&catalog, &log, by_size(150), 0), (200, vec![(100, 200)]));
+}
+
 /// KAFKA-15168, KAFKA-16511, KAFKA-17020
 #[test]
 fn overlapping_segments_are_found_counted_once_and_all_deleted() {
@@ -110,6 +117,20 @@ fn missing_segment_is_a_hole_and_its_local_copy_is_uploaded_again() {
         Tier::new(&catalog, &log(0, &[100, 200, 300, 400, 450], &[(0, 0)])).pending_offset(),
         Offset(200)
     );
+}
+
+#[test]
+fn log_start_passes_a_hole_only_if_a_deletion_explains_it() {
+    let (old, mut history) = (segment(100, 200, &[(0, 100)]), Catalog::default());
+    let (catalog, log) = (of_epoch_0(&[(100, 150)]), log(100, &[200, 250], &[(0, 100)]));
+    let mut log_start_after = |state| {
+        history.replay(TierRecord::of(&old, state, NodeId(1), Millis(1)));
+        let tier = Tier::new(&catalog, &log).after_deletions(history.deleted_end(old.partition));
+        ExpiryPlan::new(&catalog, &log, &tier, Retention::default(), Millis(0)).log_start.0
+    };
+    let log_starts = [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished].map(&mut log_start_after);
+    assert_eq!(log_starts, [100, 100, 200, 200]);
+    assert_eq!(Tier::new(&catalog, &log).after_deletions(Offset(199)).first_offset(), Offset(100));
 }
 
 #[test]
