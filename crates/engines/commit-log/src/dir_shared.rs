@@ -8,7 +8,9 @@ use std::sync::Arc;
 use ottla_model::{Offset, TopicPartition};
 use parking_lot::Mutex;
 
-use crate::checkpoint::{self, CLEANER_CHECKPOINT, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT};
+use crate::checkpoint::{
+    self, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT,
+};
 use crate::disk::write_file_atomically;
 use crate::error::{IoContext, StorageError};
 use crate::file_cache::FileCache;
@@ -78,6 +80,23 @@ impl DirShared {
         lowered.insert(partition.clone(), offset);
         self.write_offsets(RECOVERY_POINT_CHECKPOINT, &lowered)?;
         *on_disk = lowered;
+        Ok(())
+    }
+
+    /// Raises the checkpointed log start offset to at least `offset`.
+    pub(crate) fn raise_log_start(
+        &self,
+        partition: &TopicPartition,
+        offset: Offset,
+    ) -> Result<(), StorageError> {
+        let mut on_disk = self.log_starts.lock();
+        if offset <= on_disk.get(partition).copied().unwrap_or(Offset::ZERO) {
+            return Ok(());
+        }
+        let mut raised = on_disk.clone();
+        raised.insert(partition.clone(), offset);
+        self.write_offsets(LOG_START_CHECKPOINT, &raised)?;
+        *on_disk = raised;
         Ok(())
     }
 

@@ -123,15 +123,20 @@ impl Log {
         if count == self.segments.len() {
             self.roll_unless_full(now)?;
         }
-        let removed: Vec<_> = self.segments.drain(..count.min(self.segments.len() - 1)).collect();
-        let new_base = self.segments[0].base_offset;
+        let count = count.min(self.segments.len() - 1);
+        let (new_base, log_start) = (self.segments[count].base_offset, self.log_start_offset());
+        let log_start = if self.is_copying() { log_start } else { log_start.max(new_base) };
+        if log_start > self.segments[0].base_offset {
+            self.checkpoint_log_start(log_start)?;
+        }
+        let removed: Vec<_> = self.segments.drain(..count).collect();
         self.publish_segments();
         let removed_count = removed.len();
         for segment in removed {
             self.schedule_removal(segment, now)?;
         }
-        if new_base > self.log_start_offset() && !self.is_copying() {
-            self.raise_log_start(new_base);
+        if log_start > self.log_start_offset() {
+            self.raise_log_start(log_start);
         }
         // Snapshots below the first segment are no longer needed. The snapshot at its base offset stays, because replay
         // of the first segment starts from it.

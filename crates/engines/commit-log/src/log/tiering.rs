@@ -14,7 +14,7 @@ use crate::checkpoint::{EpochEntry, format_epochs};
 use crate::config::Tiering;
 use crate::disk::write_file_atomically;
 use crate::epoch_cache::EpochCache;
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::names::{self, offset_file};
 use crate::producer_state::{ProducerStates, decode_snapshot};
 
@@ -50,7 +50,7 @@ impl Log {
     }
 
     /// Removes everything, and continues after records that are only in the tier. A crash leaves a prefix of the old
-    /// log, an empty log at its old start, or the result.
+    /// log, an empty log at the log start offset, or the result.
     ///
     /// Errors: [`StorageError::Corrupt`] for an invalid snapshot; the log is then unchanged. After any other error the
     /// log is offline.
@@ -64,6 +64,7 @@ impl Log {
         }
         let log_start = if self.is_tiered() { start.log_start.min(start.offset) } else { start.offset };
         let mut restart = || {
+            self.checkpoint_log_start(log_start)?;
             self.remove_all(start.offset, now)?;
             self.epochs = EpochCache::new(start.epochs.clone());
             self.epochs.truncate_from_end(start.offset);
@@ -94,6 +95,15 @@ impl Log {
             epochs: self.epochs.entries().to_vec(),
             producer_snapshot: SnapshotSource::of(self, offset, now).read()?,
         })
+    }
+
+    /// Makes a log start offset durable before a tiered log drops the records below it, which may not be in the tier.
+    /// With an earlier one, a restart would find a hole between the tier and the first segment.
+    pub(super) fn checkpoint_log_start(&self, offset: Offset) -> Result<(), StorageError> {
+        if !self.is_tiered() {
+            return Ok(());
+        }
+        unless_disk_full(self.dir.raise_log_start(self.partition(), offset))
     }
 
     pub(super) fn is_copying(&self) -> bool {

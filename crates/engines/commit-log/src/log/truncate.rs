@@ -45,7 +45,8 @@ impl Log {
     /// Removes everything; the log is empty and begins and ends at `offset`.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.check_online()?;
-        let result = self.remove_all(offset, now).and_then(|()| self.restart_at(offset, offset, now));
+        let removed = self.checkpoint_log_start(offset).and_then(|()| self.remove_all(offset, now));
+        let result = removed.and_then(|()| self.restart_at(offset, offset, now));
         self.or_offline(result)
     }
 

@@ -70,6 +70,17 @@ fn local_start_does_not_become_the_log_start_after_a_restart() {
 }
 
 #[test]
+fn log_start_survives_a_crash_once_records_below_it_are_dropped() {
+    let config = tiered(-1, -1);
+    let (disk, _dir, mut log) = filled(&config);
+    log.delete_records(Offset(22)).unwrap();
+    log.apply_retention(NOW).unwrap();
+    assert_eq!(starts(&restart(&disk, &config).2), (22, 22));
+    log.truncate_fully_and_start_at(Offset(50), NOW).unwrap();
+    assert_eq!(starts(&restart(&disk, &config).2), (50, 50));
+}
+
+#[test]
 fn truncation_into_the_tier_restarts_at_the_log_start() {
     let (_, _, mut log) = filled(&tiered(-1, 1));
     retain(&mut log, 30);
