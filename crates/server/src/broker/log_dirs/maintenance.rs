@@ -179,6 +179,7 @@ fn apply_retention(handle: &Arc<PartitionHandle>) {
 
 /// Syncs dirty data, so that recovery after a crash has little to scan.
 fn sync(handle: &Arc<PartitionHandle>) {
+    let _turn = handle.checkpoint_turn.lock();
     let job = handle.run_blocking(|partition| partition.log.sync_job(SyncKind::Checkpoint));
     let Some(outcome) = job.flatten().map(|job| job.run()) else { return };
     handle.submit(move |partition| {

@@ -71,6 +71,8 @@ pub struct PartitionHandle {
     pub replicas: ArcSwap<ReplicaSets>,
     /// Set on a node that has metrics.
     pub traffic: Option<Arc<Traffic>>,
+    /// Held from the creation of a checkpoint job until it has run. Two of them would write the same files.
+    pub checkpoint_turn: Mutex<()>,
     min_insync_replicas: AtomicUsize,
     /// Whether records must be synced before they are committed (`acks.durability=fsync`).
     durable: AtomicBool,
@@ -319,6 +321,7 @@ impl Partition {
             is_starved: AtomicBool::default(),
             view: log.view(),
             tier: OnceLock::new(),
+            checkpoint_turn: Mutex::default(),
         });
         Self {
             handle,

@@ -9,6 +9,7 @@ use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_remote_log::describe;
 use ottla_runtime::{clock, loops, random};
 use ottla_tier::{CopyLag, RemoteSegment, SegmentState};
+use tokio::time::Instant;
 use tracing::{debug, info};
 
 use super::shared::{Shared, TierError, partition_id};
@@ -38,7 +39,7 @@ impl Copier {
         if self.0.as_ref().is_some_and(|it| {
             !is_current(it) || shared.metadata.state(&it.segment) > Some(SegmentState::CopyStarted)
         }) {
-            self.abandon(shared).await;
+            self.abandon(shared);
         }
         if !self.0.as_ref().is_some_and(|it| it.is_uploaded) {
             // During an outage, the probe finds out when another attempt is worth reading the segment for.
@@ -53,7 +54,7 @@ impl Copier {
         shared.metadata.advance(std::slice::from_ref(segment), SegmentState::CopyFinished).await?;
         if shared.metadata.state(segment) != Some(SegmentState::CopyFinished) {
             // Another broker has deleted it in the meantime.
-            self.abandon(shared).await;
+            self.abandon(shared);
             return Ok(false);
         }
         let RemoteSegment { start, end, size_bytes, .. } = **segment;
@@ -73,14 +74,14 @@ impl Copier {
         let _permit = shared.copies.acquire().await;
         handle.check_leader_epoch(epoch)?;
         // A crash must not take records from the leader that the tier has.
-        make_durable(handle, job.offsets().end).await?;
+        make_durable(handle, job.offsets().end)?;
         let local = loops::run_long(move || job.run()).await.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         let local = Arc::new(local?);
         let is_same = |it: &RemoteSegment| {
             (it.start..it.end) == local.offsets && u64::from(it.size_bytes) == local.size_bytes
         };
         if self.0.as_ref().is_some_and(|it| !is_same(&it.segment)) {
-            self.abandon(shared).await;
+            self.abandon(shared);
         }
         let attempt = self.0.get_or_insert_with(|| {
             let partition = (handle.name.topic.clone(), partition_id(handle));
@@ -95,29 +96,50 @@ impl Copier {
         Ok(())
     }
 
-    /// Deletes the unfinished copy, unless it may count as finished. A later leader deletes what this leaves.
-    pub async fn abandon(&mut self, shared: &Shared) {
-        let Some(Attempt { segment, is_uploaded, .. }) = self.0.take() else { return };
-        let is_listed = matches!(
-            shared.metadata.state(&segment),
-            Some(SegmentState::CopyStarted | SegmentState::CopyFinished)
-        );
-        if !(is_uploaded && is_listed)
-            && let Err(error) = shared.delete(std::slice::from_ref(&segment)).await
-        {
+    /// Leaves the unfinished copy to [`delete_abandoned`].
+    pub fn abandon(&mut self, shared: &Shared) {
+        shared.abandoned.lock().extend(self.0.take().map(|it| (it.segment, it.is_uploaded)));
+    }
+}
+
+/// Deletes the abandoned copies, except those that may count as finished. A later leader deletes what this leaves.
+///
+/// A failure is retried by the next call. Another broker may have deleted the segment while this one was writing its
+/// objects, and then nothing else knows of them.
+pub async fn delete_abandoned(shared: &Shared) {
+    let abandoned = std::mem::take(&mut *shared.abandoned.lock());
+    let began = Instant::now();
+    for (segment, is_uploaded) in abandoned {
+        let deleted = async {
+            shared.metadata.catch_up(segment.partition, began).await?;
+            let is_listed =
+                shared.metadata.state(&segment).is_some_and(|it| it < SegmentState::DeleteStarted);
+            if is_uploaded && is_listed {
+                Ok(())
+            } else {
+                shared.delete(std::slice::from_ref(&segment)).await
+            }
+        };
+        if let Err(error) = deleted.await {
             debug!(topic = &*segment.topic, segment = %segment.id, %error, "cannot delete an unfinished copy");
+            shared.abandoned.lock().push((segment, is_uploaded));
         }
     }
 }
 
-/// Syncs a log, with its indexes and leader epochs, unless its recovery point has reached `offset`.
-pub async fn make_durable(handle: &PartitionHandle, offset: Offset) -> Result<(), TierError> {
-    if handle.view().recovery_point() >= offset {
+/// Syncs a log, with its indexes, its leader epochs and the producer snapshot at `offset`, unless its recovery point
+/// has passed that. Blocks.
+pub fn make_durable(handle: &PartitionHandle, offset: Offset) -> Result<(), TierError> {
+    if handle.view().recovery_point() > offset {
         return Ok(());
     }
-    let Some(job) = handle.run(|partition| Ok(partition.log.sync_job(SyncKind::Checkpoint))).await? else {
-        return Ok(());
-    };
-    let outcome = loops::run_long_here(|| job.run());
-    Ok(handle.run(|partition| Ok(partition.log.complete_sync(outcome))).await??)
+    let synced = loops::run_long_here(|| {
+        let _turn = handle.checkpoint_turn.lock();
+        let Some(job) = handle.run_blocking(|partition| partition.log.sync_job(SyncKind::Checkpoint))? else {
+            return Some(Ok(()));
+        };
+        let outcome = job.run();
+        handle.run_blocking(|partition| partition.log.complete_sync(outcome))
+    });
+    Ok(synced.ok_or(ErrorCode::NotLeaderOrFollower)??)
 }

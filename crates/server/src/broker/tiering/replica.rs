@@ -90,7 +90,7 @@ impl TieredReplica {
             let result =
                 if self.is_removed() { Ok(false) } else { self.round(shared, &mut copier, since).await };
             let wait = match result {
-                Ok(false) if forget() => return copier.abandon(shared).await,
+                Ok(false) if forget() => return copier.abandon(shared),
                 Ok(_) => {
                     (backoff, report_at, *self.problem.lock()) = (config.backoff.min(PAUSE), None, None);
                     config.task_interval
@@ -126,20 +126,20 @@ impl TieredReplica {
     async fn round(&self, shared: &Shared, copier: &mut Copier, since: Instant) -> Result<bool, TierError> {
         if !self.handle.view().is_tiered() {
             self.remote.set_tier(None);
-            copier.abandon(shared).await;
+            copier.abandon(shared);
             return self.delete_tier(shared, since).await;
         }
         shared.metadata.catch_up(partition_id(&self.handle), since).await?;
         loop {
             let snapshot = self.refresh(shared).await?;
             let Some(epoch) = snapshot.leader_epoch else {
-                copier.abandon(shared).await;
+                copier.abandon(shared);
                 return Ok(true);
             };
             // Neither failure may prevent the other step.
             let expired = self.expire(shared, &snapshot, epoch).await;
             let Some(lag) = self.copy_lag(shared, &snapshot.config) else {
-                copier.abandon(shared).await;
+                copier.abandon(shared);
                 return expired.map(|()| true);
             };
             let pending = snapshot.tier.pending_offset().max(self.handle.log_start_offset());
@@ -161,17 +161,19 @@ impl TieredReplica {
             ))
         });
         let (mut log, config, generation, leader_epoch) = state.await?;
-        let catalog = shared.metadata.segments(partition_id(&self.handle));
+        let id = partition_id(&self.handle);
+        let (catalog, deleted_end): (Vec<_>, _) =
+            shared.metadata.with_catalog(|it| (it.segments(id).cloned().collect(), it.deleted_end(id)));
         let recovered = complete_epochs(&catalog, &log);
         if let Some(epochs) = &recovered {
             info!(partition = %self.handle.name, "recovering leader epochs from the tier's metadata");
             log.epochs.clone_from(epochs);
         }
-        let tier = Arc::new(Tier::new(&catalog, &log));
+        let tier = Arc::new(Tier::new(&catalog, &log).after_deletions(deleted_end));
         self.remote.set_tier(Some(tier.clone()));
         let tiered = tier.pending_offset();
         if log.segments.get(1).is_some_and(|(next_base, _)| *next_base <= tiered) {
-            make_durable(&self.handle, tiered).await?;
+            make_durable(&self.handle, tiered)?;
         }
         let applied = self.handle.run(move |partition| {
             if partition.log.generation() == generation {

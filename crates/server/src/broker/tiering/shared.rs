@@ -11,6 +11,7 @@ use ottla_rpc::RpcNetwork;
 use ottla_runtime::workers::Workers;
 use ottla_store::{PART_BYTES, Store, StoreError};
 use ottla_tier::{PartitionId, RemoteSegment, SegmentState};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
@@ -36,6 +37,8 @@ pub struct Shared {
     pub tasks: Workers,
     /// The uploads that may run at once.
     pub copies: Semaphore,
+    /// The copies that leaders have given up, each with whether its objects are complete.
+    pub abandoned: Mutex<Vec<(Arc<RemoteSegment>, bool)>>,
     deletions: Semaphore,
     images: MetadataHandle,
 }
@@ -90,6 +93,7 @@ impl Shared {
             storage: RemoteStorage::new(store, remote, tasks.handle()),
             metadata: MetadataTopic::new(broker.clone(), partitions.clone(), peers.clone(), auto_topics),
             copies: Semaphore::new(copies.max(1)),
+            abandoned: Mutex::default(),
             deletions: Semaphore::new(pool("remote.log.manager.expiration.thread.pool.size")),
             broker,
             config,
