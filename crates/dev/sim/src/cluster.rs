@@ -9,8 +9,8 @@
 //! [`faults`] (injected faults), [`scenario`] (scripted faults), `full_disks` (availability with full disks) and
 //! [`tamper`] (planted bugs in a broker).
 //!
-//! The workloads [`transactions`] and [`groups`] have their own clients and checks. They share `run` (the phases of a
-//! run), `session` (routing and retries) and [`journal`] (what their clients report).
+//! The workloads [`transactions`], [`groups`] and [`tiering`] have their own clients and checks. They share `run` (the
+//! phases of a run), `session` (routing and retries) and [`journal`] (what their clients report).
 //!
 //! The seed determines everything: the same seed gives the same trace.
 //!
@@ -39,6 +39,7 @@ mod run;
 pub mod scenario;
 mod session;
 pub mod tamper;
+pub mod tiering;
 mod topics;
 pub mod transactions;
 pub mod world;

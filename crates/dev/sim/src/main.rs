@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use ottla_sim::cluster::{groups, transactions};
+use ottla_sim::cluster::{groups, tiering, transactions};
 use ottla_sim::{Failure, PlantedBug, cluster, ensemble, run};
 
 #[derive(Parser)]
@@ -46,11 +46,13 @@ enum Kind {
     Transactions,
     /// Whole nodes with consumer groups and share groups
     Groups,
+    /// Whole nodes with tiered topics and an object store
+    Tiering,
     /// A ZooKeeper ensemble with its clients
     Ensemble,
     /// Each seed as quorum and as cluster
     Both,
-    /// Each seed as quorum, as cluster, with transactions, with groups and as an ensemble
+    /// Each seed as quorum, as cluster, with transactions, with groups, with tiering and as an ensemble
     All,
     /// Whole nodes with pipelining producers, under each scripted sequence of faults
     Scenarios,
@@ -63,6 +65,7 @@ struct Sum {
     cluster: [usize; 7],
     transactions: transactions::Counts,
     groups: groups::Counts,
+    tiering: tiering::Counts,
     ensemble: [usize; 6],
 }
 
@@ -91,6 +94,9 @@ impl Sum {
         }
         if matches!(args.world, Kind::Groups | Kind::All) && shows(&PlantedBug::OF_GROUPS) {
             self.groups.add(&groups::run(seed, args.seconds as u64, args.planted_bug)?.counts);
+        }
+        if matches!(args.world, Kind::Tiering | Kind::All) && shows(&PlantedBug::OF_TIERING) {
+            self.tiering.add(&tiering::run(seed, args.seconds as u64, args.planted_bug)?.counts);
         }
         if matches!(args.world, Kind::Ensemble | Kind::All) && shows(&PlantedBug::OF_ENSEMBLES) {
             let ensemble::Report {
@@ -143,6 +149,7 @@ fn main() -> ExitCode {
     );
     println!("transactions: {}", sum.transactions);
     println!("groups: {}", sum.groups);
+    println!("tiering: {}", sum.tiering);
     let [writes, reads, events, resumed, expired, crashes] = sum.ensemble;
     println!(
         "ensemble: {writes} writes, {reads} reads, {events} events, {resumed} resumed and {expired} expired sessions, \

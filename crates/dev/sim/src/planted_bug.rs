@@ -79,6 +79,10 @@ pub enum PlantedBug {
     ArchiveReleased,
     /// A rejected record is archived without a dead letter.
     SkipDeadLetters,
+    /// A new leader's size retention counts the segments that are both local and tiered twice (KAFKA-20732).
+    CountSegmentsTwice,
+    /// After a restart, the first local segment of a tiered log becomes its log start offset (KAFKA-15351).
+    StartAtLocalStart,
     /// A member of an ensemble forwards a write twice.
     RepeatForward,
     /// A member of an ensemble forwards two writes in the wrong order.
@@ -142,6 +146,9 @@ impl PlantedBug {
         Self::ArchiveReleased,
         Self::SkipDeadLetters,
     ];
+
+    /// Those that the workload of tiered topics shows.
+    pub const OF_TIERING: [Self; 2] = [Self::CountSegmentsTwice, Self::StartAtLocalStart];
 
     pub const OF_ENSEMBLES: [Self; 5] =
         [Self::ForgetSync, Self::RepeatForward, Self::ReorderForwards, Self::DelayEvent, Self::DropEvent];

@@ -264,7 +264,7 @@ impl Client {
         }
     }
 
-    async fn producer_id(&mut self) -> (ProducerId, ProducerEpoch) {
+    pub(super) async fn producer_id(&mut self) -> (ProducerId, ProducerEpoch) {
         loop {
             if let Some(answer) = self.ask_anybody(&InitProducerIdRequest::default()).await
                 && answer.error_code == 0

@@ -15,6 +15,7 @@ use ottla_server::config::{Properties, ServerConfig};
 use ottla_server::environment::Environment;
 use ottla_server::node::{Node, RunningNode};
 use ottla_server::storage::{self, FormatOptions, Quorum};
+use ottla_store::Store;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -24,6 +25,7 @@ use super::layout::{CLIENT_PORT, Layout, Workload};
 use super::life::{Life, SharedLife, lock, node};
 use super::net::Net;
 use super::tamper::Tamper;
+use super::tiering::{DoubleCount, checkpoint_local_starts};
 use super::topics::OFFSETS_PARTITIONS;
 use super::transactions::TransactionTamper;
 use crate::node::{CLUSTER, CONTROLLER_PORT, directory_id, initial_controller};
@@ -104,6 +106,7 @@ pub struct Host {
     pub disk: SimDisk,
     config: ServerConfig,
     net: Net,
+    store: Arc<dyn Store>,
     planted_bug: Option<PlantedBug>,
     sync_ms_max: i64,
     /// Of each life's syncs.
@@ -167,7 +170,7 @@ fn config(id: i32, layout: &Layout) -> ServerConfig {
          metadata.log.max.record.bytes.between.snapshots=20000\n{}{}",
         layout.log_dirs.join(","),
         if layout.synced { "log.flush.interval.messages=1\n" } else { "" },
-        layout.workload.properties()
+        layout.workload.properties(id)
     );
     let properties = Properties::parse("sim", &text).expect("the configs are well-formed");
     ServerConfig::from_properties(&properties).expect("the configs are valid").0
@@ -184,7 +187,13 @@ fn format(disk: &SimDisk, config: &ServerConfig, options: FormatOptions, directo
 }
 
 impl Host {
-    pub fn format(id: i32, layout: &Layout, net: &Net, planted_bug: Option<PlantedBug>) -> Self {
+    pub fn format(
+        id: i32,
+        layout: &Layout,
+        net: &Net,
+        store: Arc<dyn Store>,
+        planted_bug: Option<PlantedBug>,
+    ) -> Self {
         let disk = SimDisk::new();
         let config = config(id, layout);
         let quorum = match layout.controllers.contains(&id) && !layout.static_voters {
@@ -203,6 +212,7 @@ impl Host {
             disk,
             config,
             net: net.clone(),
+            store,
             planted_bug,
             sync_ms_max: layout.sync_ms_max,
             seeds: Random::new(layout.sync_seed ^ id as u64),
@@ -231,16 +241,23 @@ impl Host {
         driven.skew_ms = self.skew_ms;
         (self.life, self.stopping, self.is_stopping) = Default::default();
         let disk = planted_bug::disk(&self.disk, self.planted_bug);
+        if self.planted_bug == Some(PlantedBug::StartAtLocalStart) {
+            // A directory has no checkpoint before its first retention.
+            self.config.log_dirs.iter().for_each(|dir| _ = checkpoint_local_starts(&self.disk, dir));
+        }
         let hook = self.planted_bug.map(|planted_bug| -> Arc<dyn RequestHook> {
             if PlantedBug::OF_TRANSACTIONS.contains(&planted_bug) {
                 Arc::new(TransactionTamper::new(planted_bug, Arc::clone(&self.life)))
             } else if PlantedBug::OF_GROUPS.contains(&planted_bug) {
                 Arc::new(GroupTamper::new(planted_bug))
+            } else if planted_bug == PlantedBug::CountSegmentsTwice {
+                Arc::new(DoubleCount::new(Arc::clone(&self.life)))
             } else {
                 Arc::new(Tamper::new(planted_bug, Arc::clone(&self.life)))
             }
         });
-        let environment = Environment { disk, network: self.net.of(self.id), hook, ..Environment::default() };
+        let (network, store) = (self.net.of(self.id), Some(Arc::clone(&self.store)));
+        let environment = Environment { disk, network, store, hook, ..Environment::default() };
         let (config, life) = (self.config.clone(), Arc::clone(&self.life));
         let stopping = Arc::clone(&self.stopping);
         let set = move |now| *lock(&life) = now;

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use ottla_metadata::MetadataImage;
 use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_server::node::Node;
+use ottla_tier::METADATA_TOPIC;
 
 use super::host::Host;
 use super::topics::{
     COMPACTED_TOPIC, DEAD_LETTER_TOPIC, OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, PASSING_TOPIC,
-    SHARE_STATE_PARTITIONS, SHARE_STATE_TOPIC, STATE_PARTITIONS, STATE_TOPIC, TOPIC,
+    SHARE_STATE_PARTITIONS, SHARE_STATE_TOPIC, SIZED_TOPIC, STATE_PARTITIONS, STATE_TOPIC, SWITCHED_TOPIC,
+    TIER_METADATA_PARTITIONS, TIMED_TOPIC, TOPIC, TRIMMED_TOPIC,
 };
 
 /// The topics of all workloads, with their partition counts.
-const TOPICS: [(&str, i32); 7] = [
+const TOPICS: [(&str, i32); 12] = [
     (TOPIC, PARTITIONS),
     (PASSING_TOPIC, PARTITIONS),
     (OFFSETS_TOPIC, OFFSETS_PARTITIONS),
@@ -23,6 +25,11 @@ const TOPICS: [(&str, i32); 7] = [
     (COMPACTED_TOPIC, 1),
     (SHARE_STATE_TOPIC, SHARE_STATE_PARTITIONS),
     (DEAD_LETTER_TOPIC, 1),
+    (SIZED_TOPIC, 1),
+    (TIMED_TOPIC, 1),
+    (TRIMMED_TOPIC, 1),
+    (SWITCHED_TOPIC, 1),
+    (METADATA_TOPIC, TIER_METADATA_PARTITIONS),
 ];
 
 #[derive(Debug, Default)]

@@ -49,12 +49,14 @@ pub enum Workload {
     Transactions { version: i16 },
     /// The clients of [`super::groups`].
     Groups,
+    /// The clients of [`super::tiering`]. The brokers up to this id have `follower.fetch.last.tiered.offset.enable`.
+    Tiering { skipping_brokers: i32 },
 }
 
 impl Workload {
     /// Returns whether the workload has its own clients, short timeouts and dense faults.
     pub fn has_sessions(self) -> bool {
-        matches!(self, Self::Transactions { .. } | Self::Groups)
+        matches!(self, Self::Transactions { .. } | Self::Groups | Self::Tiering { .. })
     }
 
     /// Returns the factor by which timeouts and faults are shorter than those of the mixed workload.

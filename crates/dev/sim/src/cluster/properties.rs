@@ -1,7 +1,7 @@
 //! The node configs that each workload overrides.
 
 use super::layout::Workload;
-use super::topics::{SHARE_STATE_PARTITIONS, STATE_PARTITIONS};
+use super::topics::{SHARE_STATE_PARTITIONS, STATE_PARTITIONS, TIER_METADATA_PARTITIONS};
 
 /// The configs that make a cluster recover as fast as the faults come.
 pub const PROPERTIES: &str = "broker.session.timeout.ms=1000\nbroker.heartbeat.interval.ms=250\n\
@@ -49,14 +49,30 @@ fn of_transactions() -> String {
     )
 }
 
+/// Returns the lines that this workload adds to the properties of the node `id`.
+fn of_tiering(id: i32, skipping_brokers: i32) -> String {
+    // The cache's size also limits the concurrent copies, so it must not depend on the machine.
+    format!(
+        "{PROPERTIES}log.roll.ms={}\nfollower.fetch.last.tiered.offset.enable={}\n\
+         remote.log.storage.system.enable=true\nremote.storage.url=file:///replaced\n\
+         remote.storage.cache.bytes=67108864\nremote.log.manager.task.interval.ms=400\n\
+         rlmm.config.remote.log.metadata.topic.num.partitions={TIER_METADATA_PARTITIONS}\n\
+         log.retention.check.interval.ms=500\nlog.segment.delete.delay.ms=500\n\
+         controller.quorum.fetch.timeout.ms=1000\ntransaction.state.log.num.partitions=1\n",
+        200 + 330 * id,
+        id <= skipping_brokers
+    )
+}
+
 impl Workload {
-    /// Returns the lines that override each node's properties.
-    pub(super) fn properties(self) -> String {
+    /// Returns the lines that override the properties of the node `id`.
+    pub(super) fn properties(self, id: i32) -> String {
         match self {
             Self::Mixed => String::new(),
             Self::Scenario(scenario) => scenario.properties().to_owned(),
             Self::Transactions { .. } => of_transactions(),
             Self::Groups => of_groups(),
+            Self::Tiering { skipping_brokers } => of_tiering(id, skipping_brokers),
         }
     }
 }

@@ -24,6 +24,8 @@ pub struct Run<'a, C> {
     pub shared: Shared<C>,
     /// The session from which all others are forked.
     pub session: Session<C>,
+    /// Inspects the cluster after every step, and reports violations to the journal.
+    pub observe: fn(&World, &mut C),
 }
 
 impl<'a, C: Checker> Run<'a, C> {
@@ -32,7 +34,7 @@ impl<'a, C: Checker> Run<'a, C> {
         let mut client = Client::new(rpc, BROKERS, world.random.number(), world.ledger.clone(), -1);
         client.request_timeout = REQUEST_TIMEOUT;
         let session = Session::new(client);
-        Self { world, shared: session.shared.clone(), session }
+        Self { world, shared: session.shared.clone(), session, observe: |_, _| {} }
     }
 
     /// Injects about one fault per second. Each strikes shortly after the counter that `trigger` reads has changed.
@@ -91,6 +93,7 @@ impl<'a, C: Checker> Run<'a, C> {
     /// Moves the clients' events to the event log, and returns the first violation.
     pub fn check(&mut self) -> Result<(), String> {
         let mut state = self.shared.lock();
+        (self.observe)(self.world, &mut state);
         let journal = state.journal();
         while let Some(line) = journal.event_log.pop_front() {
             self.world.note(line);

@@ -13,3 +13,12 @@ pub const DEAD_LETTER_TOPIC: &str = "dlq.numbers";
 pub const STATE_TOPIC: &str = "__transaction_state";
 pub const STATE_PARTITIONS: i32 = 2;
 pub const COMPACTED_TOPIC: &str = "compacted";
+/// Has `retention.bytes`.
+pub const SIZED_TOPIC: &str = "sized";
+/// Has `retention.ms`.
+pub const TIMED_TOPIC: &str = "timed";
+/// Receives DeleteRecords requests.
+pub const TRIMMED_TOPIC: &str = "trimmed";
+/// Has its tiering switched off and on.
+pub const SWITCHED_TOPIC: &str = "switched";
+pub const TIER_METADATA_PARTITIONS: i32 = 2;

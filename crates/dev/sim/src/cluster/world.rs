@@ -10,6 +10,7 @@ use ottla_model::{NodeId, Offset, Uuid};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::random;
 use ottla_server::node::Node;
+use ottla_store::MemoryStore;
 
 use super::client::{self, Shared, lock};
 use super::host::{Driven, Host};
@@ -51,6 +52,8 @@ pub struct World {
     pub random: Random,
     pub net: Net,
     pub hosts: Vec<Host>,
+    /// The object store of all brokers that tier.
+    pub(super) store: Arc<MemoryStore>,
     pub(super) clients: Driven,
     pub(super) ledger: Shared,
     invariants: Invariants,
@@ -125,6 +128,10 @@ impl World {
             // Dead-letter topics need the newest `share.version`.
             layout.release = None;
         }
+        if let Workload::Tiering { .. } = workload {
+            // The producer uses `transaction.version` 2.
+            layout.release = None;
+        }
         if let Workload::Scenario(_) = workload {
             // The quorum must outlive the brokers, and the scripts expect unsynced records in one directory.
             layout = Layout {
@@ -138,8 +145,9 @@ impl World {
         // Controllers that are paused together with their brokers fence no broker.
         let is_apart = *layout.controllers.start() > BROKERS;
         let last_in_sync = (is_apart && apart.chance(400)).then(|| 1 + apart.below(BROKERS.into()) as i32);
+        let store = MemoryStore::new();
         let hosts: Vec<Host> =
-            layout.hosts().map(|id| Host::format(id, &layout, &net, planted_bug)).collect();
+            layout.hosts().map(|id| Host::format(id, &layout, &net, store.clone(), planted_bug)).collect();
         let ledger = Shared::default();
         // Only the operator changes the voters.
         lock(&ledger).all_vote = workload != Workload::Mixed;
@@ -156,6 +164,7 @@ impl World {
             random,
             net,
             hosts,
+            store,
             clients,
             ledger,
             invariants: Invariants::default(),

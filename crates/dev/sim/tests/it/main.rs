@@ -3,6 +3,7 @@
 mod cluster;
 mod ensemble;
 mod groups;
+mod tiering;
 mod transactions;
 
 use ottla_sim::{Report, run};

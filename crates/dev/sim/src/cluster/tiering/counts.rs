@@ -1,0 +1,62 @@
+//! Counts of what a run has exercised.
+
+use crate::cluster::journal::{self, Counted};
+
+pub type Counts = journal::Counts<Event>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Event {
+    Copy,
+    /// A copy that shares some of its offsets with one that ends elsewhere.
+    OverlappingCopy,
+    /// A copy that was deleted before it had finished.
+    UnfinishedCopy,
+    Deletion,
+    /// A record that a consumer read during the run, and that its broker had only in the tier.
+    TieredRecordRead,
+    /// Such a record of an aborted transaction.
+    TieredRecordAborted,
+    /// A search by timestamp whose result was only in the tier.
+    TieredSearch,
+    /// A follower that continued after the records that its leader no longer had locally.
+    RestartAtLocalStart,
+    /// An empty follower that continued after the whole tier (KIP-1023).
+    RestartAtLastTiered,
+    SizeRetention,
+    TimeRetention,
+    DeleteRecords,
+    SwitchedOff,
+    TopicDeletion,
+    StoreFailure,
+    StoreFailureAfterEffect,
+    StoreOutage,
+    /// An object that a replaced leader wrote after its segment was deleted, and whose writer then exited.
+    LeftBehind,
+    Crash,
+}
+
+impl Counted for Event {
+    fn plural(self) -> &'static str {
+        match self {
+            Self::Copy => "copies",
+            Self::OverlappingCopy => "overlapping",
+            Self::UnfinishedCopy => "unfinished",
+            Self::Deletion => "deleted",
+            Self::TieredRecordRead => "records read from the tier",
+            Self::TieredRecordAborted => "of them aborted",
+            Self::TieredSearch => "searches in the tier",
+            Self::RestartAtLocalStart => "followers restarted at the local start",
+            Self::RestartAtLastTiered => "followers restarted after the tier",
+            Self::SizeRetention => "expiries by size",
+            Self::TimeRetention => "expiries by time",
+            Self::DeleteRecords => "deletions of records",
+            Self::SwitchedOff => "tiers switched off",
+            Self::TopicDeletion => "deleted topics",
+            Self::StoreFailure => "failed calls to the store",
+            Self::StoreFailureAfterEffect => "failed after their effect",
+            Self::StoreOutage => "outages",
+            Self::LeftBehind => "objects left behind by replaced leaders",
+            Self::Crash => "crashes",
+        }
+    }
+}
