@@ -6,6 +6,7 @@
 //!
 //! Every step is safe to repeat, and safe beside a former leader that has not noticed its replacement.
 
+mod backup;
 mod copier;
 mod metadata_topic;
 mod orphans;
@@ -87,6 +88,7 @@ impl Tiering {
         self.shared.tasks.resume();
         self.shared.tasks.spawn(self.clone().watch_store());
         self.shared.tasks.spawn(self.clone().clean_up());
+        backup::start(&self.shared);
         TieringTasks(self.shared.clone())
     }
 
@@ -94,10 +96,23 @@ impl Tiering {
         &self.shared.storage
     }
 
-    /// Returns the state of each tiered replica.
+    /// Returns the state of each tiered replica. One with `remote.log.copy.disable` has no lag.
     pub fn statuses(&self) -> Vec<TierStatus> {
         let replicas: Vec<_> = self.replicas.lock().values().cloned().collect();
-        replicas.iter().filter(|it| it.handle.view().is_tiered()).map(|it| it.status()).collect()
+        let image = self.shared.broker.image();
+        let layers = self.shared.broker.layers_of(&image);
+        let is_read_only = |topic: &str| {
+            let own = image.configs.topic(topic);
+            layers.topic(&own, "remote.log.copy.disable").and_then(|it| it.as_bool()) == Some(true)
+        };
+        let statuses =
+            replicas.iter().filter(|it| it.handle.view().is_tiered()).map(|it| match it.status() {
+                status if status.lag_segments > 0 && is_read_only(&it.handle.name.topic) => {
+                    TierStatus { lag_segments: 0, lag_bytes: 0, ..status }
+                }
+                status => status,
+            });
+        statuses.collect()
     }
 
     /// Returns where a follower of `leader` continues after records that it does not copy. The search runs in the
@@ -175,11 +190,13 @@ impl Tiering {
         }
     }
 
-    /// Deletes the segments of deleted topics, and resumes the deletion of those of topics that are no longer tiered.
+    /// Deletes abandoned copies and the segments of deleted topics, and resumes the deletion of those of topics that
+    /// are no longer tiered.
     async fn clean_up(self: Arc<Self>) {
         let mut orphans = Orphans::default();
         loop {
             let began = Instant::now();
+            copier::delete_abandoned(&self.shared).await;
             for id in orphans.clean_up(&self.shared).await {
                 if !self.replicas.lock().contains_key(&id)
                     && let Ok(handle) = self.shared.partitions.by_id(id.topic_id, id.index)
@@ -213,6 +230,7 @@ impl TieringTasks {
     /// Waits until no task touches a log any more.
     pub async fn stop(self) {
         self.0.tasks.stop().await;
+        backup::mark_stopped(&self.0).await;
     }
 }
 
