@@ -125,8 +125,8 @@ fn every_dynamic_config_without_effect_is_warned_about() {
 #[test]
 fn resources_share_a_warning_and_other_brokers_cause_none() {
     assert_eq!(
-        dynamic_warnings(Topic, &["a", "b", "c"], "plugin.option"),
-        ["topic a and 2 more: the dynamic config plugin.option is not supported and is ignored"]
+        dynamic_warnings(Group, &["a", "b", "c"], "streams.assignor.name"),
+        ["group a and 2 more: the dynamic config streams.assignor.name is not supported and is ignored"]
     );
     assert_eq!(
         dynamic_warnings(Broker, &["", "2"], "plugin.token"),
