@@ -1,7 +1,7 @@
 //! Builds one node of a new cluster from the object store of a lost one: `ottla restore`.
 //!
-//! A [`Source`] selects a backup, checks that its cluster has stopped, and reads its [`Contents`]. A [`Plan`] turns them
-//! into the new cluster's metadata and logs, and [`write_node`] stores one node's share.
+//! A [`Source`] selects a backup, checks that its cluster has stopped, and reads its [`Contents`]. A [`Plan`] turns
+//! them into the new cluster's metadata and logs, and [`write_node`] stores one node's share.
 //!
 //! Invariants:
 //! - The store is only read.

@@ -338,8 +338,8 @@ impl Planner<'_> {
             .replay(&ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into())?)
     }
 
-    /// Returns whether a config is for a broker that no longer exists, or is one such as listeners and key stores, which
-    /// would override the new node's own file.
+    /// Returns whether a config is for a broker that no longer exists, or is one such as listeners and key stores,
+    /// which would override the new node's own file.
     fn describes_former_machine(&self, config: &ConfigRecord) -> bool {
         let exists = config.resource_name.parse().is_ok_and(|id| self.brokers.contains(&NodeId(id)));
         let is_portable =

@@ -308,8 +308,8 @@ impl RemoteLog {
         self.loads.aborted(&found.segment, (&found.tier, &self.local), Need::Now).ready().map(Some)
     }
 
-    /// Returns the batches of `found` that start below `end` and fit into `max_bytes`. The plan has a copy, which counts
-    /// towards the memory of its response and does not keep the block.
+    /// Returns the batches of `found` that start below `end` and fit into `max_bytes`. The plan has a copy, which
+    /// counts towards the memory of its response and does not keep the block.
     fn take<'a>(
         &self,
         found: &'a Found,

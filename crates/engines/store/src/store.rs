@@ -21,7 +21,8 @@ pub type Parts<'a> = dyn Fn(Range<u64>) -> BoxFuture<'static, Result<Bytes, Stri
 /// is durable when its call returns.
 pub trait Store: Debug + Send + Sync {
     /// Returns an object, or exactly the bytes of `range`, which must not be empty.
-    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> BoxFuture<'a, Result<Bytes, StoreError>>;
+    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>)
+    -> BoxFuture<'a, Result<Bytes, StoreError>>;
 
     /// Creates or replaces an object.
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>>;

@@ -5,8 +5,8 @@
 /// Inlining would compile all SIMD variants again in each calling crate, at that crate's optimisation level.
 #[inline(never)]
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    // Without AVX-512, `crc_fast` computes two shift constants on each call. At these sizes that costs it a fifth more time
-    // than the tables of `crc32c`.
+    // Without AVX-512, `crc_fast` computes two shift constants on each call. At these sizes that costs it a fifth more
+    // time than the tables of `crc32c`.
     #[cfg(target_arch = "x86_64")]
     if (768..=4096).contains(&bytes.len()) && !is_x86_feature_detected!("avx512vl") {
         return crc32c::crc32c(bytes);

@@ -82,8 +82,8 @@ impl PartitionHandle {
         }
     }
 
-    /// As [`Self::find_timestamp`], from the log start offset on, also in the tier. It waits for as long as the store is
-    /// unavailable.
+    /// As [`Self::find_timestamp`], from the log start offset on, also in the tier. It waits for as long as the store
+    /// is unavailable.
     pub async fn find_timestamp_with_tier(
         &self,
         timestamp: Millis,

@@ -1,7 +1,8 @@
 //! Reports the tiered topics that have replicas on this broker, if it is not configured for tiered storage.
 //!
 //! Tiering is a topic config, so the controller can place such a replica here whatever this broker's own
-//! configs are. The replica keeps its log start offset, and serves its local records. Each problem is logged once per topic.
+//! configs are. The replica keeps its log start offset, and serves its local records. Each problem is logged once per
+//! topic.
 
 use std::collections::HashSet;
 

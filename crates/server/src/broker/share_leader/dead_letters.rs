@@ -123,8 +123,8 @@ impl DeadLetterWriter {
         Ok(count)
     }
 
-    /// Checks that the group may use `topic`, and returns the partition for `source` and its `max.message.bytes`. Returns
-    /// `None` if the topic must be created.
+    /// Checks that the group may use `topic`, and returns the partition for `source` and its `max.message.bytes`.
+    /// Returns `None` if the topic must be created.
     fn destination(
         &self,
         image: &MetadataImage,

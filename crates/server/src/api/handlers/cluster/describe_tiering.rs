@@ -1,7 +1,7 @@
 //! DescribeTiering (20002, private): version 0. Reports the state of the object store and of each tiered replica.
 //!
-//! A topic that is unknown, not tiered or not to be described by the sender is omitted. The store's state needs DESCRIBE
-//! on the cluster, and so does the cause of a replica's problem, which may quote the store.
+//! A topic that is unknown, not tiered or not to be described by the sender is omitted. The store's state needs
+//! DESCRIBE on the cluster, and so does the cause of a replica's problem, which may quote the store.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
