@@ -189,7 +189,7 @@ fn wrong_key_is_reported_with_its_cause_and_appears_in_no_output() {
         dev.log(),
     ];
     for output in &outputs {
-        assert!(output.contains("status 403, InvalidAccessKeyId"), "{output}");
+        assert!(output.contains("status 403 Forbidden, InvalidAccessKeyId"), "{output}");
     }
     let metrics = dev.get("/metrics");
     assert!(metrics.contains("\nottla_tier_store_available 0\n"), "{metrics}");

@@ -9,7 +9,8 @@
 //! pace, and the seed selects the brokers with `follower.fetch.last.tiered.offset.enable`.
 //!
 //! Not simulated: unclean elections, log directory moves, `remote.log.copy.disable`, share groups, damaged objects,
-//! segments of more than one block, a full cache, and calls to the store that take effect after their broker has crashed.
+//! segments of more than one block, a full cache, and calls to the store that take effect after their broker has
+//! crashed.
 
 mod audit;
 mod consumer;
