@@ -32,8 +32,9 @@ broker.heartbeat.interval.ms=500
 replica.lag.time.max.ms=4000
 min.insync.replicas=2
 offsets.topic.num.partitions=3";
+/// A segment has room for the producer's whole queue, which becomes one batch after a failover.
 const TOPIC: [(&str, &str); 3] =
-    [("remote.storage.enable", "true"), ("local.retention.bytes", "1"), ("internal.segment.bytes", "20000")];
+    [("remote.storage.enable", "true"), ("local.retention.bytes", "1"), ("internal.segment.bytes", "50000")];
 
 fn three_nodes_on_s3() -> Result<()> {
     let mut server = ObjectStore::start(Api::S3)?;
