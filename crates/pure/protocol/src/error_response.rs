@@ -28,13 +28,23 @@ pub fn has_error_field(key: ApiKey) -> bool {
 ///
 /// Returns `None` if this version of the response has no top-level error code.
 pub fn top_level_error(
-    key: impl Into<RequestKey>,
+    key: ApiKey,
     version: i16,
     correlation_id: i32,
     code: ErrorCode,
     message: &str,
 ) -> Option<Bytes> {
-    let key: RequestKey = key.into();
+    top_level_error_of(key.into(), version, correlation_id, code, message)
+}
+
+/// As [`top_level_error`], also for a private API.
+pub fn top_level_error_of(
+    key: RequestKey,
+    version: i16,
+    correlation_id: i32,
+    code: ErrorCode,
+    message: &str,
+) -> Option<Bytes> {
     let (builder, schema) = (ErrorBuilder { version, code }, key.response_schema().body);
     builder.present(schema).find(|field| is_error(field))?;
     let mut fields = builder.of_struct(schema, &Tree::Null).fields().to_vec();

@@ -9,7 +9,7 @@ use ottla_protocol::api::alter_partition_reassignments::{
 use ottla_protocol::api::alter_user_scram_credentials::AlterUserScramCredentialsRequest;
 use ottla_protocol::api::describe_log_dirs::DescribeLogDirsResponse;
 use ottla_protocol::api::elect_leaders::ElectLeadersRequest;
-use ottla_protocol::error_response::{RequestTree, top_level_error};
+use ottla_protocol::error_response::{RequestTree, top_level_error_of};
 use ottla_protocol::{ApiKey, Decoder, Message, Str};
 
 use super::access::denial_message;
@@ -54,7 +54,7 @@ pub fn respond(
             stages::respond(context, decisions::elect_leaders::failed(topics, version, failure).into_reply())
         }
         kafka => {
-            let response = match (top_level_error(key, version, correlation_id, error, &message), kafka) {
+            let response = match (top_level_error_of(key, version, correlation_id, error, &message), kafka) {
                 (None, Some(key)) => {
                     RequestTree::decode(key, version, body.rest())?.error_response(correlation_id, error)
                 }

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_model::{ErrorCode, Millis};
-use ottla_protocol::error_response::top_level_error;
+use ottla_protocol::error_response::top_level_error_of;
 use ottla_protocol::{ApiKey, DecodeErrorKind, Decoder, RequestHeader, RequestKey};
 use ottla_runtime::clock;
 use parking_lot::Mutex;
@@ -75,7 +75,7 @@ pub fn reject(context: &RequestContext, over: OverLimit) -> Result<EncodedRespon
     let (key, version, code) = (context.api_key, context.api_version, ErrorCode::InvalidRequest);
     warn_of(context, &over);
     // Clients would read a Metadata response without brokers as the state of the cluster.
-    let response = top_level_error(key, version, context.correlation_id, code, &over.to_string())
+    let response = top_level_error_of(key, version, context.correlation_id, code, &over.to_string())
         .filter(|_| key != ApiKey::Metadata);
     response.map(EncodedResponse::from_bytes).ok_or(over.into())
 }
