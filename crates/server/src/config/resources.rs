@@ -162,8 +162,10 @@ mod tests {
         for mib in [64, 100, 256, 512, 1024, 2048, 16_384, 1 << 20] {
             let b = resources(&[&format!("memory.limit.bytes={}", mib * MIB)]).budgets();
             let requests = b.frames + b.decoded + b.responses + 2 * b.fetch_sessions;
-            let total = requests + b.receive_buffers + b.tail_cache + b.cleaner + b.remote_cache;
-            assert!(total < mib * MIB * 7 / 10, "{mib} MiB: {b:?}");
+            let total = requests + b.receive_buffers + b.tail_cache + b.cleaner;
+            assert!(total < mib * MIB * 2 / 3, "{mib} MiB: {b:?}");
+            // Only a broker with tiered storage has this cache.
+            assert!(total + b.remote_cache < mib * MIB * 7 / 10, "{mib} MiB: {b:?}");
         }
     }
 
