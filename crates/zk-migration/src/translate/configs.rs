@@ -44,7 +44,7 @@ impl Translator<'_> {
                 Some(Ok(_))
                     if name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") =>
                 {
-                    self.block(path, "the topic uses tiered storage, which is not supported");
+                    self.block(path, "the migration does not support tiered storage");
                 }
                 Some(Ok(_)) => self.add(path, record(ConfigResourceType::Topic, topic, &name, &value)),
             }
