@@ -157,7 +157,7 @@ fn defaults(cloud: Cloud, options: &BTreeMap<String, String>) -> Vec<(&'static s
     let is_http = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
     let mut defaults = cloud.defaults().to_vec();
     defaults.push(("allow_http", if is_http { "true" } else { "false" }));
-    // The client cannot be built on a system without CA certificates, unless it is told that it needs none.
+    // Loading the CA certificates fails on a system without any. Plain HTTP with static keys does not need them.
     let keys =
         ["aws_access_key_id", "azure_storage_account_key", "azure_storage_sas_key", "google_bearer_token"];
     if is_http && keys.iter().any(|key| options.contains_key(*key)) && !options.contains_key("proxy_url") {
