@@ -14,7 +14,7 @@ const ONLY: &[(&str, &str)] = &[
     ("commit-log", "model record"),
     ("quorum", "model protocol record raft commit-log"),
     // The console reaches a cluster only through the client.
-    ("console", "model client admin auth login"),
+    ("console", "model client admin auth login http schemas balancer"),
 ];
 
 /// Crates, and the crates that they must not pull in, not even through others.

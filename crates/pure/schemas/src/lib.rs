@@ -1,0 +1,1 @@
+//! Avro, Protobuf and JSON Schema: their compatibility, their records, and the state of a schema registry.
