@@ -1,1 +1,27 @@
-//! Avro, Protobuf and JSON Schema: their compatibility, their records, and the state of a schema registry.
+//! Avro, Protobuf and JSON Schema, and the state of a schema registry.
+//!
+//! | module | job |
+//! |---|---|
+//! | `format`, `limits` | the terms, errors and limits that the three formats share |
+//! | `avro`, `protobuf`, `json` | one format each: parsing, printing, compatibility, and its payloads |
+//! | `frame` | the schema id in front of a payload, or in a header |
+//! | `schema` | a parsed schema of any format |
+//! | [`store`] | the registry's topic: records in, and a request to its records and its response |
+//!
+//! Schemas and payloads come from the network. Neither causes a panic, unbounded recursion or unbounded work, and no
+//! schema makes this crate read a file or a URL.
+
+#![warn(missing_docs)]
+
+mod avro;
+mod format;
+mod frame;
+mod json;
+pub mod limits;
+mod protobuf;
+mod schema;
+pub mod store;
+
+pub use format::{Format, Import, Incompatibility, Origin, PayloadError, Policy, SchemaError};
+pub use frame::{Framed, Guid, Part, SchemaKey};
+pub use schema::Schema;

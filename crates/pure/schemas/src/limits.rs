@@ -1,0 +1,45 @@
+//! The limits on schemas and payloads. `docs/limits.md` lists them.
+
+/// The deepest nesting of a schema's text: objects and arrays in JSON, or braces in a `.proto` file.
+pub const SCHEMA_DEPTH_MAX: usize = 100;
+/// The deepest nesting of a payload.
+pub const PAYLOAD_DEPTH_MAX: usize = 100;
+/// The most values that a payload is decoded to. Each takes about 100 bytes of memory.
+pub const DECODED_VALUES_MAX: usize = 1 << 20;
+/// The longest chain of references.
+pub const REFERENCE_DEPTH_MAX: usize = 32;
+/// The most schemas that one schema references, directly or through others.
+pub const REFERENCES_MAX: usize = 256;
+/// The most bytes of the schemas that one schema references, directly or through others.
+pub const REFERENCED_BYTES_MAX: usize = 8 << 20;
+/// The most bytes of a subject.
+pub const SUBJECT_BYTES_MAX: usize = 1024;
+/// The most incompatibilities that one comparison reports.
+pub const INCOMPATIBILITIES_MAX: usize = 20;
+/// The work that the comparisons of one request may do. A step is about 20 ns, so this is about two seconds.
+pub const COMPARISON_STEPS_MAX: u64 = 100_000_000;
+
+/// The work that is left to the comparisons of a request. Counting steps bounds their time without a clock.
+#[derive(Debug)]
+pub struct Budget {
+    steps: u64,
+}
+
+/// A comparison needs more work than [`COMPARISON_STEPS_MAX`], or deeper recursion than its format allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the schemas are too large or too complex to compare within the limit of about two seconds")]
+pub struct OverBudget;
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self { steps: COMPARISON_STEPS_MAX }
+    }
+}
+
+impl Budget {
+    /// Charges work before it is done.
+    pub fn spend(&mut self, steps: u64) -> Result<(), OverBudget> {
+        self.steps = self.steps.checked_sub(steps).ok_or(OverBudget)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,154 @@
+//! A parsed schema of any format.
+
+use serde_json::Value;
+
+use crate::avro::AvroSchema;
+use crate::format::{
+    Format, Import, Incompatibility, Origin, PayloadError, Policy, SchemaError, without_bom,
+};
+use crate::frame::{self, Framed};
+use crate::json::JsonSchema;
+use crate::limits::{Budget, OverBudget};
+use crate::protobuf::ProtobufSchema;
+
+/// A parsed schema, together with the schemas that it references.
+#[derive(Debug)]
+pub struct Schema(Parsed);
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(Box<AvroSchema>),
+    Protobuf(Box<ProtobufSchema>),
+    Json(Box<JsonSchema>),
+}
+
+/// Evaluates one expression for the schema of whichever format.
+macro_rules! any_format {
+    ($schema:expr, $it:ident => $body:expr) => {
+        match &$schema.0 {
+            Parsed::Avro($it) => $body,
+            Parsed::Protobuf($it) => $body,
+            Parsed::Json($it) => $body,
+        }
+    };
+}
+
+impl Schema {
+    /// Parses a schema. Protobuf may be `.proto` text, or a `FileDescriptorProto` in base64.
+    pub fn parse(
+        format: Format,
+        text: &str,
+        imports: &[Import<'_>],
+        origin: Origin,
+    ) -> Result<Self, SchemaError> {
+        let text = without_bom(text);
+        Ok(Self(match format {
+            Format::Avro => Parsed::Avro(AvroSchema::parse(text, imports, origin)?.into()),
+            Format::Protobuf => Parsed::Protobuf(ProtobufSchema::parse(text, imports, origin)?.into()),
+            Format::Json => Parsed::Json(JsonSchema::parse(text, imports, origin)?.into()),
+        }))
+    }
+
+    /// Returns a digest that is much cheaper than parsing, and needs no imports. Schemas with the same
+    /// [`Self::identity`] have the same sketch, as has their normalized text. Most others do not.
+    pub(crate) fn sketch(format: Format, text: &str) -> String {
+        let text = without_bom(text);
+        match format {
+            Format::Avro => AvroSchema::sketch(text),
+            Format::Protobuf => ProtobufSchema::sketch(text),
+            Format::Json => JsonSchema::sketch(text),
+        }
+    }
+
+    /// Returns the format.
+    pub fn format(&self) -> Format {
+        match self.0 {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Protobuf(_) => Format::Protobuf,
+            Parsed::Json(_) => Format::Json,
+        }
+    }
+
+    /// Prints the schema as a registry stores it. The result parses to the same identity.
+    pub fn text(&self) -> String {
+        any_format!(self, it => it.text())
+    }
+
+    /// Prints the schema with everything sorted whose order has no meaning.
+    pub fn normalized(&self) -> String {
+        any_format!(self, it => it.normalized())
+    }
+
+    /// Returns a text that is equal for two schemas exactly if they are the same schema, whoever has printed them.
+    pub fn identity(&self) -> String {
+        any_format!(self, it => it.identity())
+    }
+
+    /// Prints the schema for a value of the `format` parameter: `serialized` for Protobuf, or `resolved` for Avro.
+    /// Returns `None` for any other.
+    pub fn formatted(&self, name: &str) -> Option<String> {
+        match (&self.0, name) {
+            (Parsed::Protobuf(it), "serialized") => Some(it.serialized()),
+            (Parsed::Avro(it), "resolved") => Some(it.resolved()),
+            _ => None,
+        }
+    }
+
+    /// Returns the reasons why this schema cannot read what `writer` has written. It can if there are none.
+    pub fn check_reads(
+        &self,
+        writer: &Self,
+        policy: Policy,
+        budget: &mut Budget,
+    ) -> Result<Vec<Incompatibility>, OverBudget> {
+        match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.check_reads(writer, budget),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.check_reads(writer, budget),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.check_reads(writer, policy, budget),
+            _ => Ok(vec![Incompatibility {
+                rule: "SCHEMA_TYPE_CHANGED",
+                path: "the root".to_owned(),
+                description: format!("the reader is {} and the writer {}", self.format(), writer.format()),
+            }]),
+        }
+    }
+
+    /// Returns the name that the record name strategies use: the full name of the Avro type or of the record's Protobuf
+    /// message, or the `title` of a JSON schema.
+    pub fn record_name(&self, record: &Framed<'_>) -> Result<&str, PayloadError> {
+        let name = match &self.0 {
+            Parsed::Avro(it) => it.record_name(),
+            Parsed::Protobuf(it) => Some(record.with_message(|path, _| it.message_name(path))?),
+            Parsed::Json(it) => it.record_name(),
+        };
+        name.ok_or_else(|| PayloadError("the schema has no record name".to_owned()))
+    }
+
+    /// Checks that a record's payload is one complete value of this schema.
+    pub fn validate(&self, record: &Framed<'_>) -> Result<(), PayloadError> {
+        match &self.0 {
+            Parsed::Avro(it) => it.validate(record.payload()),
+            Parsed::Protobuf(it) => record.with_message(|path, payload| it.validate(path, payload)),
+            Parsed::Json(it) => it.validate(record.payload()),
+        }
+    }
+
+    /// Decodes a record's payload to JSON.
+    pub fn decode(&self, record: &Framed<'_>) -> Result<Value, PayloadError> {
+        match &self.0 {
+            Parsed::Avro(it) => it.decode(record.payload()),
+            Parsed::Protobuf(it) => record.with_message(|path, payload| it.decode(path, payload)),
+            Parsed::Json(it) => it.decode(record.payload()),
+        }
+    }
+
+    /// Returns the key or value for `value`, with the schema id `id` in front. Protobuf uses its first message.
+    pub fn encode(&self, id: i32, value: &Value) -> Result<Vec<u8>, PayloadError> {
+        let mut bytes = frame::prefix(id);
+        if self.format() == Format::Protobuf {
+            bytes.push(0);
+        }
+        any_format!(self, it => it.encode(value, &mut bytes))?;
+        Ok(bytes)
+    }
+}
