@@ -20,7 +20,10 @@ pub use ottla_login::{OAuthToken, TokenProvider};
 use security::Tokens;
 pub(crate) use table::NOT_FOR_SHARE_GROUPS;
 use table::OF_ONE_PROTOCOL;
-pub use table::{COMMON, CONSUMER, Kind, PRODUCER, REFUSED, SETTINGS, Setting, is_secret, refusal, setting};
+pub use table::{
+    COMMON, CONSUMER, Kind, PRODUCER, REFUSED, SETTINGS, Setting, is_for_registry, is_secret, refusal,
+    setting,
+};
 
 /// An error in a client's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -61,7 +61,11 @@ fn every_apache_client_config_is_supported_or_rejected_with_a_reason() {
         let is_read =
             [ottla_tls::LIBRDKAFKA_CONFIGS, ottla_login::CLIENT_CONFIGS].concat().contains(&ours.name);
         let is_librdkafkas = is_read && !known;
-        assert!(known != (OWN.contains(&ours.name) || is_librdkafkas), "{}", ours.name);
+        assert!(
+            known != (OWN.contains(&ours.name) || is_librdkafkas || is_for_registry(ours.name)),
+            "{}",
+            ours.name
+        );
     }
     for (_, name, _) in DIFFERENT {
         assert!(setting(name).is_some(), "{name} is no setting any more");

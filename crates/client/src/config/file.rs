@@ -6,7 +6,9 @@ use std::path::Path;
 use ottla_model::{properties, text};
 use ottla_providers::{Providers, is_provider_config};
 
-use super::{COMMON, CONSUMER, ClientConfig, ConfigError, PRODUCER, Setting, is_secret, setting};
+use super::{
+    COMMON, CONSUMER, ClientConfig, ConfigError, PRODUCER, Setting, is_for_registry, is_secret, setting,
+};
 
 /// An unsupported config that determines where a producer writes, so that it cannot be ignored.
 const REQUIRED_BY_PRODUCERS: &str = "partitioner.class";
@@ -45,7 +47,8 @@ impl ClientConfig {
     /// `clients` holds [`PRODUCER`], [`CONSUMER`], both, or neither for an admin client. The configs of other clients
     /// are skipped. Unknown and unsupported configs are skipped with a warning. References to `config.providers` are
     /// resolved in the rest. A later pair overrides an earlier one with the same name. With `PLAINTEXT`, an `ssl.*` or
-    /// `sasl.*` config that has an error is skipped with a warning too, as is a config of the other `group.protocol`.
+    /// `sasl.*` config that has an error is skipped with a warning too, as is a config of the other `group.protocol`,
+    /// and one for the schema registry that cannot be resolved.
     ///
     /// # Errors
     /// - [`ConfigError::Invalid`] for an invalid value.
@@ -89,6 +92,8 @@ impl ClientConfig {
                 Err(_) if is_plaintext && (name.starts_with("ssl.") || name.starts_with("sasl.")) => {
                     ignored.push(name.clone());
                 }
+                // An application's reference to the registry's password must not stop a client that needs no registry.
+                Err(error) if is_for_registry(name) => warnings.push(format!("ignoring {error}")),
                 result => result?,
             }
         }
@@ -149,11 +154,11 @@ mod tests {
 
     #[test]
     fn configs_without_effect_do_not_fail() {
-        let text = "sasl.jaas.config=${env:NOT_SET}\nschema.registry.url=x\ngroup.id=${env:NOT_SET}\nacks=2\n\
+        let text = "sasl.jaas.config=${env:NOT_SET}\nspecific.avro.reader=x\ngroup.id=${env:NOT_SET}\nacks=2\n\
                     transactional.id=t\nenable.metrics.push=true\nretries=x\nretries=1";
         let (config, warnings) = load(text, &[]).unwrap();
         assert_eq!(Ok(config), ClientConfig::from_pairs([("retries", "1")]));
-        let names = "sasl.jaas.config, schema.registry.url";
+        let names = "sasl.jaas.config, specific.avro.reader";
         assert_eq!(warnings, [format!("ignoring unknown or unsupported configs: {names}")]);
     }
 
@@ -174,9 +179,18 @@ mod tests {
 
     #[test]
     fn lines_of_a_key_without_continuations_do_not_reach_the_warning() {
-        let text = "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nMIGHAgEA\nAwEHBG0w\nschema.registry.url=x";
+        let text = "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nMIGHAgEA\nAwEHBG0w\nspecific.avro.reader=x";
         let (_, warnings) = load(text, &[]).unwrap();
-        assert_eq!(warnings, ["ignoring unknown or unsupported configs: [hidden], schema.registry.url"]);
+        assert_eq!(warnings, ["ignoring unknown or unsupported configs: [hidden], specific.avro.reader"]);
+    }
+
+    #[test]
+    fn registry_configs_are_kept_and_hidden_and_do_not_fail() {
+        let text = "schema.registry.url=http://u:hunter2@r:1\nbasic.auth.user.info=${env:NOT_SET}";
+        let (config, warnings) = load(text, &[]).unwrap();
+        assert_eq!(config.list("schema.registry.url"), ["http://u:hunter2@r:1"]);
+        assert!(!format!("{config:?}").contains("hunter2"));
+        assert_eq!(warnings, ["ignoring basic.auth.user.info: environment variable NOT_SET is not set"]);
     }
 
     #[test]

@@ -166,6 +166,31 @@ pub const COMMON: &[Setting] = &[
     row("enable.sasl.oauthbearer.unsecure.jwt", Bool, "false", "whether to create unsecured tokens from sasl.oauthbearer.config"),
     row("https.ca.location", Text, "", "a PEM file with the trusted certificates for the token endpoint"),
     row("https.ca.pem", Text, "", "those certificates as PEM text"),
+
+    // The schema registry, by Confluent's names. The `ottla` commands and the console use them; this client does not.
+    row("schema.registry.url", List, "", "the URLs of a schema registry, which are tried in turn; each may contain user:password@"),
+    row("basic.auth.credentials.source", Text, "", "where the registry's user and password come from: URL, USER_INFO or SASL_INHERIT; unset: the first two"),
+    row("basic.auth.user.info", Text, "", "user:password for the registry"),
+    row("bearer.auth.credentials.source", Text, "", "STATIC_TOKEN, if it is set"),
+    row("bearer.auth.token", Text, "", "the bearer token for the registry"),
+    row("schema.registry.basic.auth.credentials.source", Text, "", "the same as basic.auth.credentials.source"),
+    row("schema.registry.basic.auth.user.info", Text, "", "the same as basic.auth.user.info"),
+    row("schema.registry.bearer.auth.credentials.source", Text, "", "the same as bearer.auth.credentials.source"),
+    row("schema.registry.bearer.auth.token", Text, "", "the same as bearer.auth.token"),
+    row("schema.registry.ssl.truststore.location", Text, "", "the file with the certificates that are trusted for the registry; without a trust store, the client's"),
+    row("schema.registry.ssl.truststore.password", Text, "", "the password of that file"),
+    row("schema.registry.ssl.truststore.type", Text, "JKS", "JKS, PKCS12 or PEM"),
+    row("schema.registry.ssl.truststore.certificates", Text, "", "those certificates as PEM text"),
+    row("schema.registry.ssl.ca.location", Text, "", "a PEM file with those certificates"),
+    row("schema.registry.ssl.keystore.location", Text, "", "the file with the key and certificate chain for a registry that requires mutual TLS"),
+    row("schema.registry.ssl.keystore.password", Text, "", "the password of that file"),
+    row("schema.registry.ssl.keystore.type", Text, "JKS", "JKS, PKCS12 or PEM"),
+    row("schema.registry.ssl.keystore.key", Text, "", "that key as PEM text"),
+    row("schema.registry.ssl.keystore.certificate.chain", Text, "", "that certificate chain as PEM text"),
+    row("schema.registry.ssl.certificate.location", Text, "", "a PEM file with that certificate chain"),
+    row("schema.registry.ssl.key.location", Text, "", "a PEM file with that key"),
+    row("schema.registry.ssl.key.password", Text, "", "the password of that key"),
+    row("schema.registry.ssl.endpoint.identification.algorithm", Text, "https", "https: the registry's certificate must name its host; empty or none: no such check"),
 ];
 
 /// The configs of a producer, in addition to [`COMMON`].
@@ -259,7 +284,16 @@ pub fn is_secret(name: &str) -> bool {
         "ssl.truststore.certificates",
         "ssl.truststore.password",
     ];
-    TLS.contains(&name) || ottla_login::SECRET_CONFIGS.contains(&name)
+    const REGISTRY: &[&str] = &["url", "basic.auth.user.info", "bearer.auth.token"];
+    let bare = name.strip_prefix("schema.registry.").unwrap_or(name);
+    TLS.contains(&bare)
+        || (is_for_registry(name) && REGISTRY.contains(&bare))
+        || ottla_login::SECRET_CONFIGS.contains(&name)
+}
+
+/// Returns whether a config is for the schema registry, and so has no effect on the connections to brokers.
+pub fn is_for_registry(name: &str) -> bool {
+    ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// The configs of Apache Kafka's clients that this client rejects because they would have no effect, each with the
