@@ -6,6 +6,7 @@
 //! records are scanned in place, or in a reusable per-thread buffer if they are compressed.
 
 mod recompress;
+mod schemas;
 mod screen;
 mod stream;
 mod walk;
@@ -23,6 +24,8 @@ use crate::error::BatchError;
 use crate::header::{
     BatchHeader, CRC_START, HEADER_BYTES, LOG_OVERHEAD_BYTES, MIN_ENTRY_BYTES, TimestampType,
 };
+use schemas::Unchecked;
+pub use schemas::{SchemaCheck, SchemaFailure, SchemaRules, SubjectStrategy};
 use walk::Walk;
 
 /// The topic configs that a produced batch is validated against.
@@ -44,6 +47,8 @@ pub struct ProduceRules {
     pub max_decompressed_record_bytes: usize,
     /// Of all records of a compressed batch. Ottla's own bound on the work that a compression bomb causes.
     pub max_decompressed_batch_bytes: u64,
+    /// Set if the topic validates schemas. A client's batch must then pass [`produce_batch_checked`].
+    pub schemas: Option<SchemaRules>,
 }
 
 impl Default for ProduceRules {
@@ -58,6 +63,7 @@ impl Default for ProduceRules {
             compression: None,
             max_decompressed_record_bytes: 2_147_483_639,
             max_decompressed_batch_bytes: Batch::MAX_DECOMPRESSED_BYTES as u64,
+            schemas: None,
         }
     }
 }
@@ -188,6 +194,18 @@ pub fn produce_batch_with(
     now: Millis,
     run_long: impl FnOnce(&mut dyn FnMut()),
 ) -> Result<ValidBatch, InvalidBatch> {
+    produce_batch_checked(batch, rules, partition, now, run_long, &mut Unchecked)
+}
+
+/// Like [`produce_batch_with`], and `schemas` checks each record in the same pass.
+pub fn produce_batch_checked<C: SchemaCheck>(
+    batch: Batch,
+    rules: &ProduceRules,
+    partition: &TopicPartition,
+    now: Millis,
+    run_long: impl FnOnce(&mut dyn FnMut()),
+    schemas: &mut C,
+) -> Result<ValidBatch, InvalidBatch> {
     let header = &batch.header;
     check_header(&batch, rules)?;
     // Verify the checksum first: an invalid codec is most likely a corrupt byte, and a producer retries on corruption.
@@ -200,17 +218,18 @@ pub fn produce_batch_with(
 
     let payload = &batch.bytes[HEADER_BYTES..];
     if codec == Codec::None {
-        walk.slice(payload)?;
+        walk.slice(payload, schemas)?;
         if recompress {
             walk.verdict(partition)?;
             return recompress::rebuild(header, payload, target, rules, now);
         }
     } else {
-        let whole_bytes_max = recompress.then(|| recompress_bytes_max(rules));
-        let rebuilt = with_decompressed(codec, payload, whole_bytes_max, run_long, |data| {
+        let quick_bytes_max = if recompress { QUICK_RECOMPRESS_MAX_BYTES } else { SCRATCH_MAX_BYTES };
+        let limits = (quick_bytes_max, (recompress || C::IS_ACTIVE).then(|| whole_bytes_max(rules)));
+        let rebuilt = with_decompressed(codec, payload, limits, run_long, |data| {
             match data {
                 Decompressed::Whole(data) => {
-                    walk.slice(data)?;
+                    walk.slice(data, schemas)?;
                     if recompress {
                         walk.verdict(partition)?;
                         return recompress::rebuild(header, data, target, rules, now).map(Some);
@@ -280,9 +299,9 @@ const SCRATCH_MAX_BYTES: usize = 16 << 20;
 /// The largest decompressed batch whose recompression does not count as long work.
 const QUICK_RECOMPRESS_MAX_BYTES: usize = 2 << 20;
 
-/// Returns the largest decompressed batch that is recompressed. It is held in memory twice, and the result must fit
-/// into `max.message.bytes`.
-fn recompress_bytes_max(rules: &ProduceRules) -> usize {
+/// Returns the largest decompressed batch that is recompressed or checked against schemas. To recompress it, it is held
+/// in memory twice, and the result must fit into `max.message.bytes`.
+fn whole_bytes_max(rules: &ProduceRules) -> usize {
     rules.max_message_bytes.saturating_mul(32).clamp(32 << 20, 256 << 20)
 }
 
@@ -291,15 +310,15 @@ thread_local! {
 }
 
 /// Calls `then` with the decompressed records. With `whole_bytes_max` it gets all of them at once, up to that size.
+/// More than `quick_bytes_max` are long work.
 fn with_decompressed<T>(
     codec: Codec,
     input: &[u8],
-    whole_bytes_max: Option<usize>,
+    (quick_bytes_max, whole_bytes_max): (usize, Option<usize>),
     run_long: impl FnOnce(&mut dyn FnMut()),
     mut then: impl FnMut(Decompressed<'_>) -> Result<T, InvalidBatch>,
 ) -> Result<T, InvalidBatch> {
     SCRATCH.with_borrow_mut(|buffer| {
-        let quick_bytes_max = whole_bytes_max.map_or(SCRATCH_MAX_BYTES, |_| QUICK_RECOMPRESS_MAX_BYTES);
         let outcome = match compression::decompress_into(codec, input, buffer, quick_bytes_max) {
             Ok(len) => then(Decompressed::Whole(&buffer[..len])),
             Err(error @ BatchError::TooLarge { .. }) => {

@@ -1,5 +1,7 @@
 //! A quick pass over the records of a batch, which accepts the usual ones and identifies no defect.
 
+use super::schemas::SchemaCheck;
+use crate::record::Headers;
 use crate::varint;
 
 /// The properties of a batch whose records are well formed and have the offset deltas 0, 1, 2, …
@@ -10,9 +12,9 @@ pub(super) struct Summary {
     pub has_null_key: bool,
 }
 
-/// Returns the summary of `data` if it consists of exactly `count` such records. It also returns `None` for a valid
-/// batch with a record of 1 MiB or with a million records.
-pub(super) fn screen(mut data: &[u8], count: i32) -> Option<Summary> {
+/// Returns the summary of `data` if it consists of exactly `count` such records, and `schemas` accepts them. It also
+/// returns `None` for a valid batch with a record of 1 MiB or with a million records.
+pub(super) fn screen(mut data: &[u8], count: i32, schemas: &mut impl SchemaCheck) -> Option<Summary> {
     let (mut timestamp_delta_min, mut timestamp_delta_max, mut has_null_key) = (i64::MAX, i64::MIN, false);
     for index in 0..usize::try_from(count).ok()? {
         let [_attributes, ref fields @ ..] = *nullable_bytes(&mut data)?? else { return None };
@@ -30,11 +32,11 @@ pub(super) fn screen(mut data: &[u8], count: i32) -> Option<Summary> {
         if zigzag(&mut fields)? != 2 * index {
             return None;
         }
-        has_null_key |= nullable_bytes(&mut fields)?.is_none();
-        nullable_bytes(&mut fields)?;
-        if !matches!(fields, [0]) {
-            check_headers(fields)?;
-        }
+        let key = nullable_bytes(&mut fields)?;
+        has_null_key |= key.is_none();
+        let value = nullable_bytes(&mut fields)?;
+        let headers = if matches!(fields, [0]) { Headers::default() } else { checked_headers(fields)? };
+        schemas.check(key, value, headers).ok()?;
     }
     data.is_empty().then_some(Summary { timestamp_delta_min, timestamp_delta_max, has_null_key })
 }
@@ -72,12 +74,14 @@ fn long_delta(fields: &[u8]) -> Option<(i64, &[u8])> {
 }
 
 #[inline(never)]
-fn check_headers(mut headers: &[u8]) -> Option<()> {
-    for _ in 0..zigzag(&mut headers).filter(|raw| raw & 1 == 0)? / 2 {
+fn checked_headers(mut headers: &[u8]) -> Option<Headers<&[u8]>> {
+    let count = zigzag(&mut headers).filter(|raw| raw & 1 == 0)? / 2;
+    let bytes = headers;
+    for _ in 0..count {
         nullable_bytes(&mut headers)??;
         nullable_bytes(&mut headers)?;
     }
-    headers.is_empty().then_some(())
+    headers.is_empty().then_some(Headers { count: count as i32, bytes })
 }
 
 #[cfg(test)]
@@ -90,6 +94,11 @@ mod tests {
     use super::*;
     use crate::encode::write_header;
     use crate::record::RecordView;
+    use crate::validate::schemas::Unchecked;
+
+    fn screen(data: &[u8], count: i32) -> Option<Summary> {
+        super::screen(data, count, &mut Unchecked)
+    }
 
     /// Computes the summary with the general decoder.
     fn decode(data: &[u8], count: i32) -> Option<Summary> {

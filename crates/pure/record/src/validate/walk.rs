@@ -2,6 +2,7 @@
 
 use ottla_model::{ErrorCode, Millis, TopicPartition};
 
+use super::schemas::{SchemaCheck, SchemaFailure};
 use super::screen::screen;
 use super::{InvalidBatch, ProduceRules, RecordError};
 use crate::error::BatchError;
@@ -53,6 +54,7 @@ enum BlameKind {
     NoKey,
     OutOfRange { timestamp: i64, offset: i32 },
     LogAppendTime { timestamp: i64, offset: i32, key_len: usize, value_len: usize },
+    Schema { part: &'static str, cause: String },
 }
 
 impl Walk {
@@ -80,8 +82,8 @@ impl Walk {
     }
 
     /// Walks all records of a batch that is there as a whole.
-    pub fn slice(&mut self, data: &[u8]) -> Result<(), BatchError> {
-        if let Some(max_timestamp) = self.max_timestamp_if_plainly_valid(data) {
+    pub fn slice<C: SchemaCheck>(&mut self, data: &[u8], schemas: &mut C) -> Result<(), BatchError> {
+        if let Some(max_timestamp) = self.max_timestamp_if_plainly_valid(data, schemas) {
             (self.max_timestamp, self.index) = (max_timestamp, self.count);
             return Ok(());
         }
@@ -97,6 +99,19 @@ impl Walk {
                 }
             })?;
             self.check_size(view.size_bytes)?;
+            if C::IS_ACTIVE && self.blamed.len() < BLAMED_MAX {
+                match schemas.check(view.key, view.value, view.headers) {
+                    Ok(()) => {}
+                    Err(SchemaFailure::Postponed) => {
+                        return Err(self.error("its schema cannot be checked now"));
+                    }
+                    Err(SchemaFailure::Invalid { part, cause }) => {
+                        self.blamed
+                            .push(Blame { index: self.index, kind: BlameKind::Schema { part, cause } });
+                        self.blamed_count += 1;
+                    }
+                }
+            }
             self.record(Fields {
                 timestamp_delta: view.timestamp_delta,
                 offset_delta: view.offset_delta,
@@ -111,11 +126,11 @@ impl Walk {
     }
 
     /// Returns the largest timestamp if a summary of the records shows that they are all valid.
-    fn max_timestamp_if_plainly_valid(&self, data: &[u8]) -> Option<Millis> {
+    fn max_timestamp_if_plainly_valid(&self, data: &[u8], schemas: &mut impl SchemaCheck) -> Option<Millis> {
         if self.append_time.is_some() || data.len() > self.max_record_bytes {
             return None;
         }
-        let summary = screen(data, self.count)?;
+        let summary = screen(data, self.count, schemas)?;
         let min = self.base_timestamp.checked_add(summary.timestamp_delta_min)?;
         let max = self.base_timestamp.checked_add(summary.timestamp_delta_max)?;
         // Without an overflow at either end, the timestamps in between are in range too.
@@ -166,6 +181,10 @@ impl Walk {
 
     #[cold]
     fn blame(&mut self, fields: &Fields, timestamp: i64, judged: bool) {
+        // A response lists a record once.
+        if self.blamed.last().is_some_and(|last| last.index == self.index) {
+            return;
+        }
         self.blamed_count += 1;
         if self.blamed.len() == BLAMED_MAX {
             return;
@@ -202,8 +221,17 @@ impl Walk {
             .iter()
             .map(|blame| RecordError { index: blame.index, message: Some(self.describe(blame, partition)) })
             .collect();
+        let by_schema = self.blamed.iter().find(|blame| matches!(blame.kind, BlameKind::Schema { .. }));
         let by_time = self.blamed.iter().any(|blame| !matches!(blame.kind, BlameKind::NoKey));
-        let (error, message) = if by_time {
+        let (error, message) = if let Some(first) = by_schema {
+            // Many clients show only this message.
+            let others = match record_errors.len() {
+                1 => String::new(),
+                BLAMED_MAX => format!(" (at least {BLAMED_MAX} records of the batch are invalid)"),
+                count => format!(" ({count} records of the batch are invalid)"),
+            };
+            (ErrorCode::InvalidRecord, self.describe(first, partition) + &others)
+        } else if by_time {
             let message = "One or more records have been rejected due to invalid timestamp".to_owned();
             (ErrorCode::InvalidTimestamp, message)
         } else {
@@ -228,6 +256,12 @@ impl Walk {
 
     fn describe(&self, blame: &Blame, partition: &TopicPartition) -> String {
         match blame.kind {
+            BlameKind::Schema { part, ref cause } => {
+                let index = blame.index;
+                format!(
+                    "The {part} of record {index} in the batch for {partition} failed schema validation: {cause}"
+                )
+            }
             BlameKind::NoKey => {
                 format!("Compacted topic cannot accept message without key in topic partition {partition}")
             }

@@ -5,3 +5,4 @@ mod hostile;
 mod legacy;
 mod produce;
 mod round_trip;
+mod schemas;
