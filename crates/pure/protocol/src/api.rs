@@ -30,7 +30,6 @@ pub mod delete_share_group_offsets;
 pub mod delete_share_group_state;
 pub mod delete_topics;
 pub mod describe_acls;
-pub mod describe_balancer;
 pub mod describe_client_quotas;
 pub mod describe_cluster;
 pub mod describe_configs;

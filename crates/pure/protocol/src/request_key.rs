@@ -54,7 +54,6 @@ macro_rules! private_keys {
 // 20000 is reserved for mirrors, and 20001 for diagnosis.
 private_keys! {
     DescribeTiering = 20002: describe_tiering::{DescribeTieringRequest, DescribeTieringResponse};
-    DescribeBalancer = 20003: describe_balancer::{DescribeBalancerRequest, DescribeBalancerResponse};
 }
 
 /// The key in the header of any request. `Debug` and `Display` give the API's name.
