@@ -13,6 +13,7 @@ pub mod groups;
 pub mod health;
 pub mod health_notes;
 pub mod json;
+pub mod login;
 pub mod offsets;
 pub mod partition_file;
 pub mod pattern;

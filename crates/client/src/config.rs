@@ -100,6 +100,7 @@ pub enum ConfigError {
 pub struct ClientConfig {
     values: BTreeMap<&'static str, Secret>,
     tokens: Option<Tokens>,
+    loaded: Option<security::Loaded>,
 }
 
 impl fmt::Debug for ClientConfig {

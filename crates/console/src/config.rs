@@ -3,10 +3,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+pub use ottla_admin::login::{Identity, MECHANISMS};
 use ottla_client::ClientConfig;
-
-/// The SASL mechanisms that the login page can offer, the preferred one first.
-pub const MECHANISMS: [&str; 4] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER"];
 
 /// The configuration of a console.
 #[derive(Clone, Debug)]
@@ -26,15 +24,6 @@ pub struct ConsoleConfig {
     pub hosts: Vec<String>,
     /// The limits.
     pub limits: Limits,
-}
-
-/// The principal as which the console sends requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Identity {
-    /// Each person logs in with one of these [`MECHANISMS`]. The SASL configs of the client are not used.
-    Login(Vec<&'static str>),
-    /// All visitors share one client, which is configured by [`ConsoleConfig::client`] alone.
-    Shared,
 }
 
 /// Whether the console may change the cluster and show records.

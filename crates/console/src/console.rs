@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use ottla_http::Unsent;
+use tokio::sync::Semaphore;
 
 use crate::config::ConsoleConfig;
 use crate::failure::Failure;
 use crate::session::Sessions;
-
-/// A response of at most this size is not counted, so that ordinary pages always work.
-const UNCOUNTED_BYTES_MAX: usize = 256 << 10;
 
 /// The state that all requests share. Each semaphore enforces one of the [`Limits`](crate::Limits).
 pub struct Console {
@@ -25,7 +23,7 @@ pub struct Console {
     /// Sessions take their samples one after the other.
     pub sampling: Semaphore,
     offloading: Arc<Semaphore>,
-    unsent: Arc<Semaphore>,
+    unsent: Unsent,
 }
 
 impl Console {
@@ -41,7 +39,7 @@ impl Console {
             tails: Arc::new(Semaphore::new(limits.tails_max)),
             sampling: Semaphore::new(1),
             offloading: Arc::new(Semaphore::new(1)),
-            unsent: Arc::new(Semaphore::new(limits.unsent_bytes_max as usize)),
+            unsent: Unsent::new(limits.unsent_bytes_max),
             config,
         }
     }
@@ -63,24 +61,9 @@ impl Console {
 
     /// Counts the body of a response until it has been sent. One that exceeds the limit by itself is sent alone.
     pub fn count_unsent(&self, body: Bytes) -> Result<Bytes, Failure> {
-        if body.len() <= UNCOUNTED_BYTES_MAX {
-            return Ok(body);
-        }
         let limit = self.config.limits.unsent_bytes_max as usize;
-        match self.unsent.clone().try_acquire_many_owned(body.len().min(limit) as u32) {
-            Ok(_permit) => Ok(Bytes::from_owner(Unsent { body, _permit })),
-            Err(_) => Err(Failure::busy(limit >> 20, "MiB of pages and files that are being sent")),
-        }
-    }
-}
-
-struct Unsent {
-    body: Bytes,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Unsent {
-    fn as_ref(&self) -> &[u8] {
-        &self.body
+        self.unsent
+            .count(body)
+            .ok_or_else(|| Failure::busy(limit >> 20, "MiB of pages and files that are being sent"))
     }
 }

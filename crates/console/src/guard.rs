@@ -4,17 +4,16 @@
 //! session; and the read-only mode. Handlers change the cluster only for a POST, so this is the one place that enforces
 //! that mode.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request;
 use axum::http::header::{self, HeaderMap, HeaderValue};
-use axum::http::uri::Authority;
 use axum::http::{Method, StatusCode};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use futures_util::future::BoxFuture;
 use ottla_auth::Secret;
+use ottla_http::origin::{header_text, is_cross_origin, is_forwarded, own_host};
 use tokio::time::timeout;
 
 use crate::config::Identity;
@@ -33,10 +32,6 @@ const FIELDS_MAX: usize = 100;
 const FIELD_BYTES_MAX: usize = i16::MAX as usize;
 /// A request ends after this many times `default.api.timeout.ms`.
 const API_TIMEOUTS_MAX: u32 = 9;
-
-/// Parts of the names of headers that proxies add, such as `X-Forwarded-Proto` and `CF-Connecting-IP`.
-const PROXY_HEADER_PARTS: [&str; 7] =
-    ["forwarded", "real-ip", "client-ip", "connecting-ip", "x-original-", "x-envoy-", "x-scheme"];
 
 const HEADERS: [(&str, &str); 6] = [
     (
@@ -93,8 +88,7 @@ async fn read(
     request: Request,
 ) -> Result<(Visit, HeaderMap), (StatusCode, &'static str)> {
     let (head, body) = request.into_parts();
-    let host = text(&head.headers, "host").parse().ok().filter(|host| is_own(host, &console.config.hosts));
-    let Some(host) = host else {
+    let Some(host) = own_host(&head.headers, &console.config.hosts) else {
         let reason = "The console does not know this host name. Add it to http.console.hosts, or to --host of \
                       `ottla console`.\n";
         return Err((StatusCode::MISDIRECTED_REQUEST, reason));
@@ -112,7 +106,7 @@ async fn read(
     if fields.len() > FIELDS_MAX {
         return Err((StatusCode::BAD_REQUEST, "The request has more than 100 fields.\n"));
     }
-    let is_https = console.config.is_https || text(&head.headers, "x-forwarded-proto") == "https";
+    let is_https = console.config.is_https || header_text(&head.headers, "x-forwarded-proto") == "https";
     let cookies = Cookies::read(&head.headers, &host, is_https);
     let visit = Visit {
         is_local: console.config.is_local() && !is_forwarded(&host, &head.headers),
@@ -126,41 +120,6 @@ async fn read(
         checked: Default::default(),
     };
     Ok((visit, head.headers))
-}
-
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
-    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
-}
-
-/// Returns whether the console is served under this name. An IP address cannot be rebound, and always passes.
-fn is_own(authority: &Authority, hosts: &[String]) -> bool {
-    let host = authority.host();
-    !authority.as_str().contains('@')
-        && (ip_address(authority).is_some()
-            || host.eq_ignore_ascii_case("localhost")
-            || hosts.iter().any(|known| known.eq_ignore_ascii_case(host)))
-}
-
-/// Returns whether a request on loopback may come from another machine, through a proxy or a forwarded port.
-fn is_forwarded(authority: &Authority, headers: &HeaderMap) -> bool {
-    let is_loopback = authority.host().eq_ignore_ascii_case("localhost")
-        || ip_address(authority).is_some_and(|address| address.to_canonical().is_loopback());
-    !is_loopback
-        || headers.contains_key(header::VIA)
-        || headers.keys().any(|name| PROXY_HEADER_PARTS.iter().any(|part| name.as_str().contains(part)))
-}
-
-fn ip_address(authority: &Authority) -> Option<IpAddr> {
-    authority.host().trim_matches(['[', ']']).parse().ok()
-}
-
-/// Returns whether a browser reports that a page of another origin has sent the request.
-fn is_cross_origin(headers: &HeaderMap) -> bool {
-    match (text(headers, "sec-fetch-site"), headers.contains_key(header::ORIGIN)) {
-        ("same-origin", _) | ("", false) => false,
-        ("", true) => text(headers, "origin").split_once("://").map(|it| it.1) != Some(text(headers, "host")),
-        _ => true,
-    }
 }
 
 async fn admit(visit: &mut Visit, access: Access, handler: Handler, headers: &HeaderMap) -> Outcome {

@@ -1,29 +1,19 @@
 //! Logging in with Kafka credentials, and logging out. The brokers verify the credentials; the console stores none but
 //! those inside a session's client.
 
-use std::time::SystemTime;
-
 use askama::Template;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect};
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ottla_auth::{ScramMechanism, Secret};
-use ottla_client::ClientConfig;
-use ottla_client::config::{COMMON, OAuthToken};
-use serde_json::Value;
+use ottla_admin::login::{CREDENTIAL_BYTES_MAX, OAUTHBEARER, client_config, is_complete, token_subject};
+use ottla_auth::Secret;
 use tracing::info;
 
 use crate::assets;
-use crate::config::{ConsoleConfig, Identity};
+use crate::config::Identity;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::ui::page::Page;
 use crate::visit::{Cookies, Outcome, Reply, Visit};
-
-/// The most bytes of a user name, password or token.
-const CREDENTIAL_BYTES_MAX: usize = 16 << 10;
-const OAUTHBEARER: &str = "OAUTHBEARER";
 
 #[derive(Template)]
 #[template(path = "login.html")]
@@ -80,16 +70,15 @@ async fn open_session(visit: &Visit, mechanism: Option<&str>) -> Result<Secret, 
     if user.len().max(secret.len()) > CREDENTIAL_BYTES_MAX {
         return Err(Failure::invalid("The credentials are longer than 16 KiB."));
     }
-    // With a blank name and password, the client would fall back to the JAAS file of this process.
-    let has_name = mechanism == OAUTHBEARER || !(user.is_empty() || user.contains(char::is_control));
-    if !has_name || secret.is_empty() {
+    if !is_complete(mechanism, user, secret) {
         return Err(Failure::invalid("Enter a user name and a password, or a token."));
     }
     let _permit = console.logins.acquire().await;
-    let user = if mechanism == OAUTHBEARER { subject(secret) } else { user.to_owned() };
+    let user = if mechanism == OAUTHBEARER { token_subject(secret) } else { user.to_owned() };
     let verify = async {
-        let session =
-            Session::new(Some(user.clone()), &client_config(&console.config, mechanism, &user, secret)?)?;
+        let lifetime = console.config.limits.session_lifetime;
+        let config = client_config(&console.config.client, mechanism, (&user, secret), lifetime)?;
+        let session = Session::new(Some(user.clone()), &config)?;
         session.admin.metadata().await.map(|_| session)
     };
     let session = verify.await.map_err(|error| {
@@ -113,43 +102,6 @@ fn without_cause(error: &ottla_client::Error) -> Failure {
         (StatusCode::BAD_GATEWAY, "The console cannot connect to the cluster. Its log has the cause.")
     };
     Failure::new(status, "Login failed", message)
-}
-
-/// Returns the console's client config with these credentials in the place of all its SASL configs.
-fn client_config(
-    config: &ConsoleConfig,
-    mechanism: &str,
-    user: &str,
-    secret: &str,
-) -> Result<ClientConfig, ottla_client::Error> {
-    if !config.client.security_protocol().is_sasl() {
-        return Err(ottla_client::Error::invalid(
-            "a login needs security.protocol SASL_SSL or SASL_PLAINTEXT",
-        ));
-    }
-    let kept = COMMON
-        .iter()
-        .map(|row| row.name)
-        .filter(|name| config.client.is_set(name) && !name.contains("sasl."));
-    let builder =
-        kept.fold(ClientConfig::builder(""), |builder, name| builder.set(name, config.client.text(name)));
-    let builder = match ScramMechanism::from_name(mechanism) {
-        Some(scram) => builder.sasl_scram(scram, user, secret),
-        None if mechanism == OAUTHBEARER => {
-            // The brokers check the token's real expiry.
-            let token = OAuthToken::new(secret.trim(), SystemTime::now() + config.limits.session_lifetime);
-            builder.token_provider(move || Ok(token.clone()))
-        }
-        None => builder.sasl_plain(user, secret),
-    };
-    Ok(builder.build()?)
-}
-
-/// Returns the subject of a JWT, for display. It is used only if the brokers then accept the token.
-fn subject(token: &str) -> String {
-    let claims = token.trim().split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
-    let claims = claims.and_then(|claims| serde_json::from_slice::<Value>(&claims).ok()).unwrap_or_default();
-    claims["sub"].as_str().unwrap_or("token holder").to_owned()
 }
 
 pub async fn log_out(visit: &Visit) -> Outcome {

@@ -40,7 +40,9 @@ mod variables;
 
 pub use authorizer::AuthorizerConfig;
 pub use error::ServerConfigError;
-pub use http::{HTTP_LISTENER, HttpConfig, NodeConsoleConfig};
+pub use http::{
+    HTTP_LISTENER, HttpConfig, NodeConsoleConfig, PROXY_LISTENER, REGISTRY_LISTENER, RegistryConfig,
+};
 pub use ignored::ignored_dynamic_configs;
 pub use listeners::{Endpoint, SecurityProtocol};
 pub use loading::{DEFAULT_PROPERTIES, load, read_unchecked};

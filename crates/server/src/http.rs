@@ -4,22 +4,25 @@
 //! The listener is served from the moment the ports are bound until the node has stopped, so that probes get a response
 //! during a long recovery or shutdown.
 
+mod port;
+
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_http::header::{ALLOW, HeaderValue};
-use ottla_http::{Handler, HttpListener, Limits, ListenError, Method, Request, Response, StatusCode, text};
+use ottla_http::{Handler, Limits, ListenError, Method, Request, Response, StatusCode, text};
 use ottla_tls::ServerTls;
 use ottla_transport::{FairPermit, FairSemaphore, Holder};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout};
-use tracing::{info, warn};
+use tracing::info;
 
-use crate::config::HttpConfig;
+pub use self::port::{ServicePort, ServicePorts};
+use crate::config::{HTTP_LISTENER, HttpConfig};
 use crate::controller::QuorumStatus;
 use crate::metrics::{self, Scrape, Sources};
 
@@ -80,18 +83,9 @@ impl NodeHttp {
         connections_max: usize,
         runtime: &Handle,
     ) -> Result<Option<Self>, ListenError> {
-        assert_eq!(tls.is_some(), config.address.is_https, "an HTTPS listener is never served as plaintext");
-        let (address, limits) = (config.address.clone(), Limits { connections_max, ..Limits::default() });
-        // A socket belongs to the runtime that creates it.
-        let bind = async move { HttpListener::bind_with(&address.host, address.port, tls, limits).await };
-        let listener = match runtime.spawn(bind).await.expect("invariant: the runtime outlives the node") {
-            Err(error) if config.is_optional => {
-                warn!(
-                    "no metrics and no console: {error}; choose another address with --override http.listener=HOST:PORT"
-                );
-                return Ok(None);
-            }
-            listener => listener?,
+        let (limits, loss) = (Limits { connections_max, ..Limits::default() }, "no metrics and no console");
+        let Some(listener) = port::bind(config, tls, limits, runtime, (HTTP_LISTENER, loss)).await? else {
+            return Ok(None);
         };
         let routes = Arc::new(Routes {
             phase: Mutex::new(Phase::Starting),

@@ -39,7 +39,7 @@ use crate::broker::tiering::TierAccess;
 use crate::config::{Endpoint, ServerConfig, ServerConfigError};
 use crate::controller::{self, ControllerClient, registration};
 use crate::environment::Environment;
-use crate::http::{NodeHttp, Phase};
+use crate::http::{NodeHttp, Phase, ServicePorts};
 use crate::metadata::MetadataHandle;
 use crate::metrics::Sources;
 use crate::net::{
@@ -49,7 +49,7 @@ use crate::net::{
 use crate::quorum::controller_endpoints;
 pub use crate::roles::Node;
 use crate::security::Security;
-use crate::services::RunningServices;
+use crate::services::{Host, RunningServices};
 use crate::storage::{self, Directories};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::{loops, random};
@@ -85,6 +85,7 @@ pub struct RunningNode {
     pub addresses: Vec<(String, SocketAddr)>,
     /// Set if the node has an HTTP listener.
     pub http: Option<NodeHttp>,
+    pub service_ports: ServicePorts,
     network: Arc<Network>,
     fault: watch::Receiver<Option<String>>,
     /// Set if the node has the broker role.
@@ -124,6 +125,8 @@ impl RunningNode {
         let (budgets, mut descriptors) =
             (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
         let http_connections_max = config.http.as_ref().map_or(0, |_| descriptors.take_for_http());
+        let service_ports =
+            ServicePorts::open(&config, security.https(), &mut descriptors, &http_runtime).await?;
         let quotas = ConnectionQuotas::new(descriptors, config.layers());
         let network = Arc::new(Network::new(&config.network, &budgets, quotas));
         let Ports { mut addresses, controllers, clients } = Ports::take(&network, &*machine, &config).await?;
@@ -226,8 +229,15 @@ impl RunningNode {
             info!("listening on {address} ({listener})");
         }
         http.iter().for_each(|http| http.enter(Phase::Serving));
-        let services = RunningServices::start(&services, &config, &addresses, http.as_ref(), &http_runtime);
-        Ok(Self { node, addresses, http, network, fault, broker: broker_role, services })
+        let host = Host {
+            config: &config,
+            bound: &addresses,
+            http: http.as_ref(),
+            ports: &service_ports,
+            security: &security,
+        };
+        let services = RunningServices::start(&services, &host, &http_runtime);
+        Ok(Self { node, addresses, http, service_ports, network, fault, broker: broker_role, services })
     }
 
     /// Waits for a fatal error and returns its description.
@@ -252,6 +262,7 @@ impl RunningNode {
 
     async fn shut_down(mut self) {
         self.http.iter().for_each(|http| http.enter(Phase::Stopping));
+        self.service_ports.close().await;
         self.services.stop().await;
         if let Some(broker) = &self.broker {
             broker.leave().await;

@@ -35,7 +35,7 @@ use crate::config::dynamic::{check_broker_change, invalid_dynamic, with_dynamic_
 use crate::config::security::{is_store_config, listener_prefix};
 use crate::config::{Endpoint, SecurityProtocol, ServerConfig, ServerConfigError};
 
-/// The name of the HTTP listener in the prefix of its `ssl.*` configs.
+/// The name of the HTTP listeners in the prefix of their `ssl.*` configs.
 const HTTP: &str = "HTTP";
 /// The interval for checking the stores of a listener that the node only connects to.
 const OUTBOUND_CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -46,7 +46,7 @@ pub struct Security {
     sources: Arc<Sources>,
     /// The listeners that use TLS or SASL, by name.
     listeners: Mutex<BTreeMap<String, Arc<ListenerSecurity>>>,
-    /// Set if `http.listener` uses HTTPS.
+    /// Set if an HTTP listener uses HTTPS. They share it.
     https: OnceLock<Arc<ServerTls>>,
     to_brokers: Outbound,
     to_controllers: Outbound,
@@ -84,7 +84,7 @@ impl Security {
                 causes.entry(cause).or_default().push(&endpoint.listener);
             }
         }
-        if config.http.as_ref().is_some_and(|http| http.address.is_https)
+        if config.http_listeners().any(|http| http.address.is_https)
             && let Err(cause) = self.load_https(&layers)
         {
             causes.entry(cause).or_default().push(HTTP);
@@ -113,7 +113,7 @@ impl Security {
         Ok(())
     }
 
-    /// Returns the TLS config of the HTTP listener, if it uses HTTPS.
+    /// Returns the TLS config of the HTTP listeners that use HTTPS.
     pub fn https(&self) -> Option<Arc<ServerTls>> {
         self.https.get().cloned()
     }

@@ -17,9 +17,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::warn;
 
-pub use self::access::{ClientAccess, ListenerChoice, advertised_host};
+pub use self::access::{ClientAccess, ListenerChoice, NodeAccess, advertised_host};
 use crate::config::ServerConfig;
-use crate::http::NodeHttp;
+use crate::http::{NodeHttp, ServicePorts};
+use crate::security::Security;
 
 /// The time that services have to finish after the stop signal. They are cancelled then.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,14 +39,28 @@ pub struct Service {
 /// The arguments with which a service starts.
 #[non_exhaustive]
 pub struct ServiceContext<'a> {
-    /// The way to the cluster.
+    /// The way to the cluster for the service's users. It has no credential of the node.
     pub client: ClientAccess,
+    /// The way to the cluster with the inter-broker credentials, for the service's own work.
+    pub node_client: NodeAccess,
     /// Signals that the service must finish.
     pub stop: StopSignal,
     /// The node's configs, which include the service's own.
     pub config: &'a ServerConfig,
     /// The node's HTTP listener, if it has one. A mounted handler is served until the node has stopped.
     pub http: Option<&'a NodeHttp>,
+    /// The ports of the services that have their own.
+    pub ports: &'a ServicePorts,
+}
+
+/// The parts of a node that its services use.
+pub(crate) struct Host<'a> {
+    pub config: &'a ServerConfig,
+    /// The addresses of the Kafka listeners.
+    pub bound: &'a [(String, SocketAddr)],
+    pub http: Option<&'a NodeHttp>,
+    pub ports: &'a ServicePorts,
+    pub security: &'a Security,
 }
 
 /// The signal that a service's node is about to stop.
@@ -89,18 +104,17 @@ pub(crate) struct RunningServices {
 }
 
 impl RunningServices {
-    /// Starts the services on `runtime`, if the node is a broker. `bound` has the addresses of the Kafka listeners.
-    pub fn start(
-        services: &[Service],
-        config: &ServerConfig,
-        bound: &[(String, SocketAddr)],
-        http: Option<&NodeHttp>,
-        runtime: &Handle,
-    ) -> Self {
+    /// Starts the services on `runtime`, if the node is a broker.
+    pub fn start(services: &[Service], host: &Host<'_>, runtime: &Handle) -> Self {
+        let &Host { config, bound, http, ports, security } = host;
         let ((is_stopping, stop), mut tasks) = (watch::channel(false), JoinSet::new());
         for Service { name, listener, start } in services.iter().filter(|_| config.roles.broker) {
             let (client, stop) = (ClientAccess::new(config, bound, listener), StopSignal(stop.clone()));
-            match client.and_then(|client| start(ServiceContext { client, stop, config, http })) {
+            let started = client.and_then(|client| {
+                let node_client = NodeAccess::new(config, bound, security.to_brokers().security())?;
+                start(ServiceContext { client, node_client, stop, config, http, ports })
+            });
+            match started {
                 Ok(task) => drop(tasks.spawn_on(task, runtime)),
                 Err(reason) => warn!("the {name} is off: {reason}"),
             }

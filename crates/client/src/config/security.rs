@@ -35,7 +35,30 @@ impl fmt::Debug for Tokens {
     }
 }
 
+/// TLS and SASL settings that are loaded already. Two are equal if they are clones of each other.
+pub(super) struct Loaded(AssertUnwindSafe<Arc<Security>>);
+
+impl Clone for Loaded {
+    fn clone(&self) -> Self {
+        Self(AssertUnwindSafe(Arc::clone(&self.0)))
+    }
+}
+
+impl PartialEq for Loaded {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Loaded {}
+
 impl ClientConfig {
+    /// Replaces the TLS and SASL configs with the settings that a node has loaded. For the services that it hosts.
+    #[doc(hidden)]
+    pub fn with_loaded_security(self, security: Security) -> Self {
+        Self { loaded: Some(Loaded(AssertUnwindSafe(Arc::new(security)))), ..self }
+    }
+
     /// Sets the source of the tokens for `sasl.mechanism=OAUTHBEARER`, in place of a token endpoint. It is called on a
     /// background thread, and again before each token expires.
     pub fn set_token_provider(&mut self, provider: impl TokenProvider) -> &mut Self {
@@ -51,6 +74,9 @@ impl ClientConfig {
 
     /// Reads the key store, the trust store and the JAAS file, as far as `security.protocol` needs them.
     pub(crate) fn load_security(&self) -> Result<Security, ConfigError> {
+        if let Some(loaded) = &self.loaded {
+            return Ok(Security::clone(&loaded.0));
+        }
         let protocol = self.security_protocol();
         let lookup = |name: &str| self.values.get(name).map(|value| value.expose().to_owned());
         let failed = |error: &dyn fmt::Display| ConfigError::Security { reason: error.to_string() };

@@ -92,8 +92,9 @@ impl Connections {
 
     async fn respond(&self, request: hyper::Request<Incoming>, client: &Client) -> Response {
         let (mut head, mut body) = request.into_parts();
-        let Limits { body_bytes_max, transfer_timeout, .. } = self.limits;
+        let Limits { body_bytes_max, transfer_timeout, accepts_chunks, .. } = self.limits;
         let length = match body.size_hint().exact() {
+            None if accepts_chunks => body_bytes_max,
             None => return reject(StatusCode::LENGTH_REQUIRED, "a request body needs a Content-Length"),
             Some(length) if length > body_bytes_max as u64 => {
                 let cause = format!("the request body has {length} bytes; the limit is {body_bytes_max}");
@@ -108,8 +109,10 @@ impl Connections {
                 charge = Some(self.bodies.charge(length).await);
                 permit.set_evictable(REQUEST_PROTECTION);
             }
-            let mut bytes = BytesMut::with_capacity(length);
-            while let Some(frame) = body.frame().await {
+            let mut bytes = BytesMut::with_capacity(body.size_hint().lower() as usize);
+            while bytes.len() <= length
+                && let Some(frame) = body.frame().await
+            {
                 bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
                 if let Some(permit) = &upload {
                     permit.set_evictable(REQUEST_PROTECTION);
@@ -118,6 +121,10 @@ impl Connections {
             Ok::<_, hyper::Error>((bytes.freeze(), charge))
         };
         let (bytes, _charge) = match timeout(transfer_timeout, receive).await {
+            Ok(Ok((bytes, _))) if bytes.len() > length => {
+                let cause = format!("the request body exceeds the limit of {body_bytes_max} bytes");
+                return reject(StatusCode::PAYLOAD_TOO_LARGE, &cause);
+            }
             Ok(Ok(received)) => received,
             Ok(Err(_)) => return reject(StatusCode::BAD_REQUEST, "the request body is incomplete"),
             Err(_) => return reject(StatusCode::REQUEST_TIMEOUT, "the request body did not arrive in time"),

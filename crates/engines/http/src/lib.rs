@@ -1,4 +1,4 @@
-//! An HTTP/1.1 listener with TLS and limits. A node serves its metrics with it, and `ottla console` its pages.
+//! An HTTP/1.1 listener with TLS and limits. It serves the metrics, the console, the registry and the proxy.
 //!
 //! This crate has no routes. It bounds what a peer can hold before and after a [`Handler`] runs: connections, memory
 //! and time. A handler receives a request only once its whole body has arrived.
@@ -9,6 +9,8 @@ mod handler;
 mod limits;
 mod listener;
 pub mod metrics;
+pub mod origin;
+mod unsent;
 mod write_timeout;
 
 pub use address::{HttpAddress, InvalidAddress};
@@ -17,3 +19,4 @@ pub use hyper::{Method, StatusCode, header};
 pub use limits::{Limits, Usage};
 pub use listener::HttpListener;
 pub use ottla_transport::ListenError;
+pub use unsent::Unsent;

@@ -19,6 +19,23 @@ pub struct Limits {
     pub body_bytes_max: usize,
     /// The size of all large bodies that are being received or handled. Further ones wait.
     pub bodies_bytes_max: u64,
+    /// Whether a body may come without a `Content-Length`. It then counts as one of the largest size.
+    pub accepts_chunks: bool,
+}
+
+impl Limits {
+    /// Returns the limits of an API whose clients keep pools of idle connections, and may send their bodies in chunks.
+    /// A body has room for a text of `text_bytes` as a JSON string.
+    pub fn for_programs(text_bytes: usize) -> Self {
+        let body_bytes_max = Self::default().body_bytes_max.max(text_bytes * 2);
+        Self {
+            head_timeout: Duration::from_secs(75),
+            body_bytes_max,
+            bodies_bytes_max: body_bytes_max as u64 * 8,
+            accepts_chunks: true,
+            ..Self::default()
+        }
+    }
 }
 
 impl Default for Limits {
@@ -29,6 +46,7 @@ impl Default for Limits {
             transfer_timeout: Duration::from_secs(30),
             body_bytes_max: 4 << 20,
             bodies_bytes_max: 16 << 20,
+            accepts_chunks: false,
         }
     }
 }

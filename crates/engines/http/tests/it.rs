@@ -70,6 +70,16 @@ async fn oversized_and_malformed_requests_get_their_status() {
 }
 
 #[tokio::test]
+async fn chunked_body_is_accepted_up_to_the_limit_if_the_listener_allows_it() {
+    let (address, _) = start(Limits { body_bytes_max: 10, ..Limits::for_programs(0) }, None, echo()).await;
+    let head = "POST / HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n6\r\nabcdef\r\n";
+    let response = send(address, &format!("{head}4\r\nghij\r\n0\r\n\r\n")).await;
+    assert!(response.ends_with("10 bytes, https false\n"), "{response}");
+    let response = send(address, &format!("{head}5\r\nghijk")).await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
+}
+
+#[tokio::test]
 async fn connection_is_closed_when_its_head_or_body_stalls() {
     let (address, _) = start(Limits { head_timeout: SHORT, ..Limits::default() }, None, echo()).await;
     assert_eq!(send(address, "").await, "");

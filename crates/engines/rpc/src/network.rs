@@ -61,7 +61,8 @@ impl RpcNetwork {
         *self.security.lock().unwrap_or_else(PoisonError::into_inner) = security;
     }
 
-    pub(crate) fn security(&self) -> Security {
+    /// Returns the security of future connections.
+    pub fn security(&self) -> Security {
         self.security.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

@@ -1,16 +1,23 @@
-//! The configs of the HTTP listener and of the console on it.
+//! The configs of the HTTP listeners, and of the console, the schema registry and the proxy on them.
 
 use ottla_http::HttpAddress;
 
 use super::properties::Properties;
+use super::values::Values;
 
 /// The name of the config.
 pub const HTTP_LISTENER: &str = "http.listener";
+/// The name of the config.
+pub const REGISTRY_LISTENER: &str = "schema.registry.listener";
+/// The name of the config.
+pub const PROXY_LISTENER: &str = "rest.proxy.listener";
 
+/// The registry's port on a node without a properties file. It is that of Confluent's registry.
+const REGISTRY_PORT: u16 = 8081;
 /// The port of a node without a properties file. It is the one that Kafka's JMX exporter commonly uses.
 const DEFAULT_PORT: u16 = 9404;
 
-/// The listener for metrics, health checks and the console.
+/// An HTTP listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpConfig {
     pub address: HttpAddress,
@@ -29,16 +36,54 @@ pub struct NodeConsoleConfig {
     pub listener: Option<String>,
 }
 
+/// The `schema.registry.*` and `rest.proxy.*` configs. The binary applies them when it starts those services.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RegistryConfig {
+    pub listener: Option<HttpConfig>,
+    pub topic: String,
+    /// The name of a compatibility level.
+    pub level: String,
+    pub schema_bytes_max: usize,
+    pub allows_anonymous_writes: bool,
+    pub proxy_listener: Option<HttpConfig>,
+    pub allows_anonymous_proxy: bool,
+}
+
+impl RegistryConfig {
+    pub(super) fn read(properties: &Properties, values: &Values<'_>, problems: &mut Vec<String>) -> Self {
+        Self {
+            listener: HttpConfig::read(REGISTRY_LISTENER, properties, problems),
+            topic: values.text("schema.registry.topic").unwrap_or_default(),
+            level: values.text("schema.registry.compatibility.level").unwrap_or_default(),
+            schema_bytes_max: values.int("schema.registry.max.schema.bytes") as usize,
+            allows_anonymous_writes: values.flag("schema.registry.anonymous.writes"),
+            proxy_listener: HttpConfig::read(PROXY_LISTENER, properties, problems),
+            allows_anonymous_proxy: values.flag("rest.proxy.anonymous"),
+        }
+    }
+}
+
 impl HttpConfig {
     /// Returns the listener of a node that has no properties file and does not set `http.listener`.
     pub fn unconfigured() -> Self {
-        let address = HttpAddress { is_https: false, host: "127.0.0.1".to_owned(), port: DEFAULT_PORT };
-        Self { address, is_optional: true }
+        Self::optional(DEFAULT_PORT)
     }
 
-    /// Returns `None` if `http.listener` is not set, empty or invalid.
-    pub(super) fn read(properties: &Properties, problems: &mut Vec<String>) -> Option<Self> {
-        let property = properties.get(HTTP_LISTENER).filter(|property| !property.value.trim().is_empty())?;
+    /// Returns the registry's listener on a node that has no properties file and does not set one.
+    pub fn unconfigured_registry() -> Self {
+        Self::optional(REGISTRY_PORT)
+    }
+
+    fn optional(port: u16) -> Self {
+        Self {
+            address: HttpAddress { is_https: false, host: "127.0.0.1".to_owned(), port },
+            is_optional: true,
+        }
+    }
+
+    /// Returns `None` if the config `key` is not set, empty or invalid.
+    pub(super) fn read(key: &str, properties: &Properties, problems: &mut Vec<String>) -> Option<Self> {
+        let property = properties.get(key).filter(|property| !property.value.trim().is_empty())?;
         let address = property.value.trim().parse();
         let address = address.map_err(|error| problems.push(format!("{property}: {error}"))).ok()?;
         Some(Self { address, is_optional: false })

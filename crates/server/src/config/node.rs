@@ -10,7 +10,7 @@ use ottla_model::NodeId;
 use ottla_store::StoreConfig;
 
 use super::authorizer::AuthorizerConfig;
-use super::http::{HttpConfig, NodeConsoleConfig};
+use super::http::{HTTP_LISTENER, HttpConfig, NodeConsoleConfig, RegistryConfig};
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::properties::Properties;
 use super::resources::ResourceConfig;
@@ -38,6 +38,7 @@ pub struct ServerConfig {
     /// `None` opens no HTTP listener, and counts nothing for metrics.
     pub http: Option<HttpConfig>,
     pub console: NodeConsoleConfig,
+    pub registry: RegistryConfig,
     pub rack: Option<String>,
     pub log_dirs: Vec<PathBuf>,
     pub metadata_log_dir: PathBuf,
@@ -238,6 +239,12 @@ pub struct ShareCoordinatorConfig {
 }
 
 impl ServerConfig {
+    /// Returns the HTTP listeners that the node opens.
+    pub fn http_listeners(&self) -> impl Iterator<Item = &HttpConfig> {
+        let of_services = self.registry.listener.iter().chain(&self.registry.proxy_listener);
+        self.http.iter().chain(of_services.filter(|_| self.roles.broker))
+    }
+
     /// Returns the node's configs without the dynamic layers.
     pub fn layers(&self) -> Layers {
         Layers { static_broker: self.static_broker.clone(), ..Layers::default() }
@@ -343,7 +350,8 @@ impl ServerConfig {
             inter_broker_listener,
             security_protocols,
             authorizer: AuthorizerConfig::read(properties, problems),
-            http: HttpConfig::read(properties, problems),
+            http: HttpConfig::read(HTTP_LISTENER, properties, problems),
+            registry: RegistryConfig::read(properties, values, problems),
             console: NodeConsoleConfig {
                 mode: values.text("http.console.mode").unwrap_or_default(),
                 hosts: values.list("http.console.hosts"),

@@ -18,6 +18,9 @@ pub(super) fn check(config: &ServerConfig, properties: &Properties, problems: &m
         });
     };
     roles(config, &mut reject);
+    if let Some(why) = ottla_controller::invalid_topic_name(&config.registry.topic) {
+        reject("schema.registry.topic", why.to_string());
+    }
     if config.controller_listener_names.is_empty() {
         reject("controller.listener.names", "must name at least one listener".to_owned());
         return;

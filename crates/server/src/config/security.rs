@@ -139,7 +139,7 @@ pub(super) fn is_secured(config: &ServerConfig) -> bool {
 /// Returns whether unvalidated properties use TLS or SASL anywhere, HTTPS included. Invalid values count as unset.
 pub(super) fn may_be_secured(properties: &Properties) -> bool {
     let config = ServerConfig::typed(properties, &mut Vec::new());
-    is_secured(&config) || config.http.is_some_and(|http| http.address.is_https)
+    is_secured(&config) || config.http_listeners().any(|http| http.address.is_https)
 }
 
 /// Calls `reject` with the config and the reason for each broken rule.

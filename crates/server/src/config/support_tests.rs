@@ -16,7 +16,7 @@ fn harmless_value(def: &ConfigDef) -> String {
         "advertised.listeners" => "PLAINTEXT://localhost:9092",
         "broker.id" => "1",
         "early.start.listeners" | "inter.broker.listener.name" => "PLAINTEXT",
-        "http.listener" => "127.0.0.1:9404",
+        "http.listener" | "rest.proxy.listener" | "schema.registry.listener" => "127.0.0.1:9404",
         "listener.security.protocol.map" => "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
         "remote.storage.cache.bytes" => "1048576",
         "replica.selector.class" => "org.apache.kafka.common.replica.RackAwareReplicaSelector",

@@ -1,7 +1,8 @@
 //! The client config of a hosted service, which connects to one of the node's Kafka listeners like any other client.
 //!
-//! It takes the listener's trust store, and never a key store or a SASL config of the node. By default it uses the
-//! most protected listener, so that it cannot become a way around a login through an internal plaintext listener.
+//! The config for its users takes the listener's trust store, and never a key store or a SASL config of the node. By
+//! default it uses the most protected listener, so that it cannot become a way around a login through an internal
+//! plaintext listener. Only a service's own work, such as reading its topic, uses the inter-broker credentials.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -63,6 +64,29 @@ impl ClientAccess {
         let enabled = own.get("sasl.enabled.mechanisms").unwrap_or_default();
         let mechanisms = enabled.split_terminator(',').map(|name| name.trim().to_owned()).collect();
         Ok(Self { configs, endpoint: endpoint.clone(), requires_certificate, mechanisms })
+    }
+}
+
+/// A service's way to the cluster as the broker itself.
+#[derive(Clone, Debug)]
+pub struct NodeAccess {
+    /// This broker's inter-broker listener.
+    pub bootstrap_servers: String,
+    /// The TLS settings and the login of the connections to other brokers, for `ClientConfig::with_loaded_security`.
+    pub security: ottla_rpc::Security,
+}
+
+impl NodeAccess {
+    pub(super) fn new(
+        config: &ServerConfig,
+        bound: &[(String, SocketAddr)],
+        security: ottla_rpc::Security,
+    ) -> Result<Self, String> {
+        let name = &config.inter_broker_listener;
+        let endpoint = config.broker_listeners().find(|it| it.listener == *name);
+        let found = endpoint.zip(bound.iter().find(|(listener, _)| listener == name));
+        let (endpoint, (_, address)) = found.ok_or_else(|| format!("the listener {name} is not open"))?;
+        Ok(Self { bootstrap_servers: bootstrap(config, endpoint, *address), security })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_model::{Millis, Offset, TopicPartition};
+use ottla_model::{Millis, Offset, ProducerEpoch, ProducerId, TopicPartition};
 use ottla_record::{BatchError, BatchHeader, Codec, compression};
 
 use super::{RecordBatch, malformed};
@@ -34,6 +34,12 @@ impl EncodedBatch {
     /// Returns the largest timestamp of the records.
     pub fn max_timestamp(&self) -> Millis {
         self.header.max_timestamp
+    }
+
+    /// Returns the producer's id and epoch, and the sequence number of the first record. All are -1 if the producer is
+    /// not idempotent.
+    pub fn producer(&self) -> (ProducerId, ProducerEpoch, i32) {
+        (self.header.producer_id, self.header.producer_epoch, self.header.base_sequence)
     }
 
     /// Returns the size of the batch as it is stored.

@@ -29,6 +29,16 @@ config_table! {
     pub static OTTLA_BROKER: broker;
 
     String "acks.durability" = "kafka", OneOf(&["kafka", "fsync"]), ClusterWide, Honoured, "When a replica counts a record as written. `kafka`: once it is in the page cache, as in Apache Kafka. `fsync`: once it is synced to disk.";
+    Long "balancer.dead.broker.timeout.ms" = "1800000", AtLeast(-1), ClusterWide, Honoured, "The time for which a broker must be fenced before the balancer moves its replicas elsewhere; -1 means never.";
+    Int "balancer.disk.max.percent" = "80", Between(1, 100), ClusterWide, Honoured, "The use of a log directory's file system above which the balancer moves replicas away.";
+    List "balancer.exclude.topics" = "", List, ClusterWide, Honoured, "Regular expressions for the topics that the balancer moves only off a retiring broker.";
+    Long "balancer.interval.ms" = "30000", AtLeast(1), ClusterWide, Honoured, "Time between the balancer's rounds. A finished move starts one at once.";
+    List "balancer.maintenance.brokers" = "", List, ClusterWide, Honoured, "The brokers that lead a partition only if no other in-sync replica can. `ottla cluster maintenance` sets it.";
+    Int "balancer.max.moves.per.broker" = "4", AtLeast(1), ClusterWide, Honoured, "The most moves of the balancer in progress with one broker as their source or target.";
+    String "balancer.mode" = "off", OneOf(&["off", "membership", "continuous"]), ClusterWide, Honoured, "`membership` replaces dead brokers, relieves full disks, spreads replicas over racks and fills new brokers. `continuous` also evens out leaders, replicas, disk use and traffic.";
+    List "balancer.retiring.brokers" = "", List, ClusterWide, Honoured, "The brokers whose replicas move elsewhere, in every mode. `ottla cluster retire` sets it.";
+    Long "balancer.throttle.bytes.per.second" = "52428800", AtLeast(1), ClusterWide, Honoured, "The rate at which a broker sends, and at which it receives, the replicas that the balancer moves.";
+    Int "balancer.tolerance.percent" = "10", Between(1, 100), ClusterWide, Honoured, "A broker's distance from the mean at which the balancer starts to even out. It stops at half of that.";
     List "http.console.hosts" = "", List, ReadOnly internal, Honoured, "The host names under which browsers reach the console, besides `localhost`, IP addresses and the advertised hosts.";
     String "http.console.listener" = none, Any, ReadOnly internal, Honoured, "The broker listener to which the console connects. Default: one with SASL, else one with TLS, else the inter-broker listener.";
     String "http.console.mode" = "auto", OneOf(&["auto", "read-write", "read-only", "off"]), ReadOnly internal, Honoured, "Whether the console may change the cluster and show records. `auto`: both only if people log in, or if it listens on loopback without a proxy and `http.console.hosts` is empty. `read-only` shows records.";
@@ -40,6 +50,13 @@ config_table! {
     String "remote.storage.endpoint" = none, Any, ReadOnly internal, Honoured, "The URL of a server that replaces the cloud's own, addressed in path style. `http://` is allowed.";
     Password "remote.storage.option.<key>" = none, Any, ReadOnly internal, Honoured, "An option of the `object_store` crate, such as `aws_region` or `aws_access_key_id`. It overrides the variables `AWS_*`, `GOOGLE_*` and `AZURE_*`.";
     String "remote.storage.url" = none, Any, ReadOnly internal, Honoured, "The store of tiered storage: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix` or `file:///directory`.";
+    Boolean "rest.proxy.anonymous" = "false", Any, ReadOnly internal, Honoured, "Whether the HTTP proxy serves other machines if the cluster has no logins.";
+    String "rest.proxy.listener" = none, Any, ReadOnly internal, Honoured, "Where a broker serves HTTP produce and fetch: `HOST:PORT` or `https://HOST:PORT`. Default: no listener.";
+    Boolean "schema.registry.anonymous.writes" = "false", Any, ReadOnly internal, Honoured, "Whether other machines may change the schema registry if the cluster has no logins.";
+    String "schema.registry.compatibility.level" = "BACKWARD", OneOfIgnoringCase(&["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"]), ReadOnly internal, Honoured, "The compatibility level of the schema registry until one is set through its API.";
+    String "schema.registry.listener" = none, Any, ReadOnly internal, Honoured, "Where a broker serves the schema registry: `HOST:PORT` or `https://HOST:PORT`. Default: no listener.";
+    Int "schema.registry.max.schema.bytes" = "1048576", Between(1, 16_777_216), ReadOnly internal, Honoured, "The size of the largest schema that can be registered.";
+    String "schema.registry.topic" = "_schemas", NonEmptyString, ReadOnly internal, Honoured, "The topic that stores the schemas. Validation and backups read it too.";
     String "ssl.certificate.location" = none, Any, ReadOnly internal, Honoured, "PEM file with the certificate chain for `ssl.key.location`.";
     String "ssl.crl.location" = none, Any, ReadOnly internal, Honoured, "PEM or DER file with the revocation list of each CA in the chains of peers. It is reloaded when it changes.";
     String "ssl.key.location" = none, Any, ReadOnly internal, Honoured, "PEM file with the private key, instead of a key store. It and its chain are reloaded when they change.";

@@ -11,6 +11,11 @@ config_table! {
     pub static OTTLA_TOPIC: scoped;
 
     String "acks.durability" = "kafka", OneOf(&["kafka", "fsync"]), [same("acks.durability")], Honoured, "When a replica counts a record as written. `kafka`: once it is in the page cache, as in Apache Kafka. `fsync`: once it is synced to disk.";
+    Boolean "confluent.key.schema.validation" = "false", Any, [], Honoured, "Whether the leader rejects a record whose key has no schema id that is registered under its subject.";
+    String "confluent.key.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy", SubjectNameStrategy, [], Honoured, "How validation derives the subject of a key: from the topic, from the record's name, or from both.";
+    Boolean "confluent.value.schema.validation" = "false", Any, [], Honoured, "Whether the leader rejects a record whose value has no schema id that is registered under its subject.";
+    String "confluent.value.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy", SubjectNameStrategy, [], Honoured, "How validation derives the subject of a value: from the topic, from the record's name, or from both.";
+    Boolean "schema.validation.payload" = "false", Any, [], Honoured, "Whether validation also decodes each record with its schema.";
 }
 
 config_table! {

@@ -166,6 +166,11 @@ impl Valid {
             }
             (Valid::ThrottledReplicas, ConfigValue::List(entries)) => throttled_replicas(name, entries),
             (Valid::ShareOffsetReset, ConfigValue::String(text)) => share_offset_reset(name, text),
+            (Valid::SubjectNameStrategy, ConfigValue::String(class))
+                if !class.ends_with("TopicNameStrategy") && !class.ends_with("RecordNameStrategy") =>
+            {
+                Err(ConfigError(format!("Invalid value {class} for configuration {name}: must be {self}")))
+            }
             (Valid::QuorumVoters, ConfigValue::List(entries)) => {
                 match entries.iter().all(|entry| is_quorum_voter(entry)) {
                     true => Ok(()),
@@ -390,6 +395,8 @@ pub enum Valid {
     ThrottledReplicas,
     /// `latest`, `earliest` or `by_duration:` and an ISO-8601 duration.
     ShareOffsetReset,
+    /// The name of one of Confluent's three classes, in any package.
+    SubjectNameStrategy,
     /// `id@host:port` entries.
     QuorumVoters,
     /// `host:port` entries.
@@ -422,6 +429,9 @@ impl fmt::Display for Valid {
             Valid::ShareOffsetReset => {
                 f.write_str("latest, earliest, or by_duration: and an ISO-8601 duration")
             }
+            Valid::SubjectNameStrategy => f.write_str(
+                "a class name that ends in TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy",
+            ),
             Valid::QuorumVoters => f.write_str("id@host:port,id@host:port,..."),
             Valid::BootstrapServers => f.write_str("host:port,host:port,..."),
         }
