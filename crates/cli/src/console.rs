@@ -2,23 +2,16 @@
 
 pub mod node;
 
-use std::path::PathBuf;
-use std::sync::Arc;
-
 use anyhow::{Context, Result};
 use ottla_client::ClientConfig;
 use ottla_console::{ConsoleConfig, Identity, MECHANISMS, Mode};
 use ottla_http::{Handler, HttpAddress, HttpListener};
-use ottla_tls::{ListenerUse, ServerTls, TlsSettings};
 use tracing::warn;
 
 use crate::connect::{self, Options};
-use crate::exit::{Usage, usage};
+use crate::exit::usage;
+use crate::http_service::{Certificate, has_private_key};
 use crate::interrupt::Interrupt;
-
-/// The client configs that name a private key.
-const KEY_CONFIGS: [&str; 4] =
-    ["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"];
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -37,12 +30,8 @@ pub struct Args {
     /// Let every visitor act with the credentials of the client config, instead of logging in
     #[arg(long)]
     no_login: bool,
-    /// Serve HTTPS with the certificate chain in this PEM file
-    #[arg(long, value_name = "FILE", requires = "tls_key")]
-    tls_certificate: Option<PathBuf>,
-    /// The PEM file with the private key for --tls-certificate
-    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
-    tls_key: Option<PathBuf>,
+    #[command(flatten)]
+    certificate: Certificate,
     #[command(flatten)]
     connection: Options,
 }
@@ -50,7 +39,7 @@ pub struct Args {
 pub fn run(args: &Args) -> Result<()> {
     args.connection.start_log(Some("info"));
     let client = args.connection.config(&[], &[])?;
-    let (identity, tls) = (args.identity(&client)?, args.tls()?);
+    let (identity, tls) = (args.identity(&client)?, args.certificate.load(&args.listen)?);
     let mut interrupt = Interrupt::listen().context("install signal handlers")?;
     connect::run(async {
         let is_https = tls.is_some();
@@ -69,10 +58,7 @@ pub fn run(args: &Args) -> Result<()> {
             ..ConsoleConfig::new(client, listener.address().ip())
         };
         if config.identity == Identity::Shared {
-            if !args.no_login
-                && !config.is_local()
-                && KEY_CONFIGS.iter().any(|name| config.client.is_set(name))
-            {
+            if !args.no_login && !config.is_local() && has_private_key(&config.client) {
                 return usage(
                     "visitors from other machines would act with the certificate of the client config; \
                      add --no-login to allow that",
@@ -106,26 +92,6 @@ impl Args {
                 MECHANISMS.join(", ")
             )),
         }
-    }
-
-    fn tls(&self) -> Result<Option<Arc<ServerTls>>> {
-        let (Some(chain), Some(key)) = (&self.tls_certificate, &self.tls_key) else {
-            return if self.listen.is_https {
-                usage("HTTPS needs --tls-certificate and --tls-key")
-            } else {
-                Ok(None)
-            };
-        };
-        let lookup = |name: &str| match name {
-            "ssl.certificate.location" => Some(chain.display().to_string()),
-            "ssl.key.location" => Some(key.display().to_string()),
-            _ => None,
-        };
-        let loaded =
-            TlsSettings::parse(&lookup).and_then(|settings| ServerTls::load(settings, ListenerUse::Clients));
-        Ok(Some(Arc::new(
-            loaded.map_err(|error| Usage(format!("--tls-certificate or --tls-key: {}", error.message)))?,
-        )))
     }
 }
 

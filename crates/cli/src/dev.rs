@@ -134,6 +134,7 @@ pub fn run(args: &Args) -> Result<()> {
         "controller.quorum.bootstrap.servers=127.0.0.1:9093".to_owned(),
         format!("log.dirs={}", data.display()),
         "http.listener=127.0.0.1:0".to_owned(),
+        "schema.registry.listener=127.0.0.1:0".to_owned(),
         "offsets.topic.num.partitions=1".to_owned(),
         "transaction.state.log.num.partitions=1".to_owned(),
     ];

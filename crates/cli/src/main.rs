@@ -28,6 +28,7 @@ mod quorum;
 mod quotas;
 mod reassign;
 mod records;
+mod registry;
 mod restore;
 mod scripts;
 mod server;
@@ -47,6 +48,7 @@ mod escape;
 mod exit;
 mod habits;
 mod help;
+mod http_service;
 mod interrupt;
 mod node_label;
 mod outcomes;
@@ -92,6 +94,8 @@ enum Command {
     Dev(dev::Args),
     /// Serve the web console for a cluster of Ottla or Apache Kafka
     Console(console::Args),
+    /// Serve the schema registry for a cluster of Ottla or Apache Kafka
+    Registry(registry::Args),
     /// Format the log directories of a node
     Format(format::FormatArgs),
     /// Convert a node of a stopped ZooKeeper-mode Kafka cluster to KRaft, in place of format
@@ -168,6 +172,7 @@ fn main() -> ExitCode {
         Command::Zookeeper(args) => zookeeper::run(args),
         Command::Dev(args) => dev::run(&args),
         Command::Console(args) => console::run(&args),
+        Command::Registry(args) => registry::run(&args),
         Command::Format(args) => format::format(args),
         Command::MigrateZookeeper(args) => migrate_zookeeper::run(&args),
         Command::Restore(args) => restore::run(&args),

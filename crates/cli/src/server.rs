@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail};
 use ottla_commit_log::RealDisk;
 use ottla_runtime::memory;
 use ottla_runtime::threads::{Placement, Threads};
-use ottla_server::config::{self, HTTP_LISTENER, HttpConfig, MemoryBudgets, ServerConfig};
+use ottla_server::config::{self, HTTP_LISTENER, HttpConfig, MemoryBudgets, REGISTRY_LISTENER, ServerConfig};
 use ottla_server::environment::{Environment, SystemProperties};
 use ottla_server::node::RunningNode;
 use ottla_server::security::Security;
@@ -30,6 +30,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
 
+use crate::registry::node::NodeRegistry;
 use crate::terminal_log;
 
 #[derive(clap::Args)]
@@ -112,6 +113,9 @@ fn start_loaded<Stop: Future<Output = &'static str>>(
     if file.is_none() && !config.static_broker.contains_key(HTTP_LISTENER) {
         config.http = Some(HttpConfig::unconfigured());
     }
+    if file.is_none() && !config.static_broker.contains_key(REGISTRY_LISTENER) {
+        config.registry.listener = Some(HttpConfig::unconfigured_registry());
+    }
     from_env::warn_of_unapplied(&config);
     if file.is_none() && !storage::has_formatted_directory(&RealDisk, &config)? {
         check_security(&config)?;
@@ -144,12 +148,15 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
     let threads =
         runtime.block_on(async { Threads::start(count, placement) }).context("start the network threads")?;
     let quorum_runtime = start_runtime("ottla-quorum", 1)?;
-    let http_runtime = config.http.as_ref().map(|_| start_runtime("ottla-http", 1)).transpose()?;
+    let http_runtime = config.http_listeners().next().map(|_| start_runtime("ottla-http", 1)).transpose()?;
+    let registry = NodeRegistry::default();
+    let mut services = registry.services(&config);
+    services.extend(crate::console::node::service(&config));
     let environment = Environment {
         threads: Some(threads),
         quorum_runtime: Some(quorum_runtime.handle().clone()),
         http_runtime: http_runtime.as_ref().map(|runtime| runtime.handle().clone()),
-        services: Vec::from_iter(crate::console::node::service(&config)),
+        services,
         ..environment
     };
     let outcome = runtime.block_on(serve(environment, config, ready));

@@ -116,7 +116,11 @@ impl ClientConfig {
     /// Creates a configuration with `bootstrap.servers` set to a comma-separated list of `host:port` addresses. The
     /// addresses are validated when a client is created.
     pub fn new(bootstrap_servers: &str) -> Self {
-        Self { values: BTreeMap::from([("bootstrap.servers", bootstrap_servers.into())]), tokens: None }
+        Self {
+            values: BTreeMap::from([("bootstrap.servers", bootstrap_servers.into())]),
+            tokens: None,
+            loaded: None,
+        }
     }
 
     /// Creates a configuration from name-value pairs. A later pair overrides an earlier one with the same name.

@@ -3,13 +3,14 @@
 use std::net::SocketAddr;
 
 use ottla_client::ClientConfig;
-use ottla_console::{ConsoleConfig, Identity, MECHANISMS, Mode};
+use ottla_console::{ConsoleConfig, Mode};
 use ottla_http::Handler;
 use ottla_server::config::ServerConfig;
 use ottla_server::services::{ClientAccess, ListenerChoice, Service, advertised_host};
 use tracing::info;
 
 use super::{host_name, warn_of_exposure};
+use crate::http_service::identity_at;
 
 const LISTENER: &str = "http.console.listener";
 
@@ -50,7 +51,8 @@ fn configure(
     access: ClientAccess,
     http: SocketAddr,
 ) -> Result<ConsoleConfig, String> {
-    let identity = identity(&access)?;
+    let advise = |reason| format!("{reason}; set {LISTENER}, or run `ottla console` with credentials");
+    let identity = identity_at(&access).map_err(advise)?;
     let mut hosts = config.console.hosts.clone();
     hosts.extend(config.http.as_ref().and_then(|http| host_name(&http.address.host)));
     if !http.ip().is_loopback() {
@@ -65,26 +67,10 @@ fn configure(
     Ok(ConsoleConfig { identity, mode, hosts, ..ConsoleConfig::new(client, http.ip()) })
 }
 
-fn identity(access: &ClientAccess) -> Result<Identity, String> {
-    let (listener, advice) =
-        (&access.endpoint.listener, format!("set {LISTENER}, or run `ottla console` with credentials"));
-    if access.requires_certificate {
-        return Err(format!("the listener {listener} requires a client certificate; {advice}"));
-    }
-    if !access.endpoint.protocol.is_sasl() {
-        return Ok(Identity::Shared);
-    }
-    let offered: Vec<_> =
-        MECHANISMS.into_iter().filter(|name| access.mechanisms.iter().any(|it| it == name)).collect();
-    match offered.is_empty() {
-        true => Err(format!("the listener {listener} enables none of {}; {advice}", MECHANISMS.join(", "))),
-        false => Ok(Identity::Login(offered)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use ottla_client::config::SETTINGS;
+    use ottla_console::Identity;
 
     use super::*;
 

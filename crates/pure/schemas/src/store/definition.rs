@@ -44,7 +44,7 @@ impl Definition {
     /// fields are ignored. A missing text is empty.
     pub fn from_json(object: &mut Map<String, Value>) -> Result<Self, StoreError> {
         let mut take = |name| object.get_mut(name).map_or(Value::Null, Value::take);
-        let invalid = StoreError::invalid_schema::<&str>;
+        let invalid = |cause: &str| StoreError::invalid_schema(cause);
         let format = match take("schemaType") {
             Value::Null => Format::Avro,
             Value::String(name) if name.is_empty() => Format::Avro,

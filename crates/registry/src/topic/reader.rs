@@ -1,0 +1,258 @@
+//! Reads the registry's topic into a catalog.
+//!
+//! If the topic is re-created or truncated, reading starts again with an empty catalog.
+
+use std::mem::take;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use ottla_client::admin::{ConfigResourceType, OffsetSpec, Resource};
+use ottla_client::consumer::EncodedBatch;
+use ottla_client::metadata::TopicMetadata;
+use ottla_client::{Admin, ClientConfig, Consumer, Error};
+use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
+use ottla_schemas::store::{BARRIER_KEY, Catalog};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::{TopicConfig, View};
+use crate::error::{ApiError, STORE_FAILED};
+
+/// The longest wait of one poll, after which the position is checked.
+const POLL_TIMEOUT: Duration = Duration::from_millis(20);
+/// The most bytes to which a batch is decompressed.
+const BATCH_BYTES_MAX: usize = 128 << 20;
+/// The most bytes of batches that are replayed on the calling thread.
+const INLINE_BYTES_MAX: usize = 16 << 10;
+/// The most unreadable records that are logged.
+const WARNINGS_MAX: usize = 20;
+/// The age from which a barrier's writer has finished, whatever the difference between the clocks.
+const SETTLED_AGE: Duration = Duration::from_secs(600);
+
+/// A producer id, its epoch, and the sequence number of a batch's first record.
+pub type BatchId = (ProducerId, ProducerEpoch, i32);
+
+/// The last batch that this instance has sent, and whether it has been read since.
+#[derive(Default)]
+pub struct Watched {
+    pub batch: Option<BatchId>,
+    pub is_found: bool,
+}
+
+/// The last barrier in the topic that has a producer id. Only its writer may append.
+#[derive(Clone, Copy)]
+pub struct Barrier {
+    pub producer: (ProducerId, ProducerEpoch),
+    /// When a recent barrier was read whose producer id differs from that of the barrier before it.
+    pub id_changed: Option<Instant>,
+}
+
+pub struct Reader {
+    consumer: Consumer,
+    partition: TopicPartition,
+    topic_id: Uuid,
+    state: State,
+}
+
+#[derive(Default)]
+struct State {
+    catalog: Arc<Catalog>,
+    barrier: Option<Barrier>,
+    unreadable: usize,
+}
+
+impl Reader {
+    /// Reads up to the high watermark. `reader` keeps the progress between rounds.
+    pub(super) async fn round(
+        reader: &mut Option<Self>,
+        admin: &Admin,
+        config: &TopicConfig,
+        watched: &Arc<Mutex<Watched>>,
+    ) -> Result<View, ApiError> {
+        let failed =
+            |error: Error| ApiError::of_client(format_args!("read the topic {}", config.name), &error);
+        let mut is_new = false;
+        loop {
+            let current = match reader {
+                Some(current) => current,
+                None => {
+                    let Some(topic) = find(admin, &config.name).await.map_err(failed)? else {
+                        return Ok(View {
+                            catalog: Arc::new(Catalog::new(config.level)),
+                            exists: false,
+                            barrier: None,
+                        });
+                    };
+                    check_layout(admin, &topic).await?;
+                    is_new = true;
+                    reader.insert(Self::new(admin, &topic, config).map_err(failed)?)
+                }
+            };
+            let result = current.read_to_end(admin, watched).await;
+            let metadata = admin.client().metadata();
+            let is_replaced =
+                metadata.topic(&config.name).is_some_and(|it| is_missing(it) || it.id != current.topic_id);
+            match result {
+                Ok(()) if !is_replaced => {
+                    let State { catalog, barrier, .. } = &current.state;
+                    return Ok(View { catalog: catalog.clone(), exists: true, barrier: *barrier });
+                }
+                Err(error @ Error::TimedOut { .. }) if !is_replaced => return Err(failed(error)),
+                result => {
+                    *reader = None;
+                    let cause =
+                        result.err().unwrap_or_else(|| Error::invalid("the topic was deleted or re-created"));
+                    if is_new {
+                        return Err(failed(cause));
+                    }
+                    warn!("reading the topic {} from its start again: {cause}", config.name);
+                }
+            }
+        }
+    }
+
+    fn new(admin: &Admin, topic: &TopicMetadata, config: &TopicConfig) -> Result<Self, Error> {
+        let configs = ClientConfig::from_pairs([
+            ("allow.auto.create.topics", "false"),
+            ("enable.auto.commit", "false"),
+            ("auto.offset.reset", "none"),
+            ("fetch.max.bytes", "4194304"),
+            ("max.partition.fetch.bytes", "4194304"),
+            ("max.poll.records", "10000"),
+        ])?;
+        let mut consumer = Consumer::with_client(admin.client().clone(), &configs)?;
+        let partition = TopicPartition::new(topic.name.clone(), 0);
+        consumer.assign([partition.clone()])?;
+        consumer.seek_to(&partition, OffsetSpec::Earliest)?;
+        let state = State { catalog: Arc::new(Catalog::new(config.level)), ..State::default() };
+        Ok(Self { consumer, partition, topic_id: topic.id, state })
+    }
+
+    async fn read_to_end(&mut self, admin: &Admin, watched: &Arc<Mutex<Watched>>) -> Result<(), Error> {
+        let ends = self.consumer.end_offsets(std::slice::from_ref(&self.partition)).await?;
+        let end = ends.into_values().next().unwrap_or(Offset::ZERO);
+        let (after, mut advanced) = (admin.client().api_timeout(), Instant::now());
+        let mut position = self.consumer.position(&self.partition).await?;
+        if position > end {
+            return Err(Error::invalid(format!(
+                "it now ends at offset {end}, and was read up to {position}"
+            )));
+        }
+        while position < end {
+            let batches = self.consumer.poll_encoded(POLL_TIMEOUT).await?;
+            if !batches.is_empty() {
+                self.replay(batches, watched.clone()).await?;
+                advanced = Instant::now();
+            } else if advanced.elapsed() > after {
+                return Err(Error::TimedOut { what: "fetching records".into(), after, last: None });
+            }
+            position = self.consumer.position(&self.partition).await?;
+        }
+        Ok(())
+    }
+
+    async fn replay(
+        &mut self,
+        batches: Vec<EncodedBatch>,
+        watched: Arc<Mutex<Watched>>,
+    ) -> Result<(), Error> {
+        let is_small = batches.iter().map(EncodedBatch::size_bytes).sum::<usize>() <= INLINE_BYTES_MAX;
+        let mut state = take(&mut self.state);
+        let replay =
+            move || batches.iter().try_for_each(|batch| state.replay(batch, &watched)).map(|()| state);
+        self.state = match is_small {
+            true => replay()?,
+            false => tokio::task::spawn_blocking(replay).await.map_err(|_| Error::Closed)??,
+        };
+        Ok(())
+    }
+}
+
+impl State {
+    fn replay(&mut self, batch: &EncodedBatch, watched: &Mutex<Watched>) -> Result<(), Error> {
+        // Skipping a whole batch could give its ids to other schemas.
+        let too_large =
+            || Error::invalid(format!("a batch decompresses to more than {BATCH_BYTES_MAX} bytes"));
+        for record in &batch.decode(BATCH_BYTES_MAX)?.ok_or_else(too_large)? {
+            let (offset, key) = (record.offset().0, record.key().unwrap_or_default());
+            if key == BARRIER_KEY {
+                self.note_barrier(batch);
+            } else if let Err(reason) = Arc::make_mut(&mut self.catalog).replay(offset, key, record.value()) {
+                self.unreadable += 1;
+                if self.unreadable <= WARNINGS_MAX {
+                    let (topic, reason) = (record.topic(), reason.to_string());
+                    warn!("skipping the record at offset {offset} of {topic}: {}", reason.escape_debug());
+                }
+            }
+        }
+        let mut watched = watched.lock();
+        watched.is_found |= watched.batch == Some(batch.producer());
+        Ok(())
+    }
+
+    fn note_barrier(&mut self, batch: &EncodedBatch) {
+        let (id, epoch, _) = batch.producer();
+        if id.0 < 0 {
+            return;
+        }
+        let written =
+            SystemTime::UNIX_EPOCH + Duration::from_millis(batch.max_timestamp().0.clamp(0, 1 << 50) as u64);
+        let is_recent = written.elapsed().ok().is_none_or(|age| age < SETTLED_AGE);
+        let id_changed = match self.barrier {
+            Some(previous) if previous.producer.0 != id && is_recent => Some(Instant::now()),
+            previous => previous.and_then(|it| it.id_changed),
+        };
+        self.barrier = Some(Barrier { producer: (id, epoch), id_changed });
+    }
+}
+
+fn is_missing(topic: &TopicMetadata) -> bool {
+    topic.error == Some(ErrorCode::UnknownTopicOrPartition)
+}
+
+/// Returns the current metadata of the topic, if it exists. This does not create it.
+pub async fn find(admin: &Admin, name: &str) -> Result<Option<Arc<TopicMetadata>>, Error> {
+    let (client, interest) = (admin.client(), admin.client().interest(false));
+    interest.want([name.into()]);
+    let attempt = |_| async {
+        let topic = client.updated_metadata().await?.topic(name).cloned();
+        match topic.as_ref().map_or(Some(ErrorCode::LeaderNotAvailable), |topic| topic.error) {
+            None => Ok(topic),
+            Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+            Some(code) => Err(Error::broker(code, Some(name))),
+        }
+    };
+    client.retry(client.api_timeout(), "describing the topic", attempt).await
+}
+
+/// Checks that the topic keeps its records, and keeps them in one order.
+pub async fn check_layout(admin: &Admin, topic: &TopicMetadata) -> Result<(), ApiError> {
+    let (name, client) = (&topic.name, admin.client());
+    if topic.partitions.len() != 1 {
+        let message = format!(
+            "The topic {name} has {} partitions, but the registry needs exactly one",
+            topic.partitions.len()
+        );
+        return Err(ApiError::new(STORE_FAILED, message));
+    }
+    let resource = Resource { kind: ConfigResourceType::Topic, name: name.to_string() };
+    // The broker that describes the configs may learn of a new topic later than the one that has listed it.
+    let configs =
+        client.retry(client.api_timeout(), "describing configs", |_| admin.describe_configs(&resource)).await;
+    let configs =
+        configs.map_err(|error| ApiError::of_client(format_args!("describe the topic {name}"), &error))?;
+    let policy = configs
+        .into_iter()
+        .find(|it| it.name == "cleanup.policy")
+        .and_then(|it| it.value)
+        .unwrap_or_default();
+    if policy.trim() != "compact" {
+        let remedy = format!("Run `ottla topics set {name} cleanup.policy=compact`");
+        let message = format!(
+            "The topic {name} has cleanup.policy={policy}, so retention could delete schemas. {remedy}"
+        );
+        return Err(ApiError::new(STORE_FAILED, message));
+    }
+    Ok(())
+}
