@@ -1,53 +1,106 @@
-//! The interface of this format. It rejects every schema.
+//! Apache Avro: schemas as Avro for Java 1.12 parses, prints and compares them, and payloads in the binary encoding.
+//!
+//! | module | job |
+//! |---|---|
+//! | `model` | the types of a schema and of its imports, in one arena |
+//! | `source`, `parse`, `defaults` | text to JSON, JSON to types, and the check of default values |
+//! | `print`, `sketch` | types to text, and a digest of a text |
+//! | `compatibility` | whether one schema reads what another has written |
+//! | `wire`, `fault`, `decimal` | the encodings of single values, and errors that name a field |
+//! | `validate`, `decode`, `encode` | payloads |
+//!
+//! `docs/adr/0015-avro-is-parsed-here.md` says why no library does this.
+
+mod compatibility;
+mod decimal;
+mod decode;
+mod defaults;
+mod encode;
+mod fault;
+mod model;
+mod parse;
+mod print;
+mod sketch;
+mod source;
+mod validate;
+mod wire;
 
 use serde_json::Value;
 
+use self::model::Types;
+use self::print::Style;
 use crate::format::{Import, Incompatibility, Origin, PayloadError, SchemaError};
 use crate::limits::{Budget, OverBudget};
 
+/// A parsed Avro schema, with the named types of its imports.
 #[derive(Debug)]
-pub struct AvroSchema(String);
-
-fn missing() -> PayloadError {
-    PayloadError("this format is not supported".to_owned())
+pub struct AvroSchema {
+    types: Types,
+    /// The text that was parsed.
+    source: String,
 }
 
 impl AvroSchema {
-    pub fn parse(_text: &str, _imports: &[Import<'_>], _origin: Origin) -> Result<Self, SchemaError> {
-        Err(SchemaError(missing().0))
+    pub fn parse(text: &str, imports: &[Import<'_>], origin: Origin) -> Result<Self, SchemaError> {
+        Ok(Self { types: parse::parse(text, imports, origin)?, source: text.to_owned() })
     }
-    pub fn sketch(_text: &str) -> String {
-        String::new()
+
+    pub fn sketch(text: &str) -> String {
+        sketch::sketch(text)
     }
+
     pub fn text(&self) -> String {
-        self.0.clone()
+        self.parsable(Style::Plain)
     }
+
     pub fn normalized(&self) -> String {
-        self.0.clone()
+        self.parsable(Style::Sorted)
     }
+
     pub fn identity(&self) -> String {
-        self.0.clone()
+        print::print(&self.types, Style::Identity).text
     }
+
     pub fn resolved(&self) -> String {
-        self.0.clone()
+        print::print(&self.types, Style::Resolved).text
     }
+
+    /// Prints each type where it is first used. In rare cases that would nest too deeply or change the meaning of a
+    /// name, and the definitions stay where the source has them.
+    fn parsable(&self, style: Style) -> String {
+        let printed = print::print(&self.types, style);
+        if !printed.is_ambiguous && source::without_comments(&printed.text).is_ok() {
+            return printed.text;
+        }
+        source::read(&self.source).map_or_else(|_| self.source.clone(), |json| print::json(&json, style))
+    }
+
     pub fn record_name(&self) -> Option<&str> {
-        None
+        self.types[self.types.root].named.as_ref().map(|named| named.name.full())
     }
+
     pub fn check_reads(
         &self,
-        _writer: &Self,
-        _budget: &mut Budget,
+        writer: &Self,
+        budget: &mut Budget,
     ) -> Result<Vec<Incompatibility>, OverBudget> {
-        Err(OverBudget)
+        compatibility::check(&self.types, &writer.types, budget)
     }
-    pub fn validate(&self, _payload: &[u8]) -> Result<(), PayloadError> {
-        Err(missing())
+
+    pub fn validate(&self, payload: &[u8]) -> Result<(), PayloadError> {
+        validate::validate(&self.types, payload).map_err(|fault| fault.into_error(&self.types))
     }
-    pub fn decode(&self, _payload: &[u8]) -> Result<Value, PayloadError> {
-        Err(missing())
+
+    pub fn decode(&self, payload: &[u8]) -> Result<Value, PayloadError> {
+        self.validate(payload)?;
+        decode::decode(&self.types, payload).map_err(|fault| fault.into_error(&self.types))
     }
-    pub fn encode(&self, _value: &Value, _out: &mut Vec<u8>) -> Result<(), PayloadError> {
-        Err(missing())
+
+    pub fn encode(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), PayloadError> {
+        let payload = encode::encode(&self.types, value).map_err(|fault| fault.into_error(&self.types))?;
+        // A payload beyond the limits of validation could be written, but not read.
+        self.validate(&payload)?;
+        out.extend_from_slice(&payload);
+        Ok(())
     }
 }

@@ -6,6 +6,16 @@ pub const SCHEMA_DEPTH_MAX: usize = 100;
 pub const PAYLOAD_DEPTH_MAX: usize = 100;
 /// The most values that a payload is decoded to. Each takes about 100 bytes of memory.
 pub const DECODED_VALUES_MAX: usize = 1 << 20;
+/// The most bytes of the strings and field names that an Avro payload is decoded to, and of an encoded one.
+pub const DECODED_BYTES_MAX: usize = 64 << 20;
+/// The fields and items that any Avro payload may have. Nulls and records take no bytes, so its size is no bound.
+pub const AVRO_VALUES_BASE: u64 = 1024;
+/// The further fields and items that an Avro payload may have for each of its bytes.
+pub const AVRO_VALUES_PER_BYTE: u64 = 16;
+/// The most bytes of the full name of an Avro type.
+pub const AVRO_NAME_BYTES_MAX: usize = 1024;
+/// The highest precision of an Avro decimal that is converted to and from digits. One above it is treated as bytes.
+pub const AVRO_DECIMAL_DIGITS_MAX: usize = 1000;
 /// The longest chain of references.
 pub const REFERENCE_DEPTH_MAX: usize = 32;
 /// The most schemas that one schema references, directly or through others.
