@@ -22,6 +22,8 @@ mod parse;
 mod print;
 mod sketch;
 mod source;
+#[cfg(test)]
+mod tests;
 mod validate;
 mod wire;
 
