@@ -171,6 +171,7 @@ impl Valid {
             {
                 Err(ConfigError(format!("Invalid value {class} for configuration {name}: must be {self}")))
             }
+            (Valid::SubjectNameStrategy, ConfigValue::String(_)) => Ok(()),
             (Valid::QuorumVoters, ConfigValue::List(entries)) => {
                 match entries.iter().all(|entry| is_quorum_voter(entry)) {
                     true => Ok(()),
