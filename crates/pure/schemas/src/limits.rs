@@ -29,6 +29,27 @@ pub const INCOMPATIBILITIES_MAX: usize = 20;
 /// The work that the comparisons of one request may do. A step is about 20 ns, so this is about two seconds.
 pub const COMPARISON_STEPS_MAX: u64 = 100_000_000;
 
+/// The most subschemas of a JSON schema, with those that it uses of its references.
+pub const JSON_SUBSCHEMAS_MAX: usize = 100_000;
+/// The longest chain of subschemas that a JSON schema applies to one value, through `$ref`, `allOf` and the like.
+pub const JSON_CHAIN_MAX: usize = 100;
+/// The most subschemas that such chains apply to one value, each counted once for every path to it.
+pub const JSON_FAN_OUT_MAX: u64 = 100_000;
+/// The most subschemas that validation may be inside at once: the sum of those chains along a path into the payload.
+pub const JSON_VALIDATION_DEPTH_MAX: usize = 400;
+/// The work that validating one JSON payload may take, in steps of about 20 ns.
+pub const JSON_VALIDATION_STEPS_MAX: u64 = 50_000_000;
+/// The deepest nesting of subschemas, through references too, at which two JSON schemas may differ.
+pub const JSON_COMPARISON_DEPTH_MAX: usize = 200;
+/// The most bytes of a regular expression in a JSON schema.
+pub const PATTERN_BYTES_MAX: usize = 8 << 10;
+/// The most bytes that a regular expression is compiled to.
+pub const PATTERN_COMPILED_BYTES_MAX: usize = 4 << 20;
+/// The most bytes that all regular expressions of a schema are compiled to. Each counts for at least 8 KiB.
+pub const PATTERNS_COMPILED_BYTES_MAX: usize = 32 << 20;
+/// The most times that a match with look-around or back-references backtracks. Beyond it, the record is invalid.
+pub const PATTERN_BACKTRACKS_MAX: usize = 10_000;
+
 /// The work that is left to the comparisons of a request. Counting steps bounds their time without a clock.
 #[derive(Debug)]
 pub struct Budget {

@@ -1,0 +1,53 @@
+//! Tests of JSON Schema. They run on the 2 MiB stacks of test threads.
+
+mod comparison;
+mod generated;
+mod limits;
+mod parsing;
+
+use serde_json::{Value, json};
+
+use super::JsonSchema;
+use crate::format::{Import, Origin, Policy};
+use crate::limits::Budget;
+
+const DRAFT_2020: &str = "https://json-schema.org/draft/2020-12/schema";
+
+fn parse_with(schema: &Value, imports: &[(&str, Value)], origin: Origin) -> Result<JsonSchema, String> {
+    let texts: Vec<_> = imports.iter().map(|(name, it)| (*name, it.to_string())).collect();
+    let imports: Vec<_> = texts.iter().map(|(name, text)| Import { name, text }).collect();
+    JsonSchema::parse(&schema.to_string(), &imports, origin).map_err(|it| it.0)
+}
+
+#[track_caller]
+fn parse(schema: &Value) -> JsonSchema {
+    parse_with(schema, &[], Origin::New).unwrap()
+}
+
+#[track_caller]
+fn assert_rejected(schema: &Value, cause: &str) {
+    let error = parse_with(schema, &[], Origin::New).map(drop).unwrap_err();
+    assert!(error.contains(cause), "{error}");
+}
+
+fn validate(schema: &JsonSchema, value: &Value) -> Result<(), String> {
+    schema.validate(value.to_string().as_bytes()).map_err(|it| it.0)
+}
+
+/// Returns the rule and the path of each incompatibility.
+fn problems(reader: &JsonSchema, writer: &JsonSchema, policy: Policy) -> Vec<String> {
+    let found = reader.check_reads(writer, policy, &mut Budget::default()).unwrap();
+    found.iter().map(|it| format!("{} {}", it.rule, it.path)).collect()
+}
+
+/// Returns a schema of `count` definitions and then `last`. `link` makes a definition from a `$ref` to the next.
+fn chain(count: usize, last: Value, link: impl Fn(Value) -> Value) -> Value {
+    let reference = |index: usize| json!({"$ref": format!("#/definitions/{index}")});
+    let links = (0..count).map(|index| link(reference(index + 1)));
+    let definitions: Value = links.chain([last]).enumerate().map(|(n, it)| (n.to_string(), it)).collect();
+    json!({"allOf": [reference(0)], "definitions": definitions})
+}
+
+fn nested(depth: usize, innermost: Value, wrap: impl Fn(Value) -> Value) -> Value {
+    (0..depth).fold(innermost, |inner, _| wrap(inner))
+}
