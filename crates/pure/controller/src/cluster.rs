@@ -16,6 +16,7 @@ use ottla_protocol::records::metadata::{
     UnregisterControllerRecord,
 };
 
+use crate::configs::ConfigControl;
 use crate::directories::DirectoryControl;
 use crate::heartbeats::{BrokerState, HeartbeatState, Heartbeats};
 use crate::replication::{BrokerChange, ReplicationControl};
@@ -261,6 +262,7 @@ impl ClusterControl<'_> {
             broker_id: id.0,
             broker_epoch: broker.epoch.0,
         }));
+        records.extend(ConfigControl { state: self.state }.unlist(id));
         Ok(records)
     }
 

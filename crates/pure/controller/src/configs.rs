@@ -1,6 +1,7 @@
 //! Dynamic configs of topics, brokers, groups and client-metrics subscriptions.
 //!
-//! The checks that a broker runs on its own configs before it forwards a request are not repeated here.
+//! The checks that a broker runs on its own configs before it forwards a request are not repeated here, except for
+//! the `balancer.` configs, on which the controller acts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use ottla_protocol::records::metadata::{
     ClearElrRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord,
 };
 
+use crate::balancer_configs::{BrokerList, check_balancer_config, is_balancer_config};
 use crate::outcome::{code_and_message, each_once};
 use crate::{Outcome, Rejection, State, topic_names};
 
@@ -122,6 +124,27 @@ impl ConfigControl<'_> {
         self.alter(TOPIC, topic, changes, Resource::New)
     }
 
+    /// Returns the records that remove a broker from the balancer's lists, so that they do not apply to a later broker
+    /// with its id.
+    pub fn unlist(&self, id: NodeId) -> Vec<MetadataRecord> {
+        let unlist = |list: BrokerList| {
+            let mut brokers = self.state.listed(list);
+            brokers.remove(&id).then(|| {
+                let others: Vec<String> = brokers.iter().map(NodeId::to_string).collect();
+                // Deleting the config would uncover the list of the file.
+                let is_needed =
+                    !others.is_empty() || self.state.config.static_broker.contains_key(list.name());
+                MetadataRecord::Config(ConfigRecord {
+                    resource_type: BROKER,
+                    resource_name: Str::default(),
+                    name: Str::from(list.name()),
+                    value: is_needed.then(|| Str::from(others.join(","))),
+                })
+            })
+        };
+        BrokerList::ALL.into_iter().filter_map(unlist).collect()
+    }
+
     /// Returns every config of a topic with these overrides, as CreateTopics reports them.
     pub fn effective_topic_configs(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
         let map: ConfigMap = overrides
@@ -150,6 +173,12 @@ impl ConfigControl<'_> {
         for change in changes {
             let before = current.get(change.name.as_str());
             let value = self.changed_value(resource_type, change, before.map(|value| &**value))?;
+            if let Some(value) =
+                value.as_ref().filter(|_| resource_type == BROKER && is_balancer_config(&change.name))
+            {
+                check_balancer_config(name, &change.name, value)
+                    .map_err(|error| Rejection::new(ErrorCode::InvalidConfig, error.0))?;
+            }
             match &value {
                 Some(value) => after.insert(Arc::from(change.name.as_str()), Arc::from(value.as_str())),
                 None => after.remove(change.name.as_str()),
@@ -230,7 +259,10 @@ impl ConfigControl<'_> {
                 };
                 // What was set elsewhere is not to become the resource's own.
                 let default = || Some(def.default_value().ok()??.to_string());
-                let base = before.map(str::to_owned).or_else(default);
+                // A balancer's list has one value in a cluster, so an edit must keep the entries of the file.
+                let of_file =
+                    self.state.config.static_broker.get(def.name).filter(|_| is_balancer_config(def.name));
+                let base = before.or(of_file.map(|list| &**list)).map(str::to_owned).or_else(default);
                 configs::edit_list(base.as_deref().unwrap_or(""), operation, &change.value)
             }
         };

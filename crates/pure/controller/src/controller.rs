@@ -60,6 +60,7 @@ use crate::directories::DirectoryControl;
 use crate::features::{FeatureControl, FeatureOutcome, min_isr_records};
 use crate::full_disks::FullDisks;
 use crate::heartbeats::{BrokerState, Heartbeats};
+use crate::maintenance::Maintenance;
 use crate::outcome::code_and_message;
 use crate::producer_ids::ProducerIdControl;
 use crate::reassignment::ReassignmentControl;
@@ -89,6 +90,7 @@ pub struct Controller {
     next_offset: Offset,
     heartbeats: Heartbeats,
     full_disks: FullDisks,
+    maintenance: Maintenance,
     /// Offsets of the brokers' registration records.
     registered_at: BTreeMap<NodeId, Offset>,
     random: Random,
@@ -119,6 +121,7 @@ impl Controller {
             known_tokens.iter().map(|(id, _)| id),
         );
         Self {
+            maintenance: Maintenance::new(State { image: &image, config: &config }),
             config,
             image,
             metric_names,
@@ -190,6 +193,7 @@ impl Controller {
             &image.delegation_tokens,
             token_ids,
         );
+        self.maintenance.update(State { image: &image, config: &self.config }, changes);
         self.image = image;
         self.next_offset = Offset(base.0 + records.len() as i64);
         Ok(())
@@ -503,6 +507,17 @@ impl Controller {
     /// Moves leaders back to preferred replicas (`auto.leader.rebalance.enable`).
     pub fn balance_leaders(&self) -> Vec<MetadataRecord> {
         ReplicationControl { state: self.state() }.balance(ELECTIONS_PER_ROUND)
+    }
+
+    /// Moves leaders away from brokers in maintenance, and back to those that have ended it, at most
+    /// [`ELECTIONS_PER_ROUND`] at a time. The caller must append the records.
+    pub fn elect_for_maintenance(&mut self) -> Vec<MetadataRecord> {
+        self.maintenance.elect(State { image: &self.image, config: &self.config }, ELECTIONS_PER_ROUND)
+    }
+
+    /// Returns whether [`Self::elect_for_maintenance`] has work.
+    pub fn is_maintenance_due(&self) -> bool {
+        self.maintenance.is_due()
     }
 
     /// Elects for leaderless partitions whose topics allow unclean elections.

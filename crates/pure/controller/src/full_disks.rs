@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use ottla_metadata::{BrokerRegistration, PartitionRegistration, full_directory};
 use ottla_model::{NodeId, Uuid};
 
-use crate::placement::UsableBroker;
 use crate::state::State;
 
 /// The full directories of each broker, out of those that it has registered.
@@ -44,19 +43,5 @@ impl FullDisks {
                 let cordoned = broker.cordoned_directories.as_deref().unwrap_or_default();
                 broker.directories.iter().all(|id| full.contains(id) || cordoned.contains(id))
             })
-    }
-
-    /// Returns the brokers for new partitions. Full ones are included only as far as the replication factor requires,
-    /// and count as fenced, so that they lead nothing while another broker can.
-    pub fn usable_brokers(&self, state: State<'_>, replication_factor: usize) -> Vec<UsableBroker> {
-        let (full, mut usable): (Vec<_>, Vec<_>) =
-            state.usable_brokers().partition(|broker| self.is_full(state, broker.id));
-        if usable.iter().all(|broker| broker.fenced) {
-            usable.extend(full);
-        } else {
-            let needed = full.into_iter().take(replication_factor.saturating_sub(usable.len()));
-            usable.extend(needed.map(|broker| UsableBroker { fenced: true, ..broker }));
-        }
-        usable
     }
 }

@@ -1,8 +1,8 @@
 //! The controller's decisions: a request and the metadata give records and a response.
 //!
 //! This crate owns the rules by which topics, partitions, brokers, configs, features, producer ids, ACLs, SCRAM
-//! credentials and delegation tokens change, and the only state that is not in the metadata log: the brokers' sessions.
-//! It knows nothing of sockets or the quorum, and receives time and randomness as arguments.
+//! credentials and delegation tokens change, and the state that is not in the metadata log, such as the brokers'
+//! sessions. It knows nothing of sockets or the quorum, and receives time and randomness as arguments.
 //!
 //! Invariants:
 //! - A decision reads the image and returns records; it changes nothing. The records change the image when replayed,
@@ -12,6 +12,7 @@
 //! - Error codes and messages are Apache Kafka's.
 
 mod acls;
+mod balancer_configs;
 mod bootstrap;
 mod client_quotas;
 mod cluster;
@@ -21,6 +22,7 @@ mod directories;
 mod features;
 mod full_disks;
 mod heartbeats;
+mod maintenance;
 mod mutation_budget;
 mod outcome;
 mod partition_change;
@@ -36,6 +38,7 @@ mod topic_names;
 mod topics;
 
 pub use acls::{acl_binding, deleted_acls, requested_acl};
+pub use balancer_configs::{BrokerList, check_balancer_config, check_balancer_list, is_balancer_config};
 pub use bootstrap::bootstrap_or_default;
 pub use controller::{Controller, ELECTIONS_PER_ROUND};
 pub use features::{FeatureOutcome, kraft_version_rejected};

@@ -1,6 +1,6 @@
 //! One change to a partition: its ISR, its leader, and the completion of a reassignment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::{LeaderRecoveryState, PartitionRegistration, TopicImage};
@@ -8,8 +8,9 @@ use ottla_model::{ErrorCode, NodeId, Uuid};
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 
 use crate::State;
+use crate::balancer_configs::BrokerList;
 
-/// How a leader may be chosen.
+/// How a leader may be chosen. In each kind, a broker in maintenance ranks after all other replicas that can lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Election {
     /// The first replica if it can be, even where another one leads.
@@ -239,9 +240,9 @@ impl<'a> PartitionChange<'a> {
         let preferred = self.replicas.first().copied().filter(|_| self.election == Election::Preferred);
         let current = Some(self.partition.leader);
         let first_choices = preferred.into_iter().chain(current);
-        if let Some(leader) =
-            first_choices.chain(self.replicas.iter().copied()).find(|&replica| valid(replica))
-        {
+        let candidates = first_choices.chain(self.replicas.iter().copied()).filter(|&replica| valid(replica));
+        let in_maintenance = self.state.listed(BrokerList::Maintenance);
+        if let Some(leader) = candidates.min_by_key(|replica| in_maintenance.contains(replica)) {
             return clean(leader);
         }
         if let [last_known] = self.partition.last_known_elr[..]
@@ -255,7 +256,7 @@ impl<'a> PartitionChange<'a> {
             return unclean(last_known);
         }
         if self.election == Election::Unclean
-            && let Some(leader) = self.likely_to_have_most(acceptable)
+            && let Some(leader) = self.likely_to_have_most(&in_maintenance)
         {
             return unclean(leader);
         }
@@ -264,9 +265,9 @@ impl<'a> PartitionChange<'a> {
 
     /// Returns the first acceptable replica, preferring those that no reassignment is adding, since a new replica may
     /// have copied nothing yet. Apache Kafka takes the first of all.
-    fn likely_to_have_most(&self, acceptable: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        let living = self.replicas.iter().copied().filter(|&replica| acceptable(replica));
-        living.min_by_key(|replica| self.adding.contains(replica))
+    fn likely_to_have_most(&self, in_maintenance: &BTreeSet<NodeId>) -> Option<NodeId> {
+        let living = self.replicas.iter().copied().filter(|&replica| self.is_acceptable(replica));
+        living.min_by_key(|replica| (self.adding.contains(replica), in_maintenance.contains(replica)))
     }
 
     fn is_acceptable(&self, replica: NodeId) -> bool {

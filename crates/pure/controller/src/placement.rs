@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use ottla_model::NodeId;
 
 use crate::Random;
+use crate::balancer_configs::BrokerList;
+use crate::full_disks::FullDisks;
+use crate::state::State;
 
 /// A broker that may get replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +51,62 @@ pub fn place(
         return Err(PlacementError::TooFewBrokers { wanted: replication_factor, registered: racks.brokers });
     }
     Ok((0..partitions).map(|_| racks.place(replication_factor as usize, random)).collect())
+}
+
+/// Returns the brokers that can get replicas. One that has shut down is as good as any other that is fenced.
+fn usable_brokers(state: State<'_>) -> Vec<UsableBroker> {
+    let usable =
+        state.brokers().filter(|it| (it.fenced || !it.in_controlled_shutdown) && !State::is_cordoned(it));
+    usable
+        .map(|it| UsableBroker { id: it.id, rack: it.rack.as_deref().map(str::to_owned), fenced: it.fenced })
+        .collect()
+}
+
+/// Returns `brokers` with only as many of the avoided ones as the replication factor requires. Those count as fenced,
+/// so that they lead nothing while another broker can.
+fn avoiding(
+    brokers: Vec<UsableBroker>,
+    replication_factor: usize,
+    is_avoided: impl Fn(NodeId) -> bool,
+) -> Vec<UsableBroker> {
+    let (avoided, mut usable): (Vec<_>, Vec<_>) =
+        brokers.into_iter().partition(|broker| is_avoided(broker.id));
+    if usable.iter().all(|broker| broker.fenced) {
+        usable.extend(avoided);
+    } else {
+        let needed = avoided.into_iter().take(replication_factor.saturating_sub(usable.len()));
+        usable.extend(needed.map(|broker| UsableBroker { fenced: true, ..broker }));
+    }
+    usable
+}
+
+/// Returns the brokers for the new partitions of `topic`, or why there are too few.
+///
+/// A retiring broker is used only where an internal topic needs it, because groups and transactions could not work
+/// otherwise. A broker in maintenance is about to stop, and is placed as if it had.
+pub(crate) fn candidates(
+    state: State<'_>,
+    full_disks: &FullDisks,
+    topic: &str,
+    replication_factor: usize,
+) -> Result<Vec<UsableBroker>, String> {
+    let (retiring, in_maintenance) =
+        (state.listed(BrokerList::Retiring), state.listed(BrokerList::Maintenance));
+    let brokers = avoiding(usable_brokers(state), replication_factor, |id| retiring.contains(&id));
+    let needed: Vec<String> =
+        brokers.iter().filter(|it| retiring.contains(&it.id)).map(|it| it.id.to_string()).collect();
+    if !needed.is_empty() && !topic.starts_with("__") {
+        return Err(format!(
+            "Too few brokers are available without the retiring broker(s) {}. Lower the replication factor, add a \
+             broker, or cancel the retirement.",
+            needed.join(", ")
+        ));
+    }
+    let mut brokers = avoiding(brokers, replication_factor, |id| full_disks.is_full(state, id));
+    if brokers.iter().any(|broker| !broker.fenced && !in_maintenance.contains(&broker.id)) {
+        brokers.iter_mut().for_each(|broker| broker.fenced |= in_maintenance.contains(&broker.id));
+    }
+    Ok(brokers)
 }
 
 /// Brokers of one rack and one kind, walked in a circle whose start moves on with every partition.

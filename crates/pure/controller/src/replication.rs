@@ -13,6 +13,7 @@ use ottla_protocol::api::elect_leaders::{
 };
 use ottla_protocol::records::metadata::MetadataRecord;
 
+use crate::balancer_configs::BrokerList;
 use crate::outcome::code_and_message;
 use crate::partition_change::{ChangeBatch, Election, PartitionChange, ids};
 use crate::{Outcome, Rejection, State};
@@ -122,11 +123,13 @@ impl ReplicationControl<'_> {
         }
         let mut change = PartitionChange::new(self.state, name, topic.id, index, partition);
         change.election = election;
-        change.build().ok_or_else(|| {
-            Rejection::of(match election {
-                Election::Preferred => ErrorCode::PreferredLeaderNotAvailable,
-                _ => ErrorCode::EligibleLeadersNotAvailable,
-            })
+        change.build().ok_or_else(|| match (election, partition.replicas.first()) {
+            (Election::Preferred, Some(id)) if self.state.listed(BrokerList::Maintenance).contains(id) => {
+                let message = format!("The preferred leader, broker {id}, is in maintenance.");
+                Rejection::new(ErrorCode::PreferredLeaderNotAvailable, message)
+            }
+            (Election::Preferred, _) => Rejection::of(ErrorCode::PreferredLeaderNotAvailable),
+            _ => Rejection::of(ErrorCode::EligibleLeadersNotAvailable),
         })
     }
 

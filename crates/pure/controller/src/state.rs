@@ -1,5 +1,6 @@
 //! The state that the controls read: the image with all decisions so far, and the controller's own config.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_auth::Secret;
@@ -9,7 +10,7 @@ use ottla_metadata::{BrokerRegistration, ConfigResource, MetadataImage, TopicIma
 use ottla_model::{ConfigResourceType, NodeId, Uuid};
 use ottla_protocol::Str;
 
-use crate::placement::UsableBroker;
+use crate::balancer_configs::BrokerList;
 
 /// The node's configs that affect the controller's decisions.
 #[derive(Clone, Debug)]
@@ -83,20 +84,13 @@ impl State<'_> {
         self.broker(id).is_some_and(BrokerRegistration::is_active)
     }
 
-    pub fn is_controller(&self, id: NodeId) -> bool {
-        id == self.config.node_id || self.image.cluster.controller(id).is_some()
+    /// Returns the brokers that are in maintenance, or retiring.
+    pub fn listed(&self, list: BrokerList) -> BTreeSet<NodeId> {
+        list.brokers(&self.image.configs, &self.config.static_broker)
     }
 
-    /// Brokers that get replicas of new partitions. One that has shut down is as good as any other that is fenced.
-    pub fn usable_brokers(&self) -> impl Iterator<Item = UsableBroker> {
-        let usable = |broker: &&BrokerRegistration| {
-            (broker.fenced || !broker.in_controlled_shutdown) && !Self::is_cordoned(broker)
-        };
-        self.brokers().filter(usable).map(|broker| UsableBroker {
-            id: broker.id,
-            rack: broker.rack.as_deref().map(str::to_owned),
-            fenced: broker.fenced,
-        })
+    pub fn is_controller(&self, id: NodeId) -> bool {
+        id == self.config.node_id || self.image.cluster.controller(id).is_some()
     }
 
     /// Whether the broker wants no new replicas in any of its directories.

@@ -13,6 +13,7 @@ use ottla_protocol::api::create_topics::{
 use ottla_protocol::api::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
+use crate::balancer_configs::BrokerList;
 use crate::configs::{ConfigChange, ConfigControl};
 use crate::full_disks::FullDisks;
 use crate::outcome::{RECORDS_PER_REQUEST_MAX, code_and_message, each_once};
@@ -166,7 +167,7 @@ impl TopicControl<'_> {
         let partitions = if wanted == -1 { config.default_partitions } else { wanted };
         let replication_factor =
             if replication_factor == -1 { config.default_replication_factor } else { replication_factor };
-        self.place(partitions.max(0) as usize, replication_factor, random).map_err(|rejection| {
+        self.place(&topic.name, partitions.max(0) as usize, replication_factor, random).map_err(|rejection| {
             let explained =
                 |why| format!("Unable to replicate the partition {replication_factor} time(s): {why}");
             Rejection { message: rejection.message.map(explained), ..rejection }
@@ -175,12 +176,15 @@ impl TopicControl<'_> {
 
     fn place(
         &self,
+        topic: &str,
         partitions: usize,
         replication_factor: i16,
         random: &mut Random,
     ) -> Result<Vec<NewPartition>, Rejection> {
         let reject = |why: &str| Rejection::new(ErrorCode::InvalidReplicationFactor, why);
-        let brokers = self.full_disks.usable_brokers(self.state, replication_factor.max(0) as usize);
+        let brokers =
+            placement::candidates(self.state, self.full_disks, topic, replication_factor.max(0) as usize)
+                .map_err(|why| reject(&why))?;
         let placed = placement::place(brokers, partitions, replication_factor, random)
             .map_err(|error| reject(&error.to_string()))?;
         let partition = |replicas| {
@@ -242,7 +246,9 @@ impl TopicControl<'_> {
 
     fn new_partition(&self, replicas: Vec<NodeId>) -> Option<NewPartition> {
         let isr: Vec<NodeId> = replicas.iter().copied().filter(|&id| self.state.is_active(id)).collect();
-        let leader = *isr.iter().min_by_key(|id| self.full_disks.is_full(self.state, **id))?;
+        let in_maintenance = self.state.listed(BrokerList::Maintenance);
+        let rank = |id: &&NodeId| (in_maintenance.contains(*id), self.full_disks.is_full(self.state, **id));
+        let leader = *isr.iter().min_by_key(rank)?;
         Some(NewPartition { replicas, isr, leader })
     }
 
@@ -391,7 +397,7 @@ impl TopicControl<'_> {
             partition.replicas.len().saturating_sub(partition.removing_replicas.len()).max(1)
         });
         let partitions = match &request.assignments {
-            None => self.place(additional, replication_factor as i16, random)?,
+            None => self.place(&request.name, additional, replication_factor as i16, random)?,
             Some(assignments) if assignments.len() != additional => {
                 let message = format!(
                     "Attempted to add {additional} additional partition(s), but only {} assignment(s) were specified.",

@@ -3,6 +3,7 @@
 //! Error codes and messages are Kafka's where Kafka has one. A broken rule across configs uses the message from
 //! `rules`.
 
+use ottla_controller::{check_balancer_config, is_balancer_config};
 use ottla_metadata::configs::{
     self, AlterOperation, BrokerTarget, ConfigMap, ConfigValue, Layers, NotDynamic, broker_or_listener,
     broker_synonyms, split_listener_prefix,
@@ -56,6 +57,16 @@ pub fn check_broker_change(
         NotDynamic::PerBroker,
         "Cannot update these configs at default cluster level, broker id must be specified",
     )?;
+    for (name, value) in after.iter().filter(|(name, _)| is_balancer_config(name)) {
+        // A value that Apache Kafka has stored must not block other changes.
+        let (before, resource) = match target {
+            BrokerTarget::ThisBroker => (&now.dynamic_broker, config.node_id.to_string()),
+            BrokerTarget::AllBrokers => (&now.dynamic_default, String::new()),
+        };
+        if before.get(name) != Some(value) {
+            check_balancer_config(&resource, name, value).map_err(|error| error.to_string())?;
+        }
+    }
     let mut next = now.clone();
     match target {
         BrokerTarget::ThisBroker => next.dynamic_broker = after.clone(),

@@ -34,6 +34,9 @@ pub(super) fn check(config: &ServerConfig, properties: &Properties, problems: &m
     times(config, &mut reject);
     groups(config, &mut reject);
     limits(config, properties, &mut reject);
+    for (name, list) in &config.static_broker {
+        ottla_controller::check_balancer_list(name, list).unwrap_or_else(|why| reject(name, why));
+    }
 }
 
 type Reject<'a> = &'a mut dyn FnMut(&str, String);

@@ -83,6 +83,11 @@ impl Active {
         if !records.is_empty() {
             return records;
         }
+        let records = self.controller.elect_for_maintenance();
+        if !records.is_empty() {
+            tracing::info!(partitions = records.len(), "moving leaders because of broker maintenance");
+            return records;
+        }
         if let Some(interval) = intervals.balance_ms.filter(|_| now >= self.next_balance) {
             let records = self.controller.balance_leaders();
             if records.len() < ELECTIONS_PER_ROUND {
@@ -120,6 +125,10 @@ impl Active {
 
     /// Returns when [`Self::due`] next has work.
     pub fn deadline(&self, intervals: &Intervals) -> Millis {
+        // A controller that has just been elected may have inherited a maintenance.
+        if self.controller.is_maintenance_due() {
+            return self.last_append;
+        }
         let no_op = match intervals.no_op_ms {
             0 => Millis::MAX,
             interval => self.last_append + interval,

@@ -5,6 +5,7 @@ mod brokers;
 mod cluster;
 mod disk_changes;
 mod invariants;
+mod maintenance;
 mod mutation_budget;
 mod repeated_partitions;
 mod requests;

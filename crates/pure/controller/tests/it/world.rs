@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::sync::Arc;
 
 use ottla_controller::{Outcome, Random};
 use ottla_model::{ErrorCode, Millis, NodeId, Offset, Uuid};
@@ -23,6 +24,9 @@ use ottla_protocol::api::create_topics::{
 };
 use ottla_protocol::api::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, TopicPartitions};
+use ottla_protocol::api::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use ottla_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -109,11 +113,16 @@ impl World {
                 let records = self.cluster.controller.elect_uncleanly();
                 self.append(records);
             }
+            "config" => self.config(words),
+            "maintain" => {
+                let records = self.cluster.controller.elect_for_maintenance();
+                self.append(records);
+            }
             "assign" => self.assign(words),
             "unregister" => brokers(words).for_each(|id| self.unregister(id)),
             "upgrade" => self.update(words, 1),
             "downgrade" => self.update(words, 2),
-            "failover" => self.failover(),
+            "failover" => self.failover(words),
             "show" => words.plain().for_each(|topic| self.show(topic)),
             "brokers" => self.brokers(),
             unknown => panic!("unknown command {unknown}"),
@@ -347,6 +356,27 @@ impl World {
         });
     }
 
+    /// `config NAME=VALUE`, for all brokers unless an id is given; `append`, `subtract` or `delete` instead of set.
+    fn config(&mut self, words: &Words<'_>) {
+        let (name, value) = words.pairs().next().unwrap();
+        let operation = ["delete", "append", "subtract"].iter().position(|word| words.has(word));
+        let config = AlterableConfig {
+            name: Str::from(name),
+            config_operation: operation.map_or(0, |position| position as i8 + 1),
+            value: Some(Str::from(value)),
+        };
+        let resource_name = brokers(words).next().map_or_else(Str::default, |id| id.to_string().into());
+        let resources = vec![AlterConfigsResource { resource_type: 4, resource_name, configs: vec![config] }];
+        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let outcome = self.cluster.controller.incremental_alter_configs(&request);
+        self.perform(outcome, |response| match &response.responses[0] {
+            result if result.error_code == 0 => "config: NONE".to_owned(),
+            result => {
+                format!("config: {} {}", error(result.error_code), result.error_message.as_deref().unwrap())
+            }
+        });
+    }
+
     /// `assign 1 dir=12 t-0`
     fn assign(&mut self, words: &Words<'_>) {
         let broker_id = brokers(words).next().unwrap();
@@ -397,7 +427,8 @@ impl World {
     }
 
     /// Another node becomes the active controller: it has the log, and no sessions.
-    fn failover(&mut self) {
+    /// The words with `=` are the configs in its file.
+    fn failover(&mut self, words: &Words<'_>) {
         let mut registered_at = BTreeMap::new();
         for (record, offset) in self.cluster.log.iter().zip(0..) {
             if let MetadataRecord::RegisterBroker(record) = record {
@@ -408,8 +439,12 @@ impl World {
         let end = Offset(self.cluster.log.len() as i64);
         let random = Random::from_seed([5, 6]);
         let now = self.cluster.now;
+        let mut config = config();
+        config
+            .static_broker
+            .extend(words.pairs().map(|(name, value)| (Arc::<str>::from(name), Arc::<str>::from(value))));
         self.cluster.controller =
-            ottla_controller::Controller::new(now, config(), image, end, registered_at, random);
+            ottla_controller::Controller::new(now, config, image, end, registered_at, random);
         let records = self.cluster.controller.activate(&[], false);
         self.append(records);
     }
