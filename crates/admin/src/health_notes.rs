@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{join_all, join3};
-use ottla_client::admin::{ConfigResourceType, LogDir};
+use ottla_client::admin::{ConfigResourceType, LogDir, VoterEndpoint};
 use ottla_client::{Admin, CallOptions, Client, Peers, Target};
 use ottla_model::NodeId;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -16,6 +16,7 @@ use ottla_protocol::api::list_partition_reassignments::ListPartitionReassignment
 
 use crate::error::list;
 use crate::health::{Health, NodeState, QUORUM_LANE, Quorum};
+use crate::quorum::parse_endpoint;
 use crate::reassign::log_dirs::{are_cordoned, is_nearly_full};
 use crate::reassign::throttle::RATES;
 use crate::survey::{Storage, within};
@@ -152,6 +153,16 @@ impl Details {
         (!parts.is_empty())
             .then(|| format!("not checked, because a request was denied or failed: {}", parts.join("; ")))
     }
+}
+
+/// Returns the controller endpoint of a node that is also a broker at `host`, or `None` if its configs do not show it.
+pub(crate) async fn controller_endpoint(
+    client: &Client,
+    broker: NodeId,
+    host: &str,
+) -> Option<VoterEndpoint> {
+    let configs = fetch_configs(client, broker, client.api_timeout()).await?;
+    parse_endpoint(&voters::endpoint(&configs.values, host)?)
 }
 
 async fn fetch_configs(client: &Client, broker: NodeId, timeout: Duration) -> Option<BrokerConfigs> {

@@ -31,6 +31,7 @@ pub mod topics;
 pub mod transactions;
 pub mod units;
 pub mod utc;
+pub mod voters;
 pub mod withheld;
 
 pub use error::{Error, Result};

@@ -2,13 +2,14 @@
 
 use anyhow::Result;
 use ottla_admin::quorum::{QuorumView, ReplicaState, parse_endpoint};
+use ottla_admin::voters;
 use ottla_client::Admin;
 use ottla_client::admin::VoterEndpoint;
 use ottla_model::{NodeId, Uuid};
 use serde_json::Value;
 
 use crate::confirm::Consent;
-use crate::connect::Actions;
+use crate::connect::{self, Actions};
 use crate::outcomes::Outcomes;
 use crate::table::{Severity, Table};
 use crate::utc::Timestamp;
@@ -27,18 +28,18 @@ pub enum Action {
     AddVoter {
         /// The controller's node id
         controller: i32,
-        /// The controller's directory id, from its meta.properties
-        directory: Uuid,
-        /// An endpoint of its controller listeners; may be repeated
-        #[arg(long = "endpoint", required = true, value_name = "LISTENER://HOST:PORT", value_parser = endpoint)]
+        /// The controller's directory id, from its meta.properties [default: that of the running node]
+        directory: Option<Uuid>,
+        /// An endpoint of its controller listeners; may be repeated [default: the one that it advertises]
+        #[arg(long = "endpoint", value_name = "LISTENER://HOST:PORT", value_parser = endpoint)]
         endpoints: Vec<VoterEndpoint>,
     },
     /// Remove a controller from the voters
     RemoveVoter {
         /// The controller's node id
         controller: i32,
-        /// The controller's directory id, as `ottla quorum describe replication` prints it
-        directory: Uuid,
+        /// The controller's directory id, as `ottla quorum describe replication` prints it [default: the voter's]
+        directory: Option<Uuid>,
         #[command(flatten)]
         consent: Consent,
     },
@@ -58,16 +59,31 @@ fn endpoint(text: &str) -> Result<VoterEndpoint, String> {
 }
 
 pub fn run(args: Args) -> Result<()> {
-    args.run_anywhere(async |admin, action, format| {
+    let Actions { connection, action } = args;
+    let (config, format) = (connection.config_anywhere(&[], &[])?, connection.output);
+    connect::run(async {
+        let admin = connection.admin_with(&config).await?;
         let mut outcomes = Outcomes::of("voter");
         match action {
             Action::Describe { view: View::Status } => return status(&admin).await?.print(format),
             Action::Describe { view: View::Replication } => return replication(&admin).await?.print(format),
-            Action::AddVoter { controller, directory, endpoints } => {
-                let added = admin.add_raft_voter(NodeId(controller), directory, &endpoints).await;
+            Action::AddVoter { controller, directory, mut endpoints } => {
+                let id = NodeId(controller);
+                let directory = match directory {
+                    Some(directory) => directory,
+                    None => voters::directory_of_observer(&admin, id, tokio::time::sleep).await?,
+                };
+                if endpoints.is_empty() {
+                    endpoints.push(voters::endpoint_of(&admin, &config, id).await?);
+                }
+                let added = admin.add_raft_voter(id, directory, &endpoints).await;
                 outcomes.add(&controller.to_string(), "added", added);
             }
             Action::RemoveVoter { controller, directory, consent } => {
+                let directory = match directory {
+                    Some(directory) => directory,
+                    None => voters::directory_of_voter(&admin, NodeId(controller)).await?,
+                };
                 consent.confirm(&format!("remove controller {controller} from the voters"))?;
                 let removed = admin.remove_raft_voter(NodeId(controller), directory).await;
                 outcomes.add(&controller.to_string(), "removed", removed);

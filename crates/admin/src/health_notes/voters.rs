@@ -72,7 +72,7 @@ fn entries<'a>(configs: &'a Configs, name: &str) -> impl Iterator<Item = &'a str
 }
 
 /// Returns the endpoint of a node's first controller listener, with `host` in place of a wildcard address.
-fn endpoint(configs: &Configs, host: &str) -> Option<String> {
+pub fn endpoint(configs: &Configs, host: &str) -> Option<String> {
     let name = entries(configs, LISTENER_NAMES).next()?;
     let mut known =
         entries(configs, ADVERTISED).chain(entries(configs, LISTENERS)).filter_map(parse_endpoint);

@@ -1,0 +1,94 @@
+//! `ottla quorum add-voter` and `remove-voter` with only a node id.
+
+use std::fs;
+use std::net::TcpListener;
+
+use ottla_client::blocking::block_on;
+use ottla_testing::TestCluster;
+use rustix::process::Signal;
+
+use crate::commands::{json, prints, remarks, run};
+use crate::node::{Home, Node};
+use crate::stderr;
+
+/// Repeats a change of the voters, which fails until the observer has caught up and the previous change is committed.
+fn change(bootstrap: &str, words: &str) {
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    loop {
+        let output = run(bootstrap, words);
+        if output.status.success() {
+            return;
+        }
+        assert!(std::time::Instant::now() < deadline, "{words}: {}", stderr(&output));
+    }
+}
+
+fn directory_of_voter(bootstrap: &str, id: i64) -> Option<String> {
+    let replicas = json(bootstrap, "quorum describe replication");
+    let voter = replicas.as_array()?.iter().find(|it| it["controller"] == id && it["role"] != "observer")?;
+    Some(voter["directory"].as_str()?.to_owned())
+}
+
+#[test]
+fn combined_node_is_removed_and_added_by_its_id() {
+    let mut cluster = block_on(TestCluster::start());
+    let bootstrap = cluster.bootstrap_servers();
+    remarks(
+        &bootstrap,
+        "quorum remove-voter 7 --yes",
+        1,
+        "controller 7 is not a voter; the voters are 1, 2, 3",
+    );
+    remarks(&bootstrap, "quorum add-voter 7", 1, "no controller 7 is replicating the metadata log");
+    remarks(&bootstrap, "quorum add-voter 3", 1, "controller 3 is already a voter");
+    let directory = directory_of_voter(&bootstrap, 3);
+    for via in [String::new(), format!(" --bootstrap-controller {}", cluster.broker(1).controller_address())]
+    {
+        change(&bootstrap, &format!("quorum remove-voter 3 --yes{via}"));
+        assert_eq!(directory_of_voter(&bootstrap, 3), None);
+        change(&bootstrap, &format!("quorum add-voter 3{via}"));
+        assert_eq!(directory_of_voter(&bootstrap, 3), directory);
+    }
+}
+
+#[test]
+fn controller_that_lost_its_disk_is_replaced_by_its_id() {
+    let mut cluster = block_on(TestCluster::start());
+    let (bootstrap, quorum) = (cluster.bootstrap_servers(), cluster.broker(1).controller_address());
+    let cluster_id = prints(&bootstrap, "cluster id");
+    let start = || {
+        let (home, address) = (Home::new(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap());
+        let properties = format!(
+            "node.id=4\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n\
+             listeners=CONTROLLER://{address}\ncontroller.quorum.bootstrap.servers={quorum}\n"
+        );
+        fs::write(home.path().join("p"), properties).unwrap();
+        let format =
+            format!("ottla format --cluster-id={} --no-initial-controllers --config p", cluster_id.trim());
+        let mut node = Node::spawn(&mut home.shell(&format!("{format} && exec ottla server p")));
+        node.wait_for("(CONTROLLER)");
+        let meta = fs::read_to_string(home.path().join("data/meta.properties")).unwrap();
+        let directory = meta.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap().to_owned();
+        while !prints(&bootstrap, "quorum describe replication").contains(&directory) {
+            assert!(!node.has_ended());
+        }
+        (node, directory, home)
+    };
+    let (mut old, old_directory, _home) = start();
+    change(&bootstrap, "quorum add-voter 4");
+    assert_eq!(directory_of_voter(&bootstrap, 4).as_ref(), Some(&old_directory));
+    old.stop(Signal::KILL);
+
+    let (mut new, new_directory, _home) = start();
+    remarks(&bootstrap, "quorum add-voter 4", 1, &format!("has the former directory {old_directory}"));
+    change(&bootstrap, "quorum remove-voter 4 --yes");
+    let (_twin, twin_directory, _home) = start();
+    let output = run(&bootstrap, "quorum add-voter 4");
+    let named = [&old_directory, &new_directory, &twin_directory].map(|id| stderr(&output).contains(id));
+    assert_eq!((output.status.code(), named), (Some(1), [false, true, true]), "{output:?}");
+
+    // The leader still lists all three directories as observers.
+    new.stop(Signal::KILL);
+    change(&bootstrap, "quorum add-voter 4");
+    assert_eq!(directory_of_voter(&bootstrap, 4), Some(twin_directory));
+}
