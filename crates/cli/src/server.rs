@@ -5,13 +5,13 @@
 //! signal that was ignored when the process started stays ignored, as in a JVM.
 
 mod advice;
+mod check;
 mod default_node;
 mod from_env;
 
 use std::future::pending;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Instant;
 use std::{fs, thread};
 
@@ -22,7 +22,6 @@ use ottla_runtime::threads::{Placement, Threads};
 use ottla_server::config::{self, HTTP_LISTENER, HttpConfig, MemoryBudgets, REGISTRY_LISTENER, ServerConfig};
 use ottla_server::environment::{Environment, SystemProperties};
 use ottla_server::node::RunningNode;
-use ottla_server::security::Security;
 use ottla_server::storage;
 use ottla_settings::Program;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -41,6 +40,9 @@ pub struct Args {
     /// Read configs from KAFKA_* variables, and format on the first start, as the apache/kafka image does
     #[arg(long, conflicts_with = "port")]
     from_env: bool,
+    /// Report what would stop a start, and exit. Changes nothing, and works while the node runs
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     node: DefaultArgs,
 }
@@ -70,20 +72,33 @@ pub struct Options {
 
 impl From<DefaultArgs> for Args {
     fn from(node: DefaultArgs) -> Self {
-        Self { file: None, from_env: false, node }
+        Self { file: None, from_env: false, check: false, node }
     }
+}
+
+/// Where a node's configs come from, besides the overrides.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// The file, or else the built-in defaults.
+    File,
+    /// The `KAFKA_*` variables.
+    Variables,
 }
 
 pub fn run(args: Args) -> Result<()> {
     let (file, DefaultArgs { port, options }) = (args.file.as_deref(), args.node);
     terminal_log::start(&options.log_level, options.log_format)?;
-    if args.from_env {
-        return from_env::run(file, &options.overrides);
-    }
-    let overrides = match file {
-        None => default_node::overrides(port, &options.overrides),
-        Some(_) => options.overrides,
+    let source = if args.from_env { Source::Variables } else { Source::File };
+    let overrides = match (source, file) {
+        (Source::File, None) => default_node::overrides(port, &options.overrides),
+        _ => options.overrides,
     };
+    if args.check {
+        return check::run(source, file, &overrides);
+    }
+    if source == Source::Variables {
+        return from_env::run(file, &overrides);
+    }
     let (config, mut warnings) = config::load(file, &overrides)?;
     config::Variables::from_env().check_unread(&config)?;
     warnings.extend(config::check_system_properties(&config, &system_properties())?);
@@ -116,7 +131,9 @@ fn start_loaded<Stop: Future<Output = &'static str>>(
     if file.is_none() && !config.static_broker.contains_key(REGISTRY_LISTENER) {
         config.registry.listener = Some(HttpConfig::unconfigured_registry());
     }
-    from_env::warn_of_unapplied(&config);
+    if let Some(warning) = from_env::unapplied(&config) {
+        warn!("{warning}");
+    }
     if file.is_none() && !storage::has_formatted_directory(&RealDisk, &config)? {
         check_security(&config)?;
         default_node::check_ports(&config).map_err(|error| advice::add(error.into(), file, overrides))?;
@@ -132,8 +149,8 @@ fn system_properties() -> SystemProperties {
 
 /// Loads the key stores and JAAS entries. The node does that too, but only after its directories have been formatted.
 fn check_security(config: &ServerConfig) -> Result<()> {
-    let network = Environment::default().network;
-    Ok(Security::new(&Arc::new(config.clone()), system_properties(), &network).load()?)
+    let environment = Environment { system_properties: system_properties(), ..Environment::default() };
+    Ok(ottla_server::node::check_security(&environment, config)?)
 }
 
 /// Like [`start`], for a node whose configs are loaded and whose directories are formatted.

@@ -9,6 +9,7 @@
 //! Shutdown runs in reverse: move partition leadership away, hand over quorum leadership, stop serving requests, close
 //! the logs, and finally write the clean shutdown marker.
 
+mod check;
 mod config_publisher;
 
 use std::net::SocketAddr;
@@ -28,6 +29,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+pub use self::check::{check_addresses, check_security};
 use self::config_publisher::ConfigPublisher;
 use crate::api::{self, ListenerContext, RequestHook};
 use crate::authorizer::AclLoad;

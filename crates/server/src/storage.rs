@@ -13,7 +13,7 @@ pub use format::{
     format, format_restored,
 };
 pub use layout::{BOOTSTRAP_CHECKPOINT, META_PROPERTIES, METADATA_PARTITION, directories};
-pub use open::{Directories, Directory, OpenError, info, is_formatted, open};
+pub use open::{Directories, Directory, Inspection, OpenError, info, inspect, is_formatted, open};
 
 pub use ottla_runtime::random::uuid as random_id;
 

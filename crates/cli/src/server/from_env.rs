@@ -19,7 +19,7 @@ pub fn run(file: Option<&Path>, overrides: &[String]) -> Result<()> {
     }
     match storage::has_formatted_directory(&RealDisk, &config)? {
         true => check_cluster_id(&config, variables.cluster_id())?,
-        false => format(&config, variables.cluster_id().unwrap_or(DEFAULT_CLUSTER_ID))?,
+        false => format(&config, variables.cluster_id())?,
     }
     super::run_formatted(config, |_| {
         // Testcontainers waits for these words from Apache Kafka's log.
@@ -28,18 +28,19 @@ pub fn run(file: Option<&Path>, overrides: &[String]) -> Result<()> {
     })
 }
 
-/// Warns about the variables that only `--from-env` would apply.
-pub fn warn_of_unapplied(config: &ServerConfig) {
+/// Returns a warning about the variables that only `--from-env` would apply, if there are any.
+pub fn unapplied(config: &ServerConfig) -> Option<String> {
     let names = Variables::from_env().unapplied(config).join(", ");
-    if !names.is_empty() {
-        warn!("ignoring {names}: only `ottla server --from-env` reads configs from KAFKA_* variables");
-    }
+    (!names.is_empty()).then(|| {
+        format!("ignoring {names}: only `ottla server --from-env` reads configs from KAFKA_* variables")
+    })
 }
 
-fn format(config: &ServerConfig, cluster_id: &str) -> Result<()> {
+/// Checks that a new node can be formatted with the value of `CLUSTER_ID`.
+pub fn check_format(config: &ServerConfig, cluster_id: Option<&str>) -> Result<()> {
     // In an environment file, a comment after the id becomes part of it. The id cannot be changed later.
     ensure!(
-        !cluster_id.contains(|c: char| c.is_whitespace() || matches!(c, '"' | '\'')),
+        !cluster_id.unwrap_or_default().contains(|c: char| c.is_whitespace() || matches!(c, '"' | '\'')),
         "CLUSTER_ID contains whitespace or a quote; set it to an id from `ottla random-uuid` and nothing else"
     );
     // If each controller made itself the only voter, a cluster of three would become three clusters.
@@ -49,14 +50,20 @@ fn format(config: &ServerConfig, cluster_id: &str) -> Result<()> {
          dynamic quorum",
         config.metadata_log_dir.display()
     );
+    Ok(())
+}
+
+fn format(config: &ServerConfig, cluster_id: Option<&str>) -> Result<()> {
+    check_format(config, cluster_id)?;
     super::check_security(config)?;
+    let cluster_id = cluster_id.unwrap_or(DEFAULT_CLUSTER_ID);
     let options = FormatOptions { cluster_id: cluster_id.to_owned(), ..FormatOptions::default() };
     storage::format(&RealDisk, config, &options, ottla_runtime::clock::now(), storage::random_id)?;
     info!("formatted the log directories for cluster {cluster_id}");
     Ok(())
 }
 
-fn check_cluster_id(config: &ServerConfig, expected: Option<&str>) -> Result<()> {
+pub fn check_cluster_id(config: &ServerConfig, expected: Option<&str>) -> Result<()> {
     let directory = &config.metadata_log_dir;
     if let (Some(expected), Some(found)) = (expected, read_meta_properties(&RealDisk, directory)?) {
         let found = found.cluster_id;

@@ -17,6 +17,7 @@ mod health;
 mod input;
 mod logs;
 mod node;
+mod quorum;
 mod reassign;
 mod records;
 mod released;
@@ -26,6 +27,7 @@ mod restore;
 mod scripts;
 mod security;
 mod server;
+mod server_check;
 #[cfg(target_os = "linux")]
 mod server_scripts;
 mod tiered_takeover;

@@ -102,6 +102,15 @@ impl StoreConfig {
         };
         store.map_err(|cause| format!("cannot open the store {self}: {cause}"))
     }
+
+    /// Returns the error that [`Self::open`] would, as far as that is known without creating a directory.
+    pub fn check(&self) -> Result<(), String> {
+        let Location::Directory(root) = &self.location else { return self.open().map(drop) };
+        match root.ancestors().find(|path| path.exists()).filter(|path| !path.is_dir()) {
+            Some(file) => Err(format!("cannot open the store {self}: {} is not a directory", file.display())),
+            None => Ok(()),
+        }
+    }
 }
 
 impl fmt::Display for StoreConfig {

@@ -69,41 +69,95 @@ pub fn is_formatted(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
     }
 }
 
-/// Locks the node's directories and checks that they are its own. Directories formatted before directories had ids
-/// get one from `new_id`.
+/// The state of a node's directories, as far as reading them shows it.
+#[derive(Debug, Default)]
+pub struct Inspection {
+    formatted: Vec<(PathBuf, MetaProperties)>,
+    /// The directories of `log.dirs` that the node would start without, each with the cause.
+    pub offline: Vec<(PathBuf, OpenDirError)>,
+    /// The reasons why the node cannot start on these directories.
+    pub problems: Vec<OpenError>,
+}
+
+/// Checks that the node's directories are formatted and its own. Takes no lock and writes nothing.
 ///
-/// A directory with a disk error or an unreadable `meta.properties` is logged and left offline, as in Kafka. The
-/// metadata log directory must be usable, and on a broker so must one of `log.dirs`. A directory that belongs to
-/// another node, is not formatted or is locked by another process is an error.
+/// A directory with a disk error or an unreadable `meta.properties` is offline, as in Kafka. The metadata log directory
+/// must be usable, and on a broker so must one of `log.dirs`.
+pub fn inspect(disk: &dyn Disk, config: &ServerConfig) -> Inspection {
+    let mut found = Inspection::default();
+    found.problems.extend(check_migrated(disk, config).err());
+    for path in directories(config) {
+        match read_meta_properties(disk, &path) {
+            Ok(Some(properties)) => {
+                found.problems.extend(found.conflict(config, &path, &properties));
+                found.formatted.push((path, properties));
+            }
+            Ok(None) => found.problems.push(OpenError::NotFormatted(path)),
+            Err(error) if path == config.metadata_log_dir => found.problems.push(error.into()),
+            Err(error) => found.offline.push((path, error)),
+        }
+    }
+    // Starting with an empty metadata log would lose this node's partitions and its vote.
+    let expected = &config.metadata_log_dir;
+    let others = found.formatted.iter().filter(|(path, _)| path != expected);
+    if let Some(log) =
+        others.map(|(path, _)| path.join(METADATA_PARTITION)).find(|log| disk.list(log).is_ok())
+    {
+        found.problems.push(OpenError::MetadataElsewhere { found: log, expected: expected.clone() });
+    }
+    let is_offline = |path: &PathBuf| found.offline.iter().any(|(offline, _)| offline == path);
+    if config.roles.broker && config.log_dirs.iter().all(is_offline) {
+        found.problems.push(OpenError::NoneUsable);
+    }
+    found
+}
+
+impl Inspection {
+    /// Returns how a directory contradicts the config, or the directories before it.
+    fn conflict(&self, config: &ServerConfig, path: &Path, properties: &MetaProperties) -> Option<OpenError> {
+        let path = path.to_owned();
+        if properties.node_id != config.node_id {
+            return Some(OpenError::OtherNode { path, found: properties.node_id, expected: config.node_id });
+        }
+        let (first, of_first) = self.formatted.first()?;
+        if of_first.cluster_id != properties.cluster_id {
+            let (found, expected) = (properties.cluster_id.clone(), of_first.cluster_id.clone());
+            return Some(OpenError::OtherCluster { path, found, first: first.clone(), expected });
+        }
+        let id = properties.directory_id?;
+        let (other, _) = self.formatted.iter().find(|(_, other)| other.directory_id == Some(id))?;
+        Some(OpenError::SameId { path, other: other.clone(), id })
+    }
+}
+
+/// Locks the node's directories, unless [`inspect`] finds a problem or another process has locked one. Directories
+/// formatted before directories had ids get one from `new_id`. A directory that is offline is logged.
 pub fn open(
     context: &LogContext,
     config: &ServerConfig,
     mut new_id: impl FnMut() -> Uuid,
 ) -> Result<Directories, OpenError> {
-    check_migrated(context.files.disk(), config)?;
+    let Inspection { formatted, mut offline, problems } = inspect(context.files.disk(), config);
+    let log_offline = |(path, error): &(PathBuf, OpenDirError)| {
+        error!(dir = %path.display(), %error, "the log directory is offline: cannot open it");
+    };
+    offline.iter().for_each(log_offline);
+    if let Some(problem) = problems.into_iter().next() {
+        return Err(problem);
+    }
+    let cluster_id = formatted.first().map(|(_, first)| first.cluster_id.clone()).unwrap_or_default();
     let mut opened: Vec<Directory> = Vec::new();
-    let mut offline = Vec::new();
-    let mut cluster: Option<(PathBuf, String)> = None;
-    for path in directories(config) {
-        let (log_dir, mut properties) = match lock(context, &path) {
-            Ok(Some(found)) => found,
-            Ok(None) => return Err(OpenError::NotFormatted(path)),
+    for (path, mut properties) in formatted {
+        let log_dir = match LogDir::open(context.clone(), &path) {
+            Ok(log_dir) => log_dir,
             Err(error) if is_fault(&error) && path != config.metadata_log_dir => {
-                error!(dir = %path.display(), %error, "the log directory is offline: cannot open it");
-                offline.push(path);
+                let failed = (path, error);
+                log_offline(&failed);
+                offline.push(failed);
                 continue;
             }
             Err(error) => return Err(error.into()),
         };
-        if properties.node_id != config.node_id {
-            let (found, expected) = (properties.node_id, config.node_id);
-            return Err(OpenError::OtherNode { path, found, expected });
-        }
-        let (first, expected) =
-            cluster.get_or_insert_with(|| (path.clone(), properties.cluster_id.clone())).clone();
-        if expected != properties.cluster_id {
-            return Err(OpenError::OtherCluster { path, found: properties.cluster_id, first, expected });
-        }
         if let Err(error) = log_dir.reserve_space() {
             warn!(%error, "cannot reserve disk space; the node may stop if the disk runs full");
         }
@@ -116,27 +170,21 @@ pub fn open(
                 id
             }
         };
-        if let Some(other) = opened.iter().find(|other| other.id == id) {
-            return Err(OpenError::SameId { path, other: other.log_dir.path().to_path_buf(), id });
-        }
         opened.push(Directory { log_dir, id });
     }
     let by_path = |path: &PathBuf| opened.iter().find(|directory| directory.log_dir.path() == path).cloned();
     let metadata = by_path(&config.metadata_log_dir)
         .ok_or_else(|| OpenError::NotFormatted(config.metadata_log_dir.clone()))?;
-    // Starting with an empty metadata log would lose this node's partitions and its vote.
-    let others = opened.iter().map(|dir| dir.log_dir.path()).filter(|path| *path != config.metadata_log_dir);
-    if let Some(found) =
-        others.map(|path| path.join(METADATA_PARTITION)).find(|path| context.files.disk().list(path).is_ok())
-    {
-        return Err(OpenError::MetadataElsewhere { found, expected: config.metadata_log_dir.clone() });
-    }
     let data: Vec<Directory> = config.log_dirs.iter().filter_map(by_path).collect();
     if config.roles.broker && data.is_empty() {
         return Err(OpenError::NoneUsable);
     }
-    let cluster_id = cluster.map(|(_, id)| id).unwrap_or_default();
-    Ok(Directories { cluster_id, metadata, data, offline })
+    Ok(Directories {
+        cluster_id,
+        metadata,
+        data,
+        offline: offline.into_iter().map(|(path, _)| path).collect(),
+    })
 }
 
 /// Rejects the directories of a broker in ZooKeeper mode. They would start a cluster without topics, in which every
@@ -157,12 +205,6 @@ pub(super) fn check_migrated(disk: &dyn Disk, config: &ServerConfig) -> Result<(
         .into_iter()
         .find(is_of_zookeeper_mode)
         .map_or(Ok(()), |path| Err(OpenError::NotMigrated(path)))
-}
-
-/// Locks a directory. Returns `None`, without touching it, if it is not formatted.
-fn lock(context: &LogContext, path: &Path) -> Result<Option<(LogDir, MetaProperties)>, OpenDirError> {
-    let Some(properties) = read_meta_properties(context.files.disk(), path)? else { return Ok(None) };
-    Ok(Some((LogDir::open(context.clone(), path)?, properties)))
 }
 
 /// Returns whether the directory has failed, as opposed to being locked by another process.

@@ -1,0 +1,26 @@
+//! The steps of a start that can run without changing anything: no lock, no port and no write.
+
+use std::net::ToSocketAddrs;
+use std::sync::Arc;
+
+use crate::config::{ServerConfig, ServerConfigError};
+use crate::environment::Environment;
+use crate::security::Security;
+
+/// Loads the key stores and JAAS entries, as a start does first. Blocks.
+pub fn check_security(environment: &Environment, config: &ServerConfig) -> Result<(), ServerConfigError> {
+    let (config, properties) = (Arc::new(config.clone()), environment.system_properties.clone());
+    Security::new(&config, properties, &environment.network).load()
+}
+
+/// Returns why the node could not open its object store, or resolve the hosts of its listeners. Blocks.
+pub fn check_addresses(config: &ServerConfig) -> Vec<String> {
+    let store = config.store.as_ref().filter(|_| config.tiering.is_some());
+    let kafka = config.listeners.iter().map(|endpoint| (endpoint.host.as_str(), endpoint.port));
+    let http = config.http_listeners().map(|http| (http.address.host.as_str(), http.address.port));
+    let unresolved = kafka.chain(http).filter(|(host, _)| !host.is_empty()).filter_map(|(host, port)| {
+        let error = (host, port).to_socket_addrs().err()?;
+        Some(format!("cannot listen on {host}:{port}: {error}"))
+    });
+    store.and_then(|store| store.check().err()).into_iter().chain(unresolved).collect()
+}
