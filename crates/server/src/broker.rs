@@ -20,7 +20,7 @@ mod producer;
 mod producer_ids;
 pub mod reconcile;
 mod replication;
-mod session;
+pub(crate) mod session;
 pub(crate) mod share_groups;
 pub(crate) mod share_leader;
 mod share_state;

@@ -1,9 +1,10 @@
-//! The node's HTTP listener: `/metrics`, `/health/live`, `/health/ready`, and a handler for all other paths that a
-//! hosted service may mount.
+//! The node's HTTP listener: `/metrics`, `/health/*`, and a handler for all other paths that a hosted service may
+//! mount.
 //!
 //! The listener is served from the moment the ports are bound until the node has stopped, so that probes get a response
 //! during a long recovery or shutdown.
 
+mod in_sync;
 mod port;
 
 use std::net::SocketAddr;
@@ -12,15 +13,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_http::header::{ALLOW, HeaderValue};
+use ottla_http::metrics::Page;
 use ottla_http::{Handler, Limits, ListenError, Method, Request, Response, StatusCode, text};
 use ottla_tls::ServerTls;
 use ottla_transport::{FairPermit, FairSemaphore, Holder};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, spawn_blocking};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
+use self::in_sync::InSync;
 pub use self::port::{ServicePort, ServicePorts};
 use crate::config::{HTTP_LISTENER, HttpConfig};
 use crate::controller::QuorumStatus;
@@ -34,8 +37,13 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 const PAGE_PROTECTION: Duration = Duration::from_secs(3);
 /// The time for the quorum thread to report its state.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval at which a node checks whether it is in sync, until it is.
+const IN_SYNC_INTERVAL: Duration = Duration::from_millis(200);
 
-const INDEX: &str = "Ottla\n\n/metrics\n/health/live\n/health/ready";
+const INDEX: &str = "Ottla\n\n/metrics\n/health/live\n/health/ready\n/health/in-sync";
+
+/// A function that writes the series of a hosted service.
+type Series = Arc<dyn Fn(&mut Page) + Send + Sync>;
 
 /// The HTTP listener of a node. Dropping it closes the port.
 pub struct NodeHttp {
@@ -58,6 +66,8 @@ struct Routes {
     /// Set once the node has opened its directories.
     sources: OnceLock<Sources>,
     mounted: OnceLock<Handler>,
+    series: Mutex<Vec<Series>>,
+    in_sync: InSync,
     pages: FairSemaphore,
     usage: ottla_http::Usage,
     connections_max: usize,
@@ -91,6 +101,8 @@ impl NodeHttp {
             phase: Mutex::new(Phase::Starting),
             sources: OnceLock::new(),
             mounted: OnceLock::new(),
+            series: Mutex::default(),
+            in_sync: InSync::default(),
             pages: FairSemaphore::new(PAGES_MAX),
             usage: listener.usage(),
             connections_max,
@@ -121,6 +133,26 @@ impl NodeHttp {
         self.routes.mounted.get_or_init(|| handler);
     }
 
+    /// Adds the series that `write` writes to every page of metrics. It runs on a blocking thread.
+    pub fn add_series(&self, write: impl Fn(&mut Page) + Send + Sync + 'static) {
+        self.routes.series.lock().push(Arc::new(write));
+    }
+
+    /// Reports the node as started, and watches for the moment at which it is in sync, which a probe could miss.
+    pub(crate) fn begin_serving(&self, runtime: &Handle) {
+        self.enter(Phase::Serving);
+        let routes = Arc::downgrade(&self.routes);
+        runtime.spawn(async move {
+            while let Some(routes) = routes.upgrade() {
+                if *routes.phase.lock() == Phase::Stopping || routes.check_in_sync().await.is_ok() {
+                    return;
+                }
+                drop(routes);
+                sleep(IN_SYNC_INTERVAL).await;
+            }
+        });
+    }
+
     pub(crate) fn attach(&self, sources: Sources) {
         self.routes.sources.get_or_init(|| sources);
     }
@@ -145,7 +177,7 @@ impl Drop for NodeHttp {
 impl Routes {
     async fn respond(self: Arc<Self>, request: Request) -> Response {
         let path = request.uri().path();
-        let is_own = ["/metrics", "/health/live", "/health/ready"].contains(&path);
+        let is_own = ["/metrics", "/health/live", "/health/ready", "/health/in-sync"].contains(&path);
         if !is_own && let Some(mounted) = self.mounted.get() {
             return mounted.call(request).await;
         }
@@ -163,6 +195,10 @@ impl Routes {
             "/health/ready" => match self.readiness(self.quorum_status().await.as_ref()) {
                 Ok(()) => text(StatusCode::OK, "ready"),
                 Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format_args!("not ready: {reason}")),
+            },
+            "/health/in-sync" => match self.check_in_sync().await {
+                Ok(()) => text(StatusCode::OK, "in sync"),
+                Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format_args!("not in sync: {reason}")),
             },
             _ => text(StatusCode::OK, INDEX),
         }
@@ -194,6 +230,16 @@ impl Routes {
         })
     }
 
+    /// Returns why the node has not been in sync since it started, if it has not.
+    async fn check_in_sync(&self) -> Result<(), String> {
+        if self.in_sync.is_reached() {
+            return Ok(());
+        }
+        self.readiness(self.quorum_status().await.as_ref())?;
+        let node = &self.sources.get().expect("invariant: a node that is ready has its sources").node;
+        self.in_sync.check(&node.image(), node.broker().context.config.roles.broker.then(|| node.id()))
+    }
+
     async fn scrape(self: Arc<Self>, holder: &Holder) -> Response {
         let Ok(permit) = timeout(PAGE_TIMEOUT, self.pages.acquire(holder)).await else {
             return text(
@@ -208,7 +254,10 @@ impl Routes {
             connections: (self.usage.connections(), self.connections_max),
             http: self.usage.clone(),
         };
-        let render = move || SentPage { text: metrics::render(self.sources.get(), &scrape), permit };
+        let series = self.series.lock().clone();
+        let of_services = move |page: &mut Page| series.iter().for_each(|write| write(page));
+        let render =
+            move || SentPage { text: metrics::render(self.sources.get(), &scrape, of_services), permit };
         match spawn_blocking(render).await {
             Ok(page) => {
                 page.permit.set_evictable(PAGE_PROTECTION);

@@ -108,7 +108,7 @@ impl Sources {
 
 /// Returns the page. `sources` is `None` while the node opens its directories. Blocks, and must be called on a blocking
 /// thread of a runtime.
-pub fn render(sources: Option<&Sources>, scrape: &Scrape) -> String {
+pub fn render(sources: Option<&Sources>, scrape: &Scrape, of_services: impl FnOnce(&mut Page)) -> String {
     let (mut page, mut limits) = (Page::default(), Limits::default());
     page.gauge("ottla_ready", "1 if /health/ready reports that the node can serve.").value(scrape.is_ready);
     process::write(&mut page);
@@ -118,5 +118,6 @@ pub fn render(sources: Option<&Sources>, scrape: &Scrape) -> String {
     limits.add("http_connections", WhenFull::Reject, scrape.connections);
     limits.add("http_body_bytes", WhenFull::Wait, limits::bytes_of(scrape.http.bodies()));
     limits.write(&mut page);
+    of_services(&mut page);
     page.finish()
 }

@@ -51,7 +51,7 @@ use crate::net::{
 use crate::quorum::controller_endpoints;
 pub use crate::roles::Node;
 use crate::security::Security;
-use crate::services::{Host, RunningServices};
+use crate::services::{ClusterWatch, Host, RunningServices};
 use crate::storage::{self, Directories};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::{loops, random};
@@ -197,6 +197,7 @@ impl RunningNode {
         let mut fault = running.fault;
         let mut broker_role = None;
         let publisher = ConfigPublisher::new(&node.broker().context, &network, &security);
+        let cluster = ClusterWatch::new(node.broker(), publisher.cluster_changes());
         if config.roles.broker {
             let mut listeners = DynamicListeners::new(&node.broker().context, &network, &security, machine);
             let changed = Arc::clone(&publisher.changed);
@@ -230,13 +231,14 @@ impl RunningNode {
         for (listener, address) in &addresses {
             info!("listening on {address} ({listener})");
         }
-        http.iter().for_each(|http| http.enter(Phase::Serving));
+        http.iter().for_each(|http| http.begin_serving(&http_runtime));
         let host = Host {
             config: &config,
             bound: &addresses,
             http: http.as_ref(),
             ports: &service_ports,
             security: &security,
+            cluster: &cluster,
         };
         let services = RunningServices::start(&services, &host, &http_runtime);
         Ok(Self { node, addresses, http, service_ports, network, fault, broker: broker_role, services })

@@ -4,6 +4,7 @@
 //! binary or a test passes them in the node's environment.
 
 mod access;
+mod cluster;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -18,6 +19,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 pub use self::access::{ClientAccess, ListenerChoice, NodeAccess, advertised_host};
+pub use self::cluster::ClusterWatch;
 use crate::config::ServerConfig;
 use crate::http::{NodeHttp, ServicePorts};
 use crate::security::Security;
@@ -43,11 +45,13 @@ pub struct ServiceContext<'a> {
     pub client: ClientAccess,
     /// The way to the cluster with the inter-broker credentials, for the service's own work.
     pub node_client: NodeAccess,
+    /// The dynamic configs, and whether this is the one broker for work that a cluster needs once.
+    pub cluster: ClusterWatch,
     /// Signals that the service must finish.
     pub stop: StopSignal,
     /// The node's configs, which include the service's own.
     pub config: &'a ServerConfig,
-    /// The node's HTTP listener, if it has one. A mounted handler is served until the node has stopped.
+    /// The node's HTTP listener, if it has one. Its mounted handler and series are served until the node stops.
     pub http: Option<&'a NodeHttp>,
     /// The ports of the services that have their own.
     pub ports: &'a ServicePorts,
@@ -61,6 +65,7 @@ pub(crate) struct Host<'a> {
     pub http: Option<&'a NodeHttp>,
     pub ports: &'a ServicePorts,
     pub security: &'a Security,
+    pub cluster: &'a ClusterWatch,
 }
 
 /// The signal that a service's node is about to stop.
@@ -106,13 +111,21 @@ pub(crate) struct RunningServices {
 impl RunningServices {
     /// Starts the services on `runtime`, if the node is a broker.
     pub fn start(services: &[Service], host: &Host<'_>, runtime: &Handle) -> Self {
-        let &Host { config, bound, http, ports, security } = host;
+        let &Host { config, bound, http, ports, security, cluster } = host;
         let ((is_stopping, stop), mut tasks) = (watch::channel(false), JoinSet::new());
         for Service { name, listener, start } in services.iter().filter(|_| config.roles.broker) {
             let (client, stop) = (ClientAccess::new(config, bound, listener), StopSignal(stop.clone()));
             let started = client.and_then(|client| {
                 let node_client = NodeAccess::new(config, bound, security.to_brokers().security())?;
-                start(ServiceContext { client, node_client, stop, config, http, ports })
+                start(ServiceContext {
+                    client,
+                    node_client,
+                    cluster: cluster.clone(),
+                    stop,
+                    config,
+                    http,
+                    ports,
+                })
             });
             match started {
                 Ok(task) => drop(tasks.spawn_on(task, runtime)),

@@ -1,10 +1,11 @@
-//! Passes dynamic configs and quotas to the node's listeners, warns about dynamic configs that have no effect, and
-//! drops the counters of deleted topics.
+//! Passes dynamic configs and quotas to the node's listeners, notifies its hosted services of changes, warns about
+//! dynamic configs that have no effect, and drops the counters of deleted topics.
 
 use std::sync::Arc;
 
 use ottla_metadata::{ConfigResource, ConfigsImage, MetadataChanges, MetadataImage, TopicChangeKind};
 use ottla_model::ConfigResourceType;
+use ottla_runtime::watch;
 use tokio::sync::Notify;
 use tracing::warn;
 
@@ -23,12 +24,19 @@ pub struct ConfigPublisher {
     pub changed: Arc<Notify>,
     /// The configs of the last image in which any changed.
     known: ConfigsImage,
+    cluster_changes: (watch::Sender<()>, watch::Receiver<()>),
 }
 
 impl ConfigPublisher {
     pub fn new(context: &Arc<BrokerContext>, network: &Arc<Network>, security: &Arc<Security>) -> Box<Self> {
         let (context, network, security) = (Arc::clone(context), Arc::clone(network), Arc::clone(security));
-        Box::new(Self { context, network, security, changed: Arc::default(), known: ConfigsImage::default() })
+        let (changed, known, cluster_changes) = (Arc::default(), ConfigsImage::default(), watch::channel(()));
+        Box::new(Self { context, network, security, changed, known, cluster_changes })
+    }
+
+    /// Returns the signal that a broker's registration or a dynamic config has changed in the node's image.
+    pub fn cluster_changes(&self) -> watch::Receiver<()> {
+        self.cluster_changes.1.clone()
     }
 }
 
@@ -40,6 +48,9 @@ impl Publisher for ConfigPublisher {
         }
         if !changes.client_quotas.is_empty() {
             self.context.quotas.update(&image.client_quotas);
+        }
+        if !changes.brokers.is_empty() || !changes.configs.is_empty() {
+            self.cluster_changes.0.send_replace(());
         }
         if changes.configs.is_empty() {
             return;

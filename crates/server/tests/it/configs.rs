@@ -53,7 +53,7 @@ async fn describe(client: &mut Client, kind: i8, name: &str, keys: Option<&[&str
     client.send(&request, 4).await.results.remove(0)
 }
 
-async fn value(client: &mut Client, kind: i8, name: &str, key: &str) -> (String, i8) {
+pub async fn value(client: &mut Client, kind: i8, name: &str, key: &str) -> (String, i8) {
     let mut described = describe(client, kind, name, Some(&[key])).await;
     assert_eq!(described.configs.len(), 1, "{described:?}");
     let entry = described.configs.remove(0);

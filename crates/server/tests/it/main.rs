@@ -20,6 +20,7 @@ mod golden_metadata;
 mod listeners;
 mod log_dir_moves;
 mod log_dirs;
+mod maintenance;
 mod metrics;
 mod new_logs;
 mod node;

@@ -29,7 +29,7 @@ fn address(node: &RunningNode) -> SocketAddr {
 }
 
 /// Sends a request such as `GET /metrics`, and returns the status and the body of its response.
-async fn request(node: &RunningNode, request: &str) -> (u16, String) {
+pub async fn request(node: &RunningNode, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address(node)).await.unwrap();
     stream.write_all(format!("{request} HTTP/1.0\r\n\r\n").as_bytes()).await.unwrap();
     let mut response = String::new();
@@ -173,6 +173,9 @@ async fn mounted_handler_gets_every_path_but_those_of_the_node() {
     {
         assert_eq!(request(&node, line).await.0, status, "{line}");
     }
+    node.http.as_ref().unwrap().add_series(|page| page.gauge("of_a_service", "A series.").value(7));
+    assert_eq!(value(&scrape(&node).await, "of_a_service"), 7.0);
+    assert_eq!(request(&node, "GET /health/in-sync").await.0, 200);
     let address = address(&node);
     node.stop().await;
     tokio::net::TcpListener::bind(address).await.expect("the port is free after the stop");

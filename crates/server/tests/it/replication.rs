@@ -80,7 +80,7 @@ impl Peer {
     }
 
     /// Sends a heartbeat and returns whether the broker is fenced.
-    async fn heartbeat(&mut self, want_fence: bool) -> bool {
+    pub async fn heartbeat(&mut self, want_fence: bool) -> bool {
         let request = BrokerHeartbeatRequest {
             broker_id: self.id,
             broker_epoch: self.epoch,
@@ -96,7 +96,7 @@ impl Peer {
 
 impl Peer {
     /// Sends AlterPartition as the leader of partition 0, and waits until the node's metadata has the new ISR.
-    async fn alter_isr(&mut self, node: &TestNode, topic_id: Uuid, isr: &[i32], partition_epoch: i32) {
+    pub async fn alter_isr(&mut self, node: &TestNode, topic_id: Uuid, isr: &[i32], partition_epoch: i32) {
         let member = |id: &i32| BrokerState { broker_id: *id, broker_epoch: -1 };
         let partition = AlterPartitionRequestPartitionData {
             partition_index: 0,

@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 use std::future::{Pending, pending};
 use std::time::Duration;
 
-use ottla_testing::{Millis, Service, ServiceContext, TestBroker};
+use ottla_protocol::api::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use ottla_server::services::ClusterWatch;
+use ottla_testing::{Millis, Service, ServiceContext, TestBroker, TestCluster};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
@@ -51,4 +55,62 @@ async fn node_stops_although_a_service_does_not_finish() {
     });
     let mut broker = TestBroker::builder().service(service).start().await;
     assert!(tokio::time::timeout(Duration::from_secs(60), broker.stop()).await.is_ok());
+}
+
+/// Reports when the work of a broker ends.
+struct Working(i32, mpsc::UnboundedSender<(i32, &'static str)>);
+
+impl Drop for Working {
+    fn drop(&mut self) {
+        let _ = self.1.send((self.0, "stopped"));
+    }
+}
+
+#[tokio::test]
+async fn work_runs_on_the_lowest_unfenced_broker_while_the_configs_want_it() {
+    let (report, mut events) = mpsc::unbounded_channel();
+    let service = Service::new("singleton", move |ServiceContext { cluster, config, stop, .. }| {
+        let (id, report) = (config.node_id.0, report.clone());
+        let is_wanted = |cluster: &ClusterWatch| {
+            cluster.layers().broker("balancer.max.moves.per.broker").and_then(|it| it.as_i64()) == Some(2)
+        };
+        let work = cluster.run_on_one_broker(is_wanted, move |mut cluster| {
+            report.send((id, "started")).unwrap();
+            let working = Working(id, report.clone());
+            async move {
+                let _working = working;
+                while is_wanted(&cluster) {
+                    cluster.changed().await;
+                }
+            }
+        });
+        Ok(async move {
+            tokio::select! {
+                () = work => (),
+                () = stop.received() => (),
+            }
+        })
+    });
+    let mut cluster = TestCluster::of(3, |_, broker| broker.service(service.clone())).await;
+    let set = |cluster: &mut TestCluster, value: &str| {
+        let configs = vec![AlterableConfig {
+            name: "balancer.max.moves.per.broker".into(),
+            config_operation: 0,
+            value: Some(value.into()),
+        }];
+        let resources = vec![AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs }];
+        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        assert_eq!(Wire::to(cluster.broker(3)).request(1, &request).unwrap().responses[0].error_code, 0);
+    };
+    let mut next =
+        async || tokio::time::timeout(Duration::from_secs(60), events.recv()).await.unwrap().unwrap();
+    set(&mut cluster, "2");
+    assert_eq!(next().await, (1, "started"));
+    cluster.broker(1).stop().await;
+    assert_eq!([next().await, next().await], [(1, "stopped"), (2, "started")]);
+    cluster.broker(1).restart().await;
+    assert_eq!(BTreeMap::from([next().await, next().await]), [(1, "started"), (2, "stopped")].into());
+    set(&mut cluster, "3");
+    assert_eq!(next().await, (1, "stopped"));
+    assert!(events.is_empty());
 }

@@ -1,0 +1,96 @@
+//! What a hosted service can know about the cluster without a request: the dynamic configs, and whether it is on the
+//! one broker that does the work which a cluster needs once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_metadata::ConfigsImage;
+use ottla_metadata::configs::{ConfigMap, Layers};
+use ottla_model::NodeId;
+use ottla_runtime::watch;
+use tokio::time::{Instant, timeout};
+
+use crate::broker::Broker;
+use crate::broker::context::BrokerContext;
+use crate::broker::session::Session;
+
+/// The interval at which the designated broker checks its session, whose end is not in its metadata.
+const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A view of this broker's metadata. Each clone tracks which changes it has seen.
+#[derive(Clone)]
+pub struct ClusterWatch {
+    context: Arc<BrokerContext>,
+    session: Arc<Session>,
+    /// Signals a change of a broker's registration or of a dynamic config.
+    changes: watch::Receiver<()>,
+}
+
+impl ClusterWatch {
+    pub(crate) fn new(broker: &Broker, changes: watch::Receiver<()>) -> Self {
+        Self { context: Arc::clone(&broker.context), session: Arc::clone(&broker.session), changes }
+    }
+
+    /// Returns whether this is the unfenced broker with the lowest id. A broker that has lost its session is not,
+    /// because it could not learn that it has been fenced.
+    pub fn is_designated(&self) -> bool {
+        self.context.is_designated() && !self.session.has_expired(Instant::now())
+    }
+
+    /// Returns the cluster-wide broker configs: the dynamic defaults over this node's file.
+    pub fn layers(&self) -> Layers {
+        Layers { dynamic_broker: ConfigMap::new(), ..self.context.layers() }
+    }
+
+    /// Returns the dynamic configs of all resources.
+    pub fn configs(&self) -> ConfigsImage {
+        self.context.image().configs.clone()
+    }
+
+    /// Returns the ids of the unfenced brokers.
+    pub fn live_brokers(&self) -> Vec<NodeId> {
+        self.context.image().cluster.alive_brokers().map(|broker| broker.id).collect()
+    }
+
+    /// Waits until a broker's registration or a dynamic config has changed since the last call.
+    pub async fn changed(&mut self) {
+        if self.changes.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Starts `work` whenever this broker is designated and `is_wanted`, which must depend only on this view. Never
+    /// returns.
+    ///
+    /// The work is cancelled when the designation ends. Otherwise it ends itself, so that it can clean up first, and
+    /// starts again after a later change. Two brokers can briefly both run it, so each step must be safe to repeat.
+    pub async fn run_on_one_broker<F: Future<Output = ()>>(
+        mut self,
+        is_wanted: impl Fn(&Self) -> bool,
+        mut work: impl FnMut(Self) -> F,
+    ) {
+        loop {
+            if !self.context.is_designated() || !is_wanted(&self) {
+                self.changed().await;
+            } else if !self.is_designated() {
+                self.changed_or_session_check().await;
+            } else {
+                let mut guard = self.clone();
+                let designation = async {
+                    while guard.is_designated() {
+                        guard.changed_or_session_check().await;
+                    }
+                };
+                tokio::select! {
+                    biased;
+                    () = designation => (),
+                    () = work(self.clone()) => self.changed().await,
+                }
+            }
+        }
+    }
+
+    async fn changed_or_session_check(&mut self) {
+        let _ = timeout(SESSION_CHECK_INTERVAL, self.changed()).await;
+    }
+}
