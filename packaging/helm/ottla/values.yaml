@@ -77,8 +77,8 @@ resources:
   limits:
     memory: 1Gi
 
-# The time for a restarted broker to rejoin the ISR before a rolling update stops the next one.
-minReadySeconds: 30
+# The pause after a restarted broker has rejoined its ISRs, before a rolling update stops the next one.
+minReadySeconds: 10
 terminationGracePeriodSeconds: 300
 disruptionBudget:
   enabled: true

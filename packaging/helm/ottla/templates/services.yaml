@@ -20,7 +20,7 @@ metadata:
     {{- include "ottla.labels" . | nindent 4 }}
 spec:
   clusterIP: None
-  # The controllers must reach each other to become ready.
+  # The nodes must reach each other to elect a controller and to rejoin their ISRs, before they are ready.
   publishNotReadyAddresses: true
   selector:
     {{- include "ottla.selector" . | nindent 4 }}

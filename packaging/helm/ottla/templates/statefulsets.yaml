@@ -104,7 +104,13 @@ spec:
             {{- end }}
             - {name: internal, containerPort: 9094}
             - {name: http, containerPort: 9404}
-          # The node is live during log recovery too, so it needs no startup probe.
+          # A pod is not ready, and a rolling update does not continue, before the broker has rejoined its ISRs.
+          # Log recovery and catching up take as long as they take, so this probe never restarts the container.
+          startupProbe:
+            httpGet: {path: /health/in-sync, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 999999
           livenessProbe:
             httpGet: {path: /health/live, port: http, scheme: {{ $scheme }}}
             timeoutSeconds: 5

@@ -78,8 +78,26 @@ pub fn passes_lint_and_rejects_wrong_values() -> Result<()> {
     ensure!(json!(values) == json!(["604800000", "1", r"\\"]), "{variables:?}");
     let budget = objects.iter().find(|object| object["kind"] == "PodDisruptionBudget");
     ensure!(budget.is_some_and(|budget| budget["spec"]["maxUnavailable"] == 1), "{budget:?}");
+    check_rolling_update()?;
     check_tiered_storage()?;
     check_exposure()
+}
+
+/// A pod is ready only once it is in sync. It waits for that without being restarted, and without holding back others.
+fn check_rolling_update() -> Result<()> {
+    let objects = render(&["--set", "brokers=1"])?;
+    for pod in pods(&objects)? {
+        let (startup, readiness) =
+            ["startupProbe", "readinessProbe"].map(|it| &pod.spec["containers"][0][it]).into();
+        ensure!(startup["httpGet"]["path"] == "/health/in-sync", "{startup}");
+        ensure!(readiness["httpGet"]["path"] == "/health/ready", "{readiness}");
+        let seconds = startup["periodSeconds"].as_u64().zip(startup["failureThreshold"].as_u64());
+        ensure!(seconds.is_some_and(|(period, failures)| period * failures > 7 * 24 * 3600), "{startup}");
+    }
+    for set in objects.iter().filter(|object| object["kind"] == "StatefulSet") {
+        ensure!(set["spec"]["podManagementPolicy"] == "Parallel", "{}", set["metadata"]);
+    }
+    Ok(())
 }
 
 /// Every pod gets the store's configs, its credentials and its identity, and has none of them by default.
@@ -199,7 +217,7 @@ fn with_cluster(values: &str, options: &str, check: impl Fn(&Container, &str) ->
     let (client, options) = (&nodes[1].1, format!("-b {SERVICE}:7092 {options}"));
     let run = || {
         for (pod, host) in pods.iter().zip(1..) {
-            for kind in ["livenessProbe", "readinessProbe"] {
+            for kind in ["startupProbe", "livenessProbe", "readinessProbe"] {
                 eventually(|| probe(&pod.spec["containers"][0], kind, &network.address(host).to_string()))?;
             }
         }
