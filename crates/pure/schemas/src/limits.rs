@@ -2,6 +2,15 @@
 
 /// The deepest nesting of a schema's text: objects and arrays in JSON, or braces in a `.proto` file.
 pub const SCHEMA_DEPTH_MAX: usize = 100;
+/// The most bytes of a name in a Protobuf schema, with its package and the messages around it.
+pub const PROTOBUF_NAME_BYTES_MAX: usize = 1024;
+/// The most parts of a Protobuf package's name.
+pub const PROTOBUF_PACKAGE_PARTS_MAX: usize = 32;
+/// The size of a Protobuf schema with its imports, if each declaration, use of a type and value of an option counts as
+/// 64 bytes and its full name.
+pub const PROTOBUF_EXPANDED_BYTES_MAX: usize = 32 << 20;
+/// The most ranges in one `extensions` statement that has options.
+pub const PROTOBUF_RANGES_WITH_OPTIONS_MAX: usize = 8;
 /// The deepest nesting of a payload.
 pub const PAYLOAD_DEPTH_MAX: usize = 100;
 /// The most values that a payload is decoded to. Each takes about 100 bytes of memory.
