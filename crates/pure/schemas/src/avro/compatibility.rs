@@ -250,7 +250,7 @@ impl<'a> Checker<'a, '_> {
                 Some(Condition::Met) => {}
                 Some(Condition::Broken(problem)) => found.push(self.describe(&problem, pair, &stack)),
                 Some(Condition::Depends(pair)) => {
-                    if self.known(pair)? == Some(false) && seen.insert(pair) {
+                    if !self.decide(pair)? && seen.insert(pair) {
                         stack.push(Frame::new(pair));
                     }
                 }

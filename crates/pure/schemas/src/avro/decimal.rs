@@ -57,6 +57,11 @@ impl Decimal {
         Ok([if is_negative { "-" } else { "" }, whole, if scale > 0 { "." } else { "" }, fraction].concat())
     }
 
+    /// Returns whether a number has exactly the digits of the scale after its point, as [`Self::format`] prints it.
+    pub fn is_as_printed(self, text: &str) -> bool {
+        text.split_once('.').map_or(0, |(_, fraction)| fraction.len()) == usize::from(self.scale)
+    }
+
     /// Parses a number such as `-12.5` or `1e-3` to its shortest encoding. It never rounds.
     pub fn parse(self, text: &str) -> Result<Vec<u8>, String> {
         let Self { precision, scale } = self;

@@ -1,7 +1,7 @@
 //! Converts JSON to a payload. It accepts the output of `decode`, and the `{"branch": value}` of Avro's own JSON.
 //!
-//! A union without a wrapper takes the first branch that fits, in an order that prefers the branch which would decode
-//! to the same JSON. The outcome of each such search is remembered, so nested unions are searched once.
+//! A union without a wrapper takes the first branch that would decode to the same JSON, or else the first that fits.
+//! The outcome of each such search is remembered, so nested unions are searched once.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,14 @@ const FAILURE_WORK: usize = 64;
 const EXACT_DIGITS_MAX: usize = 15;
 
 pub fn encode(types: &Types, value: &Value) -> Result<Vec<u8>, Fault> {
-    let mut encoder =
-        Encoder { types, out: Vec::new(), work: 0, is_over_limit: false, searches: BTreeMap::new() };
+    let mut encoder = Encoder {
+        types,
+        out: Vec::new(),
+        changes: 0,
+        work: 0,
+        is_over_limit: false,
+        searches: BTreeMap::new(),
+    };
     encoder.any(types.root, value, Place { depth: 0, is_default: false })?;
     Ok(encoder.out)
 }
@@ -29,6 +35,8 @@ pub fn encode(types: &Types, value: &Value) -> Result<Vec<u8>, Fault> {
 struct Encoder<'a> {
     types: &'a Types,
     out: Vec<u8>,
+    /// The values in the output that would decode to other JSON, such as a rounded number or a default.
+    changes: usize,
     /// Includes the work for output that was discarded.
     work: usize,
     /// Whether the work or the depth has exceeded its limit, which no other branch can fix.
@@ -101,6 +109,19 @@ fn double(value: &Value) -> Option<f64> {
     value.as_f64().or_else(|| wire::non_finite(value.as_str()?))
 }
 
+/// Returns whether a number that fits its type would decode to other JSON.
+fn is_changed(kind: &Kind, value: &Value) -> bool {
+    match kind {
+        Kind::Int | Kind::Long => value.is_f64(),
+        Kind::Float => value.as_f64().is_some_and(|it| wire::float_to_json(it as f32) != *value),
+        Kind::Double => value.is_number() && !value.is_f64(),
+        Kind::Bytes(Some(decimal)) | Kind::Fixed(_, Some(decimal)) => {
+            value.as_str().is_none_or(|text| !decimal.is_as_printed(text))
+        }
+        _ => false,
+    }
+}
+
 fn decimal_bytes(decimal: Decimal, value: &Value) -> Result<Vec<u8>, Fault> {
     match value {
         Value::String(text) => decimal.parse(text).map_err(Fault::new),
@@ -146,6 +167,7 @@ impl Encoder<'_> {
     fn scalar(&mut self, id: TypeId, value: &Value, place: Place) -> Result<(), Fault> {
         let node = &self.types[id];
         let mismatch = || expected(&node.describe(), value);
+        self.changes += usize::from(is_changed(&node.kind, value));
         match (&node.kind, value) {
             (Kind::Null, Value::Null) => {}
             (Kind::Boolean, Value::Bool(it)) => self.out.push(u8::from(*it)),
@@ -211,6 +233,7 @@ impl Encoder<'_> {
             let written = match (object.get(&field.name), &field.default) {
                 (Some(value), _) => self.any(field.id, value, place),
                 (None, Some(default)) => {
+                    self.changes += 1;
                     self.any(field.id, default, Place { is_default: true, ..place }).map_err(|fault| {
                         if place.is_default || self.is_over_limit {
                             return fault;
@@ -290,7 +313,7 @@ impl Encoder<'_> {
         outcome.map(drop)
     }
 
-    /// Writes the first choice that fits. Otherwise returns the fault of the one that has matched the deepest.
+    /// Writes the best choice. If none fits, returns the fault of the one that has matched the deepest.
     fn search(
         &mut self,
         branches: &[TypeId],
@@ -298,21 +321,32 @@ impl Encoder<'_> {
         value: &Value,
         place: Place,
     ) -> Result<Choice, Fault> {
-        let start = self.out.len();
-        let mut best: Option<((usize, bool), Fault)> = None;
-        for choice in choices {
-            let Err(fault) = self.branch(branches, *choice, value, place) else { return Ok(*choice) };
-            if self.is_over_limit {
-                return Err(fault);
+        let (start, changes) = (self.out.len(), self.changes);
+        let mut first_fit = None;
+        let mut deepest: Option<((usize, bool), Fault)> = None;
+        for &choice in choices {
+            let is_only_fit = first_fit.is_none() && choices.last() == Some(&choice);
+            match self.branch(branches, choice, value, place) {
+                Ok(()) if self.changes == changes || is_only_fit || choice.is_wrapped || place.is_default => {
+                    return Ok(choice);
+                }
+                Ok(()) => first_fit = first_fit.or(Some(choice)),
+                Err(fault) if self.is_over_limit => return Err(fault),
+                Err(fault) => {
+                    self.spend(FAILURE_WORK * (1 + fault.depth()))?;
+                    let progress = (fault.depth() + usize::from(choice.is_wrapped), choice.is_wrapped);
+                    if deepest.as_ref().is_none_or(|(deepest, _)| progress > *deepest) {
+                        deepest = Some((progress, fault));
+                    }
+                }
             }
-            self.spend(FAILURE_WORK * (1 + fault.depth()))?;
             self.out.truncate(start);
-            let progress = (fault.depth() + usize::from(choice.is_wrapped), choice.is_wrapped);
-            if best.as_ref().is_none_or(|(best, _)| progress > *best) {
-                best = Some((progress, fault));
-            }
+            self.changes = changes;
         }
-        Err(best.map_or_else(|| self.no_branch(branches, value), |(_, fault)| fault))
+        match first_fit {
+            Some(choice) => self.branch(branches, choice, value, place).map(|()| choice),
+            None => Err(deepest.map_or_else(|| self.no_branch(branches, value), |(_, fault)| fault)),
+        }
     }
 
     fn no_branch(&self, branches: &[TypeId], value: &Value) -> Fault {

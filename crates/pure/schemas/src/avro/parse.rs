@@ -167,6 +167,9 @@ impl Parser {
         if let Some(kind) = Kind::primitive(name) {
             return Ok(self.add(kind, Properties::default()));
         }
+        if name.starts_with('.') && self.is_strict() {
+            return Err(scope.error(format!("the name '{name:.100}' must not start with a dot")));
+        }
         let qualified = scope.name(name, scope.space)?;
         for candidate in [qualified.full(), name] {
             if let Some((id, Progress::Defined)) = self.names.get(candidate) {

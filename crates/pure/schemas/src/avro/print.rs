@@ -9,9 +9,6 @@ use serde_json::Value;
 
 use super::model::{Field, Kind, Name, Named, Names, Properties, Type, TypeId, Types};
 
-/// The names of types that are not primitive. Like those of the primitive ones, they are printed with their namespace.
-const COMPLEX_KINDS: [&str; 6] = ["record", "enum", "array", "map", "union", "fixed"];
-
 /// The variants of the output.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Style {
@@ -78,6 +75,11 @@ fn sorted(value: &Value, style: Style) -> Value {
         }
         _ => value.clone(),
     }
+}
+
+/// Returns whether a short name is that of a kind of type. Such a name is printed with its namespace.
+fn is_keyword(name: &str) -> bool {
+    Kind::primitive(name).is_some() || ["record", "enum", "array", "map", "union", "fixed"].contains(&name)
 }
 
 fn quoted(text: &str) -> String {
@@ -154,9 +156,7 @@ impl<'a> Printer<'a> {
             self.out.text += &quoted(&[dot, short].concat());
             return;
         }
-        let is_taken = Kind::primitive(short).is_some()
-            || COMPLEX_KINDS.contains(&short)
-            || self.full_names.contains(short);
+        let is_taken = is_keyword(short) || self.full_names.contains(short);
         self.out.text += &quoted(if name.space() == space && !is_taken { short } else { name.full() });
     }
 
@@ -173,7 +173,7 @@ impl<'a> Printer<'a> {
             attribute("doc", named.doc.as_deref()),
         );
         self.progress[id.0] = Progress::Open;
-        let end = self.properties(&node.properties) + &self.aliases(&named.aliases) + "}";
+        let end = self.properties(&node.properties) + &self.aliases(&named.aliases, space) + "}";
         self.tasks.extend([Task::Defined(id), Task::Text(end)]);
         match &node.kind {
             Kind::Record(record) => {
@@ -200,13 +200,15 @@ impl<'a> Printer<'a> {
         attribute("doc", field.doc.as_deref())
             + &default.unwrap_or_default()
             + &attribute("order", field.order)
-            + &self.aliases(&field.aliases)
+            + &self.aliases(&field.aliases, "")
             + &self.properties(&field.properties)
             + "}"
     }
 
-    fn aliases(&self, aliases: &Names) -> String {
-        let mut aliases = aliases.list().to_vec();
+    fn aliases(&self, aliases: &Names, space: &str) -> String {
+        let spell =
+            |it: &String| if is_keyword(it) { Name::new(it, space).full().to_owned() } else { it.clone() };
+        let mut aliases: Vec<_> = aliases.list().iter().map(spell).collect();
         if self.style.is_sorted() {
             aliases.sort_unstable();
         }

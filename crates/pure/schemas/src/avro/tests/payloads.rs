@@ -175,6 +175,20 @@ fn value_that_does_not_fit_is_rejected_with_its_field() {
 }
 
 #[test]
+fn union_takes_the_branch_that_keeps_the_value() {
+    let branches = ["float", "double", "long"].map(|of| record(&of.to_uppercase(), &[field("n", of)]));
+    let schema = parse(&json!(branches));
+    for (n, index) in [(json!(0.5), 0), (json!(0.123_456_789_012), 1), (json!(i64::MAX), 2)] {
+        let payload = encode(&schema, &json!({"n": n})).unwrap();
+        assert_eq!((payload[0] / 2, schema.decode(&payload)), (index, Ok(json!({"n": n}))));
+    }
+    let fields = [field("next", json!(["null", "A", "B"])), field("n", "float")];
+    let rounding = parse(&json!([record("A", &fields), record("B", &fields)]));
+    let value = (0..90).fold(Value::Null, |next, _| json!({"next": next, "n": 1}));
+    assert_eq!(rounding.decode(&encode(&rounding, &value).unwrap()).unwrap()["n"], 1.0);
+}
+
+#[test]
 fn nested_unions_of_similar_records_are_searched_once() {
     let fields = |last| [field("next", json!(["null", "A", "B"])), field("last", last)];
     let schema = parse(&json!([record("A", &fields("int")), record("B", &fields("string"))]));

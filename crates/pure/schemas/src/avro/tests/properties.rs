@@ -89,7 +89,10 @@ proptest! {
     }
 
     #[test]
-    fn mutated_schemas_and_payloads_cause_no_panic((json, value) in example(), edits in vec(any::<(Index, Option<u8>)>(), 1..3)) {
+    fn mutated_schemas_and_payloads_cause_no_panic(
+        (json, value) in example(),
+        edits in vec(any::<(Index, Option<u8>)>(), 1..3),
+    ) {
         let (text, mut payload) = (numbered(&json), Vec::new());
         let schema = try_parse(&text, Origin::New).unwrap();
         schema.encode(&value, &mut payload).unwrap();
