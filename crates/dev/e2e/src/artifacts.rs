@@ -134,6 +134,13 @@ pub fn security_classes() -> Result<PathBuf> {
     compile_java("security", &jars("broker")?, &["-Xlint:all", "-Werror"])
 }
 
+/// Returns the class path for the program of `clients/avro`, with Apache Avro 1.12.2.
+pub fn avro_reference() -> Result<String> {
+    let jars = maven_jars("clients/avro/pom.xml", "avro-jars")?;
+    let classes = compile_java("avro", &jars, &["-Xlint:all", "-Werror"])?;
+    Ok(format!("{}:{jars}", classes.display()))
+}
+
 /// Compiles the Java files in the directory of `clients` with this name.
 fn compile_java(name: &str, class_path: &str, options: &[&str]) -> Result<PathBuf> {
     let sources = sorted(&crate_dir().join("clients").join(name), "java")?;

@@ -2,6 +2,7 @@
 //!
 //! Tests run one at a time, because they share nodes and a few cores. Only some that mostly wait run in the background.
 
+mod avro;
 mod clients;
 mod clients_suite;
 mod commands;
@@ -58,6 +59,7 @@ type Named = (&'static str, Test);
 const SUITES: &[(&str, &[Named])] = &[
     ("tools", tools::TESTS),
     ("harness", harness::TESTS),
+    ("avro", avro::TESTS),
     ("scripts", scripts::TESTS),
     ("commands", commands::TESTS),
     ("console", console::TESTS),
