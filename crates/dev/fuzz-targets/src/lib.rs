@@ -22,6 +22,7 @@ mod response;
 mod round_trip;
 mod sasl_client;
 mod sasl_server;
+mod schemas;
 mod segment_recovery;
 mod stored_record;
 mod subscription_regex;
@@ -66,6 +67,8 @@ pub const SASL_CLIENT: Target =
     Target { name: "sasl_client", check: sasl_client::check, memory_base: 64 << 10 };
 pub const SASL_SERVER: Target =
     Target { name: "sasl_server", check: sasl_server::check, memory_base: 64 << 10 };
+/// A short input can decode or encode to 64 MiB, and a comparison can remember two million pairs of types.
+pub const SCHEMAS: Target = Target { name: "schemas", check: schemas::check, memory_base: 256 << 20 };
 pub const SEGMENT_RECOVERY: Target =
     Target { name: "segment_recovery", check: segment_recovery::check, memory_base: 4 << 20 };
 pub const STORED_RECORD: Target =
@@ -82,7 +85,7 @@ pub const ZOOKEEPER_PEER: Target =
     Target { name: "zookeeper_peer", check: zookeeper_peer::check, memory_base: 1 << 20 };
 
 /// All targets, sorted by name.
-pub const TARGETS: [Target; 22] = [
+pub const TARGETS: [Target; 23] = [
     CERTIFICATE_PATH,
     CHECKPOINT,
     CONFIG_VALUE,
@@ -98,6 +101,7 @@ pub const TARGETS: [Target; 22] = [
     RESPONSE,
     SASL_CLIENT,
     SASL_SERVER,
+    SCHEMAS,
     SEGMENT_RECOVERY,
     STORED_RECORD,
     SUBSCRIPTION_REGEX,
