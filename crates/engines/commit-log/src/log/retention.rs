@@ -85,7 +85,14 @@ impl Log {
             self.roll_unless_full(now)?;
         }
         let tiered = self.segments[1..].partition_point(|next| next.base_offset <= self.tiered_offset);
-        self.delete_prefix(count.min(tiered), now)
+        // On a full disk, a snapshot may exist for an earlier segment although none can be written.
+        for count in (1..=count.min(tiered)).rev() {
+            match self.keep_snapshot(self.segments[count].base_offset, now) {
+                Err(error) if error.is_full() => {}
+                kept => return kept.and_then(|()| self.delete_prefix(count, now)),
+            }
+        }
+        Ok(0)
     }
 
     fn roll_unless_full(&mut self, now: Millis) -> Result<(), StorageError> {

@@ -12,7 +12,7 @@ use super::Log;
 use super::export::SnapshotSource;
 use crate::checkpoint::{EpochEntry, format_epochs};
 use crate::config::Tiering;
-use crate::disk::write_file_atomically;
+use crate::disk::{read_file, write_file_atomically};
 use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::names::{self, offset_file};
@@ -95,6 +95,24 @@ impl Log {
             epochs: self.epochs.entries().to_vec(),
             producer_snapshot: SnapshotSource::of(self, offset, now).read()?,
         })
+    }
+
+    /// Makes sure that a valid producer snapshot is at `offset`, before the segments below it are deleted.
+    ///
+    /// A crash or a full disk can leave a segment without one. Recovery would then take a transaction that began in the
+    /// tier to begin at `offset`, and if that is aborted, its earlier records would be read as committed.
+    pub(super) fn keep_snapshot(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+        let bytes = SnapshotSource::of(self, offset, now).read()?;
+        let (disk, path) =
+            (self.dir.context.files.disk(), self.path.join(offset_file(offset, names::SNAPSHOT)));
+        if read_file(disk, &path).is_ok_and(|stored| stored == bytes) && self.snapshots.contains(&offset) {
+            return Ok(());
+        }
+        write_file_atomically(disk, &path, &bytes).during("write", || path.clone())?;
+        if let Err(at) = self.snapshots.binary_search(&offset) {
+            self.snapshots.insert(at, offset);
+        }
+        Ok(())
     }
 
     /// Makes a log start offset durable before a tiered log drops the records below it, which may not be in the tier.

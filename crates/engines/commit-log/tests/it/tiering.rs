@@ -53,6 +53,24 @@ fn active_segment_past_local_retention_is_rolled_but_not_deleted() {
     assert_eq!((starts(&log), log.segment_count()), ((0, 30), 2));
 }
 
+#[test]
+fn transaction_that_began_in_the_tier_keeps_its_first_offset_although_a_snapshot_was_lost() {
+    let config = tiered(-1, 1);
+    let (disk, dir, mut log) = new_log(&config);
+    for sequence in 0..15 {
+        stage(&mut log, producer_batch(1, 0, sequence, 1, true), 0, CLIENT);
+        log.write_staged().unwrap();
+    }
+    log.set_high_watermark(Offset(15));
+    checkpoint(&dir, &mut log);
+    let snapshot = log.path().join("00000000000000000010.snapshot");
+    disk.remove_file(&snapshot).unwrap();
+    retain(&mut log, 10);
+    assert_eq!(starts(&log), (0, 10));
+    let producers = decode_snapshot(&log.local_start(NOW).unwrap().producer_snapshot).unwrap();
+    assert_eq!(producers.iter().map(|it| it.current_txn_first_offset).collect::<Vec<_>>(), [0]);
+}
+
 /// KAFKA-15351
 #[test]
 fn local_start_does_not_become_the_log_start_after_a_restart() {
