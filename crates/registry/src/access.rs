@@ -10,16 +10,15 @@ use std::sync::Arc;
 
 use ottla_admin::login::Identity;
 use ottla_auth::acl::Operation;
-use ottla_client::{Client, ClientConfig, Error, Target};
+use ottla_client::ClientConfig;
 use ottla_http::Method;
 use ottla_http::origin::{header_text, is_cross_origin, is_forwarded, own_host};
-use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
-use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponseTopic};
 use ottla_schemas::store::Subject;
 
 pub use self::logins::Session;
 use self::logins::{Login, Logins};
 use crate::call::Call;
+use crate::describe::{cluster_operations, describe_topic};
 use crate::error::{ApiError, FORBIDDEN};
 
 /// Who may use a service.
@@ -129,40 +128,4 @@ impl Gate {
         }
         Ok(())
     }
-}
-
-async fn cluster_operations(client: &Client) -> Result<i32, Error> {
-    let request =
-        DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-    let attempt = |_| client.call(Target::Any, request.clone());
-    let response = client.retry(client.api_timeout(), "describing the cluster", attempt).await?;
-    Error::check(response.error_code, response.error_message.as_deref())?;
-    Ok(response.cluster_authorized_operations)
-}
-
-/// Returns the metadata of a topic without creating it. The caller checks its error code.
-pub async fn describe_topic(
-    client: &Client,
-    name: &str,
-    with_rights: bool,
-) -> Result<MetadataResponseTopic, Error> {
-    let topics = vec![MetadataRequestTopic { name: Some(name.into()), ..Default::default() }];
-    let found = describe_topics(client, Some(topics), with_rights).await?.pop();
-    found.ok_or_else(|| Error::invalid("the response does not describe the topic"))
-}
-
-/// Returns the metadata of these topics, or of all that the client may describe.
-pub async fn describe_topics(
-    client: &Client,
-    topics: Option<Vec<MetadataRequestTopic>>,
-    include_topic_authorized_operations: bool,
-) -> Result<Vec<MetadataResponseTopic>, Error> {
-    let request = MetadataRequest {
-        topics,
-        allow_auto_topic_creation: false,
-        include_topic_authorized_operations,
-        ..Default::default()
-    };
-    let attempt = |_| client.call(Target::Any, request.clone());
-    Ok(client.retry(client.api_timeout(), "describing topics", attempt).await?.topics)
 }

@@ -6,6 +6,7 @@
 //! | module | job |
 //! |---|---|
 //! | `error`, `call` | the errors, requests and responses of both APIs |
+//! | `describe` | the topics and rights that the cluster reports |
 //! | `access` | who may call: the host check, Kafka logins, and the rights that a change needs |
 //! | `topic` | follows the registry's topic, and appends to it as its only writer of the moment |
 //! | `registry` | the registry's routes |
@@ -15,6 +16,7 @@
 
 mod access;
 mod call;
+mod describe;
 mod error;
 mod proxy;
 mod registry;

@@ -14,8 +14,9 @@ use ottla_model::ErrorCode;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
-use crate::access::{AccessConfig, Caller, Gate, describe_topic, describe_topics};
+use crate::access::{AccessConfig, Caller, Gate};
 use crate::call::{self, Call, Offload, REQUEST_TIMEOUT, UNSENT_BYTES_MAX, json_body};
+use crate::describe::{describe_topic, describe_topics};
 use crate::error::{ApiError, FORBIDDEN, UNAUTHENTICATED};
 
 const BINARY: &str = "application/vnd.kafka.binary.v2+json";

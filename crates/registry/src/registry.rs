@@ -98,8 +98,7 @@ impl Registry {
             Route::Constant(value) => value,
             Route::Readiness => self.fresh_catalog(|_| async { Ok(json!({})) }).await?,
             Route::ClusterId => {
-                self.fresh_catalog(|_| async { Ok(()) }).await?;
-                let id = self.0.topic.cluster_id().unwrap_or_default();
+                let id = self.0.topic.cluster_id().await?;
                 let clusters = json!({ "kafka-cluster": &*id, "schema-registry-cluster": "schema-registry" });
                 json!({ "scope": { "path": [], "clusters": clusters }, "id": &*id })
             }

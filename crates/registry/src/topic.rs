@@ -34,8 +34,7 @@ const DEFAULTS: [(&str, &str); 5] = [
     ("client.id", "ottla-registry"),
     ("default.api.timeout.ms", "10000"),
     ("request.timeout.ms", "5000"),
-    // The client spaces metadata updates by this backoff, and each round needs one while the topic does not exist.
-    ("retry.backoff.ms", "5"),
+    ("retry.backoff.ms", "20"),
     ("retry.backoff.max.ms", "200"),
 ];
 
@@ -141,9 +140,13 @@ impl SchemaTopic {
         failure.map_or_else(|| Ok(view.expect("invariant: a round without a failure has a view")), Err)
     }
 
-    /// Returns the id of the cluster, once the topic has been read.
-    pub(crate) fn cluster_id(&self) -> Option<Arc<str>> {
-        self.0.admin.get()?.client().metadata().cluster_id.clone()
+    pub(crate) async fn cluster_id(&self) -> Result<Arc<str>, ApiError> {
+        let metadata = self.admin()?.metadata().await;
+        Ok(metadata
+            .map_err(|error| ApiError::of_client("describe the cluster", &error))?
+            .cluster_id
+            .clone()
+            .unwrap_or_default())
     }
 
     /// Reads the topic from the first [`Self::catch_up`] on. Never returns.

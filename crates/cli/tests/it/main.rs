@@ -20,6 +20,7 @@ mod node;
 mod quorum;
 mod reassign;
 mod records;
+mod registry;
 mod released;
 mod remarks;
 #[cfg(target_os = "linux")]

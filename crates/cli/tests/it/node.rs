@@ -28,6 +28,13 @@ impl Home {
 
     /// `ottla` in this directory, on any free ports.
     pub fn command(&self, arguments: &[&str]) -> Command {
+        self.unconfigured_command(
+            &[&["--override", "schema.registry.listener=127.0.0.1:0"], arguments].concat(),
+        )
+    }
+
+    /// As [`Self::command`], with the registry on its customary port.
+    pub fn unconfigured_command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("env");
         // A shell's background jobs ignore SIGINT. These tests may be one, and the node would inherit that.
         command.args(["--default-signal=INT", env!("CARGO_BIN_EXE_ottla")]);

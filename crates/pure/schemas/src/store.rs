@@ -23,6 +23,8 @@ mod record;
 mod register;
 mod settings;
 mod subject;
+#[cfg(test)]
+mod tests;
 
 pub use catalog::{Catalog, Deleted, Outcome, Selector, StoredSchema, Version};
 pub use compatibility::Against;

@@ -8,15 +8,16 @@ use std::time::{Duration, SystemTime};
 
 use ottla_client::admin::{ConfigResourceType, OffsetSpec, Resource};
 use ottla_client::consumer::EncodedBatch;
-use ottla_client::metadata::TopicMetadata;
 use ottla_client::{Admin, ClientConfig, Consumer, Error};
 use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
+use ottla_protocol::api::metadata::MetadataResponseTopic;
 use ottla_schemas::store::{BARRIER_KEY, Catalog};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
 use super::{TopicConfig, View};
+use crate::describe::describe_topic;
 use crate::error::{ApiError, STORE_FAILED};
 
 /// The longest wait of one poll, after which the position is checked.
@@ -84,15 +85,16 @@ impl Reader {
                             barrier: None,
                         });
                     };
-                    check_layout(admin, &topic).await?;
+                    check_layout(admin, &config.name, &topic).await?;
+                    // The client may still know an earlier topic of this name.
+                    admin.metadata().await.map_err(failed)?;
                     is_new = true;
-                    reader.insert(Self::new(admin, &topic, config).map_err(failed)?)
+                    reader.insert(Self::new(admin, topic.topic_id, config).map_err(failed)?)
                 }
             };
             let result = current.read_to_end(admin, watched).await;
             let metadata = admin.client().metadata();
-            let is_replaced =
-                metadata.topic(&config.name).is_some_and(|it| is_missing(it) || it.id != current.topic_id);
+            let is_replaced = metadata.topic(&config.name).is_none_or(|it| it.id != current.topic_id);
             match result {
                 Ok(()) if !is_replaced => {
                     let State { catalog, barrier, .. } = &current.state;
@@ -112,7 +114,7 @@ impl Reader {
         }
     }
 
-    fn new(admin: &Admin, topic: &TopicMetadata, config: &TopicConfig) -> Result<Self, Error> {
+    fn new(admin: &Admin, topic_id: Uuid, config: &TopicConfig) -> Result<Self, Error> {
         let configs = ClientConfig::from_pairs([
             ("allow.auto.create.topics", "false"),
             ("enable.auto.commit", "false"),
@@ -122,11 +124,11 @@ impl Reader {
             ("max.poll.records", "10000"),
         ])?;
         let mut consumer = Consumer::with_client(admin.client().clone(), &configs)?;
-        let partition = TopicPartition::new(topic.name.clone(), 0);
+        let partition = TopicPartition::new(&*config.name, 0);
         consumer.assign([partition.clone()])?;
         consumer.seek_to(&partition, OffsetSpec::Earliest)?;
         let state = State { catalog: Arc::new(Catalog::new(config.level)), ..State::default() };
-        Ok(Self { consumer, partition, topic_id: topic.id, state })
+        Ok(Self { consumer, partition, topic_id, state })
     }
 
     async fn read_to_end(&mut self, admin: &Admin, watched: &Arc<Mutex<Watched>>) -> Result<(), Error> {
@@ -207,28 +209,22 @@ impl State {
     }
 }
 
-fn is_missing(topic: &TopicMetadata) -> bool {
-    topic.error == Some(ErrorCode::UnknownTopicOrPartition)
-}
-
-/// Returns the current metadata of the topic, if it exists. This does not create it.
-pub async fn find(admin: &Admin, name: &str) -> Result<Option<Arc<TopicMetadata>>, Error> {
-    let (client, interest) = (admin.client(), admin.client().interest(false));
-    interest.want([name.into()]);
+/// Returns the current metadata of the topic, if it exists.
+pub async fn find(admin: &Admin, name: &str) -> Result<Option<MetadataResponseTopic>, Error> {
+    let client = admin.client();
     let attempt = |_| async {
-        let topic = client.updated_metadata().await?.topic(name).cloned();
-        match topic.as_ref().map_or(Some(ErrorCode::LeaderNotAvailable), |topic| topic.error) {
-            None => Ok(topic),
-            Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
-            Some(code) => Err(Error::broker(code, Some(name))),
+        let topic = describe_topic(client, name, false).await?;
+        match Error::check(topic.error_code, Some(name)) {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+            checked => checked.map(|()| Some(topic)),
         }
     };
     client.retry(client.api_timeout(), "describing the topic", attempt).await
 }
 
 /// Checks that the topic keeps its records, and keeps them in one order.
-pub async fn check_layout(admin: &Admin, topic: &TopicMetadata) -> Result<(), ApiError> {
-    let (name, client) = (&topic.name, admin.client());
+pub async fn check_layout(admin: &Admin, name: &str, topic: &MetadataResponseTopic) -> Result<(), ApiError> {
+    let client = admin.client();
     if topic.partitions.len() != 1 {
         let message = format!(
             "The topic {name} has {} partitions, but the registry needs exactly one",

@@ -136,7 +136,7 @@ impl SchemaTopic {
         }
         let attempt = |_| async { find(admin, name).await?.ok_or(ErrorCode::UnknownTopicOrPartition.into()) };
         let topic = client.retry(client.api_timeout(), "waiting for the topic", attempt).await;
-        check_layout(admin, &*topic.map_err(|error| failed("describe", error))?).await?;
+        check_layout(admin, name, &topic.map_err(|error| failed("describe", error))?).await?;
         writer.layout_checked = Some(Instant::now());
         // The reader keeps the topic's leader in the client's metadata.
         if view.exists { Ok(()) } else { self.view().await.map(drop) }
@@ -248,7 +248,7 @@ impl Writer {
 
 async fn offsets_replication_factor(admin: &Admin) -> Result<i16, Error> {
     const NAME: &str = "offsets.topic.replication.factor";
-    let metadata = admin.client().metadata();
+    let metadata = admin.metadata().await?;
     let broker = metadata.brokers.keys().next().ok_or(ErrorCode::BrokerNotAvailable)?;
     let configs = admin
         .describe_configs(&Resource { kind: ConfigResourceType::Broker, name: broker.to_string() })
