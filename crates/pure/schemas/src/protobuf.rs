@@ -6,7 +6,7 @@
 //! | `lexer`, `parser`, `printer` | `.proto` text, in and out |
 //! | `descriptor`, `serializer` | a `FileDescriptorProto`, in and out |
 //! | `imports`, `built_in` | the files that a schema consists of |
-//! | `types`, `linker` | the table of the messages and enums of all those files |
+//! | `table`, `linker` | the table of the messages and enums of all those files |
 //! | `canonical`, `options` | the checks of a file, and the one form that its text and its descriptor share |
 //! | `compatibility`, `validator` | the comparison of two schemas; the check of a payload |
 //! | `pool`, `json` | payloads as JSON |
@@ -28,9 +28,9 @@ mod parser;
 mod pool;
 mod printer;
 mod serializer;
+mod table;
 #[cfg(test)]
 mod tests;
-mod types;
 mod validator;
 mod wire;
 
@@ -41,7 +41,7 @@ use serde_json::Value;
 use self::ast::{Allowance, Fault, File};
 use self::json::JsonMapping;
 use self::printer::Style;
-use self::types::{MessageId, Types};
+use self::table::{MessageId, Types};
 use crate::format::{Import, Incompatibility, Origin, PayloadError, SchemaError, without_bom};
 use crate::limits::{Budget, OverBudget};
 

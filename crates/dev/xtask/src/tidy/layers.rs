@@ -20,8 +20,11 @@ const ONLY: &[(&str, &str)] = &[
 /// Crates, and the crates that they must not pull in, not even through others.
 const NEVER: &[(&str, &str)] = &[
     // Clients and black-box tests contain no part of a node.
-    ("client admin console zk-client http e2e bench xtask", "server commit-log raft runtime znodes"),
-    ("client admin console zk-client http e2e bench xtask", "controller coordinator replication delivery"),
+    ("client admin console registry zk-client http e2e bench xtask", "server commit-log raft runtime znodes"),
+    (
+        "client admin console registry zk-client http e2e bench xtask",
+        "controller coordinator replication delivery",
+    ),
     ("client http zk-client ensemble", "metadata"),
     ("tls settings login providers http zk-client", "protocol record"),
     // Kafka and ZooKeeper meet only in the migration and in the binary.
@@ -30,6 +33,8 @@ const NEVER: &[(&str, &str)] = &[
     ("server testing ensemble zk-migration", "client"),
     // A restore works on the store and the disks alone.
     ("restore", "server client"),
+    // The binary gives a node its validator, so that test brokers need no schema library.
+    ("server testing", "schemas"),
     ("cli", "testing"),
 ];
 

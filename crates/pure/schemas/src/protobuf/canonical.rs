@@ -8,7 +8,7 @@ use super::ast::{
     Options, Range, Service, Syntax, TypeName, camel_case, fail, is_field_number,
 };
 use super::options;
-use super::types::{GLOBAL_SCOPE, Kind, ScopeId, Types};
+use super::table::{GLOBAL_SCOPE, Kind, ScopeId, Types};
 use crate::format::Origin;
 
 pub fn rewrite(

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::ast::{Label, Scalar};
-use super::types::{FieldType, Kind, MessageId, MessageType, Types};
+use super::table::{FieldType, Kind, MessageId, MessageType, Types};
 use crate::format::Incompatibility;
 use crate::limits::{Budget, INCOMPATIBILITIES_MAX, OverBudget};
 

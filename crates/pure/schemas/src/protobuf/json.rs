@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::ast::{Label, Scalar};
 use super::pool::{self, ANY, AnyMapping, NULL_VALUE};
-use super::types::{Kind, MessageId, Types};
+use super::table::{Kind, MessageId, Types};
 use super::{validator, wire};
 use crate::format::PayloadError;
 use crate::limits::{DECODED_VALUES_MAX, PAYLOAD_DEPTH_MAX};

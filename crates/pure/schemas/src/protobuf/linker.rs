@@ -7,7 +7,7 @@ use super::ast::{
     Allowance, Constant, Enum, Fault, Field, FieldKind, File, Label, Message, Offset, Role, Syntax,
     camel_case, fail, is_field_number, join,
 };
-use super::types::{EnumType, FieldType, GLOBAL_SCOPE, Kind, MessageId, MessageType, Scope, ScopeId, Types};
+use super::table::{EnumType, FieldType, GLOBAL_SCOPE, Kind, MessageId, MessageType, Scope, ScopeId, Types};
 use crate::format::Origin;
 use crate::limits::PROTOBUF_PACKAGE_PARTS_MAX;
 

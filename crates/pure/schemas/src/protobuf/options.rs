@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use super::ast::{Allowance, Constant, Fault, Label, Options, Scalar, Setting, deeper, fail};
 use super::descriptor::UNINTERPRETED_OPTION;
-use super::types::{FieldType, Kind, MessageId, ScopeId, Types};
+use super::table::{FieldType, Kind, MessageId, ScopeId, Types};
 use super::wire::{self, Item, Writer};
 use super::{imports, linker};
 use crate::format::Origin;

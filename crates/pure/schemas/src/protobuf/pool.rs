@@ -14,7 +14,7 @@ use prost_types::{
 };
 
 use super::ast::{Label, Scalar};
-use super::types::{EnumType, FieldType, Kind, MessageId, MessageType, Types};
+use super::table::{EnumType, FieldType, Kind, MessageId, MessageType, Types};
 use crate::format::PayloadError;
 
 pub const ANY: &str = "google.protobuf.Any";

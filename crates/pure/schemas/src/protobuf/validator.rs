@@ -1,7 +1,7 @@
 //! Checks a payload in one pass. A valid payload causes no allocation, unless a message has over 64 required fields.
 
 use super::ast::{Label, Scalar};
-use super::types::{FieldType, Kind, MessageId, MessageType, Types};
+use super::table::{FieldType, Kind, MessageId, MessageType, Types};
 use super::wire::{self, DELIMITED, FIXED32, FIXED64, GROUP_END, GROUP_START, Item};
 use crate::format::PayloadError;
 use crate::limits::PAYLOAD_DEPTH_MAX;
