@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_commit_log::disk::SimFault;
 use ottla_commit_log::{Disk, RealDisk, SimDisk};
 use ottla_runtime::clock;
 use ottla_server::config::{self, ServerConfig, ServerConfigError};
@@ -139,6 +140,15 @@ impl TestBrokerBuilder {
     /// Panics if the directory cannot be created.
     pub fn on_disk(mut self) -> Self {
         self.home = Home::Temporary(tempfile::tempdir().expect("failed to create a temporary directory"));
+        self
+    }
+
+    /// Stores the data in memory, on a disk of this size instead of 1 TiB. The broker reports the size to clients, and
+    /// a write that does not fit fails as on a full disk.
+    pub fn disk_bytes(mut self, bytes: u64) -> Self {
+        let disk = SimDisk::new();
+        disk.inject(SimFault::Full(bytes));
+        self.home = Home::Memory(disk);
         self
     }
 
