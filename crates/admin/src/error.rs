@@ -88,6 +88,39 @@ pub enum Error {
     /// The description of the metadata quorum does not list its leader as a voter.
     #[error("the metadata quorum has no leader among its voters")]
     NoQuorumLeader,
+    /// No broker with this id is registered.
+    #[error("broker {0} is not registered in this cluster")]
+    UnregisteredBroker(i32),
+    /// No broker or controller has this id.
+    #[error("node {0} is neither a broker nor a controller of this cluster")]
+    UnknownNode(i32),
+    /// This broker is older than Apache Kafka 4.0.
+    #[error(
+        "the balancer needs Apache Kafka 4.0 or later: broker {0} is older and does not list fenced brokers, so a \
+         broker that is restarting would look like one that is gone"
+    )]
+    BalancerUnsupported(i32),
+    /// A `balancer.` config is invalid.
+    #[error(transparent)]
+    BalancerConfig(#[from] ottla_balancer::ConfigError),
+    /// A `balancer.` config cannot be changed, because no broker shows its value.
+    #[error("all brokers run Apache Kafka, which hides the balancer's configs and does not run the balancer")]
+    BalancerConfigsHidden,
+    /// Other clients kept overwriting this list of brokers.
+    #[error("another client keeps changing {0}; try again")]
+    ListContended(&'static str),
+    /// The replicas of the brokers to retire do not fit elsewhere.
+    #[error(transparent)]
+    Misfit(#[from] ottla_balancer::Misfit),
+    /// Another client has cancelled the retirement of this broker.
+    #[error("the retirement of broker {0} has been cancelled")]
+    RetirementCancelled(i32),
+    /// Maintenance would have no effect, for this reason.
+    #[error("maintenance needs Ottla as the active controller and on a broker, but {0}")]
+    MaintenanceUnsupported(&'static str),
+    /// Another client has ended the maintenance of this broker.
+    #[error("the maintenance of broker {0} has been ended")]
+    MaintenanceEnded(i32),
 }
 
 /// Joins values with commas.

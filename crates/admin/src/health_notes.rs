@@ -132,7 +132,7 @@ impl Details {
         }
         if !empty.is_empty() {
             notes.push(format!(
-                "there are no replicas on {}; plan a reassignment with `ottla reassign generate '*'`",
+                "there are no replicas on {}; `ottla balancer run` moves some there",
                 brokers(&empty)
             ));
         }

@@ -6,6 +6,7 @@
 #![warn(missing_docs)]
 
 pub mod acls;
+pub mod balancer;
 pub mod configs;
 pub mod envelope;
 mod error;

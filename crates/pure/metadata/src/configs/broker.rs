@@ -37,6 +37,7 @@ config_table! {
     Int "balancer.max.moves.per.broker" = "4", AtLeast(1), ClusterWide, Honoured, "The most moves of the balancer in progress with one broker as their source or target.";
     String "balancer.mode" = "off", OneOf(&["off", "membership", "continuous"]), ClusterWide, Honoured, "`membership` replaces dead brokers, relieves full disks, spreads replicas over racks and fills new brokers. `continuous` also evens out leaders, replicas, disk use and traffic.";
     List "balancer.retiring.brokers" = "", List, ClusterWide, Honoured, "The brokers whose replicas move elsewhere, in every mode. `ottla cluster retire` sets it.";
+    String "balancer.stalled.reason" = none, Any, ClusterWide internal, Honoured, "Why the balancer's moves make no progress. The balancer sets and deletes it, for `ottla balancer status`.";
     Long "balancer.throttle.bytes.per.second" = "52428800", AtLeast(1), ClusterWide, Honoured, "The rate at which a broker sends, and at which it receives, the replicas that the balancer moves.";
     Int "balancer.tolerance.percent" = "10", Between(1, 100), ClusterWide, Honoured, "A broker's distance from the mean at which the balancer starts to even out. It stops at half of that.";
     List "http.console.hosts" = "", List, ReadOnly internal, Honoured, "The host names under which browsers reach the console, besides `localhost`, IP addresses and the advertised hosts.";

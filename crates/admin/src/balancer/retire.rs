@@ -1,0 +1,172 @@
+//! Retiring brokers: the proof that their replicas fit elsewhere, the mark in the cluster's configs, and the wait.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_balancer::{BalancerConfig, Mode, Plan, State, Status};
+use ottla_client::Admin;
+use ottla_model::NodeId;
+use tokio::time::{Instant, sleep};
+
+use super::TIMEOUT;
+use super::driver::{Driver, Event};
+use super::requests::{Operation, is_transient};
+use super::settings::{Configs, Edit, RETIRING, Settings};
+use super::snapshot::{self, Taken};
+use crate::{Error, Result};
+
+/// The shortest time between two checks of the progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time after which the wait stops relying on a broker that starts none of the moves that are due.
+const INACTION_MAX: Duration = Duration::from_secs(20);
+
+/// A retirement that is known to be possible.
+#[derive(Clone, Debug)]
+pub struct Retirement {
+    /// The brokers to retire.
+    pub brokers: BTreeSet<NodeId>,
+    /// The moves that empty them, and the other brokers that are retiring already.
+    pub plan: Plan,
+    /// What the brokers show of the balancer. Without a witness, only [`Self::wait`] can retire a broker.
+    pub settings: Settings,
+    overrides: Configs,
+}
+
+/// How far a retirement has come.
+#[derive(Clone, Debug)]
+pub struct Progress {
+    /// The replicas that the brokers still have.
+    pub replicas: usize,
+    /// Those of them whose topics the metadata lacks: they are being deleted, or this client may not describe them.
+    pub unlisted: usize,
+    /// The status of the loop.
+    pub status: Status,
+}
+
+/// What [`Retirement::wait`] reports.
+#[derive(Clone, Debug)]
+pub enum Report {
+    /// The result of a check.
+    Progress(Progress),
+    /// A check has failed, or the loop that the wait itself runs reports this.
+    Loop(Event),
+}
+
+/// What a wait thinks of the loop on a broker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Host {
+    Trusted,
+    /// It leaves due moves alone, for example because the broker's principal lacks a permission.
+    Inactive,
+}
+
+impl Retirement {
+    /// Proves that the replicas of these brokers fit elsewhere, and changes nothing. `overrides` apply to the proof, and
+    /// to the loop if [`Self::wait`] runs it.
+    pub async fn check(
+        admin: &Admin,
+        brokers: BTreeSet<NodeId>,
+        overrides: Configs,
+        timeout: Duration,
+    ) -> Result<Self> {
+        let snapshot = super::snapshot(admin, timeout).await?;
+        super::require_known(&snapshot, &brokers)?;
+        let settings = Settings::read(admin, timeout).await?;
+        let mut config = settings.config(&overrides)?;
+        config.retiring_brokers.extend(&brokers);
+        let plan = ottla_balancer::check_retirement(&config, &snapshot)?;
+        Ok(Self { brokers, plan, settings, overrides })
+    }
+
+    /// Adds the brokers to `balancer.retiring.brokers`. Fails with [`Error::BalancerConfigsHidden`] if all brokers run
+    /// Apache Kafka.
+    pub async fn start(&self, admin: &Admin, timeout: Duration) -> Result<()> {
+        Edit { list: RETIRING, operation: Operation::Append, brokers: &self.brokers }
+            .apply(admin, timeout)
+            .await
+    }
+
+    /// Waits until the brokers have no replicas and no throttle. If no broker runs the loop, or the broker's loop
+    /// does not act, this runs it. Dropping the future is as safe as stopping [the loop](super::run).
+    pub async fn wait(&self, admin: &Admin, mut report: impl FnMut(Report)) -> Result<()> {
+        let (mut driver, mut host) = (Driver::new(admin), Host::Trusted);
+        let (mut replicas, mut active_at) = (usize::MAX, Instant::now());
+        loop {
+            let began = Instant::now();
+            match self.advance(admin, &mut driver, host, &mut report).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(Progress { replicas: left, status, .. })) => {
+                    if left != replicas || status.state != State::Moving || !status.moves.is_empty() {
+                        (replicas, active_at) = (left, Instant::now());
+                    } else if host == Host::Trusted && active_at.elapsed() > INACTION_MAX {
+                        host = Host::Inactive;
+                        let text = "the broker with the lowest id starts no move, and its log may say why; this client \
+                                    makes the moves instead";
+                        report(Report::Loop(Event::Warning(text.to_owned())));
+                    }
+                }
+                Err(error) if is_transient(&error) => {
+                    driver.warn([error.to_string()].into(), &mut |event| report(Report::Loop(event)));
+                }
+                Err(error) => return Err(error),
+            }
+            // A large cluster spends most of its time on other work.
+            sleep((began.elapsed() * 3).clamp(POLL_INTERVAL, TIMEOUT)).await;
+        }
+    }
+
+    /// Reports the progress, and returns it unless the retirement is complete.
+    async fn advance(
+        &self,
+        admin: &Admin,
+        driver: &mut Driver<'_>,
+        host: Host,
+        report: &mut impl FnMut(Report),
+    ) -> Result<Option<Progress>> {
+        let settings = Settings::read(admin, TIMEOUT).await?;
+        let (progress, is_clean) = if settings.unable_host.is_some() || host == Host::Inactive {
+            let mut config = BalancerConfig { mode: Mode::Off, ..settings.config(&self.overrides)? };
+            if self.settings.witness.is_none() {
+                config.retiring_brokers.extend(&self.brokers);
+            }
+            let round = driver.round(&config, &mut |event| report(Report::Loop(event))).await?;
+            round.require_permission()?;
+            (self.progress(&round.taken, round.status), round.is_finished)
+        } else {
+            let (config, taken) = (settings.config(&Configs::new())?, snapshot::take(admin, TIMEOUT).await?);
+            let status = super::status(&settings, &config, &taken.snapshot);
+            // The loop may have other work for a long time.
+            let rates = self.brokers.iter().filter_map(|id| taken.snapshot.brokers.get(id)?.rates.as_ref());
+            let resting = BalancerConfig { mode: Mode::Off, retiring_brokers: BTreeSet::new(), ..config };
+            let has_other_work = !status.moves.is_empty() || status.moves_planned > 0;
+            let is_clean =
+                ottla_balancer::is_idle(&resting, rates) && (status.state != State::Moving || has_other_work);
+            (self.progress(&taken, status), is_clean)
+        };
+        let is_empty = progress.replicas == 0;
+        report(Report::Progress(progress.clone()));
+        let listed = settings.listed(RETIRING);
+        let is_stored = self.settings.witness.is_some() && settings.witness.is_some();
+        match self.brokers.difference(&listed).next() {
+            Some(id) if is_stored && !is_empty => Err(Error::RetirementCancelled(id.0)),
+            _ => Ok((!is_empty || !is_clean).then_some(progress)),
+        }
+    }
+
+    fn progress(&self, taken: &Taken, status: Status) -> Progress {
+        let is_retiring = |id: &&NodeId| self.brokers.contains(id);
+        let listed = taken.snapshot.partitions().flat_map(|(.., partition)| &partition.replicas);
+        let unlisted = taken.unlisted.iter().filter(is_retiring).count();
+        Progress { replicas: listed.filter(is_retiring).count() + unlisted, unlisted, status }
+    }
+}
+
+/// Ends the retirement of brokers, and returns those that were retiring. Moves in progress finish, and replicas that
+/// have moved stay where they are.
+pub async fn cancel(
+    admin: &Admin,
+    brokers: &BTreeSet<NodeId>,
+    timeout: Duration,
+) -> Result<BTreeSet<NodeId>> {
+    Edit::remove(admin, RETIRING, brokers, timeout).await
+}
