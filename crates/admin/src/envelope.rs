@@ -12,6 +12,20 @@ use serde_json::{Map, Value};
 
 /// Writes a record and a newline.
 pub fn write(record: &ConsumerRecord, out: &mut impl Write) -> io::Result<()> {
+    let mut object = head(record);
+    put(&mut object, "key", record.key.as_deref());
+    put(&mut object, "value", record.value.as_deref());
+    write_object(&object, out)
+}
+
+/// Writes an object and a newline.
+pub fn write_object(object: &Map<String, Value>, out: &mut impl Write) -> io::Result<()> {
+    serde_json::to_writer(&mut *out, object)?;
+    out.write_all(b"\n")
+}
+
+/// Returns the fields that precede the key and the value.
+pub(crate) fn head(record: &ConsumerRecord) -> Map<String, Value> {
     let headers = record.headers.iter().map(|(key, value)| {
         let mut header = Map::new();
         put(&mut header, "key", Some(key));
@@ -29,13 +43,11 @@ pub fn write(record: &ConsumerRecord, out: &mut impl Write) -> io::Result<()> {
     object.insert("timestamp".into(), record.timestamp.0.into());
     object.insert("timestamp_type".into(), timestamp_type.into());
     object.insert("headers".into(), headers.collect());
-    put(&mut object, "key", record.key.as_deref());
-    put(&mut object, "value", record.value.as_deref());
-    serde_json::to_writer(&mut *out, &object)?;
-    out.write_all(b"\n")
+    object
 }
 
-fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
+/// Adds bytes as null, as text or in base64.
+pub(crate) fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     match bytes.map(std::str::from_utf8) {
         None => object.insert(name.into(), Value::Null),
         Some(Ok(text)) => object.insert(name.into(), text.into()),

@@ -1,18 +1,21 @@
 //! Plans and views over the admin client: topic health, consumer lag, offset resets, reassignments and the like.
 //!
 //! The `ottla` commands, Apache Kafka's script names and the console share this logic. It prints nothing and reads no
-//! files. Where `ottla` deliberately differs from Apache Kafka's tools, the caller chooses with a parameter.
+//! files other than TLS stores. Where `ottla` deliberately differs from Apache Kafka's tools, the caller chooses with a
+//! parameter.
 
 #![warn(missing_docs)]
 
 pub mod acls;
 pub mod balancer;
 pub mod configs;
+pub mod decode;
 pub mod envelope;
 mod error;
 pub mod groups;
 pub mod health;
 pub mod health_notes;
+pub mod internal_records;
 pub mod json;
 pub mod login;
 pub mod offsets;
@@ -23,6 +26,7 @@ pub mod quorum;
 pub mod reach;
 pub mod reassign;
 pub mod reset;
+pub mod schemas;
 pub mod selection;
 pub mod start;
 pub mod streams;

@@ -2,6 +2,7 @@
 
 mod health;
 mod health_notes;
+mod schemas;
 
 use ottla_admin::configs::{self, Scope};
 use ottla_admin::offsets::Leaderless;
