@@ -16,6 +16,7 @@ const STYLES: &str = concat!(
     include_str!("../assets/styles/tables.css"),
     include_str!("../assets/styles/forms.css"),
     include_str!("../assets/styles/records.css"),
+    include_str!("../assets/styles/schemas.css"),
     include_str!("../assets/styles/narrow.css"),
 );
 

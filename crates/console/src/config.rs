@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 pub use ottla_admin::login::{Identity, MECHANISMS};
+use ottla_admin::schemas::RegistryClient;
 use ottla_client::ClientConfig;
 
 /// The configuration of a console.
@@ -22,6 +23,8 @@ pub struct ConsoleConfig {
     pub is_https: bool,
     /// The names that a `Host` header may have, besides `localhost` and IP addresses.
     pub hosts: Vec<String>,
+    /// The schema registry, which every visitor may read.
+    pub registry: Option<RegistryClient>,
     /// The limits.
     pub limits: Limits,
 }
@@ -41,7 +44,7 @@ impl ConsoleConfig {
     /// Returns the configuration of a console without TLS and login, in [`Mode::Auto`].
     pub fn new(client: ClientConfig, address: IpAddr) -> Self {
         let (identity, mode, limits) = (Identity::Shared, Mode::Auto, Limits::default());
-        Self { client, identity, mode, address, is_https: false, hosts: Vec::new(), limits }
+        Self { client, identity, mode, address, is_https: false, hosts: Vec::new(), registry: None, limits }
     }
 
     /// Returns whether only this machine reaches the console. Further host names indicate a proxy in front of it.

@@ -8,12 +8,14 @@ use tokio::sync::Semaphore;
 
 use crate::config::ConsoleConfig;
 use crate::failure::Failure;
+use crate::registry::Registry;
 use crate::session::Sessions;
 
 /// The state that all requests share. Each semaphore enforces one of the [`Limits`](crate::Limits).
 pub struct Console {
     pub config: ConsoleConfig,
     pub sessions: Sessions,
+    pub registry: Registry,
     pub logins: Semaphore,
     pub pages: Semaphore,
     pub scans: Semaphore,
@@ -31,6 +33,7 @@ impl Console {
         let limits = &config.limits;
         Self {
             sessions: Sessions::new(limits.clone()),
+            registry: Registry::new(config.registry.clone()),
             logins: Semaphore::new(limits.logins_max),
             pages: Semaphore::new(limits.pages_max),
             scans: Semaphore::new(limits.scans_max),

@@ -10,6 +10,8 @@ use ottla_model::ErrorCode;
 use crate::ui::blocks::Empty;
 use crate::ui::page::Page;
 
+pub type Result<T, E = Failure> = std::result::Result<T, E>;
+
 #[derive(Clone, Debug)]
 pub struct Failure {
     pub status: StatusCode,

@@ -10,6 +10,7 @@
 //! | `pages`, `records` | the handlers |
 //! | `ui` | the parts of a page. Their templates escape all text, and no handler writes HTML |
 //! | `console` | the shared state, and the budgets of memory and processor time |
+//! | `registry` | the calls to the schema registry |
 //! | `health` | the health check behind every page |
 //! | `session`, `history` | one client per login, and the samples that it takes for the charts |
 
@@ -26,6 +27,7 @@ mod live;
 mod login;
 mod pages;
 mod records;
+mod registry;
 mod routes;
 mod session;
 mod ui;

@@ -9,6 +9,7 @@ pub mod overview;
 mod propagation;
 pub mod quotas;
 pub mod reassignments;
+pub mod schemas;
 pub mod topic;
 pub mod topic_changes;
 pub mod topics;

@@ -13,13 +13,13 @@ use crate::failure::Failure;
 use crate::guard::Access::{self, Change, Public, View};
 use crate::guard::{self, Handler};
 use crate::pages::{
-    acls, brokers, group, group_changes, groups, overview, quotas, reassignments, topic, topic_changes,
-    topics, transactions, users,
+    acls, brokers, group, group_changes, groups, overview, quotas, reassignments, schemas, topic,
+    topic_changes, topics, transactions, users,
 };
 use crate::records::{browse, produce, tail, transfer};
 use crate::{assets, login};
 
-/// Group ids and transactional ids are query parameters, because a path cannot hold `..` or an empty name.
+/// Group ids, transactional ids and subjects are query parameters, because a path cannot hold `..` or an empty name.
 #[rustfmt::skip]
 const ROUTES: &[(&str, Access, Handler)] = &[
     ("/assets/{name}", Public, |visit| Box::pin(assets::serve(visit))),
@@ -43,6 +43,10 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/topics/{topic}/configure", Change, |visit| Box::pin(topic_changes::configure(visit))),
     ("/topics/{topic}/grow", Change, |visit| Box::pin(topic_changes::grow(visit))),
     ("/topics/{topic}/delete", Change, |visit| Box::pin(topic_changes::delete(visit))),
+    ("/schemas", View, |visit| Box::pin(schemas::list(visit))),
+    ("/schema", View, |visit| Box::pin(schemas::version(visit))),
+    ("/schema/changes", View, |visit| Box::pin(schemas::changes(visit))),
+    ("/schema/id", View, |visit| Box::pin(schemas::by_id(visit))),
     ("/groups", View, |visit| Box::pin(groups::list(visit))),
     ("/group", View, |visit| Box::pin(group::offsets(visit))),
     ("/group/members", View, |visit| Box::pin(group::members(visit))),

@@ -3,7 +3,9 @@
 pub mod blocks;
 pub mod cell;
 pub mod chart;
+pub mod code;
 pub mod form;
+pub mod json;
 pub mod page;
 pub mod table;
 pub mod url;

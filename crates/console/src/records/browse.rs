@@ -1,14 +1,17 @@
 //! A page of a topic's records, and the page of a single record.
 
+use std::time::Instant;
+
 use askama::Template;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use ottla_admin::units;
 
-use super::content::{self, Format, RecordView};
+use super::content::{self, RecordView};
 use super::excerpt::Entry;
 use super::query::{Origin, Query, format_cursor};
 use super::scan::{self, Budget, Found};
+use super::view::{Format, View};
 use super::withheld;
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
@@ -70,9 +73,8 @@ pub async fn list(visit: &Visit) -> Outcome {
         let query = Query::parse(&visit.params, &topic)?;
         let _permit = visit.console.scans.acquire().await;
         let found = scan::run(visit, &topic, &query, budget(visit, ROWS_PER_PAGE, LISTED_BYTES_MAX)).await?;
-        let (listing, format) =
-            (listing(visit, &topic, &query, &found), Format::from_name(visit.params.get("format")));
-        let rows = visit.console.offload(move || content::rows(found.records, format)).await?;
+        let (listing, view) = (listing(visit, &topic, &query, &found), View::of(visit));
+        let rows = visit.console.offload(move || content::rows(found.records, &view)).await?;
         Ok::<_, Failure>((query, Listing { rows, ..listing }))
     };
     let (query, listing) = match search.await {
@@ -164,8 +166,12 @@ pub async fn record(visit: &Visit) -> Outcome {
     let page = Format::CHOICES.into_iter().fold(page, |page, (name, label)| {
         page.tab(label, visit.url().with("format", name), params.get("format") == name)
     });
-    let format = Format::from_name(params.get("format"));
-    Ok(visit.console.offload(move || page.with(RecordView::new(&excerpt, format).alone())).await?.into())
+    let view = View::of(visit);
+    Ok(visit
+        .console
+        .offload(move || page.with(RecordView::new(&excerpt, &view, Instant::now()).alone()))
+        .await?
+        .into())
 }
 
 /// Returns a file that the browser saves and never displays.

@@ -1,15 +1,20 @@
-//! Shows keys, values and headers as JSON, text or hex. The result is a list of tokens, which the template escapes.
+//! Shows keys, values and headers as JSON, text, integers or hex. The result is a list of tokens, which the template
+//! escapes.
 
 use std::fmt::Write;
+use std::time::Instant;
 
 use askama::Template;
+use ottla_admin::decode::{self, Decoded, PARTS};
 use ottla_admin::units;
+use ottla_schemas::{Part, SchemaKey};
 use serde::de::IgnoredAny;
 
 use super::excerpt::{Entry, Excerpt};
-use super::json::{self, Token};
+use super::view::{Format, View, integer};
 use crate::ui::blocks::Notice;
-use crate::ui::cell::Tone;
+use crate::ui::cell::{Cell, Tone};
+use crate::ui::json::{self, Token};
 use crate::ui::url::Url;
 
 /// The most characters in the line that stands for a closed record.
@@ -19,35 +24,17 @@ const INFLATION_MAX: usize = 8;
 /// The bytes of markup that a token needs on average.
 const MARKUP_BYTES: usize = 14;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// JSON if the bytes are an object or an array, else text if they are printable, else hex.
-    Auto,
-    /// JSON if the bytes are any JSON value, else text.
-    Json,
-    Text,
-    Hex,
-}
-
-impl Format {
-    /// The values of the parameter `format`, with their labels.
-    pub const CHOICES: [(&str, &str); 4] =
-        [("", "Automatic"), ("json", "JSON"), ("text", "Text"), ("hex", "Hex")];
-
-    pub fn from_name(name: &str) -> Self {
-        match name {
-            "json" => Self::Json,
-            "text" => Self::Text,
-            "hex" => Self::Hex,
-            _ => Self::Auto,
-        }
-    }
-}
-
 /// A key, a value or a header's value.
+#[derive(Default)]
 struct Content {
     /// The format that was applied, or `null`.
     kind: &'static str,
+    /// The kind, or what the content was decoded from.
+    label: &'static str,
+    /// The schema that it names.
+    schema: Option<Cell>,
+    /// The reason why it is not decoded.
+    problem: String,
     preview: String,
     tokens: Vec<Token>,
     size: String,
@@ -58,10 +45,18 @@ impl Content {
     /// `bytes` is the beginning of a part that has `length` bytes.
     fn new(bytes: Option<&[u8]>, length: usize, format: Format) -> Self {
         let Some(bytes) = bytes else {
-            let (tokens, size) = Default::default();
-            return Self { kind: "null", preview: "null".into(), tokens, size, is_cut: false };
+            return Self { kind: "null", label: "null", preview: "null".into(), ..Self::default() };
         };
         let is_cut = bytes.len() < length;
+        let format = match integer(bytes) {
+            _ if format != Format::Integer => format,
+            Some((label, number)) if !is_cut => {
+                let (preview, size) = (number.to_string(), units::bytes(length as f64));
+                let tokens = vec![("literal", preview.clone()), ("dim", format!("  {}", hex(bytes)))];
+                return Self { kind: "integer", label, preview, tokens, size, ..Self::default() };
+            }
+            _ => Format::Auto,
+        };
         let text = match std::str::from_utf8(bytes) {
             // The excerpt ends inside a character.
             Err(error) if is_cut && error.error_len().is_none() => {
@@ -88,7 +83,60 @@ impl Content {
             let text = visible(&text.map_or_else(|| String::from_utf8_lossy(bytes), Into::into));
             ("text", one_line(&text), vec![("", text)])
         };
-        Self { kind, preview, tokens, size: units::bytes(length as f64), is_cut }
+        Self {
+            kind,
+            label: kind,
+            preview,
+            tokens,
+            size: units::bytes(length as f64),
+            is_cut,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the key or the value of a record, in its decoded form if it has one.
+    fn of_part(excerpt: &Excerpt, at: usize, decoded: Decoded, view: &View) -> Self {
+        let (source, length) = (excerpt.source(), [excerpt.key_bytes, excerpt.value_bytes][at]);
+        let (bytes, key) = (source.parts[at], source.schemas()[at]);
+        let mut content = match &decoded {
+            Decoded::Json(value, format) => {
+                let json = value.to_string();
+                let shown = &json.as_bytes()[..json.len().min(excerpt.part_bytes_max)];
+                let label = match format {
+                    Some(ottla_schemas::Format::Avro) => "Avro",
+                    Some(ottla_schemas::Format::Protobuf) => "Protobuf",
+                    Some(ottla_schemas::Format::Json) => "JSON",
+                    None => "decoded",
+                };
+                let size = bytes.map_or(String::new(), |_| units::bytes(length as f64));
+                Self { label, size, ..Self::new(Some(shown), json.len(), Format::Json) }
+            }
+            _ => Self::new(bytes.map(|it| &it[..it.len().min(excerpt.part_bytes_max)]), length, view.format),
+        };
+        if content.kind == "hex" && view.format == Format::Auto {
+            match bytes.and_then(integer) {
+                Some(_) if PARTS[at] == Part::Key => content = Self::new(bytes, length, Format::Integer),
+                _ => content
+                    .preview
+                    .insert_str(0, &key.map_or(String::new(), |key| format!("schema {key} · "))),
+            }
+        }
+        // Many integers begin like a schema id.
+        if content.kind == "integer" && matches!(decoded, Decoded::Failed(_)) {
+            return content;
+        }
+        let link = |key: SchemaKey| {
+            let url = Url::new("/schema/id")
+                .with("id", key)
+                .with("subject", decode::subject(source.topic, PARTS[at]));
+            if view.has_registry {
+                Cell::link(format!("schema {key}"), url)
+            } else {
+                Cell::text(format!("schema {key}"))
+            }
+        };
+        let problem = if let Decoded::Failed(reason) = decoded { visible(&reason) } else { String::new() };
+        Self { schema: key.map(link), problem, ..content }
     }
 }
 
@@ -126,9 +174,10 @@ fn hex_tokens(bytes: &[u8]) -> Vec<Token> {
 }
 
 /// Returns the HTML of a list. This blocks the thread.
-pub fn rows(entries: impl IntoIterator<Item = Entry>, format: Format) -> String {
+pub fn rows(entries: impl IntoIterator<Item = Entry>, view: &View) -> String {
+    let start = Instant::now();
     let row = |entry| match entry {
-        Entry::Record(excerpt) => RecordView::new(&excerpt, format).to_string(),
+        Entry::Record(excerpt) => RecordView::new(&excerpt, view, start).to_string(),
         Entry::Oversized(batch) => {
             Notice::new(Tone::Warn, "Batch too large").lines([batch.note()]).to_string()
         }
@@ -154,8 +203,9 @@ pub struct RecordView {
 }
 
 impl RecordView {
-    pub fn new(excerpt: &Excerpt, format: Format) -> Self {
-        let record = &excerpt.record;
+    /// Decodes a record for a list or page that was begun at `start`. This blocks the thread.
+    pub fn new(excerpt: &Excerpt, view: &View, start: Instant) -> Self {
+        let (record, format, [key, value]) = (&excerpt.record, view.format, view.decode(excerpt, start));
         let url = Url::topic(&record.topic, "/record")
             .with("partition", record.partition)
             .with("at", record.offset);
@@ -167,8 +217,8 @@ impl RecordView {
             time: units::time(record.timestamp.0),
             partition: record.partition,
             offset: record.offset.0,
-            key: Content::new(record.key.as_deref(), excerpt.key_bytes, format),
-            value: Content::new(record.value.as_deref(), excerpt.value_bytes, format),
+            key: Content::of_part(excerpt, 0, key, view),
+            value: Content::of_part(excerpt, 1, value, view),
             headers: headers.collect(),
             lacks_headers: excerpt.lacks_headers,
             download: url.clone().with("download", "value").into(),

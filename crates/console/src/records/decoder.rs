@@ -5,12 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
+use ottla_admin::decode::RecordDecoder;
+use ottla_client::RecordRef;
 use ottla_client::consumer::{EncodedBatch, RecordBatch};
-use ottla_client::{RecordRef, Result};
 
 use super::excerpt::{self, Entry, Excerpt, Oversized};
 use super::query::Filter;
+use crate::failure::Result;
+
+/// The time after which a search returns. The work of decoding a record by its schema does not follow from its size.
+const SEARCH_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// The offsets to read in each partition.
 pub type Ranges = BTreeMap<i32, Range<i64>>;
@@ -37,6 +43,8 @@ pub enum End {
 
 pub struct Decoder {
     pub filter: Filter,
+    /// Decodes keys and values for the search.
+    pub parts: Option<RecordDecoder>,
     pub keep: Keep,
     /// The limit on decompressing one batch, and the work after which a run ends.
     pub batch_bytes_max: usize,
@@ -56,6 +64,10 @@ pub struct Decoded {
     bytes_copied: usize,
     /// Includes the records outside the ranges, and batches that were too large.
     bytes_decoded: usize,
+    /// When the search decoded its first record.
+    began: Option<Instant>,
+    /// Whether the search has used up its time.
+    is_late: bool,
 }
 
 impl Decoder {
@@ -65,8 +77,9 @@ impl Decoder {
         for batch in batches {
             let (index, offsets) = (batch.partition().partition, batch.offsets());
             let Some(range) = ranges.get_mut(&index) else { continue };
-            let is_spent =
-                decoded.bytes_decoded >= self.batch_bytes_max || decoded.bytes_copied > self.keep.bytes;
+            let is_spent = decoded.is_late
+                || decoded.bytes_decoded >= self.batch_bytes_max
+                || decoded.bytes_copied > self.keep.bytes;
             let wanted =
                 offsets.start.0.clamp(range.start, range.end)..offsets.end.0.clamp(range.start, range.end);
             if !is_spent && !deferred.contains(&index) {
@@ -90,13 +103,13 @@ impl Decoder {
             decoded.entries.push(Entry::Oversized(Oversized::new(batch, self.batch_bytes_max)));
             return Ok(wanted.end);
         };
-        let (mut matches, next) = self.search(&records, wanted, decoded);
+        let (mut matches, next) = self.search(&records, wanted, decoded)?;
         let (first, mut bytes) = (decoded.entries.len(), 0);
         let pop = if self.keep.end == End::Oldest { VecDeque::pop_front } else { VecDeque::pop_back };
         while bytes <= self.keep.bytes
             && let Some(record) = pop(&mut matches)
         {
-            let excerpt = Excerpt::new(&record, self.keep.part_bytes);
+            let excerpt = Excerpt::new(&record, self.keep.part_bytes, self.parts.as_ref());
             bytes += excerpt.bytes;
             decoded.entries.push(Entry::Record(excerpt));
         }
@@ -114,13 +127,14 @@ impl Decoder {
         records: &'a RecordBatch,
         mut wanted: Range<i64>,
         decoded: &mut Decoded,
-    ) -> (VecDeque<RecordRef<'a>>, i64) {
+    ) -> Result<(VecDeque<RecordRef<'a>>, i64)> {
         let mut matches = VecDeque::new();
         decoded.bytes_decoded += records.buffer_bytes();
         for record in records {
             let offset = record.offset().0;
-            if offset >= wanted.end || (self.keep.end == End::Oldest && matches.len() == self.keep.records) {
-                return (matches, offset.clamp(wanted.start, wanted.end));
+            let is_full = self.keep.end == End::Oldest && matches.len() == self.keep.records;
+            if offset >= wanted.end || is_full || decoded.is_late {
+                return Ok((matches, offset.clamp(wanted.start, wanted.end)));
             }
             if offset < wanted.start {
                 continue;
@@ -128,7 +142,12 @@ impl Decoder {
             wanted.start = offset + 1;
             decoded.records_read += 1;
             decoded.bytes_read += excerpt::size(&record);
-            if self.filter.matches(&record) {
+            let parts =
+                self.parts.as_ref().filter(|it| !self.filter.is_empty() && it.applies_to(&(&record).into()));
+            let began = parts.map(|_| *decoded.began.get_or_insert_with(Instant::now));
+            let is_match = self.filter.matches(&record, parts)?;
+            decoded.is_late = began.is_some_and(|began| began.elapsed() > SEARCH_TIME_MAX);
+            if is_match {
                 decoded.records_matched += 1;
                 matches.push_back(record);
             }
@@ -136,6 +155,6 @@ impl Decoder {
                 matches.pop_front();
             }
         }
-        (matches, wanted.end)
+        Ok((matches, wanted.end))
     }
 }

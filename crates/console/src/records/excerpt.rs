@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use ottla_admin::decode::{RecordDecoder, Source};
 use ottla_admin::units;
 use ottla_client::consumer::EncodedBatch;
 use ottla_client::{ConsumerRecord, RecordRef};
@@ -14,6 +15,11 @@ use crate::failure::Failure;
 const OVERHEAD_BYTES: usize = 64;
 /// The most headers that are copied of one record. An empty header takes two bytes in a batch.
 pub const HEADERS_MAX: usize = 10_000;
+
+/// A record that can be decoded is copied up to this multiple of the bytes that are shown, because a part is useless.
+const DECODED_FACTOR: usize = 8;
+/// The most bytes of a header with a schema id.
+const SCHEMA_HEADER_BYTES_MAX: usize = 256;
 
 /// An entry in a list of records.
 pub enum Entry {
@@ -105,13 +111,17 @@ pub struct Excerpt {
     pub value_bytes: usize,
     /// Whether headers, or parts of them, are missing.
     pub lacks_headers: bool,
+    /// The most bytes of the key and of the value that are to be shown.
+    pub part_bytes_max: usize,
+    /// The headers with the schema ids of the key and the value, even if other headers are missing.
+    schema_headers: [Option<Bytes>; 2],
     /// The memory that the copy occupies.
     pub bytes: usize,
 }
 
 impl Excerpt {
-    /// Copies at most `part_bytes_max` each of the key, the value and the headers.
-    pub fn new(source: &RecordRef<'_>, part_bytes_max: usize) -> Self {
+    /// Copies at most `part_bytes_max` each of the key, the value and the headers, or more for `decoder`.
+    pub fn new(source: &RecordRef<'_>, part_bytes_max: usize, decoder: Option<&RecordDecoder>) -> Self {
         let copy = |bytes: &[u8], limit: usize| Bytes::copy_from_slice(&bytes[..bytes.len().min(limit)]);
         let (mut headers, mut left, mut lacks_headers) = (Vec::new(), part_bytes_max, false);
         for (name, value) in source.headers() {
@@ -123,10 +133,17 @@ impl Excerpt {
                 break;
             }
         }
-        let [key, value] =
-            [source.key(), source.value()].map(|part| part.map(|part| copy(part, part_bytes_max)));
+        let parts = Source::from(source);
+        let factor = if decoder.is_some_and(|it| it.applies_to(&parts)) { DECODED_FACTOR } else { 1 };
+        let limit = |part: &[u8]| match part.len() <= part_bytes_max.saturating_mul(factor) {
+            true => part.len(),
+            false => part_bytes_max,
+        };
+        let [key, value] = parts.parts.map(|part| part.map(|part| copy(part, limit(part))));
+        let schema_headers = parts.headers.map(|it| it.map(|it| copy(it, SCHEMA_HEADER_BYTES_MAX)));
         let copied =
-            [&key, &value].into_iter().flatten().map(Bytes::len).sum::<usize>() + (part_bytes_max - left);
+            [&key, &value].into_iter().chain(&schema_headers).flatten().map(Bytes::len).sum::<usize>()
+                + (part_bytes_max - left);
         let record = ConsumerRecord {
             topic: source.topic_partition().topic.clone(),
             partition: source.partition(),
@@ -139,6 +156,19 @@ impl Excerpt {
             headers,
         };
         let [key_bytes, value_bytes] = [source.key(), source.value()].map(|part| part.map_or(0, <[u8]>::len));
-        Self { record, key_bytes, value_bytes, lacks_headers, bytes: size_of::<Self>() + copied }
+        let bytes = size_of::<Self>() + copied;
+        Self { record, key_bytes, value_bytes, lacks_headers, part_bytes_max, schema_headers, bytes }
+    }
+
+    /// Returns what decoding reads. Its parts may be [cut](Self::is_cut).
+    pub fn source(&self) -> Source<'_> {
+        let (record, headers) = (&self.record, self.schema_headers.each_ref().map(Option::as_deref));
+        Source { topic: &record.topic, parts: [record.key.as_deref(), record.value.as_deref()], headers }
+    }
+
+    /// Returns for the key and for the value whether only its beginning was copied.
+    pub fn is_cut(&self) -> [bool; 2] {
+        let parts = [(&self.record.key, self.key_bytes), (&self.record.value, self.value_bytes)];
+        parts.map(|(part, length)| part.as_ref().is_some_and(|part| part.len() < length))
     }
 }

@@ -4,7 +4,12 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_admin::decode::{PARTS, subject};
+use ottla_admin::schemas::Encoder;
 use ottla_client::{ClientConfig, Header, Producer, Record};
+use ottla_schemas::Part;
+use ottla_schemas::store::{Deleted, Subject};
+use tokio::time::timeout;
 
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
@@ -43,11 +48,53 @@ fn decode(text: &str, encoding: &str, label: &str) -> Result<Vec<u8>, Failure> {
     bytes.ok_or_else(|| Failure::invalid(format!("{label} is not valid {encoding}.")))
 }
 
+/// Returns the key or the value of the form: encoded with the latest schema of its subject, if the form names one.
+async fn part(visit: &Visit, part: Part) -> Result<Vec<u8>, Failure> {
+    let (params, label) = (&visit.params, format!("The {}", part.name()));
+    let (text, name) = (params.get(part.name()), params.get(&format!("{}-schema", part.name())).trim());
+    if name.is_empty() {
+        return decode(text, params.get("encoding"), &label);
+    }
+    let (subject, text) = (Subject::new(name), text.replace("\r\n", "\n"));
+    let encoder = visit.console.registry.call(move |client| Encoder::latest(client, &subject)).await?;
+    let encode =
+        move || if part == Part::Key { encoder.encode_key(&text) } else { encoder.encode_text(&text) };
+    visit.console.offload(encode).await?.map_err(|reason| Failure::invalid(format!("{label} {reason}.")))
+}
+
+/// Returns the fields for the subjects, if there is a registry. They start with the topic's subjects that exist.
+async fn schema_fields(visit: &Visit, topic: &Topic) -> Vec<Field> {
+    if !visit.console.registry.is_configured() {
+        return Vec::new();
+    }
+    let subjects = PARTS.map(|part| subject(&topic.name, part));
+    let existing = visit.console.registry.call(move |client| {
+        Ok(subjects
+            .map(|it| client.versions(&it, Deleted::Hidden).is_ok_and(|all| !all.is_empty()).then_some(it)))
+    });
+    let existing = match visit.is_post {
+        true => Default::default(),
+        false => {
+            timeout(visit.detail_timeout(), existing).await.ok().and_then(Result::ok).unwrap_or_default()
+        }
+    };
+    let fields = [("key-schema", "Subject of the key"), ("value-schema", "Subject of the value")];
+    let field = |((name, label), subject): ((&'static str, &str), Option<Subject>)| {
+        let help = "Its latest schema encodes the JSON above.";
+        Field::text(name, label).value(subject.unwrap_or_default()).placeholder("No schema").help(help).half()
+    };
+    fields.into_iter().zip::<[Option<Subject>; 2]>(existing).map(field).collect()
+}
+
 pub async fn form(visit: &Visit) -> Outcome {
     let (topic, params) = (Topic::find(visit).await?, &visit.params);
     let form = Form::new(visit, "Produce", topic.url(""))
         .field(Field::text("key", "Key").placeholder("No key"))
-        .field(Field::lines("value", "Value", 10))
+        .field(Field::lines("value", "Value", 10));
+    let form = schema_fields(visit, &topic)
+        .await
+        .into_iter()
+        .fold(form, Form::field)
         .field(
             Field::lines("headers", "Headers", 2)
                 .placeholder("trace-id=4711")
@@ -64,16 +111,13 @@ pub async fn form(visit: &Visit) -> Outcome {
         .field(Field::number("partition", "Partition").placeholder("Chosen by the key").half())
         .field(Field::checkbox("tombstone", "Send a null value (a tombstone)"));
     let change = async {
-        let key = params
-            .has("key")
-            .then(|| decode(params.get("key"), params.get("encoding"), "The key"))
-            .transpose()?;
+        let key = if params.has("key") { Some(part(visit, Part::Key).await?) } else { None };
         let value = match (params.has("tombstone"), params.has("value")) {
             (true, true) => {
                 return Err(Failure::invalid("A tombstone has no value. Clear the value or the checkbox."));
             }
             (true, false) => None,
-            (false, _) => Some(decode(params.get("value"), params.get("encoding"), "The value")?),
+            (false, _) => Some(part(visit, Part::Value).await?),
         };
         let partition = params.number("partition", "Partition")?;
         if let Some(index) = partition.filter(|index| topic.metadata.partition(&topic.name, *index).is_none())

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use memchr::memmem::Finder;
+use ottla_admin::decode::{Decoded, PARTS, RecordDecoder, Source};
+use ottla_admin::schemas::RegistryError;
 use ottla_client::RecordRef;
 use ottla_model::{Millis, TopicPartition};
 
+use super::view::integer;
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
 use crate::ui::form::Field;
@@ -13,6 +16,9 @@ use crate::visit::Params;
 
 /// The most partitions that are read together. Their offsets must fit into a URL.
 pub const PARTITIONS_MAX: usize = 1000;
+
+/// The most bytes of a key or a value that a search decodes. Larger ones are searched as they are.
+const DECODED_BYTES_MAX: usize = 2 << 20;
 
 /// Where reading starts. It goes backwards from `Newest`, and forwards otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,7 +137,31 @@ impl Filter {
         self.finder.needle().is_empty()
     }
 
-    pub fn matches(&mut self, record: &RecordRef<'_>) -> bool {
+    /// Searches the bytes of a record, and then the forms in which it is shown: a key as an integer, and the decoded
+    /// key and value as JSON without spaces. This blocks the thread.
+    pub fn matches(
+        &mut self,
+        record: &RecordRef<'_>,
+        decoder: Option<&RecordDecoder>,
+    ) -> Result<bool, RegistryError> {
+        if self.matches_bytes(record) {
+            return Ok(true);
+        }
+        let binary_key =
+            record.key().filter(|key| !key.iter().all(|it| it.is_ascii_graphic() || *it == b' '));
+        if binary_key.and_then(integer).is_some_and(|(_, it)| self.finds("key", &[it.to_string().as_bytes()]))
+        {
+            return Ok(true);
+        }
+        let Some(decoder) = decoder.filter(|_| self.part != "header") else { return Ok(false) };
+        let mut source = Source::from(record);
+        source.parts = source.parts.map(|part| part.filter(|part| part.len() <= DECODED_BYTES_MAX));
+        Ok(PARTS.into_iter().zip(decoder.decode(&source)?).any(|(part, decoded)| {
+            matches!(decoded, Decoded::Json(value, _) if self.finds(part.name(), &[value.to_string().as_bytes()]))
+        }))
+    }
+
+    fn matches_bytes(&mut self, record: &RecordRef<'_>) -> bool {
         self.is_empty()
             || self.finds("key", &[record.key().unwrap_or_default()])
             || self.finds("value", &[record.value().unwrap_or_default()])

@@ -5,16 +5,18 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_admin::decode::RecordDecoder;
 use ottla_client::consumer::EncodedBatch;
-use ottla_client::{ClientConfig, Consumer, Result};
+use ottla_client::{ClientConfig, Consumer};
 use ottla_model::{Offset, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
 use super::decoder::{Decoder, Keep, Ranges};
 use super::excerpt::Entry;
 use super::query::{Cursor, Filter, Origin, Query};
+use super::view::View;
 use crate::console::Console;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::visit::Visit;
 
 /// The longest wait of one poll, after which the positions are checked.
@@ -25,6 +27,7 @@ pub struct Reader {
     topic: Arc<str>,
     console: Arc<Console>,
     filter: Filter,
+    parts: Option<RecordDecoder>,
     /// The batches that the consumer has returned, and that have not been read to their end.
     batches: Vec<EncodedBatch>,
     /// What is left to read.
@@ -39,7 +42,7 @@ impl Reader {
     ///
     /// # Errors
     /// Fails if records are hidden from the visitor. The console reads records in no other way.
-    pub fn new(visit: &Visit, topic: &Arc<str>, query: &Query, fetch_wait_ms: u32) -> Result<Self, Failure> {
+    pub fn new(visit: &Visit, topic: &Arc<str>, query: &Query, fetch_wait_ms: u32) -> Result<Self> {
         visit.check_record_access()?;
         let config = ClientConfig::from_pairs([
             ("allow.auto.create.topics", "false"),
@@ -57,6 +60,7 @@ impl Reader {
             topic: topic.clone(),
             console: visit.console.clone(),
             filter: query.filter.clone(),
+            parts: View::of(visit).decoder,
             batches: Vec::new(),
             records_matched: 0,
             ranges: Ranges::new(),
@@ -136,7 +140,8 @@ impl Reader {
         let mut entries = Vec::new();
         if !self.batches.is_empty() {
             let batch_bytes_max = self.console.config.limits.batch_bytes_max;
-            let decoder = Decoder { filter: self.filter.clone(), keep, batch_bytes_max };
+            let decoder =
+                Decoder { filter: self.filter.clone(), parts: self.parts.clone(), keep, batch_bytes_max };
             let (batches, ranges) = (take(&mut self.batches), take(&mut self.ranges));
             let decoded = self.console.offload(move || decoder.run(batches, ranges)).await??;
             self.records_read += decoded.records_read;

@@ -9,14 +9,13 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_client::Result;
 use tokio::time::Instant;
 
 use super::decoder::{End, Keep, Ranges};
 use super::excerpt::Entry;
 use super::query::{Cursor, Origin, Query};
 use super::reader::Reader;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::pages::topic::Topic;
 use crate::visit::Visit;
 
@@ -79,7 +78,7 @@ struct Scan<'a> {
     bytes: usize,
 }
 
-pub async fn run(visit: &Visit, topic: &Topic, query: &Query, budget: Budget) -> Result<Found, Failure> {
+pub async fn run(visit: &Visit, topic: &Topic, query: &Query, budget: Budget) -> Result<Found> {
     let reader = Reader::new(visit, &topic.name, query, FETCH_WAIT_MS)?;
     let (ranges, is_backward) = (reader.locate(query).await?, query.origin == Origin::Newest);
     let at = |range: &Range<i64>| if is_backward { range.end } else { range.start };

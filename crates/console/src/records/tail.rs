@@ -10,11 +10,12 @@ use ottla_admin::withheld::Withheld;
 use tokio::time::Instant;
 
 use super::browse::LISTED_BYTES_MAX;
-use super::content::{self, Format};
+use super::content;
 use super::decoder::{End, Keep};
 use super::excerpt::Entry;
 use super::query::Query;
 use super::reader::Reader;
+use super::view::View;
 use super::withheld;
 use crate::console::Console;
 use crate::failure::Failure;
@@ -37,7 +38,7 @@ const FETCH_WAIT_MS: u32 = 500;
 struct Tail {
     reader: Reader,
     console: Arc<Console>,
-    format: Format,
+    view: View,
     end: Instant,
     read_bytes_max: usize,
     /// The number of records that were sent.
@@ -61,7 +62,7 @@ pub async fn stream(visit: &Visit) -> Outcome {
     let tail = Tail {
         reader,
         console: visit.console.clone(),
-        format: Format::from_name(visit.params.get("format")),
+        view: View::of(visit),
         end: Instant::now() + limits.stream_lifetime,
         read_bytes_max: limits.read_bytes_max,
         sent: 0,
@@ -85,7 +86,7 @@ impl Tail {
     /// Returns the next events, or the reason why the tail ends.
     async fn next(&mut self) -> Result<Vec<Message>, String> {
         let (began, mut newest) = (Instant::now(), VecDeque::new());
-        let reason = |error: ottla_client::Error| Failure::from(error).message;
+        let reason = |failure: Failure| failure.message;
         let mut until = began + if self.withheld_at.is_some() { HEARTBEAT } else { TICK };
         while Instant::now() < until {
             let is_exhausted = self.reader.bytes_read > self.read_bytes_max;
@@ -116,9 +117,9 @@ impl Tail {
         let cost = Duration::from_secs_f64(newest.len() as f64 / RECORDS_PER_SECOND_MAX);
         self.idle_at = self.idle_at.max(Instant::now()) + cost;
         self.sent += newest.iter().filter(|entry| matches!(entry, Entry::Record(_))).count();
-        let (format, skipped) = (self.format, self.reader.records_matched - self.sent);
-        let rows = self.console.offload(move || content::rows(newest.into_iter().rev(), format));
-        let rows = rows.await.map_err(reason)?;
+        let (view, skipped) = (self.view.clone(), self.reader.records_matched - self.sent);
+        let rows = self.console.offload(move || content::rows(newest.into_iter().rev(), &view));
+        let rows = rows.await.map_err(|error| reason(error.into()))?;
         let mut status = format!("{} read", units::plural(self.reader.records_read, "new record"));
         if skipped > 0 {
             status += &format!(", {} not shown because they arrived too fast", units::count(skipped as i64));

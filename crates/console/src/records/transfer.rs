@@ -9,7 +9,7 @@ use ottla_client::{ConsumerRecord, Header, Record};
 
 use super::browse::download;
 use super::excerpt::{Entry, HEADERS_MAX};
-use super::file::FileFormat;
+use super::file::{Allowance, FileFormat};
 use super::produce::producer;
 use super::query::{Cursor, Origin, Query, format_cursor};
 use super::scan::{self, Budget, Limit};
@@ -114,8 +114,11 @@ pub async fn export(visit: &Visit) -> Outcome {
     } else if let Ok(query) = Query::parse(&visit.params, &topic) {
         page = withheld::note(visit, &query, page).await;
     }
-    let formats =
-        [("jsonl", "JSON lines, which ottla produce --json reads back"), ("csv", "CSV, for spreadsheets")];
+    let formats = [
+        ("jsonl", "JSON lines, which ottla produce --json reads back"),
+        ("decoded", "JSON lines, with decoded keys and values"),
+        ("csv", "CSV, for spreadsheets"),
+    ];
     let form =
         Form::new(visit, "Download", topic.url("")).query().field(Field::select("file", "Format", formats));
     Ok(page.with(with_selection(visit, form)).into())
@@ -124,13 +127,13 @@ pub async fn export(visit: &Visit) -> Outcome {
 async fn file(visit: &Visit, topic: &Topic, records: Vec<ConsumerRecord>) -> Outcome {
     let (format, extension, content_type) = match visit.params.get("file") {
         "csv" => (FileFormat::Csv, "csv", "text/csv; charset=utf-8"),
+        "decoded" => (FileFormat::DecodedLines, "jsonl", "application/jsonl"),
         _ => (FileFormat::JsonLines, "jsonl", "application/jsonl"),
     };
-    let bytes_max = visit.console.config.limits.unsent_bytes_max as usize;
-    let content = visit.console.offload(move || format.write(records, bytes_max)).await?;
-    let content = content.map_err(|error| {
-        Failure::too_large(format!("{error}. Select fewer records, or use ottla consume."))
-    })?;
+    let (console, time) = (&visit.console, visit.admin().client().api_timeout());
+    let allowed = Allowance { bytes: console.config.limits.unsent_bytes_max as usize, time };
+    let decoder = console.registry.decoder.clone();
+    let content = console.offload(move || format.write(records, &decoder, allowed)).await??;
     download(visit, &format!("{}.{extension}", topic.name), content_type, content.into())
 }
 

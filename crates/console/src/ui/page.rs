@@ -28,6 +28,7 @@ const fn section(
 
 pub const OVERVIEW: Section = section("", "Overview", "/", "overview");
 pub const TOPICS: Section = section("", "Topics", "/topics", "topics");
+pub const SCHEMAS: Section = section("", "Schemas", "/schemas", "schemas");
 pub const GROUPS: Section = section("", "Groups", "/groups", "groups");
 pub const TRANSACTIONS: Section = section("", "Transactions", "/transactions", "transactions");
 pub const BROKERS: Section = section("Cluster", "Brokers", "/brokers", "brokers");
@@ -35,8 +36,8 @@ pub const REASSIGNMENTS: Section = section("", "Reassignments", "/reassignments"
 pub const ACLS: Section = section("Security", "ACLs", "/acls", "lock");
 pub const USERS: Section = section("", "Users", "/users", "user");
 pub const QUOTAS: Section = section("", "Quotas", "/quotas", "quotas");
-const SECTIONS: [Section; 9] =
-    [OVERVIEW, TOPICS, GROUPS, TRANSACTIONS, BROKERS, REASSIGNMENTS, ACLS, USERS, QUOTAS];
+const SECTIONS: [Section; 10] =
+    [OVERVIEW, TOPICS, SCHEMAS, GROUPS, TRANSACTIONS, BROKERS, REASSIGNMENTS, ACLS, USERS, QUOTAS];
 
 impl Section {
     /// Returns the section to which a path belongs.

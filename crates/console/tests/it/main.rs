@@ -5,5 +5,6 @@ mod cluster;
 mod groups;
 mod limits;
 mod records;
+mod schemas;
 mod security;
 mod topics;

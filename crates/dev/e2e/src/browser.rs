@@ -157,6 +157,16 @@ impl Browser {
         Ok(errors.map(|entry| entry["message"].to_string()).collect())
     }
 
+    /// Makes the page this many pixels wide, as on a phone.
+    pub fn resize(&self, width: u32) -> Result<()> {
+        let params = json!({"width": width, "height": 940, "deviceScaleFactor": 1, "mobile": false});
+        self.post(
+            "/goog/cdp/execute",
+            &json!({"cmd": "Emulation.setDeviceMetricsOverride", "params": params}),
+        )
+        .map(drop)
+    }
+
     /// Saves a screenshot as `target/e2e/console/NAME.png`.
     pub fn screenshot(&self, name: &str) -> Result<PathBuf> {
         let taken =

@@ -3,7 +3,7 @@
 //! The tokens must differ from the text only in white space, and those of valid JSON must spell the same value.
 
 // Depending on the console would add the client and a web framework to every fuzzing build.
-#[path = "../../../console/src/records/json.rs"]
+#[path = "../../../console/src/ui/json.rs"]
 mod json;
 
 use serde_json::Value;

@@ -13,10 +13,12 @@ use ottla_e2e::browser::{Browser, ENTER, TAB, eventually};
 use ottla_e2e::node::{Implementation, Node, free_ports};
 use ottla_e2e::security::{ADMIN, Protocol, Security, password_of};
 use ottla_e2e::{artifacts, process};
+use serde_json::{Value, json};
 
 use crate::Named;
 
-pub const TESTS: &[Named] = &[("flows", flows), ("flows_apache", flows_apache), ("login", login)];
+pub const TESTS: &[Named] =
+    &[("flows", flows), ("flows_apache", flows_apache), ("login", login), ("schemas", schemas)];
 
 const MARKUP: &str = "<script>document.title='run'</script><img src=x onerror=alert(1)>";
 
@@ -232,6 +234,90 @@ fn change_topics(browser: &Browser, url: &str) -> Result<()> {
     browser.screenshot("delete-dark")?;
     browser.fill("confirmation", &format!("copies{ENTER}"))?;
     browser.shows("Deleted topic copies.")
+}
+
+/// The pages of a node's registry, and records with a schema. Both the schema and the records contain markup.
+fn schemas() -> Result<()> {
+    let [http, registry] = free_ports()?;
+    let node = Node::start(
+        Implementation::Ottla,
+        &format!("http.listener={http}\nschema.registry.listener={registry}"),
+    )?;
+    let config = ClientConfig::new(&node.bootstrap());
+    let walk = || walk_schemas(&config, &format!("http://{http}"), &format!("http://{registry}"));
+    node.explained(mounted(&node).and_then(|()| walk()))
+}
+
+fn walk_schemas(config: &ClientConfig, url: &str, registry: &str) -> Result<()> {
+    let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).build().into();
+    let register = |subject: &str, body: Value| {
+        let request = agent.post(format!("{registry}/subjects/{subject}/versions"));
+        request.content_type("application/json").send(body.to_string()).context("register a schema")
+    };
+    let mut fields = vec![json!({"name": "item", "type": "string"}), json!({"name": "count", "type": "int"})];
+    for _ in 0..2 {
+        let schema = json!({"type": "record", "name": "Order", "doc": MARKUP, "fields": fields});
+        register("orders-value", json!({"schema": schema.to_string()}))?;
+        fields[1]["type"] = "long".into();
+        fields.push(json!({"name": "note", "type": "string", "default": MARKUP}));
+    }
+    register("%3Cscript%3E", json!({"schemaType": "JSON", "schema": json!({"title": MARKUP}).to_string()}))?;
+    let browser = Browser::start()?;
+    // Checks a page in both themes and on a phone.
+    let inspect = |name: &str| {
+        browser.until("document.title !== 'run' && !document.querySelector('main script, main img')")?;
+        for (variant, theme, width) in
+            [("-dark", "dark", 1360), ("-phone", "light", 390), ("", "light", 1360)]
+        {
+            browser.resize(width)?;
+            browser.evaluate(&format!("document.documentElement.dataset.theme = '{theme}'"))?;
+            browser.screenshot(&format!("{name}{variant}"))?;
+            let overflows = browser.evaluate("document.documentElement.scrollWidth > innerWidth")?;
+            ensure!(overflows == false, "the page {name} is wider than {width} pixels");
+        }
+        Ok(())
+    };
+    browser.open(url)?;
+    create_topics(&browser)?;
+    browser.click("Produce")?;
+    browser.fill("value", &json!({"item": MARKUP, "count": "two"}).to_string())?;
+    browser.click("Produce")?;
+    browser.shows("The value does not fit version 2 of orders-value")?;
+    inspect("schema-produce")?;
+    browser.fill("value", &json!({"item": MARKUP, "count": 2}).to_string())?;
+    browser.click("Produce")?;
+    browser.shows("Produced a record")?;
+    browser.click("Live tail")?;
+    browser.until("document.querySelector('#live')?.innerText === 'Live'")?;
+    let producer = Producer::new(config)?;
+    for value in [&b"\0\0\0\0\x09\x02"[..], b"\0\0\0\0\x01\x10<script>\xce\x49"] {
+        producer.send(Record::to("orders").key(&4_000_000_123_i64.to_be_bytes()).value(value))?.wait()?;
+    }
+    browser.shows(r#"4000000123 {"item":"<script>","count":4711}"#)?;
+    browser.evaluate("document.querySelectorAll('details').forEach((record) => { record.open = true })")?;
+    browser.shows(&format!(r#""note": "{MARKUP}""#))?;
+    browser.shows("Not decoded: schema 9")?;
+    inspect("schema-records")?;
+    browser.fill("q", &format!("\"count\":4711{ENTER}"))?;
+    browser.shows("1 record found")?;
+    browser.evaluate("document.querySelector('details').open = true")?;
+    browser.click("schema 1")?;
+    browser.shows(&format!(r#""doc": "{MARKUP}""#))?;
+    inspect("schema")?;
+    browser.click("Changes")?;
+    browser.shows("From version 1 to version 2")?;
+    browser.until(
+        "[...document.querySelectorAll('.hunk .good')].some((line) => line.innerText.includes('<script>'))",
+    )?;
+    inspect("schema-changes")?;
+    browser.click("Schemas")?;
+    browser.shows("orders-value AVRO 2 2")?;
+    inspect("schemas")?;
+    browser.click("<script>")?;
+    browser.shows(&format!(r#""title": "{MARKUP}""#))?;
+    let errors = browser.errors()?;
+    ensure!(errors.is_empty(), "{errors:?}");
+    Ok(())
 }
 
 /// A secured node, whose console uses HTTPS with the node's certificate.

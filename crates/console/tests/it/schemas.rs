@@ -1,0 +1,194 @@
+//! Decoded records, and the pages of the schema registry.
+
+use ottla_admin::schemas::RegistryClient;
+use ottla_client::{Header, Record};
+use ottla_console::Identity;
+use ottla_http::HttpListener;
+use ottla_registry::{AccessConfig, Registry, SchemaTopic, TopicConfig};
+use ottla_schemas::Format;
+use ottla_schemas::store::{Definition, Level, Normalize, Reference, Subject};
+use serde_json::{Value, json};
+
+use crate::browser::{Browser, World};
+
+const ORDER: &str = r#"{"type":"record","name":"Order","doc":"<script>","fields":[{"name":"item","type":"string"},{"name":"count","type":"int"}]}"#;
+/// A record with schema 1: `<script>` and 4711.
+const VALUE: &[u8] = b"\0\0\0\0\x01\x10<script>\xce\x49";
+const DECODED: &str = r#"{"item":"<script>","count":4711}"#;
+
+fn client(world: &World, url: &str) -> RegistryClient {
+    RegistryClient::from_config(&world.client.clone().with("schema.registry.url", url).unwrap())
+        .unwrap()
+        .unwrap()
+}
+
+/// Starts a registry in which `t-value` is [`ORDER`], and a console that uses it. The topic `t` has [`VALUE`].
+async fn start() -> (World, RegistryClient, Browser) {
+    let (world, listener) = (World::start().await, HttpListener::bind("127.0.0.1", 0, None).await.unwrap());
+    let (config, registry) = (world.client.clone(), client(&world, &listener.url()));
+    let topic = SchemaTopic::new(TopicConfig {
+        client: config.clone(),
+        name: "_schemas".into(),
+        level: Level::None,
+        schema_bytes_max: 1 << 20,
+        replication_factor: None,
+    });
+    let address = listener.address().ip();
+    let access =
+        AccessConfig { client: config, identity: Identity::Shared, address, allows_anonymous: false };
+    tokio::spawn(listener.serve(Registry::new(topic.clone(), access).handler()));
+    tokio::spawn(topic.run());
+    register(&registry, "t-value", Definition { text: ORDER.into(), ..Default::default() }).await;
+    world.topic("t", 1).await;
+    world.send(Record::to("t").key(&1_234_567_i64.to_be_bytes()).value(VALUE)).await;
+    let browser = world.console(|config| config.registry = Some(registry.clone()));
+    (world, registry, browser)
+}
+
+async fn register(registry: &RegistryClient, subject: &str, schema: Definition) {
+    let (registry, subject) = (registry.clone(), Subject::new(subject));
+    let register = move || registry.register(&subject, &schema, Normalize::AsConfigured);
+    tokio::task::spawn_blocking(register).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn records_are_decoded_in_lists_searches_the_tail_and_exports() {
+    let (world, _, mut browser) = start().await;
+    world.send(Record::to("t").value(b"\0\0\0\0\x09\x02")).await;
+    // More than a list shows, with the id in a header.
+    let (long, header) = (
+        [&[0xa0, 0x9c, 1], &[b'x'; 10_000][..], &[2]].concat(),
+        [Header::new("__value_schema_id", &VALUE[..5])],
+    );
+    world.send(Record { headers: &header, ..Record::to("t").value(&long) }).await;
+    let list = browser.get("/topics/t").await;
+    list.shows(200, &format!("1234567 {DECODED}"))
+        .shows(200, "Key int64")
+        .shows(200, "Value Avro · schema 1 · 16 B");
+    list.shows(200, "Not decoded: schema 9: the registry does not have it").shows(200, r#"{"item":"xxx"#);
+    assert!(!list.html.contains("<script>") && list.html.len() < 40_000);
+    browser.get(&list.link("schema 1").unwrap()).await.shows(200, "t-value").shows(200, "Schema id 1");
+    browser.get("/topics/t/record?partition=0&at=0").await.shows(200, r#""count" : 4711"#);
+    browser.get("/topics/t/record?partition=0&at=0&format=hex").await.shows(200, "00 00 00 00 01 10");
+    for (query, found) in [
+        ("q=%22COUNT%22:4711", vec![(0, 0)]),
+        ("q=%22count%22&from=oldest", vec![(0, 0), (0, 2)]),
+        ("q=4711&in=key", vec![]),
+        ("q=1234567&in=key", vec![(0, 0)]),
+        ("q=4711&format=hex", vec![]),
+    ] {
+        assert_eq!(
+            browser.get(&format!("/topics/t?{query}")).await.shows(200, "").records(),
+            found,
+            "{query}"
+        );
+    }
+
+    let mut export = async |file: &str| {
+        browser.get(&format!("/topics/t/export?from=oldest&count=1&file={file}")).await.html
+    };
+    assert_eq!(export("decoded").await.parse::<Value>().unwrap()["value"].to_string(), DECODED);
+    assert!(export("csv").await.contains(&DECODED.replace('"', "\"\"")));
+    assert!(export("jsonl").await.contains("value_base64"));
+
+    let tail = browser.get("/topics/t?live=yes&q=4711").await.attribute("data-tail");
+    let mut events = browser.events(&tail).await.unwrap();
+    world.send(Record::to("t").value(VALUE)).await;
+    let (_, rows) = events.until(|text| text.contains("<details")).await;
+    assert!(crate::browser::text(&rows).contains(DECODED), "{rows}");
+}
+
+#[tokio::test]
+async fn form_produces_with_a_schema_and_rejects_a_value_that_does_not_fit() {
+    let (_world, _, mut browser) = start().await;
+    let form = browser.get("/topics/t/produce").await;
+    assert_eq!(form.attribute(r#"name="value-schema" value"#), "t-value");
+    let fields = |value, subject| [("value", value), ("value-schema", subject)];
+    browser
+        .submit(&form, &fields(r#"{"item":"a","count":"b"}"#, "t-value"))
+        .await
+        .shows(400, "does not fit version 1");
+    browser.submit(&form, &fields("{", "t-value")).await.shows(400, "The value is not one JSON value");
+    browser.submit(&form, &fields(DECODED, "none")).await.shows(404, "Subject 'none' not found");
+    browser.submit(&form, &fields(DECODED, "t-value")).await.shows(200, "at offset 1");
+    let stored = browser.get("/topics/t/record?partition=0&at=1&download=value").await;
+    assert_eq!(stored.html, String::from_utf8_lossy(VALUE));
+}
+
+#[tokio::test]
+async fn pages_show_subjects_versions_references_and_differences() {
+    let (_world, registry, mut browser) = start().await;
+    let second = ORDER.replace(r#""int""#, r#""long""#);
+    register(&registry, "t-value", Definition { text: second, ..Default::default() }).await;
+    let proto = |text: &str| Definition { format: Format::Protobuf, text: text.into(), ..Default::default() };
+    register(&registry, ":.eu:<b>/a", proto("syntax = \"proto3\"; message A {}")).await;
+    let references = vec![Reference { name: "a.proto".into(), subject: "<b>/a".into(), version: 1 }];
+    let metadata = Some(json!({"properties": {"owner": "<i>"}}).into());
+    let text = "syntax = \"proto3\"; import \"a.proto\"; message B { A a = 1; }";
+    register(&registry, ":.eu:b", Definition { references, metadata, ..proto(text) }).await;
+
+    let list = browser.get("/schemas").await;
+    assert_eq!(
+        list.shows(200, "Compatibility NONE").rows(),
+        [":.eu:<b>/a PROTOBUF 1 1", ":.eu:b PROTOBUF 1 2", "t-value AVRO 2 2"]
+    );
+    assert_eq!(browser.get("/schemas?q=VALUE&sort=-id").await.rows(), ["t-value AVRO 2 2"]);
+    let page = browser.get(&list.link(":.eu:b").unwrap()).await;
+    page.shows(200, "A a = 1;").shows(200, "a.proto :.eu:<b>/a 1").shows(200, r#""owner" : "<i>""#);
+    browser.get(&page.link(":.eu:&#60;b&#62;/a").unwrap()).await.shows(200, "message A");
+    browser.get(&page.link("Changes").unwrap()).await.shows(200, "Only one version");
+
+    let page = browser.get(&list.link("t-value").unwrap()).await;
+    let changes = browser.get(&page.shows(200, r#""doc" : "<script>""#).link("Changes").unwrap()).await;
+    changes
+        .shows(200, "From version 1 to version 2 1 line added, 1 removed")
+        .shows(200, r#"+ "type": "long""#);
+    assert!([list, page, changes].iter().all(|it| !it.html.contains("<script>") && !it.html.contains("<b>")));
+    for (path, status, expected) in [
+        ("/schema/changes?subject=t-value&from=2&to=2", 200, "No differences"),
+        ("/schema/changes?subject=t-value&from=x", 400, "not a valid number"),
+        ("/schema?subject=t-value&version=3", 404, "has no version 3"),
+        ("/schema?subject=..", 404, "does not exist"),
+        ("/schema/id?id=99", 404, "Schema 99 not found"),
+        ("/schema/id?id=x", 400, "neither a number nor a guid"),
+    ] {
+        browser.get(path).await.shows(status, expected);
+    }
+}
+
+#[tokio::test]
+async fn missing_or_unreachable_registry_is_reported_and_hidden_records_stay_hidden() {
+    let (world, registry, _) = start().await;
+    let mut without = world.console(|_| {});
+    assert_eq!(without.get("/topics/t").await.shows(200, "schema 1 · 00 00 00 00 01").link("schema 1"), None);
+    without.get("/schemas").await.shows(200, "No schema registry");
+
+    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let mut failing = world.console(|config| config.registry = Some(client(&world, &closed)));
+    failing.get("/topics/t").await.shows(200, "Not decoded: cannot reach a schema registry");
+    for path in ["/topics/t?q=4711", "/topics/t/export?file=decoded", "/schemas"] {
+        failing.get(path).await.shows(504, "The schema registry does not respond");
+    }
+
+    let mut exposed = world.console(|it| (it.registry, it.address) = (Some(registry), [0, 0, 0, 0].into()));
+    for path in [
+        "/topics/t",
+        "/topics/t?q=count",
+        "/topics/t/record?partition=0&at=0",
+        "/topics/t/export?file=decoded",
+    ] {
+        let text = exposed.get(path).await.text();
+        assert!(text.contains("Records are hidden") && !text.contains("<script>"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn internal_topics_are_decoded_and_searched_without_a_registry() {
+    let world = World::start().await;
+    let config = world.client.clone().with("transactional.id", "checkout").unwrap();
+    let producer =
+        ottla_client::Producer::new(&config.with("transaction.timeout.ms", 54_321).unwrap()).unwrap();
+    producer.init_transactions().await.unwrap();
+    let page = world.console(|_| {}).get("/topics/__transaction_state?q=54321&in=value").await;
+    page.shows(200, r#":"checkout"}"#).shows(200, "Value decoded").shows(200, ": 54321");
+}
