@@ -1,4 +1,4 @@
-//! `ottla completion`: shell completion of commands, options and the names of topics, groups and clusters.
+//! `ottla completion`: shell completion of commands, options and the names of topics, groups, subjects and clusters.
 //!
 //! The shell's script calls `ottla` with the words typed so far. Names come from the cluster that those words select.
 //! If it does not respond in time, no names are offered and nothing is reported.
@@ -15,7 +15,8 @@ use clap_complete::env::{Bash, CompleteEnv, Elvish, EnvCompleter, Fish, Powershe
 
 use crate::connect::{self, Options};
 use crate::print::{self, Remarks};
-use crate::{clusters, help};
+use crate::registry_option::RegistryOption;
+use crate::{clusters, help, schemas};
 
 /// The variable through which a script requests completions.
 const VARIABLE: &str = "OTTLA_COMPLETE";
@@ -52,6 +53,7 @@ pub fn respond_if_requested(root: fn() -> Command) {
 enum Names {
     Topics,
     Groups,
+    Subjects,
     Clusters,
 }
 
@@ -65,6 +67,7 @@ fn with_names(root: Command) -> Command {
                 (["topics", "create"], "topics") => return arg,
                 (_, "topic" | "topics" | "hanging") => Names::Topics,
                 (_, "group" | "groups") => Names::Groups,
+                (["schemas", _], "subject" | "subjects") | (_, "schema" | "key_schema") => Names::Subjects,
                 (_, "bootstrap" | "bootstrap_controller") => Names::Clusters,
                 (["configs", _], "name") if has("topic") => Names::Topics,
                 (["configs", _], "name") if has("group") => Names::Groups,
@@ -87,11 +90,15 @@ fn lookup(names: Names, words: &[OsString]) -> Result<Vec<String>> {
         return Ok(clusters::names());
     }
     let options = words.iter().enumerate().filter_map(|(at, word)| {
-        let count = connect::option_words(word.to_str()?)?;
+        let count = if word == "--registry" { 2 } else { connect::option_words(word.to_str()?)? };
         words.get(at..at + count)
     });
     let parser = Options::augment_args(Command::new("ottla").no_binary_name(true));
-    let options = Options::from_arg_matches(&parser.try_get_matches_from(options.flatten())?)?;
+    let matches = RegistryOption::augment_args(parser).try_get_matches_from(options.flatten())?;
+    let options = Options::from_arg_matches(&matches)?;
+    if let Names::Subjects = names {
+        return schemas::names(&options, &RegistryOption::from_arg_matches(&matches)?, TIMEOUT_MS);
+    }
     let config = options.config(&[], &[("default.api.timeout.ms", TIMEOUT_MS)])?;
     let admin = ottla_client::Admin::new(&config)?;
     let fetch = async {

@@ -30,14 +30,19 @@ impl Consent {
 
     /// Succeeds if the user confirms. Without a terminal, `--yes` is required.
     pub fn confirm(&self, what: &str) -> Result<()> {
+        self.confirm_on(what, CLUSTER.get().map(String::as_str))
+    }
+
+    /// As [`Self::confirm`], with a prompt that names `target` instead of the cluster.
+    pub fn confirm_on(&self, what: &str, target: Option<&str>) -> Result<()> {
         if self.yes {
             return Ok(());
         }
         if !io::stdin().is_terminal() {
             return usage(format!("{what}: stdin is not a terminal; pass --yes to confirm"));
         }
-        let cluster = CLUSTER.get().map_or(String::new(), |cluster| format!(" on {cluster}"));
-        eprint!("{what}{cluster}? [y/N] ");
+        let target = target.map_or(String::new(), |target| format!(" on {target}"));
+        eprint!("{what}{target}? [y/N] ");
         io::stderr().flush().context("write the prompt")?;
         let mut answer = String::new();
         io::stdin().lock().read_line(&mut answer).context("read the confirmation")?;

@@ -1,8 +1,12 @@
 //! `ottla console`: serves the web console for any Kafka cluster, until a signal stops it.
 
+mod local_registry;
 pub mod node;
 
+use std::time::Duration;
+
 use anyhow::{Context, Result};
+use ottla_admin::schemas::{self, RegistryClient};
 use ottla_client::ClientConfig;
 use ottla_console::{ConsoleConfig, Identity, MECHANISMS, Mode};
 use ottla_http::{Handler, HttpAddress, HttpListener};
@@ -12,6 +16,10 @@ use crate::connect::{self, Options};
 use crate::exit::usage;
 use crate::http_service::{Certificate, has_private_key};
 use crate::interrupt::Interrupt;
+use crate::registry_option::RegistryOption;
+
+/// How long a page waits for a response of the schema registry.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -34,6 +42,8 @@ pub struct Args {
     certificate: Certificate,
     #[command(flatten)]
     connection: Options,
+    #[command(flatten)]
+    registry: RegistryOption,
 }
 
 pub fn run(args: &Args) -> Result<()> {
@@ -66,6 +76,11 @@ pub fn run(args: &Args) -> Result<()> {
             }
             args.connection.unwatched_admin(&config.client).await?;
         }
+        let registry = args.registry(&config).unwrap_or_else(|error| {
+            warn!("the console does not use the schema registry: {error}");
+            None
+        });
+        let config = ConsoleConfig { registry, ..config };
         warn_of_exposure(&config);
         println!("{}", listener.url());
         tokio::select! {
@@ -77,6 +92,22 @@ pub fn run(args: &Args) -> Result<()> {
 }
 
 impl Args {
+    /// Returns the registry of the client config. All visitors read it with that config's credentials.
+    fn registry(&self, console: &ConsoleConfig) -> Result<Option<RegistryClient>> {
+        let mut config = self.registry.apply(&console.client)?;
+        let is_open = console.identity == Identity::Shared && !console.is_local();
+        let lends_login = console.identity != Identity::Shared && schemas::inherits_login(&config);
+        if !self.no_login && (lends_login || (is_open && schemas::has_credentials(&config))) {
+            return usage(
+                "visitors would read it with the credentials of the client config; add --no-login to allow that",
+            );
+        }
+        if !config.is_set("request.timeout.ms") {
+            config.set("request.timeout.ms", REGISTRY_TIMEOUT.as_millis())?;
+        }
+        Ok(RegistryClient::from_config(&config)?)
+    }
+
     fn identity(&self, client: &ClientConfig) -> Result<Identity> {
         if self.no_login || !client.security_protocol().is_sasl() {
             return Ok(Identity::Shared);

@@ -3,8 +3,8 @@
 //! Without `--group`, partitions are assigned manually and read from `--offset`. A group member commits exactly the
 //! records that were printed, and a member of a share group acknowledges them.
 
-mod decode;
 mod format;
+mod layout;
 mod output;
 mod range;
 mod share;
@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
+use ottla_admin::decode::Number;
 use ottla_admin::selection::{self, Selection};
 use ottla_admin::start::Start;
 use ottla_admin::units::plural;
@@ -25,11 +26,13 @@ use ottla_model::{Offset, TopicPartition};
 
 use self::format::Template;
 pub use self::format::escape;
+use self::layout::Layout;
 use self::output::{Output, POLL};
 use self::range::{Range, Stop};
 use crate::connect::{self, Options};
 use crate::exit::usage;
 use crate::interrupt::Interrupt;
+use crate::registry_option::RegistryOption;
 use crate::{select, withheld};
 
 const BEGINNING: Start = Start::Spec(OffsetSpec::Earliest);
@@ -38,6 +41,8 @@ const BEGINNING: Start = Start::Spec(OffsetSpec::Earliest);
 pub struct Args {
     #[command(flatten)]
     connection: Options,
+    #[command(flatten)]
+    registry: RegistryOption,
     /// Topics or patterns, with optional partitions: orders, 'orders-*', orders:0,3-5
     #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
     topics: Vec<Selection>,
@@ -68,10 +73,16 @@ pub struct Args {
     /// %{value:base64} and so on, %% a percent sign; \n, \r, \t, \\, \xHH
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "output")]
     format: Option<Template>,
-    /// Print each record as JSON, with the fields of a record of __consumer_offsets or another internal topic decoded
-    /// [default: for internal topics on a terminal]
+    /// Print each record as JSON, with its key and value decoded by their schemas in the registry, or with the fields
+    /// of a record of __consumer_offsets or another internal topic [default: for internal topics on a terminal]
     #[arg(long, conflicts_with = "format")]
     decode: bool,
+    /// Print keys as big-endian numbers of this type; without --format, before each value and a tab
+    #[arg(long, value_name = "TYPE", value_parser = layout::number())]
+    key_as: Option<Number>,
+    /// Print values as big-endian numbers of this type
+    #[arg(long, value_name = "TYPE", value_parser = layout::number())]
+    value_as: Option<Number>,
     /// The text to print for a null key or value
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     null: String,
@@ -138,13 +149,15 @@ pub fn run(args: Args) -> Result<()> {
         if args.read_committed {
             config.set("isolation.level", "read_committed")?;
         }
+        let layout = Layout::of(&args, &config)?;
         let admin = args.connection.admin_with(&config).await?;
         let consumer = Consumer::with_client(admin.client().clone(), &config)?;
         let wanted = selection::resolve(&admin, &args.topics).await?;
         let is_committed = config.text("isolation.level") == "read_committed";
         let noted = if is_committed { withheld::note(&admin, &wanted).await } else { Vec::new() };
         let (reading, total) = Reading::begin(&args, range, &admin, consumer, wanted.clone()).await?;
-        let (output, is_endless) = (Output::open(&args, total, reading.until_end)?, !reading.until_end);
+        let (output, is_endless) =
+            (Output::open(&args, layout, total, reading.until_end)?, !reading.until_end);
         tokio::select! {
             biased;
             read = reading.run(output) => read,

@@ -15,6 +15,7 @@ mod verify;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use ottla_admin::internal_records::InternalTopic;
 use ottla_commit_log::checkpoint::LOCK;
 use ottla_commit_log::names::{self, PartitionDir};
 
@@ -174,7 +175,8 @@ impl Dump {
         let (detail, output) = (self.detail, &mut self.output);
         output.begin_file(path, kind.name(), size)?;
         *kind.counter(&mut output.summary) += 1;
-        let topic = if kind == Kind::Snapshot { Topic::Metadata } else { Topic::of(path) };
+        let topic =
+            if kind == Kind::Snapshot { Topic::Internal(InternalTopic::Metadata) } else { Topic::of(path) };
         let dump = || match (kind, check) {
             (Kind::Segment | Kind::Snapshot, None) => {
                 segment::dump(path, topic, detail, output, |_, _, _| Ok(()))

@@ -1,4 +1,4 @@
-//! Exit codes: 0 success, 1 failure, 2 usage error, 3 no broker reachable, 4 authentication failed.
+//! Exit codes: 0 success, 1 failure, 2 usage error, 3 no broker or registry reachable, 4 authentication failed.
 //!
 //! This is the only place that maps errors to exit codes. A command selects the code by the type of its error.
 
@@ -6,6 +6,7 @@ use std::io;
 use std::process::ExitCode;
 
 use ottla_admin::Error as AdminError;
+use ottla_admin::schemas::RegistryError;
 use ottla_client::{ConfigError, Error};
 
 use crate::print::labelled;
@@ -124,6 +125,12 @@ pub fn code(error: &anyhow::Error) -> u8 {
         }
         if let Some(error) = cause.downcast_ref() {
             return code_of_admin(error);
+        }
+        match cause.downcast_ref() {
+            Some(RegistryError::Config(_)) => return 2,
+            Some(RegistryError::Unreachable(_)) => return 3,
+            Some(RegistryError::Authentication(_)) => return 4,
+            _ => {}
         }
     }
     1

@@ -30,6 +30,7 @@ mod reassign;
 mod records;
 mod registry;
 mod restore;
+mod schemas;
 mod scripts;
 mod server;
 mod tokens;
@@ -54,6 +55,7 @@ mod node_label;
 mod outcomes;
 mod password;
 mod progress;
+mod registry_option;
 mod select;
 mod table;
 mod terminal_log;
@@ -118,6 +120,8 @@ enum Command {
     Consume(consume::Args),
     /// Send records to a topic
     Produce(produce::Args),
+    /// List, register, check, delete, export and import the schemas of a schema registry
+    Schemas(schemas::Args),
     /// Describe and change the configs of topics, brokers and groups
     Configs(configs::Args),
     /// Print the start and end offsets of partitions, or the offset for a time
@@ -187,6 +191,7 @@ fn main() -> ExitCode {
         Command::Transactions(args) => transactions::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Produce(args) => produce::run(args),
+        Command::Schemas(args) => schemas::run(args),
         Command::Configs(args) => configs::run(args),
         Command::Offsets(args) => offsets::run(args),
         Command::Records(args) => records::run(args),

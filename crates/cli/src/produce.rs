@@ -1,6 +1,7 @@
 //! `ottla produce`: sends lines, files or JSON as records. Every record that is read is delivered or reported as
 //! failed.
 
+mod encode;
 mod envelope;
 mod input;
 mod receipts;
@@ -13,16 +14,19 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use clap::builder::NonEmptyStringValueParser;
 use ottla_admin::selection::{self, Selection};
 use ottla_client::config::PRODUCER;
 use ottla_client::{ClientConfig, Error, Header, Producer, Record};
 
+use self::encode::Encoders;
 use self::input::{OwnedRecord, Text};
 use self::receipts::{Echo, Sent};
 use self::source::Source;
 use crate::connect::{self, Options};
 use crate::exit::{Reported, Unreachable, usage, with_hint};
 use crate::interrupt::Interrupt;
+use crate::registry_option::RegistryOption;
 use crate::{select, waiting};
 
 /// The most receipts that may wait to be checked.
@@ -32,6 +36,8 @@ const RECEIPTS_MAX: usize = 100_000;
 pub struct Args {
     #[command(flatten)]
     connection: Options,
+    #[command(flatten)]
+    registry: RegistryOption,
     /// The topic's name
     topic: String,
     /// Files to send, one record per file [default: one record per line of stdin]
@@ -51,6 +57,12 @@ pub struct Args {
     /// With --json, ignore each record's partition and choose one by its key, as for a topic with fewer partitions
     #[arg(long, requires = "json", conflicts_with = "partition")]
     partition_by_key: bool,
+    /// Read each value as JSON, and encode it with the latest schema of this subject in the registry
+    #[arg(long, alias = "value-schema", value_name = "SUBJECT", value_parser = NonEmptyStringValueParser::new())]
+    schema: Option<String>,
+    /// The same for each key
+    #[arg(long, value_name = "SUBJECT", value_parser = NonEmptyStringValueParser::new())]
+    key_schema: Option<String>,
     /// The separator between key and value; a line without it has no key
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = input::unescape, conflicts_with = "files")]
     key_separator: Option<Text>,
@@ -137,6 +149,7 @@ pub fn run(args: Args) -> Result<()> {
         for (name, value) in chosen.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?))) {
             config.set(name, value)?;
         }
+        let encoders = Encoders::fetch(&args, &config)?;
         let admin = args.connection.admin_with(&config).await?;
         let metadata = selection::metadata_for(&admin, &[&args.topic]).await?;
         drop(admin);
@@ -150,15 +163,15 @@ pub fn run(args: Args) -> Result<()> {
             }
             checked => drop(checked?),
         }
+        let source = Source::open(&args, encoders)?;
         match is_transactional {
-            true => transactional::send_all(&args, &config).await,
-            false => send_all(&args, &config).await,
+            true => transactional::send_all(&args, &config, source).await,
+            false => send_all(&args, &config, source).await,
         }
     })
 }
 
-async fn send_all(args: &Args, config: &ClientConfig) -> Result<()> {
-    let source = Source::open(args)?;
+async fn send_all(args: &Args, config: &ClientConfig, source: Source) -> Result<()> {
     let producer = Producer::new(config)?;
     waiting::watch(producer.client(), config);
     let (receipts, pending) = mpsc::sync_channel(RECEIPTS_MAX);

@@ -168,7 +168,7 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
     let http_runtime = config.http_listeners().next().map(|_| start_runtime("ottla-http", 1)).transpose()?;
     let registry = NodeRegistry::default();
     let mut services = registry.services(&config);
-    services.extend(crate::console::node::service(&config));
+    services.extend(crate::console::node::service(&config, registry.clone()));
     let environment = Environment {
         threads: Some(threads),
         quorum_runtime: Some(quorum_runtime.handle().clone()),

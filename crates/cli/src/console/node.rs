@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use ottla_admin::schemas::RegistryClient;
 use ottla_client::ClientConfig;
 use ottla_console::{ConsoleConfig, Mode};
 use ottla_http::Handler;
@@ -9,19 +10,22 @@ use ottla_server::config::ServerConfig;
 use ottla_server::services::{ClientAccess, ListenerChoice, Service, advertised_host};
 use tracing::info;
 
+use super::local_registry::LocalRegistry;
 use super::{host_name, warn_of_exposure};
 use crate::http_service::identity_at;
+use crate::registry::node::NodeRegistry;
 
 const LISTENER: &str = "http.console.listener";
 
 /// Returns the service that serves the console at `/`, unless it is off or the node has no HTTP listener.
-pub fn service(config: &ServerConfig) -> Option<Service> {
+pub fn service(config: &ServerConfig, registry: NodeRegistry) -> Option<Service> {
     let mode = mode(config).filter(|_| config.http.is_some())?;
     let service = Service::new("console", move |context| {
         // The node has already warned if its optional HTTP port is in use.
         if let Some(http) = context.http {
             let console = configure(context.config, mode, context.client, http.address())?;
-            let console = ConsoleConfig { is_https: http.is_https(), ..console };
+            let registry = registry.registry().cloned().map(LocalRegistry).map(RegistryClient::new);
+            let console = ConsoleConfig { is_https: http.is_https(), registry, ..console };
             info!("the console is at {}", http.url());
             warn_of_exposure(&console);
             http.mount(Handler::of_service(ottla_console::router(console)));

@@ -159,6 +159,14 @@ pub fn escape(rest: &mut std::str::Chars<'_>) -> Result<Vec<u8>, String> {
 }
 
 impl Template {
+    /// Returns the key, a tab and the default template.
+    pub fn with_key() -> Self {
+        Self(
+            [vec![Part::Field(Field::Key(Encoding::Raw)), Part::Text(b"\t".into())], Self::default().0]
+                .concat(),
+        )
+    }
+
     /// Returns whether the template has control characters of its own, such as colours, which must not be escaped.
     pub fn controls_terminal(&self) -> bool {
         let is_control = |byte: &u8| byte.is_ascii_control() && !b"\t\n".contains(byte);
@@ -179,8 +187,15 @@ impl Template {
         }
     }
 
-    /// Writes a record, with the text `null` in place of a null key or value.
-    pub fn write(&self, record: &RecordRef<'_>, null: &str, out: &mut impl Write) -> io::Result<()> {
+    /// Writes a record, with the text `null` in place of a null key or value. `texts` replace the key and the value
+    /// of `%k` and `%s`.
+    pub fn write(
+        &self,
+        record: &RecordRef<'_>,
+        texts: [Option<&str>; 2],
+        null: &str,
+        out: &mut impl Write,
+    ) -> io::Result<()> {
         let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i32);
         for part in &self.0 {
             match part {
@@ -190,6 +205,12 @@ impl Template {
                 Part::Field(Field::Offset) => write!(out, "{}", record.offset().0)?,
                 Part::Field(Field::Timestamp) => write!(out, "{}", record.timestamp().0)?,
                 Part::Field(Field::Time) => write!(out, "{}", Timestamp(record.timestamp().0))?,
+                Part::Field(Field::Key(Encoding::Raw)) if texts[0].is_some() => {
+                    write!(out, "{}", texts[0].unwrap_or_default())?
+                }
+                Part::Field(Field::Value(Encoding::Raw)) if texts[1].is_some() => {
+                    write!(out, "{}", texts[1].unwrap_or_default())?
+                }
                 Part::Field(Field::Key(encoding)) => encoding.write(record.key(), null, out)?,
                 Part::Field(Field::KeyLength) => write!(out, "{}", length(record.key()))?,
                 Part::Field(Field::Value(encoding)) => encoding.write(record.value(), null, out)?,

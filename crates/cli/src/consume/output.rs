@@ -1,4 +1,4 @@
-//! The destination of `ottla consume`: formats records, counts them against `--count` and shows the progress.
+//! The destination of `ottla consume`: writes records, counts them against `--count` and shows the progress.
 
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
@@ -6,19 +6,17 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ottla_admin::envelope;
 use ottla_client::{RecordRef, Records};
 use rustix::event::{self, PollFd, PollFlags, Timespec};
 use rustix::fs::{FileType, fstat};
 
+use super::Args;
 use super::format::Template;
-use super::{Args, decode};
+use super::layout::Layout;
 use crate::escape::Guarded;
 use crate::exit::Reported;
 use crate::interrupt::Interrupt;
-use crate::print::labelled;
 use crate::progress;
-use crate::table::Format;
 
 /// How long a poll may wait before the end condition is checked again.
 pub const POLL: Duration = Duration::from_millis(200);
@@ -30,7 +28,6 @@ pub struct Output {
     is_bounded: bool,
     printed: u64,
     layout: Layout,
-    null: String,
     out: Box<dyn Write>,
     /// Whether the output is stdout, which its reader may close.
     to_stdout: bool,
@@ -39,41 +36,9 @@ pub struct Output {
     pub notes_end: bool,
 }
 
-/// How a record is printed.
-enum Layout {
-    Template(Template),
-    Json,
-    Decoded,
-}
-
-impl Layout {
-    fn of(args: &Args) -> Self {
-        let internal = args.topics.iter().filter(|selected| decode::applies_to(&selected.topic)).count();
-        match (args.connection.output, &args.format) {
-            _ if args.decode => Self::Decoded,
-            (Format::Json, _) => Self::Json,
-            (Format::Table, Some(template)) => {
-                template.advice().into_iter().for_each(|advice| labelled("hint", advice));
-                Self::Template(template.clone())
-            }
-            (format, None)
-                if internal == args.topics.len() && format.is_for_person() && args.to.is_none() =>
-            {
-                Self::Decoded
-            }
-            (Format::Table, None) => {
-                if internal > 0 {
-                    note!("the records of internal topics are binary; --decode prints their fields");
-                }
-                Self::Template(Template::default())
-            }
-        }
-    }
-}
-
 impl Output {
     /// Opens the output. `total` is the expected number of records, and `has_end` whether reading stops at an offset.
-    pub fn open(args: &Args, total: Option<u64>, has_end: bool) -> Result<Self> {
+    pub fn open(args: &Args, layout: Layout, total: Option<u64>, has_end: bool) -> Result<Self> {
         // Show progress only when writing to a file. Output on a terminal, also through a pipe, would garble it.
         let (out, unseen): (Box<dyn Write>, bool) = match &args.to {
             Some(file) => {
@@ -89,8 +54,7 @@ impl Output {
             count: args.count,
             is_bounded: has_end || args.count.is_some(),
             printed: 0,
-            layout: Layout::of(args),
-            null: args.null.clone(),
+            layout,
             out,
             to_stdout: args.to.is_none(),
             progress: unseen.then(|| progress::bar("records", total)),
@@ -124,11 +88,7 @@ impl Output {
 
     /// Writes a record to the buffer.
     pub fn write(&mut self, record: &RecordRef<'_>) -> Result<()> {
-        match &self.layout {
-            Layout::Template(template) => template.write(record, &self.null, &mut self.out)?,
-            Layout::Decoded if decode::applies_to(record.topic()) => decode::write(record, &mut self.out)?,
-            Layout::Json | Layout::Decoded => envelope::write(&record.to_shared(), &mut self.out)?,
-        }
+        self.layout.write(record, &mut self.out)?;
         self.printed += 1;
         Ok(())
     }

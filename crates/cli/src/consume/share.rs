@@ -8,6 +8,7 @@ use ottla_client::config::CONSUMER;
 use ottla_client::{Acknowledgement, ShareConsumer, Waiting};
 
 use super::Args;
+use super::layout::Layout;
 use super::output::{Output, POLL};
 use super::range::Range;
 use crate::exit::usage;
@@ -42,6 +43,7 @@ pub async fn run(args: &Args, group: &str) -> Result<()> {
     }
     let mut config = args.connection.config(&[CONSUMER], &own)?;
     config.set("group.id", group)?.set("share.acknowledgement.mode", "explicit")?;
+    let layout = Layout::of(args, &config)?;
     let admin = args.connection.admin_with(&config).await?;
     let wanted = selection::resolve(&admin, &args.topics).await?;
     let mut consumer = ShareConsumer::with_client(admin.client().clone(), &config)?;
@@ -57,7 +59,8 @@ pub async fn run(args: &Args, group: &str) -> Result<()> {
         Some(Ack::Reject) => Acknowledgement::Reject,
     };
     let joining = admin.client().waiting(&format!("joining share group {group}"));
-    let read = read(&mut consumer, Output::open(args, args.count, false)?, acknowledgement, joining).await;
+    let read =
+        read(&mut consumer, Output::open(args, layout, args.count, false)?, acknowledgement, joining).await;
     // Even after an error, acknowledge what was printed and leave the group.
     let closed = consumer.close().await;
     read?;

@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::Path;
 
 use anyhow::Result;
-use ottla_protocol::Tree;
+use ottla_admin::internal_records::text_or_hex;
 use ottla_record::crc::crc32c;
 use serde_json::{Map, Value, json};
 
@@ -187,31 +187,11 @@ pub fn bytes_value(bytes: &[u8], whole: bool) -> Value {
     if bytes.len() >= SHORT_BYTES && !whole {
         return json!({"length": bytes.len(), "crc32c": crc32c(bytes)});
     }
-    match std::str::from_utf8(bytes) {
-        Ok(text) if !text.chars().any(char::is_control) => text.into(),
-        _ => bytes.iter().fold("hex:".to_owned(), |hex, byte| hex + &format!("{byte:02x}")).into(),
-    }
+    text_or_hex(bytes)
 }
 
 pub fn optional_bytes_value(bytes: Option<&[u8]>, whole: bool) -> Value {
     bytes.map_or(Value::Null, |bytes| bytes_value(bytes, whole))
-}
-
-/// A message's fields under Kafka's names.
-pub fn tree_value(tree: Tree) -> Value {
-    match tree {
-        Tree::Null => Value::Null,
-        Tree::Bool(value) => value.into(),
-        Tree::Int(value) => value.into(),
-        Tree::Float(value) => value.into(),
-        Tree::Uuid(value) => value.to_string().into(),
-        Tree::String(value) => (*value).into(),
-        Tree::Bytes(value) => bytes_value(&value, true),
-        Tree::Array(items) => items.into_iter().map(tree_value).collect(),
-        Tree::Struct(fields) => Value::Object(
-            fields.into_iter().map(|(name, field)| (name.to_owned(), tree_value(field))).collect(),
-        ),
-    }
 }
 
 #[cfg(test)]

@@ -35,7 +35,9 @@ fn content(line: &[u8]) -> &[u8] {
 }
 
 /// Parses a record. Text after the object is ignored, unless it could be another record.
-pub fn read(line: &[u8]) -> Result<OwnedRecord> {
+///
+/// `is_json` says whether the key and the value may be any JSON value, which is then returned as its text.
+pub fn read(line: &[u8], is_json: [bool; 2]) -> Result<OwnedRecord> {
     let object = match first_document(content(line)) {
         Ok((Value::Object(_), rest)) if rest.contains(&b'{') => {
             return usage("more than one JSON object; put each on its own line");
@@ -71,11 +73,18 @@ pub fn read(line: &[u8]) -> Result<OwnedRecord> {
         let key = String::from_utf8(key).map_err(|_| Usage("headers: a key is not valid UTF-8".into()))?;
         own_headers.push((key, bytes(&header, "value")?));
     }
+    let part = |name: &str, is_json: bool| match object.get(name).filter(|value| !value.is_null()) {
+        _ if !is_json => bytes(&object, name),
+        _ if object.contains_key(&format!("{name}_base64")) => {
+            usage(format!("{name}_base64 cannot be encoded with a schema; write {name} as a JSON value"))
+        }
+        value => Ok(value.map(|value| value.to_string().into_bytes())),
+    };
     Ok(OwnedRecord {
         partition,
         timestamp: number("timestamp")?.map(Millis),
-        key: bytes(&object, "key")?,
-        value: bytes(&object, "value")?,
+        key: part("key", is_json[0])?,
+        value: part("value", is_json[1])?,
         own_headers,
     })
 }
@@ -97,6 +106,10 @@ fn bytes(object: &Map<String, Value>, name: &str) -> Result<Option<Vec<u8>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn read(line: &[u8]) -> Result<OwnedRecord> {
+        super::read(line, [false; 2])
+    }
 
     #[test]
     fn output_of_consume_is_parsed() {

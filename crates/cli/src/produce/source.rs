@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use indicatif::ProgressBar;
 
+use super::encode::Encoders;
 use super::input::{Input, OwnedRecord};
 use super::{Args, envelope};
 use crate::exit::{Reported, Usage, with_hint};
@@ -21,19 +22,20 @@ pub type Placed = (String, OwnedRecord);
 /// The opened input. It has not been read yet.
 pub struct Source {
     args: Args,
+    encoders: Encoders,
     /// The stream of lines, which is unused if the arguments have files or values.
     stream: File,
 }
 
 impl Source {
-    pub fn open(args: &Args) -> Result<Self> {
+    pub fn open(args: &Args, encoders: Encoders) -> Result<Self> {
         let stream = match args.lines.as_ref().filter(|file| file.as_os_str() != "-") {
             Some(file) => {
                 File::open(file).map_err(|error| Usage(format!("open {}: {error}", file.display())))?
             }
             None => File::from(io::stdin().as_fd().try_clone_to_owned().context("open stdin")?),
         };
-        Ok(Self { args: args.clone(), stream })
+        Ok(Self { args: args.clone(), encoders, stream })
     }
 
     /// Returns whether a person types the records.
@@ -56,22 +58,29 @@ impl Source {
         if self.is_typed() && self.args.delimiter.is_none() {
             note!("type one record per line for {}; Ctrl-D ends the input", self.args.topic);
         }
-        let Self { args, stream } = self;
+        let Self { args, encoders, stream } = self;
         if !args.values.is_empty() {
             let values = args.values.clone().into_iter().zip(1_u64..);
-            return Box::new(values.map(move |(value, number)| read_line(&args, value.into_bytes(), number)));
+            return Box::new(
+                values.map(move |(value, number)| read_line(&args, &encoders, value.into_bytes(), number)),
+            );
         }
         if !args.files.is_empty() {
-            return Box::new(args.files.into_iter().map(move |file| match interrupt.status() {
-                Some(status) => Err(Reported(status).into()),
-                None => read_file(&file, args.null.as_deref()),
+            return Box::new(args.files.into_iter().map(move |file| {
+                match interrupt.status() {
+                    Some(status) => Err(Reported(status).into()),
+                    None => read_file(&file, args.null.as_deref())
+                        .and_then(|read| encoded(read, &encoders, args.key.as_deref())),
+                }
             }));
         }
         let mut input = Input::new(BufReader::new(interrupt.reader(stream)), args.delimiter.clone());
         let lines = std::iter::from_fn(move || input.next().context("read the input").transpose());
+        // A blank line is no JSON value, but it may stand for null.
+        let skips_blank = args.json || (args.schema.is_some() && args.null.as_deref() != Some(""));
         Box::new(lines.zip(1_u64..).filter_map(move |(line, number)| match line {
-            Ok(line) if args.json && envelope::is_blank(&line) => None,
-            Ok(line) => Some(read_line(&args, line, number)),
+            Ok(line) if skips_blank && envelope::is_blank(&line) => None,
+            Ok(line) => Some(read_line(&args, &encoders, line, number)),
             Err(error) => Some(Err(interrupt.status().map_or(error, |status| Reported(status).into()))),
         }))
     }
@@ -90,11 +99,21 @@ fn read_file(file: &Path, null: Option<&str>) -> Result<Placed> {
     Ok((file.display().to_string(), OwnedRecord::of_line(value, None, null)))
 }
 
-fn read_line(args: &Args, line: Vec<u8>, number: u64) -> Result<Placed> {
+fn read_line(args: &Args, encoders: &Encoders, line: Vec<u8>, number: u64) -> Result<Placed> {
     let place = format!("record {number}");
     let record = match args.json {
-        true => envelope::read(&line).with_context(|| place.clone())?,
-        false => OwnedRecord::of_line(line, args.key_separator.as_ref(), args.null.as_deref()),
+        true => envelope::read(&line, encoders.parts()).with_context(|| place.clone())?,
+        false => encoders.split(line, args.key_separator.as_ref(), args.null.as_deref()),
     };
-    Ok((place, record))
+    encoded((place, record), encoders, args.key.as_deref())
+}
+
+fn encoded((place, record): Placed, encoders: &Encoders, key: Option<&str>) -> Result<Placed> {
+    match encoders.encode(record, key) {
+        Ok(record) => Ok((place, record)),
+        Err(error) => Err(with_hint(
+            error.context(place.clone()),
+            format!("stopped at {place}; no later record was sent"),
+        )),
+    }
 }

@@ -27,7 +27,7 @@ const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 /// The next record, or `None` at the end of the input.
 type Read = Result<Option<Placed>>;
 
-pub async fn send_all(args: &Args, config: &ClientConfig) -> Result<()> {
+pub async fn send_all(args: &Args, config: &ClientConfig, source: Source) -> Result<()> {
     let timeout = config.millis("transaction.timeout.ms");
     if let Some(ms) = args.commit_ms.filter(|ms| Duration::from_millis(*ms) >= timeout) {
         return usage(format!(
@@ -35,7 +35,6 @@ pub async fn send_all(args: &Args, config: &ClientConfig) -> Result<()> {
             timeout.as_millis()
         ));
     }
-    let source = Source::open(args)?;
     let producer = Producer::new(config)?;
     waiting::watch(producer.client(), config);
     let id = config.text("transactional.id");

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use ottla_client::blocking::block_on;
 use ottla_testing::TestBroker;
 
-use crate::commands::{command, prints, run, terminate};
+use crate::commands::{command, file, prints, run, terminate};
 use crate::node::Home;
 use crate::stderr;
 
@@ -21,7 +21,7 @@ fn get(url: &str, path: &str) -> String {
 }
 
 #[test]
-fn node_serves_the_console_beside_its_metrics() {
+fn node_serves_the_console_beside_its_metrics_and_with_its_registry() {
     let home = Home::new();
     let mut node = home.dev(&["--ephemeral", "--port", "0"]);
     node.wait_for("the console is at ");
@@ -29,6 +29,16 @@ fn node_serves_the_console_beside_its_metrics() {
     prints(node.address(), "topics create orders");
     assert!(get(&url, "/topics").contains(r#"<a href="/topics/orders">orders</a>"#));
     assert!(get(&url, "/metrics").contains("kafka_server_"));
+    let registry =
+        node.log.split_once("the schema registry is at ").unwrap().1.split_whitespace().next().unwrap();
+    let schema = file(r#"{"type":"record","name":"Order","fields":[{"name":"count","type":"int"}]}"#);
+    prints(node.address(), &format!("schemas register s {} --registry {registry}", schema.path().display()));
+    prints(
+        node.address(),
+        &format!(r#"produce orders --schema s --value {{"count":4711}} --registry {registry}"#),
+    );
+    assert!(get(&url, "/topics/orders?q=4711").contains("{&#34;count&#34;:4711}"));
+    assert!(get(&url, "/schemas").contains(r#"<a href="/schema?subject=s">s</a>"#));
     assert!(node.stop(rustix::process::Signal::TERM).success());
 }
 

@@ -1,0 +1,124 @@
+//! Records with schemas, and numbers.
+
+use std::net::TcpListener;
+
+use serde_json::{Value, json};
+
+use super::{FORMATS, Shell};
+use crate::commands::broker;
+
+const ORDER: &str = r#"{"item":"pear: ü","price":{"cents":3}}"#;
+
+impl Shell {
+    /// Returns a field of each record that `consume` prints.
+    fn consumed(&self, words: &str, field: &str) -> Value {
+        let lines = self.prints(&format!("ottla consume {words}"));
+        lines.lines().map(|line| line.parse::<Value>().unwrap()[field].take()).collect()
+    }
+}
+
+#[test]
+fn records_of_each_format_are_encoded_and_decoded_with_references_and_contexts() {
+    let broker = broker();
+    let (shell, order) = (Shell::on_topic(&broker, "_schemas"), ORDER.parse::<Value>().unwrap());
+    // The default context has other schemas under the first ids and the name of a reference.
+    shell.prints("ottla schemas register money-avsc broken.avsc; ottla schemas register other wider.avsc");
+    shell.register_orders(":.eu:");
+    shell.write("orders", format!("\u{feff}{ORDER}\r\n\r\nNULL\r\n"));
+    shell.write("misfit", format!("{ORDER}\n{}\n{ORDER}\n", ORDER.replace('3', "true")));
+    for (kind, _) in FORMATS {
+        let produce = format!("ottla produce {kind} --schema :.eu:{kind}-value");
+        shell.prints(&format!("ottla topics create {kind} -p 1; {produce} --null NULL -k k < orders"));
+        shell.fails(
+            &format!("{produce} < misfit"),
+            2,
+            &["record 2: the value does not fit version 1", "cents"],
+        );
+        assert_eq!(shell.consumed(&format!("{kind} -e --decode"), "value"), json!([order, null, order]));
+    }
+    // Byte 0, id 2, a string of 8 bytes, and the long 3.
+    let bytes = shell.prints("ottla consume avsc -n 1 -f '%{value:hex}'");
+    assert_eq!(bytes, "000000000210706561723a20c3bc06");
+    let [decoded, plain] = ["--decode", "--output json"]
+        .map(|option| shell.prints(&format!("ottla consume json -n 1 {option}")).parse::<Value>().unwrap());
+    let mut expected = plain.clone();
+    expected["value"] = order;
+    assert_eq!(decoded.to_string(), expected.to_string());
+    let unconfigured = shell.prints("ottla consume json -n 1 --decode -X schema.registry.url=");
+    assert_eq!(unconfigured.parse::<Value>().unwrap(), plain);
+}
+
+#[test]
+fn keys_json_input_transactions_and_share_groups_work_with_schemas() {
+    let broker = broker();
+    let (shell, order) = (Shell::on_topic(&broker, "_schemas"), ORDER.parse::<Value>().unwrap());
+    shell.register_orders("");
+    shell.write("keyed", format!("{{\"cents\":1}}:{ORDER}\n"));
+    shell.prints(
+        "ottla topics create a b -p 1; echo '\"string\"' | ottla schemas register word -
+         ottla produce a --key-schema money-avsc --schema avsc-value -K : < keyed
+         ottla consume a -e --decode | ottla produce b --json --key-schema money-json --schema proto-value
+         cut -d: -f3- keyed | ottla produce b --key-schema word -k alice --schema json-value --transactional-id t
+         ottla configs set group jobs share.auto.offset.reset=earliest",
+    );
+    assert_eq!(shell.consumed("b -n 2 --decode", "key"), json!([{"cents": 1}, "alice"]));
+    assert_eq!(shell.consumed("b -n 2 --decode -g jobs --share", "value"), json!([order, order]));
+    shell.fails("ottla produce a --schema avsc-value --value '{} {}'", 2, &["is not one JSON value"]);
+    shell.fails("ottla produce a --schema none --value 1", 1, &["Subject 'none' not found"]);
+    shell.fails("ottla produce a --schema word --value 1 -X schema.registry.url=", 2, &["--registry URL"]);
+}
+
+#[test]
+fn undecodable_records_are_printed_with_the_cause_but_an_outage_is_an_error() {
+    let broker = broker();
+    let shell = Shell::on_topic(&broker, "_schemas");
+    let lines = [
+        json!({"value": "plain"}),
+        json!({"value": "\0\0\0\0\tx"}),
+        json!({"value": "\0\0\0\0\u{1}"}),
+        json!({"value": "\u{6}", "headers": [{"key": "__value_schema_id", "value": "\0\0\0\0\u{1}"}]}),
+    ];
+    shell.write("lines", lines.each_ref().map(Value::to_string).join("\n"));
+    shell.prints(
+        "ottla schemas register m money.avsc; ottla topics create t -p 1; ottla produce t --json < lines",
+    );
+    let values = json!(["plain", lines[1]["value"], lines[2]["value"], {"cents": 3}]);
+    assert_eq!(shell.consumed("t -e --decode", "value"), values);
+    let causes = shell.consumed("t -e --decode", "undecodable");
+    assert_eq!(
+        [&causes[0], &causes[1]],
+        [&Value::Null, &json!("value: schema 9: the registry does not have it")]
+    );
+    assert!(causes[2].as_str().unwrap().starts_with("value: schema 1: "), "{causes}");
+
+    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let words = format!("ottla consume t -e --decode -g g --registry {closed}");
+    assert!(
+        !shell
+            .fails(&words, 3, &["t-0 at offset 1", "cannot reach a schema registry"])
+            .contains("\"offset\":1")
+    );
+    assert_eq!(shell.consumed("t -e --decode -g g", "value"), values);
+    let internal = shell.consumed(&format!("__consumer_offsets -e --decode --registry {closed}"), "key");
+    assert!(internal.as_array().unwrap().iter().any(|key| key["topic"] == "t"), "{internal}");
+}
+
+#[test]
+fn numbers_are_printed_in_templates_and_json_and_other_lengths_as_they_are() {
+    let broker = broker();
+    let shell = Shell::on_topic(&broker, "_schemas");
+    shell.write("lines", b"\0\0\0\0\0\0\x01\0:\xff\xff\xff\xfe\nshort:\0\0\0\x07\n");
+    shell.prints("ottla topics create t -p 1; ottla produce t -K : -D '\\n' < lines");
+    assert_eq!(shell.prints("ottla consume t -e --key-as int64 --value-as int32"), "256\t-2\nshort\t7\n");
+    assert_eq!(
+        shell.prints("ottla consume t -n 1 --value-as uint32 -f '%s %{value:hex}'"),
+        "4294967294 fffffffe"
+    );
+    assert_eq!(shell.consumed("t -e --key-as int64 --output json", "key"), json!([256, "short"]));
+    shell.fails(
+        "ottla consume t -e --key-as int64 --value-as int32",
+        0,
+        &["t-0 at offset 1: key: its length is 5"],
+    );
+    assert_eq!(shell.consumed("t -n 1 --decode", "undecodable"), json!([null]));
+}
