@@ -214,6 +214,7 @@ fn print(args: &Args, node: NodeId, (source, contents): (&str, &Contents), plan:
         ("quotas", "quotas", image.client_quotas.iter().map(|(_, quotas)| quotas.len()).sum()),
         ("groups", "groups", plan.groups),
         ("group_offsets", "group offsets", plan.group_offsets),
+        ("schemas", "schema versions", plan.schemas),
     ];
     let mut withheld = Table::new(&["broker", "config"]);
     for config in &plan.withheld {
@@ -282,7 +283,7 @@ fn partitions(plan: &Plan) -> Table {
             (!it.offsets.is_empty()).then(|| it.offsets.end.0 - 1).into(),
             it.max_timestamp().map(|time| Timestamp(time.0).to_string()).into(),
             it.aborted_transactions.into(),
-            (it.offsets.end.0 + it.aborted_transactions as i64).into(),
+            it.end.0.into(),
             it.segments.len().into(),
             it.segments.iter().map(|segment| u64::from(segment.size_bytes)).sum::<u64>().into(),
         ]);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_backup::{BackupKeys, GroupOffsets, ImageBackup, LogStarts, Series, WithheldConfig};
+use ottla_backup::{BackupKeys, GroupOffsets, ImageBackup, LogStarts, SchemaLog, Series, WithheldConfig};
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::Layers;
 use ottla_model::{Millis, NodeId, Uuid};
@@ -43,11 +43,13 @@ pub struct Contents {
     pub(crate) clusters: Vec<String>,
     pub(crate) image: MetadataImage,
     pub(crate) withheld: Vec<WithheldConfig>,
-    /// The selected topics, which include no internal one.
+    /// The selected topics and that of the schema registry, but no internal one.
     pub(crate) topics: BTreeSet<Uuid>,
     pub(crate) tiers: BTreeMap<PartitionId, RestoredTier>,
     /// By partition of `__consumer_offsets`.
     pub(crate) group_offsets: BTreeMap<i32, GroupOffsets>,
+    /// By topic id. There are several only if brokers have had different values of `schema.registry.topic`.
+    pub(crate) schemas: BTreeMap<Uuid, SchemaLog>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -70,12 +72,18 @@ impl Contents {
         let (backup, written_at, key) = source.read_newest::<ImageBackup>(image_key).await?;
         let (image, withheld) = backup.replay().map_err(|error| Error::damaged(&key, error))?;
 
-        let mut group_offsets = BTreeMap::new();
+        let (mut group_offsets, mut schemas) = (BTreeMap::new(), BTreeMap::new());
         for (series, key) in newest(&source.cluster_id) {
-            if let Series::GroupOffsets(topic_id, index) = *series
-                && image.topics.id(CONSUMER_OFFSETS) == Some(topic_id)
-            {
-                group_offsets.insert(index, source.read_newest(key).await?.0);
+            match *series {
+                Series::GroupOffsets(topic_id, index)
+                    if image.topics.id(CONSUMER_OFFSETS) == Some(topic_id) =>
+                {
+                    group_offsets.insert(index, source.read_newest(key).await?.0);
+                }
+                Series::Schemas(topic_id) if image.topics.by_id(topic_id).is_some() => {
+                    schemas.insert(topic_id, source.read_newest(key).await?.0);
+                }
+                _ => {}
             }
         }
         // A restored cluster has not backed up the log start offset of a partition that never had a leader.
@@ -87,10 +95,12 @@ impl Contents {
         }
 
         let own: Vec<_> = image.topics.iter().filter(|it| !INTERNAL_TOPICS.contains(&&*it.name)).collect();
-        let topics: BTreeSet<_> = own.iter().filter(|it| selects(&it.name)).map(|it| it.id).collect();
+        let mut topics: BTreeSet<_> = own.iter().filter(|it| selects(&it.name)).map(|it| it.id).collect();
         if topics.is_empty() && !own.is_empty() {
             return Err(Error::NoTopic);
         }
+        // The selected records cannot be read without their schemas.
+        topics.extend(own.iter().map(|it| it.id).filter(|id| schemas.contains_key(id)));
         let mut contents = Self {
             brokers: backup.brokers,
             written_at,
@@ -102,6 +112,7 @@ impl Contents {
             topics,
             tiers: BTreeMap::new(),
             group_offsets,
+            schemas,
             warnings: Vec::new(),
         };
         let mut stored = contents.read_manifests(source).await?;

@@ -134,7 +134,9 @@ fn write_log(dir: &LogDir, plan: &PartitionPlan, now: Millis) -> Result<(), Erro
     log.delete_job(now).map_or(Ok(()), |job| job.run())?;
     let parse = |bytes: &_| Batch::parse(bytes).expect("invariant: the plan has built the batch");
     for bytes in &plan.batches {
-        let stamped = StampedBatch::restamp(parse(bytes), log.log_end_offset(), plan.leader_epoch);
+        let batch = parse(bytes);
+        let offset = batch.header.base_offset.max(log.log_end_offset());
+        let stamped = StampedBatch::restamp(batch, offset, plan.leader_epoch);
         log.append_as_follower([parse(&stamped.to_bytes())], now)?;
     }
     log.set_high_watermark(log.log_end_offset());

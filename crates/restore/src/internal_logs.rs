@@ -17,7 +17,7 @@ use ottla_tier::{SegmentState, TierRecord, metadata_partition};
 use crate::lineage::Lineage;
 
 /// A batch is closed when it has reached this size, which is well below the default `max.message.bytes`.
-const BATCH_BYTES_TARGET: usize = 256 << 10;
+pub const BATCH_BYTES_TARGET: usize = 256 << 10;
 /// The first version with the topic id.
 const OFFSET_COMMIT_VERSION: i16 = 4;
 

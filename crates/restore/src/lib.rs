@@ -17,6 +17,7 @@ mod internal_logs;
 mod lineage;
 mod placement;
 mod plan;
+mod schemas;
 mod source;
 
 pub use contents::Contents;

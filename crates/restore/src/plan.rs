@@ -22,6 +22,7 @@ use crate::contents::{CONSUMER_OFFSETS, Contents, RestoredTier};
 use crate::error::Error;
 use crate::internal_logs::{TopicBatches, abort_markers};
 use crate::placement::Placement;
+use crate::schemas::RestoredSchemas;
 
 /// Added to the highest known leader epoch. A client that outlives the cluster ignores metadata with an epoch below one
 /// that it has seen, which may be from after the backup.
@@ -34,6 +35,10 @@ const FOREIGN_PRODUCER_IDS: i64 = 1 << 40;
 const METADATA_PARTITIONS: usize = 50;
 const METADATA_REPLICAS: usize = 3;
 const TIERING: &str = "remote.storage.enable";
+/// The default of `schema.registry.topic`.
+const SCHEMAS_TOPIC: &str = "_schemas";
+/// The dynamic configs that would make the new cluster move replicas by the old broker ids, or copy from another one.
+const AUTOMATION_PREFIXES: [&str; 2] = ["balancer.", "mirrors."];
 
 /// The state with which the new cluster begins.
 pub struct Plan {
@@ -47,7 +52,9 @@ pub struct Plan {
     pub partitions: Vec<PartitionPlan>,
     pub groups: usize,
     pub group_offsets: usize,
-    /// The dynamic configs that are not restored, because they are secret or describe a former machine.
+    /// The versions of all subjects in the schema registry.
+    pub schemas: usize,
+    /// The dynamic configs that are not restored: secrets, those of former machines, the balancer's and the mirrors'.
     pub withheld: Vec<WithheldConfig>,
     /// What the restore changes or leaves out.
     pub warnings: Vec<String>,
@@ -66,9 +73,11 @@ pub struct PartitionPlan {
     pub segments: Vec<Arc<RemoteSegment>>,
     /// The number of abort markers with which the local log begins.
     pub aborted_transactions: usize,
+    /// The offset of the first record that the new cluster writes.
+    pub end: Offset,
     /// `None` if there are no segments.
     pub(crate) start: Option<LocalStart>,
-    /// The content of the local log, without offsets.
+    /// The content of the local log. Only the batches of the registry's topic have offsets.
     pub(crate) batches: Vec<Bytes>,
 }
 
@@ -88,6 +97,7 @@ impl Plan {
             partitions: Vec::new(),
             next_producer_id: contents.image.producer_ids.next_producer_id,
             narrowed: 0,
+            schemas: 0,
             withheld: contents.withheld.clone(),
             warnings: contents.warnings.clone(),
         };
@@ -97,7 +107,7 @@ impl Plan {
         let (groups, group_offsets) = planner.add_group_offsets()?;
         planner.add_tier_metadata()?;
         planner.add_remaining_records()?;
-        let Planner { delta, partitions, narrowed, mut withheld, mut warnings, .. } = planner;
+        let Planner { delta, partitions, narrowed, schemas, mut withheld, mut warnings, .. } = planner;
         if narrowed > 0 {
             let count = brokers.len();
             warnings.push(format!(
@@ -119,6 +129,7 @@ impl Plan {
             partitions,
             groups,
             group_offsets,
+            schemas,
             withheld,
             warnings,
         })
@@ -142,6 +153,7 @@ struct Planner<'a> {
     next_producer_id: i64,
     /// The number of partitions that have fewer replicas than before.
     narrowed: usize,
+    schemas: usize,
     withheld: Vec<WithheldConfig>,
     warnings: Vec<String>,
 }
@@ -264,16 +276,34 @@ impl Planner<'_> {
                 offsets: Range::default(),
                 segments: Vec::new(),
                 aborted_transactions: 0,
+                end: Offset::ZERO,
                 start: None,
                 batches: batches.take(index),
             };
             if let Some(tier) = tier {
                 self.continue_tier(&mut plan, tier);
+                plan.end = plan.offsets.end + plan.aborted_transactions as i64;
+            } else if index == 0 {
+                self.add_schemas(&mut plan);
             }
             self.delta.replay(&partition_record(&plan).into())?;
             self.partitions.push(plan);
         }
         Ok(())
+    }
+
+    /// Fills a partition with the records of the schema registry, if it had them.
+    fn add_schemas(&mut self, plan: &mut PartitionPlan) {
+        if let Some(log) = self.contents.schemas.get(&plan.topic_id) {
+            let restored = RestoredSchemas::new(log, self.contents.last_seen_at);
+            (plan.batches, plan.end) = (restored.batches, restored.end);
+            self.schemas += restored.versions;
+        } else if &*plan.name.topic == SCHEMAS_TOPIC {
+            self.warnings.push(format!(
+                "the backup has no records of {SCHEMAS_TOPIC}, so a schema registry on it would give out the old ids \
+                 again. Import the schemas with their ids before any producer starts"
+            ));
+        }
     }
 
     /// Makes a partition begin after its tier.
@@ -325,7 +355,9 @@ impl Planner<'_> {
                 MetadataRecord::Topic(_) | MetadataRecord::Partition(_) | MetadataRecord::ProducerIds(_) => {}
                 MetadataRecord::Config(config) if config.resource_type == ConfigResourceType::Topic as i8 => {
                 }
-                MetadataRecord::Config(config) if self.describes_former_machine(config) => {
+                MetadataRecord::Config(config)
+                    if self.describes_former_machine(config) || is_automation(config) =>
+                {
                     let resource = ConfigResource::new(ConfigResourceType::Broker, &config.resource_name);
                     self.withheld.push(WithheldConfig { resource, name: config.name.to_string() });
                 }
@@ -354,6 +386,11 @@ impl Planner<'_> {
         let record = ConfigRecord { resource_type, resource_name: topic.into(), name: name.into(), value };
         Ok(self.delta.replay(&record.into())?)
     }
+}
+
+fn is_automation(config: &ConfigRecord) -> bool {
+    config.resource_type == ConfigResourceType::Broker as i8
+        && AUTOMATION_PREFIXES.iter().any(|prefix| config.name.starts_with(prefix))
 }
 
 /// Returns a partition without a leader, whose ISR is its preferred replica.

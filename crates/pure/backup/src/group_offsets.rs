@@ -10,9 +10,9 @@ use ottla_model::{Offset, ProducerId, Uuid};
 use ottla_protocol::records::group::{OffsetCommitKey, OffsetCommitValue};
 use ottla_protocol::{DecodeError, Decoder, Message, Str};
 use ottla_record::control::{EndTxnMarker, TransactionResult};
-use ottla_record::legacy::LegacyEntry;
-use ottla_record::{Batch, BatchError, Record};
+use ottla_record::{Batch, Record};
 
+use crate::batches::{LogError, read_batches};
 use crate::object::{Content, ObjectError, read_list, read_text, write_bytes};
 
 /// The two record types of a committed offset. Their keys and values have the same layout.
@@ -55,17 +55,6 @@ struct Commit {
     metadata: Str,
 }
 
-/// Why a log cannot be replayed.
-#[derive(Debug, thiserror::Error)]
-pub enum OffsetsError {
-    #[error("invalid record batch: {0}")]
-    Batch(#[from] BatchError),
-    #[error("the batch at offset {0} is incomplete")]
-    Incomplete(Offset),
-    #[error("invalid record at offset {0}: {1}")]
-    Record(Offset, DecodeError),
-}
-
 impl OffsetsReplay {
     pub fn new(log_start: Offset) -> Self {
         Self { position: log_start, committed: BTreeMap::new(), pending: BTreeMap::new() }
@@ -78,22 +67,8 @@ impl OffsetsReplay {
 
     /// Applies the batches below `end` that a read at [`Self::position`] has returned. The last one may be incomplete,
     /// unless it is the first. The position always advances. After an error the state must be discarded.
-    pub fn replay(&mut self, mut rest: Bytes, end: Offset) -> Result<(), OffsetsError> {
-        let (from, size) = (self.position, rest.len());
-        while let Some((batch, after)) = split_first(&rest)? {
-            rest = after;
-            if batch.header.base_offset >= end {
-                break;
-            }
-            self.apply_batch(&batch)?;
-            self.position = self.position.max(batch.header.next_offset());
-        }
-        if size > 0 && rest.len() == size {
-            return Err(OffsetsError::Incomplete(from));
-        } else if self.position == from {
-            // Compaction has removed the remaining records.
-            self.position = end;
-        }
+    pub fn replay(&mut self, batches: Bytes, end: Offset) -> Result<(), LogError> {
+        self.position = read_batches(batches, self.position..end, |batch| self.apply_batch(batch))?;
         Ok(())
     }
 
@@ -118,7 +93,7 @@ impl OffsetsReplay {
         text_bytes.map(|bytes| bytes + 2 * size_of::<(Slot, Commit)>()).sum()
     }
 
-    fn apply_batch(&mut self, batch: &Batch) -> Result<(), OffsetsError> {
+    fn apply_batch(&mut self, batch: &Batch) -> Result<(), LogError> {
         let header = &batch.header;
         for record in batch.records()? {
             let record = record?;
@@ -126,7 +101,7 @@ impl OffsetsReplay {
                 continue;
             } else if !header.is_control() {
                 let producer = header.is_transactional().then_some(header.producer_id);
-                self.apply(producer, &record).map_err(|error| OffsetsError::Record(record.offset, error))?;
+                self.apply(producer, &record).map_err(|error| LogError::Record(record.offset, error))?;
             } else if let Some((key, value)) = record.key.zip(record.value)
                 && let Some(marker) = EndTxnMarker::parse(&key, &value)
             {
@@ -171,19 +146,6 @@ impl OffsetsReplay {
                 self.committed.insert(slot, commit);
             }
         }
-    }
-}
-
-/// Verifies the first batch and splits it off. Compaction keeps the formats from before Kafka 0.11.
-fn split_first(bytes: &Bytes) -> Result<Option<(Batch, Bytes)>, BatchError> {
-    match Batch::split_first(bytes) {
-        Ok(Some((batch, rest))) => batch.verify_crc().map(|()| Some((batch, rest))),
-        Err(BatchError::Magic(0 | 1)) => {
-            let Some((entry, rest)) = LegacyEntry::split_first(bytes)? else { return Ok(None) };
-            entry.verify_crc()?;
-            Ok(Some((entry.to_batch(Batch::MAX_DECOMPRESSED_BYTES)?, rest)))
-        }
-        other => other,
     }
 }
 

@@ -20,6 +20,8 @@ pub enum Series {
     LogStarts(NodeId),
     /// One partition of `__consumer_offsets`, by topic id and index. Versioned by leader epoch and high watermark.
     GroupOffsets(Uuid, i32),
+    /// The schema registry's topic, by its id. Versioned by leader epoch and high watermark.
+    Schemas(Uuid),
 }
 
 /// Two numbers that are not negative. Their keys sort as they do.
@@ -54,6 +56,7 @@ impl BackupKeys {
             Series::Image => format!("{}image/", self.0),
             Series::LogStarts(broker) => format!("{}log-starts/{broker}/", self.0),
             Series::GroupOffsets(topic_id, index) => format!("{}group-offsets/{topic_id}/{index}/", self.0),
+            Series::Schemas(topic_id) => format!("{}schemas/{topic_id}/", self.0),
         }
     }
 
@@ -93,6 +96,7 @@ impl Listing {
             ["image", _] => Series::Image,
             ["log-starts", broker, _] => Series::LogStarts(NodeId(broker.parse().ok()?)),
             ["group-offsets", id, index, _] => Series::GroupOffsets(id.parse().ok()?, index.parse().ok()?),
+            ["schemas", id, _] => Series::Schemas(id.parse().ok()?),
             _ => return None,
         };
         let newest = self.newest.entry(series).or_default();
@@ -133,7 +137,7 @@ mod tests {
             (BackupKeys::new("p/", "a/b \"ü\""), Series::GroupOffsets(Uuid::from_u128(500), 3));
         let [newer, stale] = [Version(10, 5), Version(9, 700)].map(|version| keys.key(series, version));
         let (beat, copy, unknown) =
-            (keys.heartbeat(NodeId(2)), format!("{newer}.bak"), keys.0.clone() + "schemas/1");
+            (keys.heartbeat(NodeId(2)), format!("{newer}.bak"), keys.0.clone() + "future/1");
         let clusters =
             Listing::by_cluster("p/", [&newer, &stale, &beat, &copy, &unknown].map(String::as_str));
         let expected = Listing { heartbeats: [(NodeId(2), beat)].into(), newest: [(series, newer)].into() };

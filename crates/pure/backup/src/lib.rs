@@ -2,23 +2,28 @@
 //! describes the bytes.
 //!
 //! The manifests of segments give topics, offsets and epochs. A backup adds what `ottla restore` needs besides: an
-//! [`ImageBackup`], the [`LogStarts`] and the [`GroupOffsets`]. A [`Heartbeat`] shows that a broker is running.
+//! [`ImageBackup`], the [`LogStarts`], the [`GroupOffsets`] and the [`SchemaLog`]. A [`Heartbeat`] shows that a broker
+//! is running.
 //!
 //! Invariant: an object's key contains its [`Version`], so a stale writer cannot replace newer data.
 
+mod batches;
 mod group_offsets;
 mod heartbeat;
 mod image;
 mod keys;
 mod log_starts;
 mod object;
+mod schema_log;
 
-pub use group_offsets::{GroupOffset, GroupOffsets, OffsetsError, OffsetsReplay};
+pub use batches::LogError;
+pub use group_offsets::{GroupOffset, GroupOffsets, OffsetsReplay};
 pub use heartbeat::{BEAT_MAX, Heartbeat};
 pub use image::{ImageBackup, WithheldConfig, has_administrative_change};
 pub use keys::{BackupKeys, Listing, Series, Version};
 pub use log_starts::{LogStart, LogStarts};
 pub use object::{Content, Object, ObjectError};
+pub use schema_log::SchemaLog;
 
 /// The file that a node's directories contain while `ottla restore` writes to them.
 pub const RESTORE_MARKER: &str = ".ottla-restore";

@@ -5,14 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_backup::{GroupOffset, GroupOffsets, LogStart, LogStarts, OffsetsReplay, Series, Version};
+use ottla_backup::{
+    GroupOffset, GroupOffsets, LogStart, LogStarts, OffsetsReplay, SchemaLog, Series, Version,
+};
 use ottla_commit_log::checkpoint::META_PROPERTIES;
 use ottla_commit_log::disk::{CrashImage, SimFault, write_file_atomically};
 use ottla_commit_log::{
     Disk, Disposition, FileCache, IoContext, Log, LogConfig, LogContext, LogDir, SimDisk, TailBudget, Tiering,
 };
 use ottla_model::{Millis, NodeId, Offset, Uuid};
-use ottla_record::Batches;
+use ottla_record::{Batches, Record};
 use ottla_restore::{Error, Node, Plan, check_directories, write_node};
 use ottla_tier::{Catalog, PartitionId, SegmentState, TierRecord};
 
@@ -152,4 +154,34 @@ async fn directory_with_a_node_or_a_log_is_left_unchanged() {
         assert!(error_of(restore(&disk, &node, &plan, NOW)).starts_with(words));
         assert_eq!(disk.operations(), before);
     }
+}
+
+#[tokio::test]
+async fn records_of_the_registry_keep_their_offsets_and_its_highest_id_is_raised() {
+    let schema = |offset: i64, seq: i64, id: i32| Record {
+        offset: Offset(offset),
+        key: Some(format!(r#"{{"keytype":"SCHEMA","subject":"s","version":{id},"seq":{seq}}}"#).into()),
+        value: Some(format!(r#"{{"id":{id},"schema":"{}"}}"#, "x".repeat(200_000)).into()),
+        ..Record::default()
+    };
+    let (far, unreadable) = (1 << 33, Record { offset: Offset(5), ..Record::default() });
+    // The last record is void, because its key names another offset.
+    let records =
+        vec![schema(3, 3, 1), schema(4, 4, 2), unreadable, schema(far, far, 7), schema(far + 1, 9, 8)];
+    let (bucket, log) = (
+        Bucket::new(["own", "__remote_log_metadata"].into_iter().flat_map(topic)),
+        SchemaLog { end: Offset(far + 5), records },
+    );
+    bucket.put(CLUSTER, Series::Schemas(topic_id("own")), Version(1, far + 5), &log);
+    let (plan, disk) = (bucket.plan_of(&|name| name == "orders", &[1]).await.unwrap(), SimDisk::new());
+    assert_eq!(plan.schemas, 3);
+    restore(&disk, &node(1), &plan, NOW).unwrap();
+    let (logs, mut restored) = (load(&disk), SchemaLog::new(Offset::ZERO));
+    let (view, end) = (logs["own-0"].view(), logs["own-0"].high_watermark());
+    while restored.end < end {
+        restored.extend(view.read_bytes(restored.end, end, 1 << 20).unwrap(), end).unwrap();
+    }
+    let raise = restored.records.pop().unwrap();
+    assert_eq!((raise.offset, raise.value), (log.end, Some("100007".into())));
+    assert!(restored.records == log.records);
 }

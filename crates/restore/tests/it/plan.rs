@@ -1,6 +1,6 @@
 //! The plan for what a store contains.
 
-use ottla_backup::{LogStart, LogStarts, Series, Version};
+use ottla_backup::{LogStart, LogStarts, SchemaLog, Series, Version};
 use ottla_metadata::ConfigResource;
 use ottla_model::ConfigResourceType::{Broker, Topic};
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
@@ -106,18 +106,22 @@ async fn selection_leaves_out_other_topics_with_their_configs_and_manifests() {
 }
 
 #[tokio::test]
-async fn secret_configs_and_those_of_former_machines_are_listed_instead_of_restored() {
+async fn secret_configs_and_those_of_former_machines_and_automation_are_listed_instead_of_restored() {
     let bucket = Bucket::new([
         config(Broker, "", "log.retention.ms", "5"),
         config(Broker, "1", "log.retention.ms", "6"),
         config(Broker, "1", "listener.name.ssl.ssl.key.password", "secret"),
         config(Broker, "1", "listener.name.ssl.ssl.keystore.location", "/old"),
         config(Broker, "2", "log.retention.ms", "7"),
+        config(Broker, "", "balancer.retiring.brokers", "1"),
+        config(Broker, "", "mirrors.east.bootstrap.servers", "east:9092"),
     ]);
     let plan = bucket.plan_of(&|_| true, &[1]).await.unwrap();
     let withheld: Vec<_> =
         plan.withheld.iter().map(|it| format!("{} {}", it.resource.name, it.name)).collect();
     let expected = [
+        " balancer.retiring.brokers",
+        " mirrors.east.bootstrap.servers",
         "1 listener.name.ssl.ssl.key.password",
         "1 listener.name.ssl.ssl.keystore.location",
         "2 log.retention.ms",
@@ -125,6 +129,20 @@ async fn secret_configs_and_those_of_former_machines_are_listed_instead_of_resto
     assert_eq!(withheld, expected);
     let count = |name| plan.image.configs.of(&ConfigResource::new(Broker, name)).len();
     assert_eq!(["", "1", "2"].map(count), [1, 1, 0]);
+}
+
+#[tokio::test]
+async fn backup_without_the_records_of_the_registry_restores_its_topic_empty_with_a_warning() {
+    let bucket = Bucket::new(topic("_schemas"));
+    bucket.put(
+        CLUSTER,
+        Series::Schemas(topic_id("a deleted one")),
+        Version(1, 9),
+        &SchemaLog::new(Offset(9)),
+    );
+    let plan = bucket.plan().await;
+    assert_eq!((partition(&plan, "_schemas-0").end, plan.schemas), (Offset::ZERO, 0));
+    assert_warns(&plan, "the backup has no records of _schemas");
 }
 
 #[tokio::test]

@@ -1,19 +1,20 @@
 //! Writes this broker's part of the backup that `ottla restore` reads (`remote.backup.interval.ms`).
 //!
-//! Every broker writes a heartbeat, and what only a leader knows: log start offsets and group offsets. The designated
-//! broker also writes the metadata image. An object is written only if its content has changed. Its key has a version,
-//! so a former leader cannot replace its successor's object.
+//! Every broker writes a heartbeat, and what only a leader knows: log start offsets, group offsets and the schema
+//! registry's topic. The designated broker also writes the metadata image. An object is written only if its content has
+//! changed. Its key has a version, so a former leader cannot replace its successor's object.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_backup::{
-    BEAT_MAX, BackupKeys, Heartbeat, ImageBackup, LogStart, LogStarts, Object, OffsetsReplay, Series,
-    Version, has_administrative_change,
+    BEAT_MAX, BackupKeys, Heartbeat, ImageBackup, LogError, LogStart, LogStarts, Object, OffsetsReplay,
+    SchemaLog, Series, Version, has_administrative_change,
 };
 use ottla_metadata::MetadataImage;
-use ottla_model::{LeaderEpoch, Offset, TopicPartition};
+use ottla_model::{LeaderEpoch, Offset, TopicPartition, Uuid};
 use ottla_protocol::EncodeError;
 use ottla_runtime::{clock, loops};
 use ottla_store::{Store, StoreError};
@@ -22,11 +23,13 @@ use tracing::{debug, info, warn};
 
 use super::shared::Shared;
 use crate::broker::internal_topics::CONSUMER_OFFSETS;
-use crate::broker::partition::PartitionHandle;
+use crate::broker::partition::{PartitionHandle, TopicRef};
 
 const READ_BYTES: usize = 1 << 20;
 /// The most memory for the group offsets that are kept between rounds. Other partitions are read from their start.
 const RETAINED_BYTES_MAX: usize = 32 << 20;
+/// The largest log of the schema registry. It is held in memory twice while it is written.
+const SCHEMA_LOG_BYTES_MAX: u64 = 512 << 20;
 /// How long a shutdown waits for its last heartbeat.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a lasting failure is logged.
@@ -94,6 +97,8 @@ struct Writer {
     log_starts_fingerprint: Option<u64>,
     /// By the index of each led partition of `__consumer_offsets`.
     offsets: BTreeMap<i32, LedOffsets>,
+    /// The topic id, the leader epoch and the high watermark of the schemas that this broker has written last.
+    schemas: Option<(Uuid, LeaderEpoch, Offset)>,
 }
 
 struct LedOffsets {
@@ -108,7 +113,7 @@ struct LedOffsets {
 /// Which changes a round writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
-    /// Log start offsets, administrative changes, and the group offsets of a new leader.
+    /// Log start offsets, administrative changes, and the group offsets and schemas of a new leader.
     Urgent,
     All,
 }
@@ -123,6 +128,7 @@ impl Writer {
             log_starts: None,
             log_starts_fingerprint: None,
             offsets: BTreeMap::new(),
+            schemas: None,
         }
     }
 
@@ -139,6 +145,7 @@ impl Writer {
                 self.write_image(scope).await,
                 self.write_log_starts().await,
                 self.write_offsets(scope).await,
+                self.write_schemas(scope).await,
             ];
             match results.into_iter().find_map(Result::err) {
                 Some(error) if warned_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) => {
@@ -220,6 +227,38 @@ impl Writer {
         }
         result
     }
+
+    /// Backs up the registry's topic below its high watermark. A tiered one is restored from its segments.
+    async fn write_schemas(&mut self, scope: Scope) -> Result<(), BackupError> {
+        let shared = &*self.shared;
+        let Ok(handle) = shared.partitions.find(TopicRef::Name(&shared.broker.config.registry.topic), 0)
+        else {
+            return Ok(());
+        };
+        let (topic_id, epoch) = (handle.topic_id, handle.leader_epoch());
+        if !epoch.is_some() || !handle.is_high_watermark_current() || handle.view().is_tiered() {
+            return Ok(());
+        }
+        let end = handle.view().high_watermark();
+        let written = self.schemas.filter(|it| (it.0, it.1) == (topic_id, epoch)).map(|it| it.2);
+        if end == Offset::ZERO || written.is_some_and(|written| written == end || scope == Scope::Urgent) {
+            return Ok(());
+        } else if handle.view().size_bytes() > SCHEMA_LOG_BYTES_MAX {
+            let cause = format!("it exceeds the limit of {} MiB for schemas", SCHEMA_LOG_BYTES_MAX >> 20);
+            return Err(BackupError::Read(handle.name.clone(), cause));
+        }
+        let mut log = SchemaLog::new(handle.log_start_offset());
+        while log.end < end {
+            if !read_step((&handle, epoch), log.end, |batches| log.extend(batches, end)).await? {
+                return Ok(());
+            }
+        }
+        let object = loops::run_long_here(move || Object::of(&log));
+        replace(shared, (Series::Schemas(topic_id), Version(epoch.0.into(), end.0)), object, &mut None)
+            .await?;
+        self.schemas = Some((topic_id, epoch, end));
+        Ok(())
+    }
 }
 
 impl LedOffsets {
@@ -239,17 +278,11 @@ impl LedOffsets {
             self.retained.take().filter(|(it, at)| it.position() >= log_start && began - *at < lifetime);
         let mut replay = retained.map_or_else(|| OffsetsReplay::new(log_start), |(replay, _)| replay);
         while replay.position() < end {
-            let step = loops::run_long_here(|| {
-                let batches =
-                    handle.read_bytes(replay.position(), READ_BYTES).map_err(|it| it.to_string())?;
-                replay.replay(batches, end).map_err(|it| it.to_string())
-            });
-            // A follower may truncate the log while it is being read.
-            if handle.leader_epoch() != self.epoch {
+            if !read_step((handle, self.epoch), replay.position(), |batches| replay.replay(batches, end))
+                .await?
+            {
                 return Ok(());
             }
-            step.map_err(|cause| BackupError::Read(handle.name.clone(), cause))?;
-            tokio::task::yield_now().await;
         }
         let object = Object::of(&replay.offsets());
         self.retained = Some((replay, began));
@@ -258,6 +291,25 @@ impl LedOffsets {
         self.end = Some(end);
         Ok(())
     }
+}
+
+/// Passes the batches at `offset` to `apply`. Returns false if the broker no longer leads in `epoch`.
+async fn read_step(
+    (handle, epoch): (&PartitionHandle, LeaderEpoch),
+    offset: Offset,
+    apply: impl FnOnce(Bytes) -> Result<(), LogError>,
+) -> Result<bool, BackupError> {
+    let step = loops::run_long_here(|| {
+        let batches = handle.read_bytes(offset, READ_BYTES).map_err(|it| it.to_string())?;
+        apply(batches).map_err(|it| it.to_string())
+    });
+    // A follower may truncate the log while it is being read.
+    if handle.leader_epoch() != epoch {
+        return Ok(false);
+    }
+    step.map_err(|cause| BackupError::Read(handle.name.clone(), cause))?;
+    tokio::task::yield_now().await;
+    Ok(true)
 }
 
 /// Returns how long compaction keeps the tombstones and markers of `__consumer_offsets`. A reader that pauses for
