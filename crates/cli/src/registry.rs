@@ -1,6 +1,7 @@
 //! `ottla registry`: serves the schema registry, and optionally the HTTP proxy, for any Kafka cluster.
 
 pub mod node;
+pub mod validation;
 
 use std::future::pending;
 

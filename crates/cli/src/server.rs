@@ -12,6 +12,7 @@ mod from_env;
 use std::future::pending;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Instant;
 use std::{fs, thread};
 
@@ -30,6 +31,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
 
 use crate::registry::node::NodeRegistry;
+use crate::registry::validation::Validator;
 use crate::terminal_log;
 
 #[derive(clap::Args)]
@@ -174,6 +176,7 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
         quorum_runtime: Some(quorum_runtime.handle().clone()),
         http_runtime: http_runtime.as_ref().map(|runtime| runtime.handle().clone()),
         services,
+        schemas: Some(Arc::new(Validator(registry))),
         ..environment
     };
     let outcome = runtime.block_on(serve(environment, config, ready));

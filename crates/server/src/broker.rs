@@ -20,6 +20,7 @@ mod producer;
 mod producer_ids;
 pub mod reconcile;
 mod replication;
+pub mod schemas;
 pub(crate) mod session;
 pub(crate) mod share_groups;
 pub(crate) mod share_leader;

@@ -26,6 +26,8 @@ pub struct Counters {
     pub traffic: TrafficTable,
     pub isr_shrinks: Counter,
     pub isr_expands: Counter,
+    /// The produced batches in which a record has failed schema validation.
+    pub schema_rejections: Counter,
     /// Indexed by [`Throttled`].
     pub throttling: [Throttling; Throttled::ALL.len()],
     /// The errors of partitions in produce requests and consumer fetches, by request name and error name.

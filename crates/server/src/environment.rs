@@ -13,6 +13,7 @@ use ottla_transport::{Network, Tcp};
 use tokio::runtime::Handle;
 
 use crate::api::RequestHook;
+use crate::broker::schemas::SchemaValidator;
 use crate::services::Service;
 
 /// The external dependencies of a node. The default uses the real disk and network.
@@ -33,6 +34,8 @@ pub struct Environment {
     pub store: Option<Arc<dyn Store>>,
     /// Intercepts requests before they are handled. Set in tests only.
     pub hook: Option<Arc<dyn RequestHook>>,
+    /// Validates records against their schemas. Without it, a broker rejects all writes to a topic that demands that.
+    pub schemas: Option<Arc<dyn SchemaValidator>>,
     /// The services that the node hosts if it is a broker.
     pub services: Vec<Service>,
 }
@@ -48,6 +51,7 @@ impl Default for Environment {
             system_properties: SystemProperties::default(),
             store: None,
             hook: None,
+            schemas: None,
             services: Vec::new(),
         }
     }

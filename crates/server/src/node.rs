@@ -37,6 +37,7 @@ use crate::broker::Broker;
 use crate::broker::context::BrokerContext;
 use crate::broker::lifecycle::{self, BrokerRole, Registration};
 use crate::broker::log_dirs::BrokerDir;
+use crate::broker::schemas::SchemaValidator;
 use crate::broker::tiering::TierAccess;
 use crate::config::{Endpoint, ServerConfig, ServerConfigError};
 use crate::controller::{self, ControllerClient, registration};
@@ -113,6 +114,7 @@ impl RunningNode {
             system_properties,
             store,
             hook,
+            schemas,
             services,
         } = environment;
         let threads = threads.unwrap_or_else(Threads::current);
@@ -165,7 +167,7 @@ impl RunningNode {
             security.to_brokers(),
             &running.metadata,
             threads,
-            tier,
+            (tier, schemas),
         );
         let node =
             Node::new(broker, running.metadata.clone(), running.controller.clone(), Arc::clone(&security));
@@ -328,7 +330,7 @@ fn new_broker(
     network: Arc<RpcNetwork>,
     metadata: &MetadataHandle,
     threads: Arc<Threads>,
-    tier: Option<TierAccess>,
+    (tier, schemas): (Option<TierAccess>, Option<Arc<dyn SchemaValidator>>),
 ) -> Arc<Broker> {
     let data = directories.data.iter().filter(|_| config.roles.broker);
     let dirs = data.map(|directory| BrokerDir::new(directory.id, directory.log_dir.clone())).collect();
@@ -339,7 +341,14 @@ fn new_broker(
         metadata.shared(),
         threads,
     );
-    Broker::new(context, network, dirs, directories.offline.clone(), tier.map(|it| (it, metadata.clone())))
+    Broker::new(
+        context,
+        network,
+        dirs,
+        directories.offline.clone(),
+        tier.map(|it| (it, metadata.clone())),
+        schemas,
+    )
 }
 
 /// Opens the object store of a broker that tiers, which takes no request to it.

@@ -11,7 +11,7 @@ use crate::node::Home;
 use crate::stderr;
 
 /// Returns the whole response to a GET request.
-fn get(url: &str, path: &str) -> String {
+pub fn get(url: &str, path: &str) -> String {
     let host = url.trim().trim_start_matches("http://");
     let mut socket = TcpStream::connect(host).unwrap();
     write!(socket, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();

@@ -25,6 +25,7 @@ mod released;
 mod remarks;
 #[cfg(target_os = "linux")]
 mod restore;
+mod schema_validation;
 mod schemas;
 mod scripts;
 mod security;

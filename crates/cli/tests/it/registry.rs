@@ -16,7 +16,7 @@ use crate::node::{Home, Node};
 use crate::stderr;
 
 /// Sends `METHOD /path`. Returns the status and the body, or `None` if the connection fails.
-fn call(url: &str, line: &str, content_type: &str, body: &Value) -> Option<(u16, Value)> {
+pub fn call(url: &str, line: &str, content_type: &str, body: &Value) -> Option<(u16, Value)> {
     let (host, body, mut response) =
         (url.trim().trim_start_matches("http://"), body.to_string(), String::new());
     let head = format!(
@@ -50,10 +50,10 @@ fn url_of(node: &mut Node, service: &str) -> String {
 }
 
 /// A process of `ottla registry`, killed when it is dropped.
-struct Instance(Child, String);
+pub struct Instance(Child, pub String);
 
 impl Instance {
-    fn start(bootstrap: &str) -> Self {
+    pub fn start(bootstrap: &str) -> Self {
         let (mut child, mut url) =
             (command(bootstrap, "registry --listen 127.0.0.1:0").spawn().unwrap(), String::new());
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut url).unwrap();

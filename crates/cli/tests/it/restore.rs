@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use ottla_model::ErrorCode;
 use rustix::net::{self, AddressFamily, SocketType};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::commands::{json, prints, run, terminate};
+use crate::commands::{file, json, prints, run, terminate};
+use crate::schema_validation::{Producer, Registry, batch, framed};
 use crate::{ottla, stderr, stdout};
 
 const COMBINED: &str = "broker,controller";
@@ -311,6 +313,57 @@ fn replicated_cluster_is_restored_to_separate_roles_with_a_dynamic_quorum_and_th
     third.start();
     assert_eq!(third.consume("orders --read-committed"), "0:a 4:c");
     assert_eq!([third.committed_offset("billing"), third.committed_offset("audit")], [1, 4]);
+}
+
+#[test]
+fn schemas_are_restored_with_any_selection_and_new_ids_are_above_the_old_ones() {
+    let store = tempfile::tempdir().unwrap();
+    let old = Cluster::formatted(store.path(), &[1]);
+    old.run("topics create orders -p 1 --config confluent.value.schema.validation=true");
+    old.run("topics create other -p 1");
+    let registry = Registry::start(&old.bootstrap());
+    let id = registry.register("orders-value", "AVRO", r#""long""#);
+    registry.register(":.eu:orders-value", "JSON", "{}");
+    let records = old.consume("_schemas");
+    let end = old.run("consume _schemas -e -f %o\\n").lines().count();
+    // A restore adds one record for each of the two contexts.
+    let expected = [&*format!("_schemas-0 0..{}", end + 2), "orders-0 0..0"];
+    old.await_backup("--topics orders", &expected, 0);
+    drop((registry, old));
+
+    let mut new = Cluster::new(store.path(), "voters", &[(4, COMBINED), (5, COMBINED)]);
+    assert!(stdout(&new.restore(4, "--dry-run --topics orders")).contains("schema versions: 2\n"));
+    assert_eq!([4, 5].map(|id| new.restored(id, "--topics orders")["schemas"].clone()), [2, 2]);
+    new.start();
+    assert!(new.consume("_schemas").starts_with(&records));
+    let leader = json(&new.bootstrap(), "topics describe orders")[0]["partitions"][0]["leader"].clone();
+    let leader = new.nodes.iter().find(|it| leader == it.id).unwrap();
+    Producer::connect(&leader.plain.address).assert_accepts("orders", batch(&[&framed(id, &[2])]));
+    let registry = Registry::start(&new.bootstrap());
+    assert_eq!(registry.call(&format!("GET /schemas/ids/{id}"), &Value::Null)["schema"], r#""long""#);
+    assert_eq!(["a", ":.eu:a"].map(|subject| registry.register(subject, "AVRO", r#""int""#)), [100_002; 2]);
+    assert!(!new.logs().contains("ERROR"));
+}
+
+/// This is here for the cluster of several processes.
+#[test]
+fn follower_replicates_records_that_it_rejects_as_a_leader() {
+    let store = tempfile::tempdir().unwrap();
+    let cluster = Cluster::formatted(store.path(), &[1, 2]);
+    let move_to = |broker: i32| {
+        let plan =
+            json!({ "version": 1, "partitions": [{ "topic": "t", "partition": 0, "replicas": [broker] }] });
+        let plan = file(&plan.to_string());
+        cluster.run(&format!("reassign execute {} --wait", plan.path().display()));
+    };
+    cluster.run("topics create t -p 1 --replication 1");
+    move_to(1);
+    cluster.produce("t", "plain");
+    cluster.run("topics set t confluent.value.schema.validation=true");
+    move_to(2);
+    assert_eq!(cluster.consume("t"), "0:plain");
+    let mut producer = Producer::connect(&cluster.nodes[1].plain.address);
+    producer.await_error("t", batch(&[b"plain"]), ErrorCode::InvalidRecord);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The records of the schema registry's topic, at their offsets.
 //!
-//! They are not interpreted, and not compacted further than the log is: a key that Redpanda has written names the offset
-//! at which its record is valid, and a later record with the same key is void.
+//! They are not interpreted, and not compacted further than the log is: a key that Redpanda has written names the
+//! offset at which its record is valid, and a later record with the same key is void.
 
 use bytes::{BufMut, Bytes};
 use ottla_model::{Millis, Offset};

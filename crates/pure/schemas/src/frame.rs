@@ -114,7 +114,7 @@ impl<'a> Framed<'a> {
         self.body
     }
 
-    /// Calls `with` for the indexes of a Protobuf message and its payload. The common path allocates nothing.
+    /// Calls `with` for the indexes of a Protobuf message and its payload. It allocates nothing.
     pub(crate) fn with_message<T>(
         &self,
         with: impl FnOnce(&[usize], &'a [u8]) -> Result<T, PayloadError>,
@@ -125,12 +125,17 @@ impl<'a> Framed<'a> {
             Some([]) => 0,
             _ => read_index(&mut rest).filter(|count| *count <= SCHEMA_DEPTH_MAX).ok_or_else(invalid)?,
         };
-        let indexes: Option<Vec<_>> = (0..count).map(|_| read_index(&mut rest)).collect();
-        let indexes = indexes.ok_or_else(invalid)?;
-        with(
-            if count == 0 { &[0] } else { &indexes },
-            if self.header_rest.is_some() { self.body } else { rest },
-        )
+        let mut indexes;
+        let path: &[usize] = if count == 0 {
+            &[0]
+        } else {
+            indexes = [0; SCHEMA_DEPTH_MAX];
+            for index in &mut indexes[..count] {
+                *index = read_index(&mut rest).ok_or_else(invalid)?;
+            }
+            &indexes[..count]
+        };
+        with(path, if self.header_rest.is_some() { self.body } else { rest })
     }
 }
 

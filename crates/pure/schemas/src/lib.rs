@@ -7,6 +7,7 @@
 //! | `frame` | the schema id in front of a payload, or in a header |
 //! | `schema` | a parsed schema of any format |
 //! | [`store`] | the registry's topic: records in, and a request to its records and its response |
+//! | [`validation`] | whether a produced record has a schema of its topic, and fits it |
 //!
 //! Schemas and payloads come from the network. Neither causes a panic, unbounded recursion or unbounded work, and no
 //! schema makes this crate read a file or a URL.
@@ -21,6 +22,7 @@ pub mod limits;
 mod protobuf;
 mod schema;
 pub mod store;
+pub mod validation;
 
 pub use format::{Format, Import, Incompatibility, Origin, PayloadError, Policy, SchemaError};
 pub use frame::{Framed, Guid, Part, SchemaKey};

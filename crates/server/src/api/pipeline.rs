@@ -220,8 +220,7 @@ pub fn start<'a>(
 
 /// Validates and writes the deferred batches of a produce request off the network threads.
 pub async fn continue_produce(listener: &ListenerContext, pending: &mut PendingProduce<'_>) {
-    pending.await_logs().await;
-    listener.capacity().large_threads.run(async { pending.append_deferred() }).await;
+    pending.append_deferred(&listener.capacity().large_threads).await;
 }
 
 /// Handles a large produce request to completion.
@@ -234,8 +233,7 @@ async fn produce_alone(
     drop(body);
     let completed = Arc::new(Notify::new());
     let mut pending = produce::start(listener.node.broker(), context.clone(), request, &completed);
-    pending.await_logs().await;
-    pending.append_deferred();
+    continue_produce(listener, &mut pending).await;
     while !pending.is_complete() {
         completed.notified().await;
     }

@@ -20,6 +20,7 @@ use super::partition::{PartitionHandle, Partitions, ReadBudget};
 use super::producer_ids::ProducerIds;
 use super::reconcile::Reconciler;
 use super::replication::Replication;
+use super::schemas::SchemaValidator;
 use super::session::Session;
 use super::share_groups::{ShareGroups, StateClient};
 use super::share_leader::ShareLeader;
@@ -50,6 +51,8 @@ pub struct Broker {
     pub(crate) verifier: Arc<Verifier>,
     /// Set with `remote.log.storage.system.enable`.
     pub tiering: Option<Arc<Tiering>>,
+    /// Set if the node can validate schemas.
+    pub(crate) schemas: Option<Arc<dyn SchemaValidator>>,
     pub reconciler: Arc<Mutex<Reconciler>>,
     pub(crate) consumer_sessions: Arc<FetchSessions>,
     pub(crate) follower_sessions: Arc<FetchSessions>,
@@ -67,6 +70,7 @@ impl Broker {
         dirs: Vec<BrokerDir>,
         unopened_dirs: Vec<PathBuf>,
         tier: Option<(TierAccess, MetadataHandle)>,
+        schemas: Option<Arc<dyn SchemaValidator>>,
     ) -> Arc<Self> {
         // Fetch session ids must differ from those of an earlier run.
         let seed = clock::now().0 as u64;
@@ -127,6 +131,7 @@ impl Broker {
             share_leader,
             verifier,
             tiering,
+            schemas,
             reconciler: Arc::new(Mutex::new(reconciler)),
             consumer_sessions: FetchSessions::new(slots_max, bytes_max, ids),
             follower_sessions: FetchSessions::new(usize::MAX, bytes_max, SessionIds::From(seed)),

@@ -20,6 +20,8 @@ use super::context::BrokerContext;
 
 /// Apache Kafka's default of `request.timeout.ms`.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The purpose of the client that writes dead letters. Leaders recognize it in the client id.
+pub const DEAD_LETTERS: &str = "dead-letters";
 
 /// A client for the inter-broker listeners.
 pub struct PeerClient {

@@ -36,7 +36,7 @@ impl Destination {
     }
 
     /// Appends a batch once, as a producer with `acks=all` would, and returns its base offset. After an error the batch
-    /// may be in the log all the same.
+    /// may be in the log all the same. Schemas are not validated.
     pub async fn produce(
         &self,
         client: &PeerClient,

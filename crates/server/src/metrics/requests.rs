@@ -72,6 +72,11 @@ pub fn write_requests(page: &mut Page, counters: &Counters) {
     for ((request, error), count) in counters.partition_errors() {
         errors.sample(&Labels::of("request", request).and("error", error), count);
     }
+    page.counter(
+        "ottla_schema_rejected_batches_total",
+        "Produced batches that have failed schema validation.",
+    )
+    .value(counters.schema_rejections.get());
     page.counter("ottla_requests_over_limit_total", "Times that a client reached a limit on its requests.")
         .value(limits::reached_count());
 }

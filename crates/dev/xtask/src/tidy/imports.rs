@@ -43,6 +43,7 @@ pub const SERVER_ORDER: &[Order] = &[
         &[
             "context",
             "internal_topics",
+            "schemas",
             "session",
             "producer_ids",
             "auto_topics",

@@ -5,7 +5,7 @@ use ottla_commit_log::{LogConfig, Tiering};
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::{ConfigValue, Layers};
 use ottla_model::NodeId;
-use ottla_record::validate::ProduceRules;
+use ottla_record::validate::{ProduceRules, SchemaRules, SubjectStrategy};
 use ottla_record::{Codec, Compression, TimestampType};
 use ottla_tier::METADATA_TOPIC;
 
@@ -114,6 +114,13 @@ impl TopicSettings {
                 .unwrap_or(default.transaction_verification),
             tiering,
         };
+        // Brokers and the registry write records without schemas to their own topics.
+        let is_exempt = || {
+            let registry = layers.broker("schema.registry.topic");
+            is_internal(topic)
+                || topic == METADATA_TOPIC
+                || registry.as_ref().and_then(|it| it.as_str()) == Some(topic)
+        };
         let rules = ProduceRules {
             max_message_bytes: log.max_message_bytes as usize,
             timestamp_type: match text("message.timestamp.type").as_str() {
@@ -125,6 +132,7 @@ impl TopicSettings {
             compacted: log.cleanup_compact,
             compression: compression(&text("compression.type"), |name| long(name) as i32),
             max_decompressed_record_bytes: long("max.decompressed.message.bytes") as usize,
+            schemas: schema_rules(flag, text).filter(|_| !is_exempt()),
             ..ProduceRules::default()
         };
         let durability = match text("acks.durability").as_str() {
@@ -142,6 +150,21 @@ impl TopicSettings {
             throttled_followers: ThrottledReplicas(list("follower.replication.throttled.replicas")),
         }
     }
+}
+
+/// Returns `None` if the topic validates no schemas. `schema.validation.payload` alone validates the values.
+fn schema_rules(flag: impl Fn(&str) -> bool, text: impl Fn(&str) -> String) -> Option<SchemaRules> {
+    let strategy = |name: &str| match text(name) {
+        class if class.ends_with("TopicRecordNameStrategy") => SubjectStrategy::TopicRecordName,
+        class if class.ends_with("RecordNameStrategy") => SubjectStrategy::RecordName,
+        _ => SubjectStrategy::TopicName,
+    };
+    let checks_payloads = flag("schema.validation.payload");
+    let key =
+        flag("confluent.key.schema.validation").then(|| strategy("confluent.key.subject.name.strategy"));
+    let value = (flag("confluent.value.schema.validation") || (checks_payloads && key.is_none()))
+        .then(|| strategy("confluent.value.subject.name.strategy"));
+    key.or(value).map(|_| SchemaRules { key, value, checks_payloads })
 }
 
 /// Returns the topic's compression, or `None` if batches keep the producer's compression.

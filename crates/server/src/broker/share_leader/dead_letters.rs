@@ -24,7 +24,7 @@ use tracing::warn;
 use super::group::Group;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::{PartitionHandle, Partitions, ReadBudget};
-use crate::broker::peers::PeerClient;
+use crate::broker::peers::{DEAD_LETTERS, PeerClient};
 use crate::broker::producer::Destination;
 
 const TOPIC_ENABLE: &str = "errors.deadletterqueue.group.enable";
@@ -65,7 +65,7 @@ impl From<ErrorCode> for Failure {
 
 impl DeadLetterWriter {
     pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, partitions: Arc<Partitions>) -> Self {
-        let client = PeerClient::for_purpose(&broker, network, "dead-letters");
+        let client = PeerClient::for_purpose(&broker, network, DEAD_LETTERS);
         Self { broker, partitions, client }
     }
 

@@ -97,7 +97,9 @@ async fn state_and_dead_letters_on_another_broker_outlive_a_change_of_leader() {
     let mut cluster = Cluster::start(3, Voters::Static, &format!("{CONFIGS}{timeouts}")).await;
     let mut third = connect(cluster.node(3)).await;
     place(&mut third, create(STATE_TOPIC, 1), &[3]).await;
-    place(&mut third, create_with("dlq.a", 1, &[ENABLE]), &[3]).await;
+    // These nodes have no validator, and would reject a client's records.
+    let validation = ("confluent.value.schema.validation", "true");
+    place(&mut third, create_with("dlq.a", 1, &[ENABLE, validation]), &[3]).await;
     let mut topic =
         Topic { id: place(&mut third, create("t", 3), &[1, 2]).await, partitions: 3, client: third };
     topic.configure_group(&[(TOPIC_NAME, "dlq.a")]).await;

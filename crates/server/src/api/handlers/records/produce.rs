@@ -2,10 +2,13 @@
 //!
 //! The connection's thread validates the batches and queues them in their partitions' shards. A ticket collects the
 //! outcome of each partition until all are complete. Batches that would occupy that thread for long, because they are
-//! highly compressed or very many, are deferred to an offloaded thread. So are those whose log is being created.
+//! highly compressed or very many, are deferred to an offloaded thread. So are those whose log is being created, and
+//! those that name a schema which the broker has not read yet. The connection starts no further request meanwhile.
 //!
 //! A transactional batch takes the same path. If it is the first of its transaction in the partition, it waits there
 //! until the transaction coordinator has verified it (KIP-890).
+
+mod schemas;
 
 use std::sync::Arc;
 
@@ -22,14 +25,16 @@ use tokio::sync::Notify;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::{leaders, repeats};
-use crate::api::limits::{self, Placement};
+use crate::api::limits;
 use crate::api::response::Rejected;
 use crate::broker::Broker;
 use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket};
 use crate::broker::partition::{
     LogWait, PartitionHandle, ShardSet, TopicRef, TransactionalRequest, VerificationMode,
 };
+use crate::broker::schemas::{Attempt, NotValid};
 use ottla_runtime::clock;
+use ottla_runtime::offload::Offload;
 
 /// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
@@ -134,9 +139,9 @@ pub fn start<'a>(
                 } else if pending.has_deferred() || pending.has_used_inline_time() {
                     pending.deferred.push(entry);
                 } else if let Some(handle) = hosted.and_then(|it| it.led(data.index)) {
-                    pending.validate(handle, entry, now, Placement::Inline);
+                    pending.validate(handle, entry, now, Attempt::Inline);
                 } else {
-                    pending.find_and_validate(entry, now, Placement::Inline);
+                    pending.find_and_validate(entry, now, Attempt::Inline);
                 }
                 index += 1;
             }
@@ -234,25 +239,21 @@ impl PendingProduce<'_> {
     }
 
     /// As [`Self::validate`], for a partition that this broker did not lead at first, or that was deferred.
-    fn find_and_validate(&mut self, entry: Unvalidated, now: Millis, placement: Placement) {
+    fn find_and_validate(&mut self, entry: Unvalidated, now: Millis, attempt: Attempt) {
         let (partitions, topic) = (&self.broker.partitions, self.topic_of(&entry));
-        if placement == Placement::Inline && partitions.is_pending(topic, entry.partition) {
+        if attempt == Attempt::Inline && partitions.is_pending(topic, entry.partition) {
             return self.deferred.push(entry);
         }
         match partitions.find(topic, entry.partition) {
-            Ok(handle) => self.validate(&handle, entry, now, placement),
+            Ok(handle) => self.validate(&handle, entry, now, attempt),
             Err(error) => self.ticket.fail(entry.index, AppendOutcome::failed(error)),
         }
     }
 
     /// Queues, fails or defers the batch of one partition.
-    fn validate(&mut self, handle: &PartitionHandle, entry: Unvalidated, now: Millis, placement: Placement) {
+    fn validate(&mut self, handle: &PartitionHandle, entry: Unvalidated, now: Millis, attempt: Attempt) {
         let mut is_deferred = false;
-        let run_long = |work: &mut dyn FnMut()| match placement {
-            Placement::Inline => is_deferred = true,
-            Placement::Offloaded => work(),
-        };
-        match self.push(handle, &entry, now, run_long) {
+        match self.push(handle, &entry, now, attempt, &mut is_deferred) {
             Ok(()) => {}
             Err(_) if is_deferred => self.deferred.push(entry),
             Err(outcome) => {
@@ -263,12 +264,14 @@ impl PendingProduce<'_> {
         }
     }
 
+    /// Queues a batch. If it sets `is_deferred`, its error must be discarded.
     fn push(
         &mut self,
         handle: &PartitionHandle,
         &Unvalidated { ref records, index, .. }: &Unvalidated,
         now: Millis,
-        run_long: impl FnOnce(&mut dyn FnMut()),
+        attempt: Attempt,
+        is_deferred: &mut bool,
     ) -> Result<(), AppendOutcome> {
         if handle.is_internal && self.context.client_id.as_deref() != Some("__admin_client") {
             return Err(AppendOutcome::failed(ErrorCode::InvalidTopicException));
@@ -281,7 +284,25 @@ impl PendingProduce<'_> {
         // The size does not predict the time that a codec takes.
         let is_plain = batch.header.codec() == Ok(Codec::None) && rules.compression.is_none();
         self.untimed_bytes = if is_plain { self.untimed_bytes.saturating_sub(records.len()) } else { 0 };
-        let batch = validate::produce_batch_with(batch, &rules, &handle.name, now, run_long);
+        let batch = if rules.schemas.is_some() && !schemas::is_dead_letter(self.broker, &self.context) {
+            // Nor does it predict the time that payloads take.
+            if rules.schemas.is_some_and(|it| it.checks_payloads) {
+                self.untimed_bytes = 0;
+            }
+            match schemas::validate(self.broker, batch, &rules, &handle.name, now, attempt) {
+                Ok(batch) => Ok(batch),
+                Err(NotValid::Mismatch(invalid) | NotValid::Invalid(invalid)) => Err(invalid),
+                Err(NotValid::Postponed) => {
+                    *is_deferred = true;
+                    return Err(AppendOutcome::failed(ErrorCode::RequestTimedOut));
+                }
+            }
+        } else {
+            validate::produce_batch_with(batch, &rules, &handle.name, now, |work| match attempt {
+                Attempt::Inline => *is_deferred = true,
+                Attempt::Offloaded | Attempt::CaughtUp => work(),
+            })
+        };
         let batch = batch.map_err(|mut invalid| {
             invalid.record_errors.truncate(self.record_errors_left);
             self.record_errors_left -= invalid.record_errors.len();
@@ -297,13 +318,30 @@ impl PendingProduce<'_> {
         Ok(())
     }
 
-    /// Returns whether [`Self::await_logs`] and [`Self::append_deferred`] must be called.
+    /// Returns whether [`Self::append_deferred`] must be called.
     pub fn has_deferred(&self) -> bool {
         !self.deferred.is_empty()
     }
 
+    /// Validates the deferred batches on `threads`, and enters the shards. This may take seconds.
+    pub async fn append_deferred(&mut self, threads: &Offload) {
+        self.await_logs().await;
+        threads.run(async { self.validate_deferred(Attempt::Offloaded) }).await;
+        if self.has_deferred() {
+            // The wait occupies no thread and no shard, so this broker can serve the reads of the catch-up.
+            let caught_up = schemas::catch_up(self.broker).await;
+            if caught_up.is_ok() {
+                threads.run(async { self.validate_deferred(Attempt::CaughtUp) }).await;
+            }
+            if self.has_deferred() {
+                let (deferred, cause) = (std::mem::take(&mut self.deferred), caught_up.err());
+                self.time_out(deferred, schemas::unreadable(self.broker, cause));
+            }
+        }
+    }
+
     /// Writes the batches that are queued, and waits briefly for the logs of the deferred ones.
-    pub async fn await_logs(&self) {
+    async fn await_logs(&self) {
         self.enter_shards();
         let mut wait = LogWait::new(&self.broker.partitions);
         for entry in &self.deferred {
@@ -311,25 +349,30 @@ impl PendingProduce<'_> {
         }
     }
 
-    /// Validates the deferred batches and enters the shards. This may take seconds.
-    pub fn append_deferred(&mut self) {
+    /// Validates the deferred batches and enters the shards. Those that name an unknown schema stay deferred.
+    fn validate_deferred(&mut self, attempt: Attempt) {
         let (now, deadline) = (clock::now(), clock::steady() + DEFERRED_MS);
         let mut deferred = std::mem::take(&mut self.deferred).into_iter();
         while clock::steady() <= deadline
             && let Some(entry) = deferred.next()
         {
-            self.find_and_validate(entry, now, Placement::Offloaded);
+            self.find_and_validate(entry, now, attempt);
         }
         if let count @ 1.. = deferred.len() {
             let reason = format!("{count} batches were not validated within the limit of {DEFERRED_MS} ms");
-            limits::warn_of(&self.context, &reason);
-            let outcome = AppendOutcome {
-                message: Some(reason.into()),
-                ..AppendOutcome::failed(ErrorCode::RequestTimedOut)
-            };
-            deferred.for_each(|entry| self.ticket.fail(entry.index, outcome.clone()));
+            self.time_out(deferred, reason);
         }
         self.enter_shards();
+    }
+
+    /// Fails batches with an error that producers retry.
+    fn time_out(&self, entries: impl IntoIterator<Item = Unvalidated>, reason: String) {
+        limits::warn_of(&self.context, &reason);
+        let outcome = AppendOutcome {
+            message: Some(reason.into()),
+            ..AppendOutcome::failed(ErrorCode::RequestTimedOut)
+        };
+        entries.into_iter().for_each(|entry| self.ticket.fail(entry.index, outcome.clone()));
     }
 
     /// Returns the time of the monotonic clock at which validation began.

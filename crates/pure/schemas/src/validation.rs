@@ -1,0 +1,350 @@
+//! Decides whether the keys or the values of a produced batch may be written to a validated topic.
+//!
+//! A [`Checker`] lives for one batch, and remembers the schemas that it has accepted. A further record with one of them
+//! takes no lookup and no lock, and its id is checked without an allocation.
+
+use std::sync::Arc;
+
+use crate::format::{Format, SchemaError};
+use crate::frame::{Framed, Part, SchemaKey};
+use crate::schema::Schema;
+use crate::store::{Catalog, DEFAULT_CONTEXT, StoredSchema, Subject};
+
+/// The most schemas that a checker remembers besides the last one.
+const REMEMBERED_MAX: usize = 64;
+/// The most characters of a cause, which can quote a payload.
+const CAUSE_CHARS_MAX: usize = 500;
+
+/// The way in which the subject of a record is derived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strategy {
+    /// `<topic>-key` or `<topic>-value`.
+    TopicName,
+    /// The [record name](Schema::record_name).
+    RecordName,
+    /// `<topic>-<record name>`.
+    TopicRecordName,
+}
+
+/// The demands of a topic on the keys or on the values of its records.
+#[derive(Clone, Copy, Debug)]
+pub struct Rule<'a> {
+    /// The topic.
+    pub topic: &'a str,
+    /// The half of the records.
+    pub part: Part,
+    /// Gives the subject, of which a version that is not deleted must have the schema. It may be in any context.
+    pub strategy: Strategy,
+    /// Whether the payload must also decode with that schema.
+    pub checks_payloads: bool,
+}
+
+/// The work that a checker may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effort {
+    /// It parses no schema, and checks no payload against a JSON schema.
+    Quick,
+    /// Any.
+    Full,
+}
+
+/// The reason why a key or value was not accepted. A text has no control characters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rejection {
+    /// It has no schema id, or does not fit its schema.
+    Invalid(String),
+    /// The catalog lacks the schema, a reference of it, or its version of the subject. A newer catalog may have them.
+    Unknown(String),
+    /// The decision needs [`Effort::Full`].
+    Slow,
+}
+
+/// Checks one half of the records of one batch.
+pub struct Checker<'a> {
+    catalog: &'a Catalog,
+    rule: Rule<'a>,
+    effort: Effort,
+    last: Option<Accepted>,
+    earlier: Vec<Accepted>,
+    /// The catalog caches only successes, and a failure can take as long.
+    unparsable: Vec<(&'a Arc<StoredSchema>, SchemaError)>,
+}
+
+/// A schema that is registered under the subject.
+struct Accepted {
+    key: SchemaKey,
+    /// Set if a record needs more than the right id.
+    content: Option<ContentRule>,
+}
+
+struct ContentRule {
+    schema: Arc<Schema>,
+    /// The Protobuf message from which the subject was derived. The schema's other messages have other subjects.
+    message: Option<String>,
+    checks_payloads: bool,
+}
+
+impl Accepted {
+    #[inline]
+    fn admits(&self, record: &Framed<'_>) -> bool {
+        self.key == record.key && self.content.as_ref().is_none_or(|content| content.admits(record))
+    }
+}
+
+impl ContentRule {
+    fn admits(&self, record: &Framed<'_>) -> bool {
+        self.message.as_deref().is_none_or(|name| self.schema.record_name(record) == Ok(name))
+            && (!self.checks_payloads || self.schema.validate(record).is_ok())
+    }
+}
+
+impl<'a> Checker<'a> {
+    /// Returns a checker for one batch.
+    #[inline]
+    pub fn new(catalog: &'a Catalog, rule: Rule<'a>, effort: Effort) -> Self {
+        Self { catalog, rule, effort, last: None, earlier: Vec::new(), unparsable: Vec::new() }
+    }
+
+    /// Checks a key or value that is not null. `header` is the value of the record's last [`Part::header`].
+    #[inline]
+    pub fn check(&mut self, bytes: &[u8], header: Option<&[u8]>) -> Result<(), Rejection> {
+        match (Framed::parse(bytes, header), &self.last) {
+            (Some(record), Some(last)) if last.admits(&record) => Ok(()),
+            _ => self.check_other(bytes, header),
+        }
+    }
+
+    #[inline(never)]
+    fn check_other(&mut self, bytes: &[u8], header: Option<&[u8]>) -> Result<(), Rejection> {
+        let record = Framed::parse(bytes, header).ok_or_else(|| {
+            let name = self.rule.part.header();
+            Rejection::Invalid(match header {
+                Some(_) => format!("it has no schema id: the header {name} is malformed"),
+                None => {
+                    format!("it has no schema id, neither in its first five bytes nor in the header {name}")
+                }
+            })
+        })?;
+        let accepted = match self.earlier.iter().position(|it| it.admits(&record)) {
+            Some(at) => self.earlier.swap_remove(at),
+            None => self.look_up(&record)?,
+        };
+        let previous = self.last.replace(accepted);
+        self.earlier.extend(previous.filter(|_| self.earlier.len() < REMEMBERED_MAX));
+        Ok(())
+    }
+
+    /// Tries the schema that the record names in each context. Nearly always that is the default one.
+    fn look_up(&mut self, record: &Framed<'_>) -> Result<Accepted, Rejection> {
+        let (catalog, mut rejection) = (self.catalog, None);
+        let mut attempt = |stored| match self.accept(stored, record) {
+            Ok(accepted) => Some(Ok(accepted)),
+            Err(Rejection::Slow) => Some(Err(Rejection::Slow)),
+            Err(new) => {
+                // The mismatch with a schema of the subject explains more than the schemas of other subjects do.
+                if matches!(
+                    (&rejection, &new),
+                    (None, _) | (Some(Rejection::Unknown(_)), Rejection::Invalid(_))
+                ) {
+                    rejection = Some(new);
+                }
+                None
+            }
+        };
+        let outcome = match record.key {
+            SchemaKey::Guid(guid) => catalog.schemas_with_guid(guid).iter().find_map(attempt),
+            SchemaKey::Id(id) => catalog.schema(DEFAULT_CONTEXT, id).and_then(&mut attempt).or_else(|| {
+                let others = catalog.contexts().into_iter().filter(|context| *context != DEFAULT_CONTEXT);
+                others.filter_map(|context| catalog.schema(context, id)).find_map(attempt)
+            }),
+        };
+        let unknown = || Rejection::Unknown(format!("schema id {} is unknown", record.key));
+        outcome.unwrap_or_else(|| Err(rejection.unwrap_or_else(unknown)))
+    }
+
+    fn accept(&mut self, stored: &'a Arc<StoredSchema>, record: &Framed<'_>) -> Result<Accepted, Rejection> {
+        let (Rule { topic, part, strategy, checks_payloads }, key) = (self.rule, record.key);
+        let (mut schema, mut message) = (None, None);
+        let subject = if strategy == Strategy::TopicName {
+            [topic, "-", part.name()].concat()
+        } else {
+            let name = schema.insert(self.parse(stored)?).record_name(record);
+            // An id of another context may be the intended one.
+            let name = name.map_err(|error| {
+                Rejection::Unknown(printable(format!("schema id {key} gives no subject: {error}")))
+            })?;
+            message = (stored.definition.format == Format::Protobuf).then(|| name.to_owned());
+            if strategy == Strategy::RecordName { name.to_owned() } else { [topic, "-", name].concat() }
+        };
+        self.check_registered(stored, key, &subject)?;
+        if !checks_payloads && message.is_none() {
+            return Ok(Accepted { key, content: None });
+        }
+        let schema = schema.map_or_else(|| self.parse(stored), Ok)?;
+        if checks_payloads {
+            if self.effort == Effort::Quick && schema.format() == Format::Json {
+                return Err(Rejection::Slow);
+            }
+            schema.validate(record).map_err(|error| {
+                Rejection::Invalid(printable(format!("its payload does not fit schema id {key}: {error}")))
+            })?;
+        }
+        Ok(Accepted { key, content: Some(ContentRule { schema, message, checks_payloads }) })
+    }
+
+    /// Searches the subject's versions and not the schema's, because a key schema can be in thousands of subjects.
+    fn check_registered(&self, stored: &StoredSchema, key: SchemaKey, name: &str) -> Result<(), Rejection> {
+        let versions = match &*stored.context {
+            DEFAULT_CONTEXT if !name.starts_with(':') => self.catalog.versions(name),
+            context => self.catalog.versions(Subject::in_context(context, name).as_str()),
+        };
+        let mut with_id = versions.iter().rev().filter(|it| it.schema.id == stored.id);
+        let cause = match with_id.next() {
+            Some(latest) if !latest.is_deleted || with_id.any(|it| !it.is_deleted) => return Ok(()),
+            Some(latest) => {
+                format!("schema id {key} is version {} of subject '{name}', which is deleted", latest.number)
+            }
+            None => format!("schema id {key} is not registered under subject '{name}'"),
+        };
+        Err(Rejection::Unknown(printable(cause)))
+    }
+
+    fn parse(&mut self, stored: &'a Arc<StoredSchema>) -> Result<Arc<Schema>, Rejection> {
+        if self.effort == Effort::Quick {
+            return self.catalog.cached(stored).ok_or(Rejection::Slow);
+        }
+        let parsed = match self.unparsable.iter().find(|(known, _)| Arc::ptr_eq(known, stored)) {
+            Some((_, error)) => Err(error.clone()),
+            None => self.catalog.parse(stored).inspect_err(|it| self.unparsable.push((stored, it.clone()))),
+        };
+        let id = stored.id;
+        parsed.map_err(|error| {
+            Rejection::Unknown(printable(format!("schema id {id} cannot be parsed: {error}")))
+        })
+    }
+}
+
+/// Shortens a cause and escapes its control characters, because clients log it.
+fn printable(cause: String) -> String {
+    let mut text = String::new();
+    for char in cause.chars().take(CAUSE_CHARS_MAX) {
+        if char.is_control() { text.extend(char.escape_default()) } else { text.push(char) }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const ORDER: &str = r#"{"type":"record","name":"shop.Order","fields":[{"name":"amount","type":"int"}]}"#;
+    const MESSAGES: &str =
+        "syntax = \"proto3\"; package shop; message A { int32 n = 1; } message B { string s = 1; }";
+
+    /// Returns a catalog with a version for each subject, id, format and text. A negative id is soft-deleted.
+    fn catalog(versions: &[(&str, i32, &str, &str)]) -> Catalog {
+        let mut catalog = Catalog::default();
+        for (version, (subject, id, format, text)) in (1..).zip(versions) {
+            let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1 });
+            let value = json!({ "id": id.abs(), "schemaType": format, "schema": text, "deleted": *id < 0 });
+            catalog.replay(version, key.to_string().as_bytes(), Some(value.to_string().as_bytes())).unwrap();
+        }
+        catalog
+    }
+
+    fn checker(catalog: &Catalog, strategy: Strategy, checks_payloads: bool, effort: Effort) -> Checker<'_> {
+        Checker::new(catalog, Rule { topic: "t", part: Part::Value, strategy, checks_payloads }, effort)
+    }
+
+    fn framed(id: u8, payload: &[u8]) -> Vec<u8> {
+        [&[0, 0, 0, 0, id], payload].concat()
+    }
+
+    fn unknown(cause: &str) -> Result<(), Rejection> {
+        Err(Rejection::Unknown(cause.to_owned()))
+    }
+
+    #[test]
+    fn id_is_accepted_only_while_the_subject_of_the_topic_has_it() {
+        let catalog = catalog(&[
+            ("t-value", 1, "AVRO", "not parsed"),
+            ("t-key", 2, "AVRO", "b"),
+            ("t-value", -3, "AVRO", "c"),
+            ("t-value", 4, "AVRO", "d"),
+            ("t-value", -4, "AVRO", "d"),
+            (":.eu:t-value", 5, "AVRO", "e"),
+            ("other", 5, "AVRO", "f"),
+        ]);
+        let mut checker = checker(&catalog, Strategy::TopicName, false, Effort::Quick);
+        let mut check = |id| checker.check(&framed(id, b"anything"), None);
+        assert_eq!([1, 1, 4, 1, 5, 4].map(&mut check), [const { Ok(()) }; 6]);
+        assert_eq!(check(2), unknown("schema id 2 is not registered under subject 't-value'"));
+        assert_eq!(check(3), unknown("schema id 3 is version 3 of subject 't-value', which is deleted"));
+        assert_eq!(check(9), unknown("schema id 9 is unknown"));
+        for bytes in [&b""[..], b"plain", &[0, 0, 0, 1]] {
+            assert!(
+                matches!(checker.check(bytes, None), Err(Rejection::Invalid(it)) if it.contains("no schema id"))
+            );
+        }
+    }
+
+    #[test]
+    fn id_or_guid_in_a_header_takes_precedence() {
+        let catalog = catalog(&[("t-value", 1, "AVRO", "a")]);
+        let guid = [&[1][..], &catalog.schema(DEFAULT_CONTEXT, 1).unwrap().guid.0].concat();
+        let mut checker = checker(&catalog, Strategy::TopicName, false, Effort::Quick);
+        assert_eq!(checker.check(b"", Some(&guid)), Ok(()));
+        assert_eq!(checker.check(b"", Some(&framed(1, b""))), Ok(()));
+        assert_eq!(checker.check(&framed(1, b""), Some(&framed(2, b""))), unknown("schema id 2 is unknown"));
+        assert!(matches!(checker.check(&framed(1, b""), Some(&guid[..9])), Err(Rejection::Invalid(_))));
+    }
+
+    #[test]
+    fn record_name_strategies_derive_the_subject_of_each_protobuf_message() {
+        let catalog = catalog(&[
+            ("shop.Order", 1, "AVRO", ORDER),
+            ("t-shop.B", 2, "PROTOBUF", MESSAGES),
+            ("shop.Order", 3, "AVRO", "{\n"),
+        ]);
+        let mut by_record = checker(&catalog, Strategy::RecordName, false, Effort::Full);
+        assert_eq!(by_record.check(&framed(1, b""), None), Ok(()));
+        assert!(
+            matches!(by_record.check(&framed(3, b""), None), Err(Rejection::Unknown(it)) if it.contains("parsed"))
+        );
+        let mut by_both = checker(&catalog, Strategy::TopicRecordName, false, Effort::Full);
+        let mut check = |id, path: &[u8]| by_both.check(&framed(id, path), None);
+        assert_eq!(check(2, &[2, 2]), Ok(()));
+        assert_eq!(check(2, &[0]), unknown("schema id 2 is not registered under subject 't-shop.A'"));
+        assert_eq!(check(1, &[]), unknown("schema id 1 is not registered under subject 't-shop.Order'"));
+    }
+
+    #[test]
+    fn every_payload_must_fit_the_schema_of_its_id_in_some_context() {
+        let catalog = catalog(&[("t-value", 1, "AVRO", ORDER), (":.eu:t-value", 1, "AVRO", r#""double""#)]);
+        let mut checker = checker(&catalog, Strategy::TopicName, true, Effort::Full);
+        let mut check = |payload: &[u8]| checker.check(&framed(1, payload), None);
+        assert_eq!([check(&[2]), check(&[0; 8]), check(&[4])], [const { Ok(()) }; 3]);
+        assert!(matches!(check(&[0x80]), Err(Rejection::Invalid(it)) if it.contains("amount")));
+    }
+
+    #[test]
+    fn quick_checker_neither_parses_nor_checks_json() {
+        let catalog =
+            catalog(&[("t-value", 1, "AVRO", ORDER), ("t-value", 2, "JSON", r#"{"type":"integer"}"#)]);
+        let check = |effort| {
+            [1, 2]
+                .map(|id| checker(&catalog, Strategy::TopicName, true, effort).check(&framed(id, b"2"), None))
+        };
+        assert_eq!(check(Effort::Quick), [Err(Rejection::Slow), Err(Rejection::Slow)]);
+        assert_eq!(check(Effort::Full), [Ok(()), Ok(())]);
+        assert_eq!(check(Effort::Quick), [Ok(()), Err(Rejection::Slow)]);
+    }
+
+    #[test]
+    fn cause_is_short_and_has_no_control_characters() {
+        assert_eq!(printable("a\n\u{1b}ü".to_owned()), "a\\n\\u{1b}ü");
+        assert_eq!(printable("ü".repeat(9999)).chars().count(), CAUSE_CHARS_MAX);
+    }
+}
