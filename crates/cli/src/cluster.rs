@@ -1,6 +1,8 @@
-//! `ottla cluster`: prints the cluster id, checks its health, and lists and unregisters brokers.
+//! `ottla cluster`: prints the cluster id, checks its health, and lists, maintains, retires and unregisters brokers.
 
 mod health;
+mod maintenance;
+mod retire;
 mod unregister;
 
 use std::io::{self, Write};
@@ -30,6 +32,16 @@ pub enum Action {
     ///
     /// Each is a file of client configs, NAME.properties, in ~/.config/ottla/clusters.
     List,
+    /// Check whether a node can be stopped; the exit code is 0 only if it can
+    ///
+    /// Every partition must keep a leader and min.insync.replicas, and the quorum a majority that has caught up. A
+    /// topic whose replication factor is too low for that gets only a warning.
+    CanStop(maintenance::Target),
+    /// Move a broker's leaderships away before a restart, and back afterwards
+    #[command(subcommand)]
+    Maintenance(maintenance::Action),
+    /// Move all replicas off brokers, so that they can be stopped for good
+    Retire(retire::Args),
     /// Unregister a broker that has been shut down permanently and has no replicas
     Unregister(unregister::Args),
 }
@@ -51,6 +63,14 @@ pub fn run(args: Args) -> Result<()> {
         }
         Action::Brokers => warn_if_stale(&admin, brokers(&admin, format)).await,
         Action::List => unreachable!("named clusters are listed without a connection"),
+        Action::CanStop(_) | Action::Maintenance(_) | Action::Retire(_)
+            if admin.client().peers() == Peers::Controllers =>
+        {
+            Err(Usage("this command needs brokers, not controllers: use --bootstrap".into()).into())
+        }
+        Action::CanStop(target) => maintenance::can_stop(&admin, &target, format).await,
+        Action::Maintenance(action) => maintenance::run(&admin, &action, format).await,
+        Action::Retire(args) => retire::run(&admin, &args, format).await,
         Action::Unregister(args) => unregister::run(&admin, &args, format).await,
     })
 }

@@ -7,6 +7,7 @@
 mod print;
 
 mod acls;
+mod balancer;
 mod cluster;
 mod completion;
 mod configs;
@@ -51,6 +52,7 @@ mod habits;
 mod help;
 mod http_service;
 mod interrupt;
+mod moves;
 mod node_label;
 mod outcomes;
 mod password;
@@ -130,6 +132,8 @@ enum Command {
     Records(records::Args),
     /// Describe the log directories of brokers
     LogDirs(log_dirs::Args),
+    /// Balance replicas, leaders and disk use over the brokers
+    Balancer(balancer::Args),
     /// Reassign partitions to other brokers
     Reassign(reassign::Args),
     /// Elect preferred or unclean partition leaders
@@ -138,7 +142,7 @@ enum Command {
     Quorum(quorum::Args),
     /// Describe, upgrade and downgrade feature levels
     Features(features::Args),
-    /// Check the health of the cluster, print its id, and list or unregister brokers
+    /// Check the health of the cluster, and list, maintain, retire and unregister brokers
     Cluster(cluster::Args),
     /// List, add and remove ACLs, and check what a principal may do
     Acls(acls::Args),
@@ -196,6 +200,7 @@ fn main() -> ExitCode {
         Command::Offsets(args) => offsets::run(args),
         Command::Records(args) => records::run(args),
         Command::LogDirs(args) => log_dirs::run(args),
+        Command::Balancer(args) => balancer::run(args),
         Command::Reassign(args) => reassign::run(args),
         Command::Elect(args) => elect::run(args),
         Command::Quorum(args) => quorum::run(args),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use ottla_admin::balancer;
 use ottla_admin::quorum::QuorumView;
 use ottla_admin::units::plural;
 use ottla_client::{Admin, Peers};
@@ -40,7 +41,16 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
         args.consent.confirm(&question)?;
     }
     let mut outcomes = Outcomes::of("broker");
-    outcomes.add(&id.to_string(), "unregistered", admin.unregister_broker(id).await);
+    let unregistered = admin.unregister_broker(id).await;
+    if unregistered.is_ok()
+        && admin.client().peers() == Peers::Brokers
+        && let Err(error) = balancer::unlist(admin, id, balancer::TIMEOUT).await
+    {
+        warning!(
+            "cannot check that broker {id} has left balancer.retiring.brokers and balancer.maintenance.brokers: {error}"
+        );
+    }
+    outcomes.add(&id.to_string(), "unregistered", unregistered);
     outcomes.print(format)
 }
 
@@ -61,11 +71,14 @@ async fn require_retired(admin: &Admin, id: NodeId) -> Result<()> {
     };
     let (problem, remedy) = match (is_running, replicas) {
         (false, 0) => return Ok(()),
-        (true, 0) => ("is running".to_owned(), "stop it"),
-        (false, _) => (format!("still has {}", plural(replicas, "replica")), "reassign its partitions"),
+        (true, 0) => ("is running".to_owned(), "stop it".to_owned()),
+        (false, _) => (
+            format!("still has {}", plural(replicas, "replica")),
+            format!("run `ottla cluster retire {id} --wait`"),
+        ),
         (true, _) => (
             format!("is running and has {}", plural(replicas, "replica")),
-            "reassign its partitions and stop it",
+            format!("run `ottla cluster retire {id} --wait` and stop it"),
         ),
     };
     Err(with_hint(anyhow!("broker {id} {problem}"), format!("{remedy} first, or pass --force")))

@@ -1,5 +1,6 @@
 //! The binary `ottla` as its users see it: arguments in, lines and an exit code out.
 
+mod balancer;
 mod clusters;
 mod commands;
 mod configs;
