@@ -48,6 +48,16 @@ pub fn default_value(config: &ConfigEntry) -> Option<&str> {
     config.synonyms.iter().find(|(source, ..)| *source == "DEFAULT_CONFIG")?.2.as_deref()
 }
 
+/// Returns what a config of a topic or a broker means, if Ottla knows it.
+pub fn description(kind: Kind, name: &str) -> Option<&'static str> {
+    let config = match kind {
+        Kind::Topic => ottla_metadata::configs::topic(name),
+        Kind::Broker => ottla_metadata::configs::broker_or_listener(name),
+        _ => None,
+    };
+    config.map(|config| config.doc).filter(|doc| !doc.is_empty())
+}
+
 /// Deletes and sets configs of a resource in one request. Other configs keep their values.
 pub async fn alter(
     admin: &Admin,

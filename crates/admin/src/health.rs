@@ -236,7 +236,12 @@ impl Health {
             (Status::Degraded, &self.under_replicated, "under-replicated"),
         ] {
             let count = partitions.len();
-            let named: Vec<_> = partitions.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+            let is_internal = |of: &&TopicPartition| {
+                self.metadata.topics.get(&of.topic).is_some_and(|it| crate::selection::is_internal(it))
+            };
+            let users_first =
+                partitions.iter().filter(|of| !is_internal(of)).chain(partitions.iter().filter(is_internal));
+            let named: Vec<_> = users_first.take(NAMED_MAX).map(ToString::to_string).collect();
             let more =
                 if count > NAMED_MAX { format!(" and {} more", count - NAMED_MAX) } else { String::new() };
             let subject = if count == 1 { "partition is" } else { "partitions are" };

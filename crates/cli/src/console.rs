@@ -29,6 +29,9 @@ pub struct Args {
     /// A host name under which browsers reach the console, besides localhost and IP addresses; may be repeated
     #[arg(long = "host", value_name = "NAME")]
     hosts: Vec<String>,
+    /// A name for the cluster, which every page shows
+    #[arg(long, value_name = "NAME")]
+    cluster_name: Option<String>,
     /// Show records, but reject all changes [default: without a login, other machines get neither records nor changes]
     #[arg(long, conflicts_with = "read_write")]
     read_only: bool,
@@ -64,6 +67,7 @@ pub fn run(args: &Args) -> Result<()> {
             identity,
             mode,
             is_https,
+            cluster_name: args.cluster_name.clone(),
             hosts,
             ..ConsoleConfig::new(client, listener.address().ip())
         };

@@ -13,6 +13,8 @@ pub struct ConsoleConfig {
     /// The bootstrap servers and the security configs. `default.api.timeout.ms` bounds each call, and is 10 seconds
     /// unless it is set.
     pub client: ClientConfig,
+    /// A name for the cluster, which is shown with its id.
+    pub cluster_name: Option<String>,
     /// The principal as which requests are sent.
     pub identity: Identity,
     /// Whether the console may change the cluster and show records.
@@ -44,7 +46,17 @@ impl ConsoleConfig {
     /// Returns the configuration of a console without TLS and login, in [`Mode::Auto`].
     pub fn new(client: ClientConfig, address: IpAddr) -> Self {
         let (identity, mode, limits) = (Identity::Shared, Mode::Auto, Limits::default());
-        Self { client, identity, mode, address, is_https: false, hosts: Vec::new(), registry: None, limits }
+        Self {
+            client,
+            cluster_name: None,
+            identity,
+            mode,
+            address,
+            is_https: false,
+            hosts: Vec::new(),
+            registry: None,
+            limits,
+        }
     }
 
     /// Returns whether only this machine reaches the console. Further host names indicate a proxy in front of it.

@@ -1,7 +1,11 @@
 //! The handlers of all pages except those about records: one file per section.
 
 pub mod acls;
+pub mod balancer;
+pub mod broker_changes;
 pub mod brokers;
+mod configs;
+pub mod elections;
 pub mod group;
 pub mod group_changes;
 pub mod groups;
@@ -9,7 +13,10 @@ pub mod overview;
 mod propagation;
 pub mod quotas;
 pub mod reassignments;
+pub mod record_deletion;
 pub mod schemas;
+mod selection;
+pub mod spread;
 pub mod topic;
 pub mod topic_changes;
 pub mod topics;

@@ -13,8 +13,8 @@ use crate::failure::Failure;
 use crate::guard::Access::{self, Change, Public, View};
 use crate::guard::{self, Handler};
 use crate::pages::{
-    acls, brokers, group, group_changes, groups, overview, quotas, reassignments, schemas, topic,
-    topic_changes, topics, transactions, users,
+    acls, balancer, broker_changes, brokers, elections, group, group_changes, groups, overview, quotas,
+    reassignments, record_deletion, schemas, spread, topic, topic_changes, topics, transactions, users,
 };
 use crate::records::{browse, produce, tail, transfer};
 use crate::{assets, login};
@@ -29,6 +29,15 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/live", View, |visit| Box::pin(overview::updates(visit))),
     ("/brokers", View, |visit| Box::pin(brokers::list(visit))),
     ("/brokers/{broker}", View, |visit| Box::pin(brokers::page(visit))),
+    ("/brokers/{broker}/configure", Change, |visit| Box::pin(brokers::configure(visit))),
+    ("/brokers/{broker}/can-stop", View, |visit| Box::pin(broker_changes::can_stop(visit))),
+    ("/brokers/{broker}/retire", Change, |visit| Box::pin(broker_changes::retire(visit))),
+    ("/brokers/{broker}/cancel-retirement", Change, |visit| Box::pin(broker_changes::cancel_retirement(visit))),
+    ("/brokers/{broker}/start-maintenance", Change, |visit| Box::pin(broker_changes::start_maintenance(visit))),
+    ("/brokers/{broker}/end-maintenance", Change, |visit| Box::pin(broker_changes::end_maintenance(visit))),
+    ("/brokers/elect", Change, |visit| Box::pin(elections::elect(visit))),
+    ("/balancer", View, |visit| Box::pin(balancer::status(visit))),
+    ("/balancer/plan", View, |visit| Box::pin(balancer::plan(visit))),
     ("/topics", View, |visit| Box::pin(topics::list(visit))),
     ("/new-topic", Change, |visit| Box::pin(topic_changes::create(visit))),
     ("/topics/{topic}", View, |visit| Box::pin(browse::list(visit))),
@@ -42,6 +51,8 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/topics/{topic}/configs", View, |visit| Box::pin(topic::configs(visit))),
     ("/topics/{topic}/configure", Change, |visit| Box::pin(topic_changes::configure(visit))),
     ("/topics/{topic}/grow", Change, |visit| Box::pin(topic_changes::grow(visit))),
+    ("/topics/{topic}/replication", Change, |visit| Box::pin(spread::replication_factor(visit))),
+    ("/topics/{topic}/delete-records", Change, |visit| Box::pin(record_deletion::delete(visit))),
     ("/topics/{topic}/delete", Change, |visit| Box::pin(topic_changes::delete(visit))),
     ("/schemas", View, |visit| Box::pin(schemas::list(visit))),
     ("/schema", View, |visit| Box::pin(schemas::version(visit))),
@@ -67,6 +78,8 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/quotas/delete", Change, |visit| Box::pin(quotas::delete(visit))),
     ("/reassignments", View, |visit| Box::pin(reassignments::list(visit))),
     ("/reassignments/start", Change, |visit| Box::pin(reassignments::start(visit))),
+    ("/reassignments/spread", Change, |visit| Box::pin(spread::topics(visit))),
+    ("/reassignments/unthrottle", Change, |visit| Box::pin(spread::unthrottle(visit))),
     ("/reassignments/cancel", Change, |visit| Box::pin(reassignments::cancel(visit))),
 ];
 

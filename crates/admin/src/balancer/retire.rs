@@ -81,9 +81,7 @@ impl Retirement {
     /// Adds the brokers to `balancer.retiring.brokers`. Fails with [`Error::BalancerConfigsHidden`] if all brokers run
     /// Apache Kafka.
     pub async fn start(&self, admin: &Admin, timeout: Duration) -> Result<()> {
-        Edit { list: RETIRING, operation: Operation::Append, brokers: &self.brokers }
-            .apply(admin, timeout)
-            .await
+        start(admin, &self.brokers, timeout).await
     }
 
     /// Waits until the brokers have no replicas and no throttle. If no broker runs the loop, or the broker's loop
@@ -159,6 +157,11 @@ impl Retirement {
         let unlisted = taken.unlisted.iter().filter(is_retiring).count();
         Progress { replicas: listed.filter(is_retiring).count() + unlisted, unlisted, status }
     }
+}
+
+/// Does what [`Retirement::start`] does, for a caller that has run [`ottla_balancer::check_retirement`] itself.
+pub async fn start(admin: &Admin, brokers: &BTreeSet<NodeId>, timeout: Duration) -> Result<()> {
+    Edit { list: RETIRING, operation: Operation::Append, brokers }.apply(admin, timeout).await
 }
 
 /// Ends the retirement of brokers, and returns those that were retiring. Moves in progress finish, and replicas that

@@ -68,7 +68,8 @@ fn configure(
         );
     }
     let client = ClientConfig::from_pairs(access.configs).map_err(|error| error.to_string())?;
-    Ok(ConsoleConfig { identity, mode, hosts, ..ConsoleConfig::new(client, http.ip()) })
+    let cluster_name = config.console.cluster_name.clone();
+    Ok(ConsoleConfig { identity, mode, hosts, cluster_name, ..ConsoleConfig::new(client, http.ip()) })
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The overview: health, key figures, throughput, brokers and the metadata quorum.
 
+use futures_util::future::join;
 use ottla_admin::health::{Health, Quorum};
 use ottla_admin::health_notes;
 use ottla_admin::quorum::{QuorumView, Role};
@@ -8,7 +9,7 @@ use ottla_admin::selection;
 use ottla_admin::survey::Storage;
 use ottla_admin::units;
 
-use super::brokers;
+use super::brokers::{self, Marks};
 use crate::history::{self, Subject};
 use crate::session::Session;
 use crate::ui::blocks::{Figures, Notes, Notice};
@@ -22,13 +23,14 @@ use crate::{health, live};
 
 pub async fn page(visit: &Visit) -> Outcome {
     let (health, storage) = brokers::survey(visit).await?;
-    let notes = health_notes::collect(visit.admin(), &health, visit.detail_timeout()).await;
+    let notes = health_notes::collect(visit.admin(), &health, visit.detail_timeout());
+    let (notes, marks) = join(notes, Marks::read(visit)).await;
     let page = Page::of(OVERVIEW)
         .with(status(visit.health().await))
         .with(Notes::new(notes))
         .with(figures(&health))
         .with(charts(visit.session()));
-    let page = page.with(broker_table(&health, &storage)).live();
+    let page = page.with(broker_table(&health, &storage, &marks)).live();
     Ok(match &health.quorum {
         Quorum::Active(view) => page.with(quorum(view)),
         Quorum::Unknown(reason) => {
@@ -86,15 +88,9 @@ fn charts(session: &Session) -> Charts {
     }
 }
 
-fn broker_table(health: &Health, storage: &Storage) -> Table {
-    let mut rows = brokers::rows(health, storage);
-    let title = if rows.len() > ROWS_PER_PAGE {
-        format!("The first {ROWS_PER_PAGE} brokers")
-    } else {
-        "Brokers".into()
-    };
-    rows.truncate(ROWS_PER_PAGE);
-    Table::new("brokers", title, brokers::COLUMNS, rows)
+fn broker_table(health: &Health, storage: &Storage, marks: &Marks) -> Table {
+    let rows = brokers::rows(health, storage, marks).into_iter();
+    Table::capped("brokers", "Brokers", brokers::COLUMNS, rows, ROWS_PER_PAGE)
 }
 
 fn quorum(view: &QuorumView) -> Table {

@@ -65,8 +65,10 @@ pub async fn list(visit: &Visit) -> Outcome {
     let columns =
         [Text("Topic"), Id("Partition"), Text("Replicas"), Number("Size"), Number("Copied"), Actions];
     let empty = Empty::new("reassignments", "No reassignments", "No partition is moving between brokers.");
-    let page =
-        Page::of(REASSIGNMENTS).button(Button::Primary, "Reassign a partition", "/reassignments/start");
+    let page = Page::of(REASSIGNMENTS)
+        .button(Button::Change, "Remove throttles", "/reassignments/unthrottle")
+        .button(Button::Change, "Reassign a partition", "/reassignments/start")
+        .button(Button::Primary, "Reassign topics", "/reassignments/spread");
     Ok(page.with(List::new(visit, "reassignment", &columns).table(rows.collect(), empty)).live().into())
 }
 

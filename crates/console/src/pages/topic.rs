@@ -7,7 +7,7 @@ use ottla_admin::selection;
 use ottla_admin::survey::{self, Progress};
 use ottla_admin::tiering::{PartitionTier, Tiers};
 use ottla_admin::units;
-use ottla_client::admin::{ConfigEntry, ConfigResourceType, OffsetSpec, Resource};
+use ottla_client::admin::{ConfigResourceType, OffsetSpec, Resource};
 use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
 
 use super::groups;
@@ -21,7 +21,7 @@ use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::chart::{Chart, Charts, Unit};
 use crate::ui::page::{Button, Page, TOPICS};
 use crate::ui::table::Column::{Actions, Id, Number, Text};
-use crate::ui::table::{List, Table};
+use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
 
@@ -134,7 +134,13 @@ pub async fn partitions(visit: &Visit) -> Outcome {
     };
     let figures = health::with_alarms(figures, &reach, known.partitions.iter());
     let page = topic.page(visit, "/partitions").await.with(figures).with(chart(visit.session(), &topic.name));
-    Ok(page.with(List::new(visit, "partition", &columns).table(rows.collect(), empty)).live().into())
+    let list = List::new(visit, "partition", &columns)
+        .table(rows.collect(), empty)
+        .change(visit, "Elect leaders", Url::new("/brokers/elect").with("topic", &topic.name))
+        .change(visit, "Reassign all", Url::new("/reassignments/spread").with("topic", &topic.name))
+        .change(visit, "Change replication factor", topic.url("/replication"))
+        .change(visit, "Delete records", topic.url("/delete-records"));
+    Ok(page.with(list).live().into())
 }
 
 /// Returns the local start, the remote size and the copy lag. The notice of the cluster's health has a problem's cause.
@@ -146,7 +152,8 @@ fn tier_cells(tier: &PartitionTier) -> [Cell; 3] {
     [Cell::count(tier.local_start), Cell::bytes(tier.remote_bytes), lag]
 }
 
-fn replicas(reach: &Reach, partition: &PartitionMetadata) -> Cell {
+/// Returns the replicas of a partition, coloured by their state.
+pub fn replicas(reach: &Reach, partition: &PartitionMetadata) -> Cell {
     partition.replicas.iter().fold(Cell::default(), |cell, id| match () {
         () if reach.unreachable.contains(id) => cell.and_replica(id, Tone::Bad, "unreachable"),
         () if partition.leader == Some(*id) => cell.and_replica(id, Tone::Info, "leader"),
@@ -184,47 +191,8 @@ pub async fn configs(visit: &Visit) -> Outcome {
     let topic = Topic::find(visit).await?;
     let (page, resource) = (topic.page(visit, "/configs").await, topic.resource());
     Ok(match visit.admin().describe_configs(&resource).await {
-        Ok(configs) => page.with(config_list(visit, &resource, &configs)),
+        Ok(configs) => page.with(super::configs::list(visit, &resource, &configs, topic.url("/configure"))),
         Err(error) => Failure::from(error).on(page),
     }
     .into())
-}
-
-/// Returns a config's value with its readable form.
-pub fn config_value(name: &str, value: Option<&str>) -> Cell {
-    match value {
-        None => Cell::unknown(),
-        Some("") => Cell::muted("empty"),
-        Some(value) => Cell::code(value).note(units::config(name, value)),
-    }
-}
-
-/// Returns the list of a topic's or a broker's configs. Those of a topic can be edited.
-pub fn config_list(visit: &Visit, resource: &Resource, configs: &[ConfigEntry]) -> Table {
-    let is_topic = resource.kind == ConfigResourceType::Topic;
-    let wants_all = visit.params.get("show") != "set";
-    let rows = configs.iter().filter(|config| wants_all || config.source != "DEFAULT_CONFIG").map(|config| {
-        let source = match config.source {
-            "DYNAMIC_TOPIC_CONFIG" => Cell::badge("Topic", Tone::Info),
-            "DYNAMIC_BROKER_CONFIG" => Cell::badge("Broker", Tone::Info),
-            "DYNAMIC_DEFAULT_BROKER_CONFIG" => Cell::badge("Cluster", Tone::Info),
-            "STATIC_BROKER_CONFIG" => Cell::badge("Properties file", Tone::Neutral),
-            _ => Cell::muted("Default"),
-        };
-        let form = Url::topic(&resource.name, "/configure").with("name", &config.name);
-        let mut actions = Cell::default();
-        if config.is_own(resource.kind) {
-            actions = actions.and_action("Reset", &config.name, form.clone().with("reset", "yes"));
-        }
-        let value = if config.sensitive {
-            Cell::muted("hidden")
-        } else {
-            config_value(&config.name, config.value.as_deref())
-        };
-        vec![Cell::text(&config.name), value, source, actions.and_action("Edit", &config.name, form)]
-    });
-    let columns = [Text("Name"), Text("Value"), Text("Source"), Actions];
-    let list = List::new(visit, "config", &columns[..if is_topic { 4 } else { 3 }]);
-    let empty = Empty::new("info", "No configs", "The broker reports no configs.");
-    list.filters(visit, &[("", "All"), ("set", "Not default")]).table(rows.collect(), empty)
 }

@@ -1,17 +1,16 @@
 //! Creating, configuring, growing and deleting a topic. Each change is confirmed before it is made.
 
-use axum::http::StatusCode;
-use ottla_admin::configs::{self, ConfigPlan};
+use ottla_admin::configs;
 use ottla_admin::units;
 use ottla_admin::{quantity, selection, utc};
-use ottla_client::admin::{ConfigEntry, NewTopic};
+use ottla_client::admin::NewTopic;
 
+use super::configs::{check, config_value, with_risks};
 use super::propagation::settle;
-use super::topic::{Topic, config_value};
+use super::topic::Topic;
 use super::topics::Usage;
 use crate::failure::Failure;
-use crate::ui::blocks::Notice;
-use crate::ui::cell::{Cell, Tone};
+use crate::ui::cell::Cell;
 use crate::ui::form::{Field, Form};
 use crate::ui::page::{Page, TOPICS};
 use crate::ui::table::Column::Text;
@@ -73,30 +72,6 @@ pub async fn create(visit: &Visit) -> Outcome {
     form.submit(page(), change).await
 }
 
-/// Fails a review whose change the cluster finds invalid. A person who may not make a change can still review it.
-fn check(validated: Result<(), impl Into<Failure>>) -> Result<(), Failure> {
-    match validated.map_err(Into::into) {
-        Err(failure) if failure.status == StatusCode::FORBIDDEN => Ok(()),
-        validated => validated,
-    }
-}
-
-fn with_risks(page: Page, risks: &[String]) -> Page {
-    match risks.is_empty() {
-        true => page,
-        false => page.with(
-            Notice::new(Tone::Warn, "This change can lose records or make writes fail").lines(risks.to_vec()),
-        ),
-    }
-}
-
-/// Adds the new value of a config to the form that confirms it.
-fn with_plan<'a>(form: Form<'a>, plan: &ConfigPlan) -> Form<'a> {
-    let new = plan.changes.first().and_then(|it| Some(config_value(&it.name, Some(it.new.as_deref()?))));
-    let form = form.fact("New value", new.unwrap_or_else(|| Cell::muted("The default")));
-    if plan.risks.is_empty() { form } else { form.dangerous() }
-}
-
 fn new_topic(params: &Params) -> Result<NewTopic, Failure> {
     let mut configs = Vec::new();
     if params.has("cleanup") {
@@ -127,57 +102,10 @@ fn new_topic(params: &Params) -> Result<NewTopic, Failure> {
     })
 }
 
-/// Sets one config, or with `reset` removes it from the topic.
 pub async fn configure(visit: &Visit) -> Outcome {
-    let (topic, name) = (Topic::find(visit).await?, visit.params.required("name", "The config's name")?);
-    let (resource, back) = (topic.resource(), topic.url("/configs"));
-    let describe = || visit.admin().describe_configs(&resource);
-    let described = describe().await?;
-    let config = described.iter().find(|config| config.name == name);
-    let config = config.ok_or_else(|| Failure::not_found(format!("Topics have no config {name}.")))?;
-    let facts = |form| {
-        Form::fact(form, "Config", Cell::code(name))
-            .fact("Current value", config_value(name, config.value.as_deref()))
-    };
-    let form = |button| facts(Form::new(visit, button, back.clone())).keep(&["name", "reset"]);
-    let own_value = |configs: &[ConfigEntry]| {
-        configs.iter().find(|it| it.name == name && it.is_own(resource.kind))?.value.clone()
-    };
-    if visit.params.has("reset") {
-        let delete = [name.to_owned()];
-        let plan = ConfigPlan::new(visit.admin(), &resource, &[], &delete).await;
-        let change = async {
-            configs::alter(visit.admin(), &resource, &[], &delete).await?;
-            settle(visit, describe, |now| own_value(&now).is_none()).await;
-            Reply::done(back.clone(), format!("Reset {name}."))
-        };
-        let page = with_risks(topic.subpage("Reset a config"), &plan.risks);
-        return with_plan(form("Reset config"), &plan).submit(page, change).await;
-    }
-    let change = async {
-        let value = &*quantity::config_value(name, visit.params.get("value").trim());
-        let set = [(name.to_owned(), value.to_owned())];
-        if !visit.is_confirmed() {
-            check(configs::validate(visit.admin(), &resource, &set, &[]).await)?;
-            let plan = ConfigPlan::new(visit.admin(), &resource, &set, &[]).await;
-            let review = with_plan(facts(Form::review(visit, "Change config", back.clone())), &plan);
-            return review.confirm_on(with_risks(topic.subpage("Change a config"), &plan.risks), None);
-        }
-        configs::alter(visit.admin(), &resource, &set, &[]).await?;
-        // A broker may spell the value differently, so any other value than the old one counts.
-        let old = own_value(&described);
-        if old.as_deref() != Some(value) {
-            settle(visit, describe, |now| own_value(&now) != old).await;
-        }
-        Reply::done(back.clone(), format!("Set {name} to {value}."))
-    };
-    let value = Field::text("value", "New value").value(config.value.as_deref().unwrap_or_default());
-    let help = match name.rsplit('.').next() {
-        Some("ms") => "Milliseconds, or a period such as 12h or 7d.",
-        Some("bytes") => "Bytes, or a size such as 50MB or 1GiB.",
-        _ => "",
-    };
-    form("Review").field(value.help(help)).submit(topic.subpage("Change a config"), change).await
+    let topic = Topic::find(visit).await?;
+    super::configs::configure(visit, topic.resource(), topic.url("/configs"), |title| topic.subpage(title))
+        .await
 }
 
 pub async fn grow(visit: &Visit) -> Outcome {

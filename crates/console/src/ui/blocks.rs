@@ -24,6 +24,19 @@ impl Notice {
         Self { lines: lines.into_iter().collect(), ..self }
     }
 
+    /// Sets the lines from messages that were written for a terminal, in lower case and without a full stop.
+    pub fn sentences(self, messages: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.lines(messages.into_iter().map(|message| {
+            let mut sentence = message.as_ref().trim_end_matches('.').replace('`', "") + ".";
+            // A config's name keeps its case.
+            let is_word = sentence.split(' ').next().is_some_and(|word| !word.contains('.'));
+            if let Some(first) = sentence.get_mut(..1).filter(|_| is_word) {
+                first.make_ascii_uppercase();
+            }
+            sentence
+        }))
+    }
+
     pub fn link(mut self, label: &'static str, href: impl Into<String>) -> Self {
         self.links.push((label, href.into()));
         self

@@ -32,12 +32,13 @@ pub const SCHEMAS: Section = section("", "Schemas", "/schemas", "schemas");
 pub const GROUPS: Section = section("", "Groups", "/groups", "groups");
 pub const TRANSACTIONS: Section = section("", "Transactions", "/transactions", "transactions");
 pub const BROKERS: Section = section("Cluster", "Brokers", "/brokers", "brokers");
+pub const BALANCER: Section = section("", "Balancer", "/balancer", "balancer");
 pub const REASSIGNMENTS: Section = section("", "Reassignments", "/reassignments", "reassignments");
 pub const ACLS: Section = section("Security", "ACLs", "/acls", "lock");
 pub const USERS: Section = section("", "Users", "/users", "user");
 pub const QUOTAS: Section = section("", "Quotas", "/quotas", "quotas");
-const SECTIONS: [Section; 10] =
-    [OVERVIEW, TOPICS, SCHEMAS, GROUPS, TRANSACTIONS, BROKERS, REASSIGNMENTS, ACLS, USERS, QUOTAS];
+const SECTIONS: [Section; 11] =
+    [OVERVIEW, TOPICS, SCHEMAS, GROUPS, TRANSACTIONS, BROKERS, BALANCER, REASSIGNMENTS, ACLS, USERS, QUOTAS];
 
 impl Section {
     /// Returns the section to which a path belongs.

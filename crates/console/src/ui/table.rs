@@ -79,6 +79,8 @@ pub struct Table {
     rows: Vec<Vec<Cell>>,
     search: Option<Search>,
     filters: Vec<Filter>,
+    /// Links to forms that concern all rows.
+    changes: Vec<(&'static str, String)>,
     pager: Option<Pager>,
     /// Shown instead of an empty table.
     empty: Option<Empty>,
@@ -97,18 +99,40 @@ impl Table {
             rows,
             search: None,
             filters: Vec::new(),
+            changes: Vec::new(),
             pager: None,
             empty: None,
         }
+    }
+
+    /// Returns a table of at most `rows_max` rows, which says so if there are more.
+    pub fn capped(
+        id: &'static str,
+        title: &str,
+        columns: &[Column],
+        rows: impl ExactSizeIterator<Item = Vec<Cell>>,
+        rows_max: usize,
+    ) -> Self {
+        let title = match rows.len() {
+            all if all > rows_max => format!("{title}: the first {rows_max} of {}", units::count(all as i64)),
+            _ => title.to_owned(),
+        };
+        Self::new(id, title, columns, rows.take(rows_max).collect())
+    }
+
+    /// Adds a link to a form above the rows, unless the console is read-only.
+    pub fn change(mut self, visit: &Visit, label: &'static str, href: impl Into<String>) -> Self {
+        self.changes.extend((!visit.is_read_only()).then(|| (label, href.into())));
+        self
     }
 
     pub fn title(self, title: &str) -> Self {
         Self { title: title.to_owned(), ..self }
     }
 
-    /// Pairs each cell of a row with the class of its column.
-    fn cells<'a>(&'a self, row: &'a [Cell]) -> impl Iterator<Item = (&'static str, &'a Cell)> {
-        self.headers.iter().map(|header| header.class).zip(row)
+    /// Pairs each cell of a row with the header of its column, whose label a narrow window shows in the cell.
+    fn cells<'a>(&'a self, row: &'a [Cell]) -> impl Iterator<Item = (&'a Header, &'a Cell)> {
+        self.headers.iter().zip(row)
     }
 }
 
@@ -223,6 +247,7 @@ impl List {
             rows,
             search: Some(Search { path: self.url.path().to_owned(), text: self.text, noun: self.noun, kept }),
             filters: self.filters,
+            changes: Vec::new(),
             empty,
         }
     }

@@ -26,7 +26,12 @@ impl Url {
     }
 
     pub fn broker(id: impl std::fmt::Display) -> Self {
-        Self::new(&format!("/brokers/{id}"))
+        Self::of_broker(id, "")
+    }
+
+    /// Returns a page of a broker, like [`Self::topic`].
+    pub fn of_broker(id: impl std::fmt::Display, page: &str) -> Self {
+        Self::new(&format!("/brokers/{id}{page}"))
     }
 
     /// Sets a parameter. An empty value removes it.

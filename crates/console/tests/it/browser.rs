@@ -1,7 +1,7 @@
 //! A stand-in for a browser: it keeps cookies, submits the forms that it receives, and reads text out of pages.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::body::{Body, BodyDataStream};
@@ -118,6 +118,18 @@ impl Browser {
     pub async fn get(&mut self, url: &str) -> Page {
         let page = self.send("GET", url, &[], &[]).await;
         self.follow(page).await
+    }
+
+    /// Reloads a page until it has this text, which a change that the brokers apply later brings about.
+    pub async fn until(&mut self, url: &str, expected: &str) -> Page {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let page = self.get(url).await;
+            if page.text().contains(expected) {
+                return page;
+            }
+            assert!(Instant::now() < deadline, "{url} lacks {expected}: {}", page.text());
+        }
     }
 
     /// Submits the last form of a page that posts, with its hidden fields and `fields`.

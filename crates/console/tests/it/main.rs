@@ -1,9 +1,11 @@
 //! The console over HTTP, against brokers inside the test.
 
+mod balancer;
 mod browser;
 mod cluster;
 mod groups;
 mod limits;
+mod operations;
 mod records;
 mod schemas;
 mod security;

@@ -11,7 +11,7 @@ use ottla_testing::{ApiKey, ErrorCode, Fault, TestBroker};
 use crate::browser::{Browser, Page, World};
 
 /// Every path that changes the cluster.
-const CHANGES: [&str; 18] = [
+const CHANGES: [&str; 28] = [
     "/new-topic",
     "/topics/t/copy",
     "/topics/t/produce",
@@ -30,6 +30,16 @@ const CHANGES: [&str; 18] = [
     "/quotas/delete",
     "/reassignments/start",
     "/reassignments/cancel",
+    "/reassignments/spread",
+    "/reassignments/unthrottle",
+    "/topics/t/replication",
+    "/topics/t/delete-records",
+    "/brokers/elect",
+    "/brokers/1/configure",
+    "/brokers/1/retire",
+    "/brokers/1/cancel-retirement",
+    "/brokers/1/start-maintenance",
+    "/brokers/1/end-maintenance",
 ];
 
 async fn secured(configure: impl FnOnce(&mut ConsoleConfig)) -> (World, Browser) {
@@ -118,7 +128,17 @@ async fn read_only_console_rejects_every_change_and_offers_none() {
                 .await
                 .shows(403, "read-only");
         }
-        for path in ["/topics", "/topics/t", "/topics/t/partitions", "/topics/t/configs", "/quotas"] {
+        for path in [
+            "/topics",
+            "/topics/t",
+            "/topics/t/partitions",
+            "/topics/t/configs",
+            "/quotas",
+            "/brokers",
+            "/brokers/1",
+            "/balancer",
+            "/reassignments",
+        ] {
             let page = browser.get(path).await;
             assert!(page.status == 200 && !CHANGES.iter().any(|change| page.html.contains(change)), "{path}");
         }

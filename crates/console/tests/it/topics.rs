@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla_client::Record;
-use ottla_client::admin::NewTopic;
+use ottla_client::admin::{ConfigResourceType, NewTopic};
 use ottla_model::{Offset, TopicPartition};
 use ottla_testing::TestBroker;
 
@@ -27,7 +27,8 @@ async fn topic_is_created_changed_and_deleted_only_after_confirmation() {
     browser.fill(&edit, &[("value", "soon")]).await.shows(400, "INVALID_CONFIG");
     browser.confirm(&edit, &[("value", "1h")]).await.shows(200, "Set segment.ms to 3600000.");
     let page = browser.get(configs).await;
-    assert_eq!(page.rows(), ["segment.ms 3600000 1 h Topic Reset Edit"]);
+    let about = ottla_admin::configs::description(ConfigResourceType::Topic, "segment.ms").unwrap();
+    assert_eq!(page.rows(), [format!("segment.ms 3600000 1 h Topic {about} Reset Edit")]);
     browser.fill(&page.link("Reset").unwrap(), &[]).await.shows(200, "segment.ms 604800000 7 d Default");
 
     browser.fill("/topics/orders/grow", &[("count", "2")]).await.shows(400, "has 2 partitions already");

@@ -34,6 +34,8 @@ pub struct NodeConsoleConfig {
     pub hosts: Vec<String>,
     /// The broker listener to which the console connects. `None` lets the console choose.
     pub listener: Option<String>,
+    /// The name under which the console shows the cluster.
+    pub cluster_name: Option<String>,
 }
 
 /// The `schema.registry.*` and `rest.proxy.*` configs. The binary applies them when it starts those services.

@@ -356,6 +356,7 @@ impl ServerConfig {
                 mode: values.text("http.console.mode").unwrap_or_default(),
                 hosts: values.list("http.console.hosts"),
                 listener: values.text("http.console.listener"),
+                cluster_name: values.text("http.console.cluster.name"),
             },
             rack: values.text("broker.rack"),
             log_dirs,

@@ -17,8 +17,13 @@ use serde_json::{Value, json};
 
 use crate::Named;
 
-pub const TESTS: &[Named] =
-    &[("flows", flows), ("flows_apache", flows_apache), ("login", login), ("schemas", schemas)];
+pub const TESTS: &[Named] = &[
+    ("flows", flows),
+    ("flows_apache", flows_apache),
+    ("login", login),
+    ("schemas", schemas),
+    ("phone", phone),
+];
 
 const MARKUP: &str = "<script>document.title='run'</script><img src=x onerror=alert(1)>";
 
@@ -74,6 +79,7 @@ fn walk(node: &Node, url: &str) -> Result<()> {
     groups(&browser, &config)?;
     transactions(&browser, &config)?;
     cluster(&browser, node)?;
+    operations(&browser, url)?;
     change_topics(&browser, url)?;
     let errors = browser.errors()?;
     ensure!(errors.is_empty(), "{errors:?}");
@@ -203,6 +209,86 @@ fn cluster(browser: &Browser, node: &Node) -> Result<()> {
     browser.fill("replicas", &format!("{}{ENTER}", node.id()))?;
     browser.click("Start reassignment")?;
     browser.shows("Started to reassign orders-0.")
+}
+
+fn operations(browser: &Browser, url: &str) -> Result<()> {
+    browser.click("Balancer")?;
+    browser.shows("The balancer is off")?;
+    browser.screenshot("balancer")?;
+    browser.click("Plan")?;
+    browser.shows("Brokers before and after")?;
+    browser.click("Status")?;
+    browser.click("Start maintenance")?;
+    browser.shows("cannot be stopped safely now")?;
+
+    browser.open(&format!("{url}/topics/copies/partitions"))?;
+    for label in ["Delete records", "All records", "Review"] {
+        browser.click(label)?;
+    }
+    browser.shows("Records to delete 3")?;
+    browser.click("Delete records")?;
+    browser.shows("Deleted records of 1 partition.")
+}
+
+/// A node with a name, in a window of a phone's width.
+fn phone() -> Result<()> {
+    let [http] = free_ports()?;
+    let configs = format!("http.listener={http}\nhttp.console.cluster.name=Staging");
+    let node = Node::start(Implementation::Ottla, &configs)?;
+    node.explained(mounted(&node).and_then(|()| narrow_pages(&node, &format!("http://{http}"))))
+}
+
+fn narrow_pages(node: &Node, url: &str) -> Result<()> {
+    let (browser, config) = (Browser::start()?, ClientConfig::new(&node.bootstrap()));
+    browser.resize(390)?;
+    browser.open(url)?;
+    browser.shows("Staging")?;
+    create_topics(&browser)?;
+    Producer::new(&config)?.send(Record::to("orders").key("k").value(MARKUP))?.wait()?;
+    let mut consumer =
+        Consumer::new(&config.with("group.id", "billing")?.with("auto.offset.reset", "earliest")?)?;
+    consumer.subscribe(["orders"])?;
+    eventually(|| {
+        (!consumer.poll(std::time::Duration::from_secs(1))?.is_empty()).then_some(()).context("no records")
+    })?;
+    consumer.close()?;
+
+    let is_seen = "((it) => { const box = it.getBoundingClientRect(); \
+                   return box.width > 0 && box.left >= 0 && box.right <= 390; })";
+    let broker = format!("/brokers/{}", node.id());
+    for (path, figure) in [
+        ("/groups", "Lag"),
+        ("/topics", "Size"),
+        ("/", "Disk used"),
+        ("/topics/orders/partitions", "Records"),
+        ("/topics/orders/configs", "Value"),
+        (&broker, "Free"),
+        ("/balancer", "Disk used"),
+        ("/balancer/plan", "Data"),
+    ] {
+        browser.open(&format!("{url}{path}"))?;
+        let checks = [
+            format!("{is_seen}(document.querySelector('td[data-label=\"{figure}\"]'))"),
+            format!("[...document.querySelectorAll('.sidebar nav a, td:not(:empty)')].every({is_seen})"),
+            "document.documentElement.scrollWidth <= 390".to_owned(),
+        ];
+        checks.iter().try_for_each(|check| browser.until(check)).with_context(|| format!("check {path}"))?;
+    }
+    browser.click("Groups")?;
+    // A word that is broken has two boxes.
+    browser.until(
+        "((range) => (range.selectNodeContents(document.querySelector('td[data-label=Type]').firstChild), \
+         range.getClientRects().length === 1))(new Range())",
+    )?;
+    browser.screenshot("phone-groups")?;
+    browser.open(&format!("{url}/topics/orders"))?;
+    browser.until(
+        "((it) => it.offsetWidth > 250 && it.scrollHeight <= it.clientHeight)\
+         (document.querySelector('summary > :nth-child(5)'))",
+    )?;
+    let errors = browser.errors()?;
+    ensure!(errors.is_empty(), "{errors:?}");
+    Ok(())
 }
 
 fn change_topics(browser: &Browser, url: &str) -> Result<()> {

@@ -40,6 +40,7 @@ config_table! {
     String "balancer.stalled.reason" = none, Any, ClusterWide internal, Honoured, "Why the balancer's moves make no progress. The balancer sets and deletes it, for `ottla balancer status`.";
     Long "balancer.throttle.bytes.per.second" = "52428800", AtLeast(1), ClusterWide, Honoured, "The rate at which a broker sends, and at which it receives, the replicas that the balancer moves.";
     Int "balancer.tolerance.percent" = "10", Between(1, 100), ClusterWide, Honoured, "A broker's distance from the mean at which the balancer starts to even out. It stops at half of that.";
+    String "http.console.cluster.name" = none, Any, ReadOnly internal, Honoured, "The name of the cluster in the console's navigation and page titles. Default: only the cluster id is shown.";
     List "http.console.hosts" = "", List, ReadOnly internal, Honoured, "The host names under which browsers reach the console, besides `localhost`, IP addresses and the advertised hosts.";
     String "http.console.listener" = none, Any, ReadOnly internal, Honoured, "The broker listener to which the console connects. Default: one with SASL, else one with TLS, else the inter-broker listener.";
     String "http.console.mode" = "auto", OneOf(&["auto", "read-write", "read-only", "off"]), ReadOnly internal, Honoured, "Whether the console may change the cluster and show records. `auto`: both only if people log in, or if it listens on loopback without a proxy and `http.console.hosts` is empty. `read-only` shows records.";
