@@ -225,9 +225,10 @@ fn operations(browser: &Browser, url: &str) -> Result<()> {
     for label in ["Delete records", "All records", "Review"] {
         browser.click(label)?;
     }
-    browser.shows("Records to delete 3")?;
+    browser.shows("Topic copies Records to delete")?;
     browser.click("Delete records")?;
-    browser.shows("Deleted records of 1 partition.")
+    browser.shows("Deleted records of 1 partition.")?;
+    browser.shows("Records 0 Size")
 }
 
 /// A node with a name, in a window of a phone's width.
