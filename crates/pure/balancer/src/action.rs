@@ -63,8 +63,8 @@ pub enum Action {
     },
     /// Puts a replica into a log directory (AlterReplicaLogDirs, sent to that broker).
     ///
-    /// If the broker has no replica yet, it responds with `REPLICA_NOT_AVAILABLE` and remembers the directory for the
-    /// reassignment that follows. That is no failure.
+    /// If the broker has no replica yet, it responds with `REPLICA_NOT_AVAILABLE` and may remember the directory for
+    /// the reassignment that follows. That is no failure.
     MoveToDir {
         /// The broker.
         broker: NodeId,
@@ -88,6 +88,11 @@ impl Action {
             },
             None => Self::Reassign(planned.clone()),
         }
+    }
+
+    /// Returns the request that chooses the directory of a move's new replica.
+    pub(crate) fn placing(planned: &Move, (broker, path): &(NodeId, String)) -> Self {
+        Self::MoveToDir { broker: *broker, partition: planned.partition.clone(), path: path.clone() }
     }
 
     /// Returns whether this action must be skipped after an earlier action of its round failed or was skipped.

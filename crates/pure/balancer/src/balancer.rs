@@ -96,6 +96,9 @@ impl Balancer {
         let own: BTreeSet<PartitionId> =
             started.map(|(id, _)| id).chain(self.adopted.keys()).copied().collect();
         let cancels: Vec<Action> = own.iter().filter_map(|id| cancel(config, snapshot, *id)).collect();
+        let launcher = Launcher::new(config, snapshot, &history, &own, std::iter::empty());
+        let redirections: Vec<Action> =
+            self.memory.started.values().flat_map(|it| launcher.redirect(&it.planned)).collect();
         let (starts, blocked) = self.choose_moves(now, config, snapshot, &own, &mut history, launch);
 
         let changes = self.throttles.reconcile(now, snapshot, &self.demand(config, &starts));
@@ -128,12 +131,9 @@ impl Balancer {
 
         let mut actions = changes.before;
         actions.extend(cancels);
-        let hints = starts.iter().flat_map(|it| it.target_dirs.iter().map(move |dir| (it, dir)));
-        actions.extend(hints.map(|(it, (broker, path))| Action::MoveToDir {
-            broker: *broker,
-            partition: it.partition.clone(),
-            path: path.clone(),
-        }));
+        actions.extend(redirections);
+        actions
+            .extend(starts.iter().flat_map(|it| it.target_dirs.iter().map(|dir| Action::placing(it, dir))));
         actions.extend(starts.iter().map(Action::starting));
         actions.extend((!elections.is_empty()).then_some(Action::ElectPreferred(elections)));
         actions.extend(changes.after);

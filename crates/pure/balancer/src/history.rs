@@ -30,6 +30,8 @@ pub struct History {
 pub(crate) struct Pursuit {
     /// Each with its topic, or with the zero id.
     pub started: BTreeSet<(Cause, Uuid)>,
+    /// The goals that were violated at the start, whether or not they have needed a step of their own.
+    pub violated: BTreeSet<Cause>,
     /// The brokers that were new and are still being filled.
     pub filling: BTreeSet<NodeId>,
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_model::NodeId;
 
+use crate::action::Action;
 use crate::config::BalancerConfig;
 use crate::history::History;
 use crate::plan::{EVACUATION_DISK_PERCENT_MAX, Goal, Move};
@@ -88,6 +89,20 @@ impl<'a> Launcher<'a> {
         }
         self.reserve(planned);
         Ok(())
+    }
+
+    /// Returns the requests that move the new replicas of a reassignment in progress to their planned directories, if
+    /// the broker chose others that have no room.
+    pub fn redirect(&self, planned: &Move) -> Vec<Action> {
+        let Some(partition) = self.snapshot.partition(planned.id()) else { return Vec::new() };
+        let is_misplaced = |(broker, path): &&(NodeId, String)| {
+            let log = partition.log_on(*broker).filter(|_| partition.logs.iter().all(|log| !log.is_future));
+            log.filter(|log| self.dirs(*broker).get(log.dir).is_some_and(|dir| dir.path != *path))
+                .is_some_and(|log| {
+                    self.use_with(*broker, log.dir, 0) * 100.0 > self.config.disk_max_percent.into()
+                })
+        };
+        planned.target_dirs.iter().filter(is_misplaced).map(|dir| Action::placing(planned, dir)).collect()
     }
 
     fn check_partition(&self, planned: &Move) -> Result<&'a Partition, String> {

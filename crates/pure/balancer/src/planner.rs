@@ -48,6 +48,9 @@ pub(crate) fn plan_and_pursuit(
     let is_complete = config.mode != Mode::Off && suspended.is_none();
     let mut filling = history.pursuit.filling.clone();
     let mut evens_out = is_complete && choose_targets(&mut model, &mut filling);
+    if evens_out {
+        gauge::note_violations(&mut model);
+    }
     let mut unplaced = Vec::new();
     for _ in 0..PASSES_MAX {
         let steps = model.steps;
@@ -81,7 +84,7 @@ pub(crate) fn plan_and_pursuit(
     let pursuit = match &suspended {
         Some(_) => history.pursuit.clone(),
         None if model.started.is_empty() => Pursuit::default(),
-        None => Pursuit { started: model.started.clone(), filling },
+        None => Pursuit { started: model.started.clone(), violated: model.violated.clone(), filling },
     };
     (Plan { suspended, obstacles, ..report::plan(&model, before) }, pursuit)
 }

@@ -69,6 +69,8 @@ pub struct Changes {
 #[derive(Debug)]
 struct Claim {
     entries: Entries,
+    /// The partition's entries from before its move, which are another tool's.
+    kept: Entries,
     /// When the first removal was requested.
     released: Option<Millis>,
     /// Whether a snapshot has shown that they are removed.
@@ -148,7 +150,10 @@ impl Throttles {
             if demand.adopted.contains(&id) {
                 adopted_brokers.extend(&partition.replicas);
             } else if is_throttled_move(topic, id.1, partition) {
-                in_use.extend(&partition.replicas);
+                let limits_it = |id: &&NodeId| {
+                    self.marks_of(snapshot, **id).is_some_and(|it| it.iter().any(|it| *it != Rate::LogDir))
+                };
+                in_use.extend(partition.replicas.iter().filter(limits_it));
             }
         }
         self.proven.extend(&adopted_brokers);
@@ -202,8 +207,13 @@ impl Throttles {
                 let (sources, targets) = (is_marked(0), is_marked(1));
                 let has_marks = !targets.contains(&false) && (sources.contains(&true) || !targets.is_empty());
                 if !has_shape || !has_marks || self.foreign_entries.get(&id) == Some(&all) {
-                    if !sources.is_empty() || !targets.is_empty() || !has_shape {
+                    let is_unknown =
+                        |id: &NodeId| snapshot.brokers.get(id).is_some_and(|it| it.rates.is_none());
+                    if !has_shape || !entries.iter().flatten().any(is_unknown) {
                         self.foreign_entries.insert(id, all);
+                    } else if demand.starting.0.contains(&id) && !self.foreign_entries.contains_key(&id) {
+                        // Their marks may be on a broker that is down, and they must not mix with the new ones.
+                        due.insert(id, entries);
                     }
                     continue;
                 }
@@ -273,6 +283,17 @@ impl Throttles {
         });
         let mut topics: BTreeSet<Uuid> = removals.keys().chain(&demand.starting.0).map(|id| id.0).collect();
         let mut is_removing = !removals.is_empty();
+        for (id, entries) in &removals {
+            self.claims.insert(
+                *id,
+                Claim {
+                    entries: entries.clone(),
+                    kept: Entries::default(),
+                    released: Some(now),
+                    is_gone: false,
+                },
+            );
+        }
         for (id, claim) in &mut self.claims {
             let Some(lists) = lists_of(snapshot, id.0) else { continue };
             let is_moving = snapshot.partition(*id).is_some_and(Partition::is_reassigning);
@@ -296,14 +317,22 @@ impl Throttles {
                 true => BTreeSet::new(),
                 false => &wanted[side] - &visible[side],
             });
-            if missing.iter().any(|side| !side.is_empty()) {
-                topics.insert(id.0);
-            }
             if demand.starting.0.contains(id) {
-                // What the lists keep without this move is another tool's. What this request removes stays claimed.
-                let mut entries = removals.get(id).cloned().unwrap_or_default();
-                (0..2).for_each(|side| entries[side].extend(&missing[side]));
-                self.claims.insert(*id, Claim { entries, released: None, is_gone: false });
+                // What this request removes stays claimed, because the request may fail.
+                let entries = removals.get(id).cloned().unwrap_or_default();
+                let kept = [0, 1].map(|side| &visible[side] - &entries[side]);
+                self.claims.insert(*id, Claim { entries, kept, released: None, is_gone: false });
+            }
+            let Some(claim) = self.claims.get_mut(id) else { continue };
+            // The entries of two moves must not mix, or the next instance could not tell them from an operator's.
+            let removal = removals.entry(*id).or_default();
+            for side in 0..2 {
+                let ours = &visible[side] - &claim.kept[side];
+                claim.entries[side].extend(ours.union(&missing[side]));
+                removal[side].extend(ours.difference(&wanted[side]));
+                if !missing[side].is_empty() || !ours.is_subset(&wanted[side]) {
+                    topics.insert(id.0);
+                }
             }
         }
         actions.extend(topics.into_iter().filter_map(|id| list_action(snapshot, id, &removals, &demand.own)));
@@ -358,7 +387,8 @@ impl Throttles {
             }
         }
         self.unused_rates = unused;
-        !self.unused_rates.is_empty()
+        // This includes the brokers that did not describe their configs in this round.
+        !self.unused_rates.is_empty() || self.brokers.keys().any(|id| !in_use.contains(id))
     }
 }
 
@@ -376,7 +406,7 @@ fn listed_brokers(snapshot: &Snapshot) -> BTreeSet<NodeId> {
         for list in topic.throttled.iter().flat_map(sides) {
             brokers.extend(list.entries.iter().map(|entry| entry.1));
             if list.is_wildcard {
-                brokers.extend(topic.partitions.values().flat_map(|partition| &partition.replicas));
+                brokers.extend(snapshot.brokers.keys());
             }
         }
     }

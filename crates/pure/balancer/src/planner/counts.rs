@@ -18,9 +18,15 @@ pub fn even_out(model: &mut Model<'_>) {
         return;
     }
     let (reach, gauges) = (Reach::of_replicas(model), LATER.map(|(metric, _)| Gauge::new(model, metric)));
-    let later = |model: &Model<'_>, node: usize| {
-        let surplus = |gauge: &Gauge, metric: Metric| metric.of(model, node) - gauge.share(node);
-        (surplus(&total, Metric::Replicas), surplus(&gauges[0], Metric::Disk))
+    let overall = mean_weights(model, 0..model.parts.len());
+    // Among brokers with equal counts, disk use decides for large partitions and the total count for small ones.
+    let later = |bytes: f64| {
+        let (total, disk) = (&total, &gauges[0]);
+        move |model: &Model<'_>, node: usize| {
+            let surplus = |gauge: &Gauge, metric: Metric| metric.of(model, node) - gauge.share(node);
+            surplus(total, Metric::Replicas)
+                + surplus(disk, Metric::Disk) * bytes / overall[0].max(1.0).powi(2)
+        }
     };
     if !due.is_empty() {
         let (mut shelves, mut course) = (Shelves::by_topic(model), Course::new(model, &gauges));
@@ -33,7 +39,7 @@ pub fn even_out(model: &mut Model<'_>) {
         due.sort_by(|a, b| means[*b][0].total_cmp(&means[*a][0]));
         for topic in due {
             let (metric, mean) = (Metric::Topic(topic), means[topic]);
-            topics.of(topic).sweep(model, metric, reach, later, |model, from, to| {
+            topics.of(topic).sweep(model, metric, reach, later(mean[0]), |model, from, to| {
                 let best =
                     course.best(model, shelves.of_topic(model, topic, from), (from, to), mean, |_| true);
                 best.map(|best| course.take(model, &mut shelves, metric, from, best, mean)).is_some()
@@ -43,9 +49,9 @@ pub fn even_out(model: &mut Model<'_>) {
     if total.is_due(model, Metric::Replicas) {
         let (mut shelves, mut course) =
             (Shelves::by_weight(model, Metric::Disk), Course::new(model, &gauges));
-        let mean = mean_weights(model, 0..model.parts.len());
+        let mean = overall;
         course.expect(model, &total, Metric::Replicas, mean);
-        total.sweep(model, Metric::Replicas, reach, later, |model, from, to| {
+        total.sweep(model, Metric::Replicas, reach, later(mean[0]), |model, from, to| {
             let keeps_topic = |part| topics.allow(model, part, (from, to));
             let best = course.best(model, shelves.on(from), (from, to), mean, keeps_topic);
             best.map(|best| course.take(model, &mut shelves, Metric::Replicas, from, best, mean)).is_some()

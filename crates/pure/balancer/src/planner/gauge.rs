@@ -155,7 +155,9 @@ impl Gauge {
     /// Returns whether the goal has work: it starts at the tolerance, and continues to half of it.
     pub fn is_due(&self, model: &Model<'_>, metric: Metric) -> bool {
         model.receivers().any(|node| self.inner[node].excess(metric.of(model, node)) > 0.0)
-            && (self.violators(model, metric).next().is_some() || metric.has_started(model))
+            && (self.violators(model, metric).next().is_some()
+                || metric.has_started(model)
+                || model.violated.contains(&metric.cause()))
     }
 
     /// Pairs the broker that is furthest out of its bounds with the one that is furthest on the other side, and lets
@@ -166,7 +168,7 @@ impl Gauge {
         model: &mut Model<'_>,
         metric: Metric,
         reach: Reach,
-        later: impl Fn(&Model<'_>, usize) -> (f64, f64),
+        later: impl Fn(&Model<'_>, usize) -> f64,
         mut step: impl FnMut(&mut Model<'_>, usize, usize) -> bool,
     ) -> bool {
         let (members, steps): (Vec<usize>, _) = (model.receivers().collect(), model.steps);
@@ -175,10 +177,7 @@ impl Gauge {
         loop {
             let load = |node: usize| metric.of(model, node);
             let side = |node: usize| if load(node) > self.shares[node] { 1.0 } else { -1.0 };
-            let later = |node: usize, sign: f64| {
-                let (first, second) = later(model, node);
-                (first * sign, second * sign)
-            };
+            let later = |node: usize, sign: f64| later(model, node) * sign;
             let open = members.iter().copied().filter(|node| failures[*node] < reach.partners_max);
             let excesses = open.map(|node| (node, self.inner[node].excess(load(node))));
             let Some(worst) = highest(excesses.filter(|it| it.1 > 0.0), |node| later(node, side(node)))
@@ -239,6 +238,16 @@ impl Reach {
     }
 }
 
+/// Records the goals that are violated before the first step. They continue to half of the tolerance even if the steps
+/// of earlier goals bring them just within it.
+pub fn note_violations(model: &mut Model<'_>) {
+    for metric in [Metric::Leaders, Metric::LeaderBytesIn, Metric::Replicas, Metric::Disk, Metric::BytesIn] {
+        if Gauge::new(model, metric).violators(model, metric).next().is_some() {
+            model.violated.insert(metric.cause());
+        }
+    }
+}
+
 /// The gauges of all topics. Topics of the same shape share one.
 #[derive(Debug)]
 pub struct TopicGauges {
@@ -271,7 +280,7 @@ impl TopicGauges {
 }
 
 /// Returns the first broker with the highest value and, among those, the highest `tie`.
-fn highest(values: impl Iterator<Item = (usize, f64)>, tie: impl Fn(usize) -> (f64, f64)) -> Option<usize> {
+fn highest(values: impl Iterator<Item = (usize, f64)>, tie: impl Fn(usize) -> f64) -> Option<usize> {
     let is_higher = |a: (usize, f64), b: (usize, f64)| a.1 > b.1 || (a.1 == b.1 && tie(a.0) > tie(b.0));
     values.reduce(|best, next| if is_higher(next, best) { next } else { best }).map(|best| best.0)
 }
@@ -289,25 +298,29 @@ fn shape(model: &Model<'_>, metric: Metric) -> Shape {
 }
 
 /// Divides `total` among the racks as evenly as goal 3 allows, and then within each rack.
+///
+/// Each replication factor is divided on its own, so that the shares of the topics add up to those of the totals.
 fn shares_by_rack(model: &Model<'_>, metric: Metric, shape: &Shape, total: f64) -> Vec<f64> {
     let by_capacity =
         metric == Metric::Disk && model.receivers().all(|it| model.nodes[it].capacity_bytes.is_some());
     let width = |node: usize| model.nodes[node].capacity_bytes.filter(|_| by_capacity).unwrap_or(1) as f64;
     let mut racks = BTreeMap::<usize, Vec<usize>>::new();
     model.receivers().for_each(|node| racks.entry(model.nodes[node].rack).or_default().push(node));
-    let vessel = |nodes: &Vec<usize>| {
-        let mut vessel = Vessel { width: nodes.iter().copied().map(width).sum(), least: 0.0, most: 0.0 };
-        for (replicas, weight) in shape.iter().filter(|(replicas, _)| **replicas > 0) {
-            let beyond_one_each = replicas.saturating_sub(racks.len());
-            vessel.least += if *replicas >= racks.len() { *weight as f64 } else { 0.0 };
-            vessel.most += *weight as f64 * nodes.len().min(1 + beyond_one_each) as f64;
-        }
-        vessel
-    };
-    let vessels: Vec<Vessel> = racks.values().map(vessel).collect();
+    // The replicas of a partition may differ in size.
+    let weights: f64 = shape.iter().map(|(replicas, weight)| *replicas as f64 * *weight as f64).sum();
+    let scale = total / weights.max(1.0);
     let mut shares = vec![0.0; model.nodes.len()];
-    for ((nodes, vessel), amount) in racks.values().zip(&vessels).zip(fill(&vessels, total)) {
-        nodes.iter().for_each(|node| shares[*node] = amount * width(*node) / vessel.width);
+    for (replicas, weight) in shape.iter().map(|(replicas, weight)| (*replicas, *weight as f64)) {
+        let vessel = |nodes: &Vec<usize>| Vessel {
+            width: nodes.iter().copied().map(width).sum(),
+            least: if replicas >= racks.len() { weight } else { 0.0 },
+            most: weight * nodes.len().min(1 + replicas.saturating_sub(racks.len())) as f64,
+        };
+        let vessels: Vec<Vessel> = racks.values().map(vessel).collect();
+        let amounts = fill(&vessels, weight * replicas as f64);
+        for ((nodes, vessel), amount) in racks.values().zip(&vessels).zip(amounts) {
+            nodes.iter().for_each(|node| shares[*node] += scale * amount * width(*node) / vessel.width);
+        }
     }
     shares
 }

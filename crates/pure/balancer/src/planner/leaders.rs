@@ -14,7 +14,7 @@ pub fn even_out(model: &mut Model<'_>) {
     }
     let mut search =
         Search { counts: &counts, rates: &rates, led: Shelves::by_weight(model, Metric::LeaderBytesIn) };
-    let later = |model: &Model<'_>, node: usize| (Metric::LeaderBytesIn.of(model, node), 0.0);
+    let later = |model: &Model<'_>, node: usize| Metric::LeaderBytesIn.of(model, node);
     loop {
         let steps = model.steps;
         if counts.is_due(model, Metric::Leaders) {

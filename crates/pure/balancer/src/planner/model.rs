@@ -130,6 +130,8 @@ pub struct Model<'a> {
     pub steps: usize,
     /// The parts of goals 4 to 7 that have taken a step.
     pub started: BTreeSet<(Cause, Uuid)>,
+    /// The parts of goals 4 to 7 that were violated when this or an unfinished plan began.
+    pub violated: BTreeSet<Cause>,
 }
 
 impl<'a> Model<'a> {
@@ -147,6 +149,7 @@ impl<'a> Model<'a> {
             origin: Vec::new(),
             steps: 0,
             started: BTreeSet::new(),
+            violated: history.pursuit.violated.clone(),
         };
         model.add_brokers();
         model.topic_counts = vec![0; snapshot.topics.len() * model.nodes.len()];

@@ -57,17 +57,18 @@ fn evacuate_partition(model: &mut Model<'_>, part: usize, limit: f64) -> Result<
     let mut sources: Vec<usize> =
         nodes().filter(|node| may_leave(*node) || model.nodes[*node].is_barred).collect();
     sources.sort_by_key(|node| !model.nodes[*node].is_barred);
-    let steps = model.steps;
+    let (steps, mut has_helped) = (model.steps, false);
     for from in sources {
         let Some(to) = best_arrival(model, part, from, limit, |_| true) else {
             let has_broker = model.receivers().any(|node| model.slot_on(part, node).is_none());
-            if model.nodes[from].is_barred {
+            if model.nodes[from].is_barred || !has_helped {
                 model.restore(part);
                 model.steps = steps;
             }
             return Err(if has_broker { Obstacle::NoRoom } else { Obstacle::TooFewBrokers });
         };
         replace(model, part, from, to, Cause::Evacuation);
+        has_helped |= model.nodes[from].is_leaving;
     }
     let stays = model.slots(part).iter().any(|slot| model.nodes[slot.node].is_leaving);
     if stays { Err(Obstacle::Excluded) } else { Ok(()) }

@@ -115,12 +115,10 @@ impl Shelf<'_> {
     /// Offers the partitions on either side of the first for which `is_lighter` is false, and the lightest ones. A
     /// sample may miss the few very heavy partitions of a long list.
     pub fn sample_near(&self, is_lighter: impl Fn(usize) -> bool, mut take: impl FnMut(usize) -> bool) {
-        if self.ranks.len() > COMPLETE_MAX {
-            let at = self.ranks.partition_point(|rank| is_lighter(self.order[*rank as usize] as usize));
-            let (lighter, heavier) = self.ranks.split_at(at);
-            Self { ranks: lighter, ..*self }.parts().rev().take(COMPLETE_MAX).any(&mut take);
-            Self { ranks: heavier, ..*self }.parts().take(Depth::SHALLOW).any(&mut take);
-            self.parts().take(Depth::SHALLOW).any(&mut take);
-        }
+        let at = self.ranks.partition_point(|rank| is_lighter(self.order[*rank as usize] as usize));
+        let (lighter, heavier) = self.ranks.split_at(at);
+        Self { ranks: lighter, ..*self }.parts().rev().take(COMPLETE_MAX).any(&mut take);
+        Self { ranks: heavier, ..*self }.parts().take(Depth::SHALLOW).any(&mut take);
+        self.parts().take(Depth::SHALLOW).any(&mut take);
     }
 }

@@ -14,6 +14,9 @@ pub const YIELD_TO_CONTINUE: f64 = 0.03;
 /// The most brokers with which one broker fails to find a step before it is left as it is.
 pub const PARTNERS_MAX: usize = 16;
 
+/// The most planned moves that the search for a relay looks at.
+const RELAYS_MAX: usize = 24;
+
 pub fn even_out(model: &mut Model<'_>, metric: Metric) {
     let gauge = Gauge::new(model, metric);
     if !gauge.is_due(model, metric) {
@@ -27,16 +30,15 @@ pub fn even_out(model: &mut Model<'_>, metric: Metric) {
         other: Gauge::new(model, if metric == Metric::Disk { Metric::BytesIn } else { Metric::Disk }),
         by_weight: Shelves::by_weight(model, metric),
         by_topic: Shelves::by_topic(model),
+        departed: vec![Vec::new(); model.nodes.len()],
     };
+    for part in (0..model.parts.len()).filter(|part| model.parts[*part].cause.is_some()) {
+        let left = model.origin(part).iter().filter(|slot| model.slot_on(part, slot.node).is_none());
+        left.for_each(|slot| search.departed[slot.node].push(part));
+    }
     let reach = Reach { partners_max: PARTNERS_MAX, ..Reach::of_replicas(model) };
     let mut sweep = |model: &mut Model<'_>, least: f64| {
-        gauge.sweep(
-            model,
-            metric,
-            reach,
-            |_, _| (0.0, 0.0),
-            |model, from, to| search.step(model, from, to, least),
-        )
+        gauge.sweep(model, metric, reach, |_, _| 0.0, |model, from, to| search.step(model, from, to, least))
     };
     for least in YIELDS {
         while sweep(model, least) {}
@@ -71,20 +73,74 @@ struct Search<'a> {
     other: Gauge,
     by_weight: Shelves,
     by_topic: Shelves,
+    /// The partitions that the plan has taken from each broker. Some may have returned.
+    departed: Vec<Vec<usize>>,
 }
 
 impl Search<'_> {
     /// Takes the best step that moves weight from one broker to the other and yields at least `least`.
     fn step(&mut self, model: &mut Model<'_>, from: usize, to: usize, least: f64) -> bool {
-        let Some((_, out, back)) = self.best(model, (from, to), least) else { return false };
-        for (offer, source) in [(Some(out), from), (back, to)] {
+        let direct = self.best(model, (from, to), least).map(|(_, out, back)| (out, back));
+        let Some((out, back)) = direct.or_else(|| self.best_relay(model, (from, to), least)) else {
+            return false;
+        };
+        // The replica in return comes from the broker that receives the first.
+        for (offer, source) in [(Some(out), from), (back, out.arrival.node)] {
             if let Some(Offer { part, arrival, .. }) = offer {
+                if model.origin_on(part, source).is_some() {
+                    self.departed[source].push(part);
+                }
                 model.shift(part, source, arrival, self.metric.cause());
                 self.by_weight.shift(part, source, arrival.node);
                 self.by_topic.shift(part, source, arrival.node);
             }
         }
         true
+    }
+
+    /// Revises a planned move from `to` to a third broker: that broker gets a replica from `from` instead. This
+    /// corrects the disk use of both without another copy.
+    fn best_relay(
+        &self,
+        model: &Model<'_>,
+        (from, to): (usize, usize),
+        least: f64,
+    ) -> Option<(Offer, Option<Offer>)> {
+        if self.metric != Metric::Disk || !self.total.allows(model, Metric::Replicas, (from, to), 1.0) {
+            return None;
+        }
+        let (departed, mut best) = (&self.departed[to], None);
+        for planned in departed.iter().copied().step_by(1 + departed.len() / RELAYS_MAX) {
+            let is_third = |node: &usize| *node != from && model.origin_on(planned, *node).is_none();
+            let Some(third) = model.slots(planned).iter().map(|slot| slot.node).find(is_third) else {
+                continue;
+            };
+            let Some(back) = self.offer(model, planned, (third, to)) else { continue };
+            let topic = model.parts[planned].topic;
+            let mut consider = |part: usize| {
+                let Some(out) = self.offer(model, part, (from, third)) else { return false };
+                let keeps_topics = match model.parts[part].topic == topic {
+                    true => self.topics.allow(model, part, (from, to)),
+                    false => out.keeps_topic && back.keeps_topic,
+                };
+                let changes =
+                    [(from, -out.weights.0), (third, out.weights.1 - back.weights.0), (to, back.weights.1)];
+                let gain: f64 =
+                    changes.iter().map(|it| self.gauge.gain(model, self.metric, it.0, it.1)).sum();
+                if keeps_topics
+                    && cost_of(&out, Some(&back), gain, least).is_some()
+                    && best.is_none_or(|(most, _)| gain > most)
+                {
+                    best = Some((gain, (out, Some(back))));
+                }
+                keeps_topics
+            };
+            self.by_topic.of_topic(model, topic, from).sample(Depth::Shallow, &mut consider);
+            self.by_weight
+                .on(from)
+                .sample_near(|part| self.metric.weight(model, part) < back.weights.1, &mut consider);
+        }
+        best.map(|(_, step)| step)
     }
 
     fn best(&self, model: &Model<'_>, (from, to): (usize, usize), least: f64) -> Best {
@@ -155,12 +211,7 @@ impl Search<'_> {
         let of_back = |value: fn(&Offer) -> f64| back.as_ref().map_or(0.0, value);
         let gain = self.gauge.gain(model, self.metric, from, of_back(|it| it.weights.1) - out.weights.0)
             + self.gauge.gain(model, self.metric, to, out.weights.1 - of_back(|it| it.weights.0));
-        // Even a revision has a cost, so that planning does not go on for the last byte.
-        let cost =
-            (out.cost + of_back(|it| it.cost)).max((out.weights.1 + of_back(|it| it.weights.1)) / 100.0);
-        if gain < 1.0 || gain < least * cost {
-            return;
-        }
+        let Some(cost) = cost_of(&out, back.as_ref(), gain, least) else { return };
         let later_gain = if self.metric == Metric::Disk {
             let weight = |offer: Offer| Metric::BytesIn.weight(model, offer.part);
             let moved = weight(out) - back.map_or(0.0, weight);
@@ -183,4 +234,12 @@ impl Search<'_> {
             *best = Some((rank, out, back));
         }
     }
+}
+
+/// Returns the weight that a step adds to the plan, if its gain is at least `least` times that.
+fn cost_of(out: &Offer, back: Option<&Offer>, gain: f64, least: f64) -> Option<f64> {
+    let (back_cost, back_weight) = back.map_or((0.0, 0.0), |back| (back.cost, back.weights.1));
+    // Even a revision has a cost, so that planning does not go on for the last byte.
+    let cost = (out.cost + back_cost).max((out.weights.1 + back_weight) / 100.0);
+    (gain >= (least * cost).max(1.0)).then_some(cost)
 }
