@@ -1,13 +1,16 @@
-//! Plans an assignment that spreads replicas and leaders evenly over brokers while moving as little as possible.
+//! Chooses the brokers of `reassign generate`, and has the balancer's planner spread partitions over them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_balancer::Spread;
 use ottla_client::Admin;
 use ottla_client::metadata::Metadata;
+use ottla_model::NodeId;
 
 use super::Assignment;
 use super::log_dirs::{are_cordoned, is_nearly_full};
+use crate::selection::ids;
 use crate::survey::Storage;
 use crate::{Error, Result};
 
@@ -67,71 +70,18 @@ impl Rebalance {
     /// Returns an assignment in which the brokers have equal shares of replicas and preferred leaders, and a
     /// partition's replicas are in different racks if there are enough. A replica moves only for one of these reasons.
     pub fn plan(&self, current: &Assignment) -> Result<Assignment> {
-        let brokers = self.racks.len();
-        let wanted = |now: &Vec<i32>| self.replication.unwrap_or(now.len());
-        let largest = current.iter().rev().map(|(of, now)| (of, wanted(now))).max_by_key(|(_, count)| *count);
-        if let Some((partition, replicas)) = largest.filter(|(_, replicas)| *replicas > brokers) {
-            return Err(Error::TooFewBrokers { partition: partition.clone(), replicas, brokers });
-        }
-        let mut replicas: BTreeMap<i32, usize> = self.racks.keys().map(|id| (*id, 0)).collect();
-        let fair = current.values().map(wanted).sum::<usize>().div_ceil(brokers.max(1));
-        let mut plan = Assignment::new();
-        // Keep the existing replicas, up to each broker's fair share.
-        for (partition, now) in current {
-            let mut kept: Vec<i32> = Vec::new();
-            for id in now {
-                let Some(load) = replicas.get_mut(id) else { continue };
-                if *load < fair && kept.len() < wanted(now) && self.fits(*id, &kept) {
-                    *load += 1;
-                    kept.push(*id);
-                }
-            }
-            plan.insert(partition.clone(), kept);
-        }
-        // Place the missing replicas on the least loaded brokers.
-        for (partition, chosen) in &mut plan {
-            while chosen.len() < wanted(&current[partition]) {
-                let now = &current[partition];
-                let free = self.racks.keys().filter(|id| !chosen.contains(id));
-                let best = free
-                    .min_by_key(|id| {
-                        let is_new = !now.contains(id);
-                        (
-                            is_new && self.full.contains(id),
-                            !self.fits(**id, chosen),
-                            replicas[*id],
-                            is_new,
-                            **id,
-                        )
-                    })
-                    .copied();
-                let Some(best) = best else { break };
-                *replicas.entry(best).or_default() += 1;
-                chosen.push(best);
+        let spread = Spread {
+            racks: self.racks.iter().map(|(id, rack)| (NodeId(*id), rack.clone())).collect(),
+            full: self.full.iter().copied().map(NodeId).collect(),
+            replication: self.replication,
+        };
+        let current = current.iter().map(|(of, now)| (of.clone(), now.iter().copied().map(NodeId).collect()));
+        match spread.plan(&current.collect()) {
+            Ok(plan) => Ok(plan.into_iter().map(|(of, replicas)| (of, ids(&replicas))).collect()),
+            Err((partition, replicas)) => {
+                Err(Error::TooFewBrokers { partition, replicas, brokers: self.racks.len() })
             }
         }
-        let mut leaders: BTreeMap<i32, usize> = BTreeMap::new();
-        let fair = plan.len().div_ceil(brokers.max(1));
-        for (partition, chosen) in &mut plan {
-            let now = current[partition].first();
-            let load = |id: &i32| leaders.get(id).copied().unwrap_or(0);
-            let stays = |id: &i32| Some(id) == now && load(id) < fair;
-            let first = (0..chosen.len()).min_by_key(|at| (!stays(&chosen[*at]), load(&chosen[*at]), *at));
-            if let Some(first) = first {
-                let leader = chosen.remove(first);
-                chosen.insert(0, leader);
-                *leaders.entry(leader).or_default() += 1;
-            }
-        }
-        Ok(plan)
-    }
-
-    /// Returns whether the broker's rack has no replica yet, or every rack already has one.
-    fn fits(&self, id: i32, chosen: &[i32]) -> bool {
-        let rack = |id: &i32| self.racks.get(id).cloned().flatten();
-        let racks: BTreeSet<_> = self.racks.keys().map(rack).collect();
-        let used: BTreeSet<_> = chosen.iter().map(rack).collect();
-        used.len() == racks.len() || !used.contains(&rack(&id))
     }
 }
 
