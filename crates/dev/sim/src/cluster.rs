@@ -9,8 +9,8 @@
 //! [`faults`] (injected faults), [`scenario`] (scripted faults), `full_disks` (availability with full disks) and
 //! [`tamper`] (planted bugs in a broker).
 //!
-//! The workloads [`transactions`], [`groups`] and [`tiering`] have their own clients and checks. They share `run` (the
-//! phases of a run), `session` (routing and retries) and [`journal`] (what their clients report).
+//! The workloads [`transactions`], [`groups`], [`tiering`] and [`balancing`] have their own clients and checks. They
+//! share `run` (the phases of a run), `session` (routing and retries) and [`journal`] (what their clients report).
 //!
 //! The seed determines everything: the same seed gives the same trace.
 //!
@@ -22,6 +22,7 @@
 //! Nodes that support different feature levels are not simulated. The checks do not notice mere slowness, such as an
 //! acknowledgement that waits for a lost replica, or a leader that commits a record before its own sync.
 
+pub mod balancing;
 pub mod client;
 pub mod faults;
 mod full_disks;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use ottla_sim::cluster::{groups, tiering, transactions};
+use ottla_sim::cluster::{balancing, groups, tiering, transactions};
 use ottla_sim::{Failure, PlantedBug, cluster, ensemble, run};
 
 #[derive(Parser)]
@@ -48,11 +48,13 @@ enum Kind {
     Groups,
     /// Whole nodes with tiered topics and an object store
     Tiering,
+    /// Whole nodes with the balancer's loop and producers
+    Balancing,
     /// A ZooKeeper ensemble with its clients
     Ensemble,
     /// Each seed as quorum and as cluster
     Both,
-    /// Each seed as quorum, as cluster, with transactions, with groups, with tiering and as an ensemble
+    /// Each seed in every world but the scenarios
     All,
     /// Whole nodes with pipelining producers, under each scripted sequence of faults
     Scenarios,
@@ -66,6 +68,7 @@ struct Sum {
     transactions: transactions::Counts,
     groups: groups::Counts,
     tiering: tiering::Counts,
+    balancing: balancing::Counts,
     ensemble: [usize; 6],
 }
 
@@ -97,6 +100,9 @@ impl Sum {
         }
         if matches!(args.world, Kind::Tiering | Kind::All) && shows(&PlantedBug::OF_TIERING) {
             self.tiering.add(&tiering::run(seed, args.seconds as u64, args.planted_bug)?.counts);
+        }
+        if matches!(args.world, Kind::Balancing | Kind::All) && args.planted_bug.is_none() {
+            self.balancing.add(&balancing::run(seed, args.seconds as u64)?.counts);
         }
         if matches!(args.world, Kind::Ensemble | Kind::All) && shows(&PlantedBug::OF_ENSEMBLES) {
             let ensemble::Report {
@@ -150,6 +156,7 @@ fn main() -> ExitCode {
     println!("transactions: {}", sum.transactions);
     println!("groups: {}", sum.groups);
     println!("tiering: {}", sum.tiering);
+    println!("balancing: {}", sum.balancing);
     let [writes, reads, events, resumed, expired, crashes] = sum.ensemble;
     println!(
         "ensemble: {writes} writes, {reads} reads, {events} events, {resumed} resumed and {expired} expired sessions, \

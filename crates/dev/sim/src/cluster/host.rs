@@ -284,6 +284,13 @@ impl Host {
         self.up = Some(driven);
     }
 
+    /// Runs a task that pauses and dies with the host's present node.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        if let Some(driven) = &self.up {
+            driven.spawn(task);
+        }
+    }
+
     pub fn runs_on_two_dirs(&self) -> bool {
         self.config.log_dirs.len() > 1 && self.node().is_some()
     }

@@ -51,12 +51,14 @@ pub enum Workload {
     Groups,
     /// The clients of [`super::tiering`]. The brokers up to this id have `follower.fetch.last.tiered.offset.enable`.
     Tiering { skipping_brokers: i32 },
+    /// The loop and the clients of [`super::balancing`].
+    Balancing,
 }
 
 impl Workload {
     /// Returns whether the workload has its own clients, short timeouts and dense faults.
     pub fn has_sessions(self) -> bool {
-        matches!(self, Self::Transactions { .. } | Self::Groups | Self::Tiering { .. })
+        matches!(self, Self::Transactions { .. } | Self::Groups | Self::Tiering { .. } | Self::Balancing)
     }
 
     /// Returns the factor by which timeouts and faults are shorter than those of the mixed workload.

@@ -72,6 +72,7 @@ impl Workload {
             Self::Scenario(scenario) => scenario.properties().to_owned(),
             Self::Transactions { .. } => of_transactions(),
             Self::Groups => of_groups(),
+            Self::Balancing => PROPERTIES.to_owned(),
             Self::Tiering { skipping_brokers } => of_tiering(id, skipping_brokers),
         }
     }

@@ -132,6 +132,10 @@ impl World {
             // The producer uses `transaction.version` 2.
             layout.release = None;
         }
+        if workload == Workload::Balancing {
+            // No host loses power: with two replicas on three brokers, the cluster never counts as whole.
+            layout.synced = false;
+        }
         if let Workload::Scenario(_) = workload {
             // The quorum must outlive the brokers, and the scripts expect unsynced records in one directory.
             layout = Layout {
@@ -562,7 +566,7 @@ impl World {
 }
 
 /// A replica's log from its beginning to its end.
-fn content(node: &Node, topic: Uuid, partition: i32) -> Result<Bytes, String> {
+pub(super) fn content(node: &Node, topic: Uuid, partition: i32) -> Result<Bytes, String> {
     let handle = node.broker().partitions.by_id(topic, partition).map_err(|code| code.name().to_owned())?;
     let view = handle.view();
     let (mut at, end) = (view.log_start_offset(), view.log_end_offset());

@@ -1,5 +1,6 @@
 //! A few fixed seeds must pass, do real work, and give the same trace every time.
 
+mod balancing;
 mod cluster;
 mod ensemble;
 mod groups;
