@@ -139,3 +139,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Most reads of the tier on {{ $labels.instance }} miss its full cache. Raise remote.storage.cache.bytes."
+      - alert: OttlaBalancerStalled
+        expr: ottla_balancer_state{state="stalled"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The balancer on {{ $labels.instance }} makes no progress. `ottla balancer status` names the cause."

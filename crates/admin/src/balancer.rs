@@ -23,7 +23,7 @@ use ottla_model::NodeId;
 pub use self::driver::Event;
 pub use self::requests::is_transient;
 pub use self::run::{ConfigSource, Until, run};
-pub use self::settings::{Configs, Settings, unlist};
+pub use self::settings::{Configs, STALLED, Settings, unlist};
 use crate::{Error, Result};
 
 /// The time that the loop and the commands give a broker to respond.

@@ -1,5 +1,6 @@
 //! `ottla balancer`: shows the balancer's plan and status, and runs its loop in the foreground.
 
+pub mod node;
 mod plan;
 
 use std::io::{self, Write};

@@ -21,7 +21,7 @@ use crate::{Error, Result};
 pub(super) const RETIRING: &str = "balancer.retiring.brokers";
 pub(super) const MAINTENANCE: &str = "balancer.maintenance.brokers";
 /// The loop sets this to its reason while it is stalled.
-pub(super) const STALLED: &str = "balancer.stalled.reason";
+pub const STALLED: &str = "balancer.stalled.reason";
 /// The time between two checks whether a broker has applied an edit.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The time after which a rewritten list is read again, so that a concurrent rewrite has arrived.

@@ -15,6 +15,7 @@ mod from_env;
 mod groups;
 mod habits;
 mod health;
+mod hosted_balancer;
 mod input;
 mod logs;
 mod node;

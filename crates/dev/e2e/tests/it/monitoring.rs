@@ -2,7 +2,7 @@
 //!
 //! Its counters and lags must match a known load, and every query of the dashboard must return data. Killing one node
 //! and then a second must fire exactly the expected alerts, whose `for` the test shortens to one second.
-//! The alerts of tiered storage take longer to develop, so `promtool` tests them on given series.
+//! The alerts of tiered storage and the balancer take longer to develop, so `promtool` tests them on given series.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -98,7 +98,9 @@ fn scrapes_and_alerts() -> Result<()> {
     let checked = process::output(check, TIMEOUT)?;
     ensure!(checked.status.success(), "{checked:?}");
     let mut test = process::bound("promtool");
-    test.args(["test", "rules"]).arg(artifacts::crate_dir().join("testdata/tier-alerts.yml"));
+    let testdata = artifacts::crate_dir().join("testdata");
+    test.args(["test", "rules"])
+        .args(["tier-alerts.yml", "balancer-alerts.yml"].map(|name| testdata.join(name)));
     let tested = process::output(test, TIMEOUT)?;
     ensure!(tested.status.success(), "{tested:?}");
     let rules = fs::read_to_string(packaged("alerts.yml"))?;
