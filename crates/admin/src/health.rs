@@ -16,13 +16,10 @@ use ottla_model::{ErrorCode, NodeId, TopicPartition};
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_protocol::api::describe_quorum::{
-    DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
-};
 use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
 use ottla_protocol::{PrivateKey, Request};
 
-use crate::quorum::QuorumView;
+use crate::quorum::{self, QuorumView};
 use crate::survey::within;
 use crate::tiering::{self, Tiers};
 use crate::units::plural;
@@ -375,10 +372,7 @@ impl Probe<'_> {
     }
 
     async fn quorum(&self, node: NodeId) {
-        let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
-        let topics =
-            vec![DescribeQuorumRequestTopicData { topic_name: "__cluster_metadata".into(), partitions }];
-        let quorum = match self.call(node, QUORUM_LANE, DescribeQuorumRequest { topics }).await {
+        let quorum = match self.call(node, QUORUM_LANE, quorum::request()).await {
             Err(error) if error.is_unsupported() => {
                 Quorum::Unknown("the cluster does not support DescribeQuorum")
             }

@@ -4,6 +4,9 @@ use ottla_client::Admin;
 use ottla_client::admin::{QuorumDescription, VoterEndpoint};
 use ottla_model::Address;
 pub use ottla_protocol::api::describe_quorum::ReplicaState;
+use ottla_protocol::api::describe_quorum::{
+    DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
+};
 
 use crate::{Error, Result};
 
@@ -93,6 +96,13 @@ impl QuorumView {
     pub fn max_follower_lag_ms(&self) -> Option<i64> {
         self.followers().try_fold(0, |most, voter| Some(most.max(self.lag_ms(voter)?)))
     }
+}
+
+/// Returns the request that describes the metadata quorum.
+pub(crate) fn request() -> DescribeQuorumRequest {
+    let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
+    let topic = DescribeQuorumRequestTopicData { topic_name: "__cluster_metadata".into(), partitions };
+    DescribeQuorumRequest { topics: vec![topic] }
 }
 
 /// Parses `LISTENER://host:port`. The host may be empty.

@@ -32,19 +32,21 @@ pub type Offsets = HashMap<TopicPartition, i64>;
 type ByGroup = HashMap<String, Vec<(TopicPartition, Option<i64>)>>;
 
 /// Returns the result of `future`, or a timeout error after `timeout`.
-pub(crate) async fn within<T>(
+pub(crate) fn within<T>(
     client: &Client,
     timeout: Duration,
     what: &str,
     future: impl Future<Output = Result<T>>,
-) -> Result<T> {
+) -> impl Future<Output = Result<T>> {
+    // Each layer of the retry would hold a copy of the future, which overflows the stack of a debug build.
+    let mut future = Some(Box::pin(future));
     // The attempt never fails, so it runs only once.
-    let mut future = Some(future);
-    let attempt = |_| {
+    let attempt = move |_| {
         let future = future.take().expect("there is only one attempt");
         async { Ok(future.await) }
     };
-    client.retry(timeout, what, attempt).await?
+    let retried = Box::pin(client.retry(timeout, what, attempt));
+    async { retried.await? }
 }
 
 /// Returns the earliest or latest offset of every partition of these topics.

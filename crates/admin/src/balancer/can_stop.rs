@@ -16,16 +16,15 @@ use tokio::time::{Instant, sleep};
 use super::requests;
 use crate::error::list;
 use crate::health::{Health, NodeState, Quorum};
-use crate::quorum::{QuorumView, ReplicaState};
+use crate::quorum::{self, QuorumView, ReplicaState};
 use crate::selection;
-use crate::survey::within;
 use crate::units::plural;
 use crate::{Error, Result};
 
 /// The number of topics that the text of a finding names.
 const NAMED_MAX: usize = 10;
-/// The time within which a running voter fetches. An idle one does so twice a second.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time within which a running voter fetches twice. An idle one does so twice a second.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(4);
 const FETCH_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The result of a check.
@@ -102,12 +101,11 @@ pub(super) async fn check_against(
             if !is_member && !health.nodes.contains_key(&node) && hosted.is_empty() {
                 return Err(Error::UnknownNode(node.0));
             }
-            check_quorum(admin, view, node, timeout).await
+            check_quorum(admin, health, view, node, timeout).await
         }
     };
     verdict.obstacles.extend(quorum.map(Finding::new));
-    let up: Vec<_> =
-        health.nodes.iter().filter(|(_, it)| it.state == NodeState::Up).map(|(id, _)| *id).collect();
+    let up = responding(health);
     let minimums = minimums(admin, &up, &hosted, timeout).await?;
     let mut effects = BTreeMap::<Effect, Vec<&TopicMetadata>>::new();
     for topic in topics {
@@ -188,51 +186,67 @@ async fn minimums(
 }
 
 /// Returns why the quorum would lack a majority without `node`, if it would.
-async fn check_quorum(admin: &Admin, before: &QuorumView, node: NodeId, timeout: Duration) -> Option<String> {
-    let (deadline, mut now) = (Instant::now() + FETCH_TIMEOUT, before.clone());
+async fn check_quorum(
+    admin: &Admin,
+    health: &Health,
+    before: &QuorumView,
+    node: NodeId,
+    timeout: Duration,
+) -> Option<String> {
+    let (deadline, mut now, mut fetches) =
+        (Instant::now() + FETCH_TIMEOUT, before.clone(), BTreeMap::<i32, usize>::new());
     loop {
-        let (voters, left) = (&now.quorum.current_voters, caught_up(before, &now, node));
-        let (all, majority) = (voters.len(), voters.len() / 2 + 1);
+        let counts = |voter: &&ReplicaState| {
+            let fetches = fetches.get(&voter.replica_id).copied().unwrap_or(0);
+            let is_alive = match health.nodes.get(&NodeId(voter.replica_id)) {
+                Some(broker) => broker.state == NodeState::Up && fetches >= 1,
+                // The leader may still complete one fetch of a dead voter.
+                None => fetches >= 2,
+            };
+            voter.replica_id == now.leader.replica_id
+                || (is_alive && voter.log_end_offset >= before.quorum.high_watermark)
+        };
+        let voters = &now.quorum.current_voters;
         let others = voters.iter().filter(|voter| voter.replica_id != node.0);
+        let (left, behind): (Vec<_>, Vec<_>) = others.partition(counts);
+        let majority = voters.len() / 2 + 1;
         if left.len() >= majority {
             return None;
-        } else if others.clone().count() < majority {
+        } else if left.len() + behind.len() < majority {
             return Some(format!(
                 "the quorum has {}, and no majority without voter {node}",
-                plural(all, "voter")
+                plural(voters.len(), "voter")
             ));
         } else if Instant::now() >= deadline {
-            let behind: Vec<_> =
-                others.map(|voter| voter.replica_id).filter(|id| !left.contains(id)).collect();
+            let behind = list(&behind.iter().map(|voter| voter.replica_id).collect::<Vec<_>>());
+            let left = left.len();
             return Some(format!(
-                "the quorum would have {} of the {majority} voters that it needs; down or behind: voter {}",
-                left.len(),
-                list(&behind)
+                "the quorum would have {left} of the {majority} voters that it needs; down or behind: voter {behind}"
             ));
         }
         sleep(FETCH_POLL_INTERVAL).await;
-        match within(admin.client(), timeout, "DescribeQuorum", admin.describe_quorum())
-            .await
-            .map(QuorumView::new)
-        {
-            Ok(Ok(view)) => now = view,
-            _ => return Some("the active controller does not respond".to_owned()),
+        let Some(next) = describe_quorum(admin, &responding(health), timeout).await else {
+            return Some("the active controller does not respond".to_owned());
+        };
+        for voter in next.quorum.current_voters.iter().filter(|voter| voter.last_fetch_timestamp >= 0) {
+            let is_same = |it: &ReplicaState| {
+                (it.replica_id, it.last_fetch_timestamp) == (voter.replica_id, voter.last_fetch_timestamp)
+            };
+            *fetches.entry(voter.replica_id).or_insert(0) += usize::from(!voters.iter().any(is_same));
         }
+        now = next;
     }
 }
 
-/// Returns the voters other than `node` that have fetched since `before`, and have all that was committed then.
-fn caught_up(before: &QuorumView, now: &QuorumView, node: NodeId) -> Vec<i32> {
-    let has_fetched = |voter: &ReplicaState| {
-        let mut earlier = before.quorum.current_voters.iter().filter(|it| it.replica_id == voter.replica_id);
-        voter.last_fetch_timestamp >= 0
-            && earlier.all(|it| it.last_fetch_timestamp != voter.last_fetch_timestamp)
-    };
-    let counts = |voter: &&ReplicaState| {
-        let is_current = has_fetched(voter) && voter.log_end_offset >= before.quorum.high_watermark;
-        voter.replica_id != node.0 && (voter.replica_id == now.leader.replica_id || is_current)
-    };
-    now.quorum.current_voters.iter().filter(counts).map(|voter| voter.replica_id).collect()
+/// Describes the quorum through a broker that responds. The admin client might choose a dead one.
+async fn describe_quorum(admin: &Admin, brokers: &[NodeId], timeout: Duration) -> Option<QuorumView> {
+    let response = requests::call(admin, *brokers.first()?, quorum::request(), timeout).await.ok()?;
+    let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+    QuorumView::new(partitions.find(|partition| partition.error_code == 0)?).ok()
+}
+
+fn responding(health: &Health) -> Vec<NodeId> {
+    health.nodes.iter().filter(|(_, node)| node.state == NodeState::Up).map(|(id, _)| *id).collect()
 }
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ pub async fn with_any<T, F: Future<Output = Result<T>>>(
     what: &str,
     attempt: impl Fn(NodeId) -> F,
 ) -> Result<T> {
-    let next = |attempts: u32| attempt(brokers[attempts as usize % brokers.len()]);
+    let next = |attempts: u32| Box::pin(attempt(brokers[attempts as usize % brokers.len()]));
     admin.client().retry(timeout * 2, what, next).await
 }
 

@@ -61,7 +61,7 @@ pub async fn run(
     tokio::select! {
         biased;
         () = stop => Ok(None),
-        status = rounds(admin, &source, until, &mut sink) => status.map(Some),
+        status = Box::pin(rounds(admin, &source, until, &mut sink)) => status.map(Some),
     }
 }
 
