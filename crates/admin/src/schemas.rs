@@ -2,7 +2,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `transport`, `http`, `access` | how a request reaches a registry; the URLs, credentials and TLS of a client config |
+//! | `transport`, `http`, `access` | how a request reaches a registry; its URLs, credentials and TLS |
 //! | `client` | the calls of the API |
 //! | `cache` | the parsed schemas that records name, and the limits on looking them up |
 //! | `encoder` | JSON values to keys and values |

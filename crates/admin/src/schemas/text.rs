@@ -5,7 +5,8 @@ use serde_json::Value;
 
 /// The keywords that only JSON Schema has at the top of a schema.
 const JSON_KEYWORDS: &str = "$schema $id $ref $defs definitions properties additionalProperties patternProperties \
-    required title oneOf anyOf allOf not const enum pattern format minLength maxLength minimum maximum minItems maxItems";
+    required title oneOf anyOf allOf not const enum pattern format minLength maxLength minimum maximum \
+    minItems maxItems";
 const AVRO_TYPES: [&str; 10] =
     ["record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
 

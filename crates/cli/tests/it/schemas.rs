@@ -13,7 +13,8 @@ use ottla_testing::TestBroker;
 use ottla_tls::CertificateAuthority;
 use serde_json::{Value, json};
 
-use crate::commands::{broker, command};
+use crate::commands::{broker, command, terminate};
+use crate::console::get;
 use crate::node::Home;
 use crate::{stderr, stdout};
 
@@ -272,4 +273,22 @@ fn registry_is_reached_over_https_with_each_source_of_credentials() {
     );
     shell.fails(&format!("{import} --from {url}"), 4, &["read the source"]);
     shell.prints(&format!("{import} --from {with_login}"));
+}
+
+#[test]
+fn console_command_uses_a_registry_but_lends_its_credentials_to_other_machines_only_if_told_to() {
+    let broker = broker();
+    let shell = Shell::on_topic(&broker, "_schemas");
+    shell.prints("ottla schemas register money money.avsc");
+    for (options, expected) in [
+        ("-q", ">money</a>"),
+        ("--host proxy.test -X basic.auth.user.info=a:b", "No schema registry"),
+        ("--host proxy.test -X basic.auth.user.info=a:b --no-login", ">money</a>"),
+    ] {
+        let words = format!("console --listen 127.0.0.1:0 --registry {} {options}", shell.url);
+        let (mut child, mut url) = (command(&shell.bootstrap, &words).spawn().unwrap(), String::new());
+        BufReader::new(child.stdout.take().unwrap()).read_line(&mut url).unwrap();
+        let response = get(&url, "/schemas");
+        assert!(terminate(child).status.success() && response.contains(expected), "{options}: {response}");
+    }
 }

@@ -230,7 +230,9 @@ pub async fn changes(visit: &Visit) -> Outcome {
     let other = versions.before(to).or(versions.all.iter().copied().find(|it| *it != to));
     let (from, to) = match (visit.params.number("from", "Version")?, other) {
         (Some(from), _) => (from, to),
-        (None, Some(other)) => (other.min(to), other.max(to)),
+        // The first version is compared with the second.
+        (None, Some(next)) if next > to => return Reply::done(visit.url().with("to", next), ""),
+        (None, Some(earlier)) => (earlier, to),
         (None, None) => {
             let text = "This page shows what has changed once the subject has a second version.";
             return Ok(page.with(Empty::new("schemas", "Only one version", text)).into());

@@ -78,7 +78,7 @@ async fn schema_fields(visit: &Visit, topic: &Topic) -> Vec<Field> {
             timeout(visit.detail_timeout(), existing).await.ok().and_then(Result::ok).unwrap_or_default()
         }
     };
-    let fields = [("key-schema", "Subject of the key"), ("value-schema", "Subject of the value")];
+    let fields = [("key-schema", "Key subject"), ("value-schema", "Value subject")];
     let field = |((name, label), subject): ((&'static str, &str), Option<Subject>)| {
         let help = "Its latest schema encodes the JSON above.";
         Field::text(name, label).value(subject.unwrap_or_default()).placeholder("No schema").help(help).half()

@@ -143,6 +143,8 @@ async fn pages_show_subjects_versions_references_and_differences() {
     changes
         .shows(200, "From version 1 to version 2 1 line added, 1 removed")
         .shows(200, r#"+ "type": "long""#);
+    let first = browser.get("/schema/changes?subject=t-value&to=1").await;
+    assert_eq!(first.html.matches(r#"<option value="2" selected>"#).count(), 1);
     assert!([list, page, changes].iter().all(|it| !it.html.contains("<script>") && !it.html.contains("<b>")));
     for (path, status, expected) in [
         ("/schema/changes?subject=t-value&from=2&to=2", 200, "No differences"),
