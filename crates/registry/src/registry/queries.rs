@@ -19,6 +19,8 @@ const LIST_BYTES_MAX: usize = 32 << 20;
 
 pub enum Query {
     Contexts,
+    /// A context ends with its last version, so deleting it only checks that it has none.
+    DeleteContext(String),
     Config(Subject),
     Mode(Subject),
     /// The subjects, or the versions of the subjects, with this prefix.
@@ -80,7 +82,8 @@ impl Query {
 
     pub fn run(&self, catalog: &Catalog, call: &Call, schema_bytes_max: usize) -> Result<Bytes, ApiError> {
         let params = &call.params;
-        let is_only_deleted = params.flag("deletedOnly");
+        // The second spelling is that of Confluent's Python client.
+        let is_only_deleted = params.flag("deletedOnly") || params.flag("deleted_only");
         let deleted =
             if params.flag("deleted") || is_only_deleted { Deleted::Included } else { Deleted::Hidden };
         let reply = Reply { catalog, params };
@@ -92,6 +95,11 @@ impl Query {
                         json!(it)
                     });
             }
+            Self::DeleteContext(name) if catalog.contexts().contains(&name.as_str()) => {
+                let message = format!("The context '{name}' is not empty. Delete its subjects permanently.");
+                return Err(StoreError::new(Code::ContextNotEmpty, message).into());
+            }
+            Self::DeleteContext(_) => json!({}),
             Self::Config(scope) if params.flag("defaultToGlobal") => {
                 catalog.config(scope).fields().clone().into()
             }

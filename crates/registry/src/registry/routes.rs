@@ -83,6 +83,7 @@ impl Route {
             ("GET", ["config", rest @ ..]) if rest.len() < 2 => Query::Config(scope(rest)),
             ("GET", ["mode", rest @ ..]) if rest.len() < 2 => Query::Mode(scope(rest)),
             ("GET", ["contexts"]) => Query::Contexts,
+            ("DELETE", []) if context != DEFAULT_CONTEXT => Query::DeleteContext(context.to_owned()),
             ("GET", ["subjects"]) => Query::Subjects(prefix()),
             ("GET", ["schemas"]) => Query::Schemas(prefix()),
             ("GET", ["schemas", kind @ ("ids" | "guids"), key, rest @ ..]) => {

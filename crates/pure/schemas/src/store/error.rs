@@ -25,6 +25,7 @@ pub enum Code {
     IdMismatch = 42207,
     InvalidSubject = 42208,
     TooLarge = 42209,
+    ContextNotEmpty = 42211,
 }
 
 /// The reason why a request is rejected. Nothing has changed.
