@@ -154,6 +154,11 @@ pub fn python() -> Result<PathBuf> {
     Ok(python_programs("python", "clients/python/requirements.txt")?.join("python"))
 }
 
+/// Returns the interpreter of a Python environment with Confluent's serializers.
+pub fn registry_python() -> Result<PathBuf> {
+    Ok(python_programs("registry-python", "clients/registry/requirements.txt")?.join("python"))
+}
+
 /// Returns a directory with `kubernetes-validate`, and with a `python` that has PyYAML.
 pub fn kubernetes_validate() -> Result<PathBuf> {
     tier::require(Need::Packages)?;
@@ -195,10 +200,16 @@ pub fn go_group_member() -> Result<PathBuf> {
     go_program("go-member", "./member")
 }
 
+/// Returns the registry client on franz-go, compiled.
+pub fn go_registry_client() -> Result<PathBuf> {
+    go_program("go-registry", "./registry")
+}
+
 fn go_program(name: &str, package: &str) -> Result<PathBuf> {
     let source = crate_dir().join("clients/go");
-    let inputs = [source.join(package).join("main.go"), source.join("go.mod"), source.join("go.sum")];
-    let dir = made(name, &inputs.each_ref().map(PathBuf::as_path), |dir| {
+    let mut inputs = sorted(&source.join(package), "go")?;
+    inputs.extend([source.join("go.mod"), source.join("go.sum")]);
+    let dir = made(name, &inputs.iter().map(PathBuf::as_path).collect::<Vec<_>>(), |dir| {
         run(Command::new("go")
             .current_dir(&source)
             .args(["build", "-o"])
@@ -218,6 +229,12 @@ pub fn kafkajs_client() -> Result<PathBuf> {
 pub fn node_rdkafka_client() -> Result<PathBuf> {
     tier::require(Need::LibrdkafkaBuild)?;
     node_project("node-rdkafka", "clients/node", &["rdkafka.js"], &[])
+}
+
+/// Returns a directory with the JavaScript clients of the schema registry and their packages.
+pub fn registry_node() -> Result<PathBuf> {
+    let programs = ["program.js", "confluent.js", "kafkajs.js", "tsconfig.json"];
+    node_project("registry-node", "clients/registry", &programs, &["--ignore-scripts"])
 }
 
 /// Returns a copy of a Node project with its packages installed.

@@ -28,6 +28,7 @@ mod old_brokers;
 mod operations;
 mod packages;
 mod readme;
+mod registry_clients;
 mod rollback;
 mod scripts;
 mod sections;
@@ -68,6 +69,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("zookeeper_differential", zookeeper_differential::TESTS),
     ("clients", clients::TESTS),
     ("clients_suite", clients_suite::TESTS),
+    ("registry_clients", registry_clients::TESTS),
     ("security", security::TESTS),
     ("object_stores", object_stores::TESTS),
     ("tiering", tiering::TESTS),

@@ -178,7 +178,7 @@ fn ruff() -> Result<()> {
         let mut ruff = Command::new("ruff");
         run(ruff
             .args(check)
-            .args(["--no-cache", "transactions", "security", "groups", "recipes"])
+            .args(["--no-cache", "transactions", "security", "groups", "recipes", "registry"])
             .current_dir(command::root().join("crates/dev/e2e/clients")))?;
     }
     Ok(())
@@ -186,7 +186,7 @@ fn ruff() -> Result<()> {
 
 fn go_vet() -> Result<()> {
     // gofmt succeeds even if it prints a difference.
-    let script = "go vet ./login ./member && ! gofmt -d login member | grep .";
+    let script = "go vet ./login ./member ./registry && ! gofmt -d login member registry | grep .";
     run(Command::new("sh")
         .args(["-c", script])
         .current_dir(command::root().join("crates/dev/e2e/clients/go")))
@@ -205,10 +205,12 @@ fn javac() -> Result<()> {
         .current_dir(command::root().join("crates/dev/bench/clients/java")))
 }
 
-/// Lints the console's script and style sheet, and checks their formatting and the script's types.
+/// Lints the console's script and style sheet, and the registry's JavaScript clients. Checks the script's types.
 fn web_assets() -> Result<()> {
     let console = command::root().join("crates/console");
-    run(Command::new("biome").args(["ci", "--error-on-warnings"]).current_dir(&console))?;
+    for project in [&console, &command::root().join("crates/dev/e2e/clients/registry")] {
+        run(Command::new("biome").args(["ci", "--error-on-warnings"]).current_dir(project))?;
+    }
     run(Command::new("tsc").current_dir(console))
 }
 

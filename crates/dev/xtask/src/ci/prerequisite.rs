@@ -30,6 +30,7 @@ pub const CLIENTS: &[Prerequisite] = &[
     Probe("Go 1.26 or later", "go -C crates/dev/e2e/clients/go list -m"),
     Program("node"),
     Program("npm"),
+    Program("tsc"),
     Program("kcat"),
     Program("setpriv"),
     Program("script"),
