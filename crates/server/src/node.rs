@@ -128,9 +128,9 @@ impl RunningNode {
         let tier = open_tier(&config, store).map_err(ServerConfigError::one)?;
         let (budgets, mut descriptors) =
             (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
-        let http_connections_max = config.http.as_ref().map_or(0, |_| descriptors.take_for_http());
+        let http_connections_max = descriptors.take_for_http(config.http_listeners().count());
         let service_ports =
-            ServicePorts::open(&config, security.https(), &mut descriptors, &http_runtime).await?;
+            ServicePorts::open(&config, security.https(), http_connections_max, &http_runtime).await?;
         let quotas = ConnectionQuotas::new(descriptors, config.layers());
         let network = Arc::new(Network::new(&config.network, &budgets, quotas));
         let Ports { mut addresses, controllers, clients } = Ports::take(&network, &*machine, &config).await?;

@@ -86,6 +86,27 @@ fn dev_node_serves_the_registry_and_the_proxy_and_creates_no_topic_before_the_fi
 }
 
 #[test]
+fn secured_node_serves_https_and_writes_with_its_own_credentials_for_an_authorized_user() {
+    let (home, https) = (Home::new(), "schema.registry.listener=https://127.0.0.1:0");
+    let secured = ["--port", "0", "--tls", "--authorizer", "--user", "bob:b", "--override", https];
+    let mut node = home.dev(&secured);
+    let url = url_of(&mut node, "schema registry");
+    node.wait_for("client configs are in");
+    let register = |user: &str| {
+        let login = format!(
+            "-c ottla-dev-security/client-{user}.properties -X basic.auth.credentials.source=SASL_INHERIT"
+        );
+        home.shell(&format!("echo '\"int\"' | ottla schemas register t-value - --registry {url} {login}"))
+            .output()
+            .unwrap()
+    };
+    let denied = register("bob");
+    assert!(!denied.status.success() && stderr(&denied).contains("WRITE on the topic t"), "{denied:?}");
+    let allowed = register("admin");
+    assert!(url.starts_with("https://") && allowed.status.success(), "{allowed:?}");
+}
+
+#[test]
 fn taken_port_stops_the_start_only_if_it_is_configured() {
     // If this fails, another process has the port, which serves as well.
     let (_customary, taken) =

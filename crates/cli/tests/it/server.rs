@@ -133,7 +133,7 @@ fn connections_leave_descriptors_for_the_logs() {
     node.wait_for("(CONTROLLER)");
     let address = node.address().to_owned();
     let connect = |count| -> Vec<_> { (0..count).map(|_| TcpStream::connect(&address).unwrap()).collect() };
-    // Of 160 descriptors, 76 are for connections, and 7 of those for the HTTP listener.
+    // Of 160 descriptors, 76 are for connections, and 7 of those for the HTTP listeners.
     let _clients = connect(63);
     let created = ottla(["topics", "create", "t", "-p", "40", "-b", &address]);
     assert!(created.status.success(), "{}", stderr(&created));

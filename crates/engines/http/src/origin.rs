@@ -15,7 +15,7 @@ pub fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Returns the `Host` header if it is `localhost` or one of `hosts`. An IP address cannot be rebound, and always passes.
+/// Returns the `Host` header if it is `localhost` or one of `hosts`. An IP address cannot be rebound, so it passes.
 pub fn own_host(headers: &HeaderMap, hosts: &[String]) -> Option<Authority> {
     let authority: Authority = header_text(headers, "host").parse().ok()?;
     let host = authority.host();

@@ -8,8 +8,9 @@
 //! |---|---|
 //! | `subject`, `definition`, `settings`, `error` | the values of the API |
 //! | `record` | the keys and values of the topic |
+//! | `stored` | a schema with its id, and the cache of parsed ones |
 //! | `catalog` | the state, and its lookups |
-//! | `parsing` | resolves references, and keeps the most recently used schemas parsed |
+//! | `parsing` | resolves references, and parses a schema on first use |
 //! | `register`, `compatibility`, `delete`, `configure` | the requests |
 
 mod catalog;
@@ -22,11 +23,12 @@ mod parsing;
 mod record;
 mod register;
 mod settings;
+mod stored;
 mod subject;
 #[cfg(test)]
 mod tests;
 
-pub use catalog::{Catalog, Deleted, Outcome, Selector, StoredSchema, Version};
+pub use catalog::{Catalog, Deleted, Outcome, Selector, Version};
 pub use compatibility::Against;
 pub use configure::Force;
 pub use definition::{Definition, Reference};
@@ -36,4 +38,5 @@ pub use parsing::Imports;
 pub use record::{BARRIER_KEY, Record, Unreadable};
 pub use register::{Normalize, Registration};
 pub use settings::{Config, Level, Mode};
+pub use stored::StoredSchema;
 pub use subject::{DEFAULT_CONTEXT, Subject};

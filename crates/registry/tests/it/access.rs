@@ -1,7 +1,7 @@
 //! Who may use the registry and the proxy.
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use ottla_admin::login::MECHANISMS;
 use ottla_client::admin::{AclBinding, NewTopic, Operation, PatternType, PermissionType, ResourceType};
 
@@ -79,6 +79,28 @@ async fn any_user_reads_and_a_change_needs_the_right_on_its_topic_or_the_cluster
     alice.fails(40301, "POST /topics/_schemas", records).await;
     bob.fails(40301, "POST /topics/orders", records).await;
     assert_eq!(bob.get("/topics/orders/partitions/0/records").await[0]["value"], "YQ==");
+}
+
+#[tokio::test]
+async fn bearer_token_is_a_login_until_it_expires() {
+    let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
+    let builder = TestBroker::builder()
+        .user("eve", "secret")
+        .property("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512,OAUTHBEARER")
+        .property("listener.name.controller.sasl.enabled.mechanisms", "PLAIN")
+        .property("listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config", jaas);
+    let broker = builder.start().await;
+    let api = start_with(AccessConfig {
+        identity: Identity::Login(MECHANISMS.into()),
+        ..local(client_config(&broker))
+    });
+    let [expired, valid] = [1, 4_000_000_000_u64].map(|expiry| {
+        let [head, claims] = [json!({ "alg": "none" }), json!({ "sub": "olga", "exp": expiry })];
+        let [head, claims] = [head, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
+        api.with("authorization", &format!("Bearer {head}.{claims}."))
+    });
+    expired.fails(40101, "GET /subjects", "").await;
+    assert_eq!(valid.register("s", schema("x")).await, 1);
 }
 
 #[tokio::test]

@@ -14,7 +14,6 @@ use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::config::{HttpConfig, PROXY_LISTENER, REGISTRY_LISTENER, ServerConfig};
-use crate::net::DescriptorShares;
 
 const STARTING: &str = r#"{"error_code":50301,"message":"The node is starting"}"#;
 
@@ -40,7 +39,7 @@ impl ServicePorts {
     pub(crate) async fn open(
         config: &ServerConfig,
         tls: Option<Arc<ServerTls>>,
-        descriptors: &mut DescriptorShares,
+        connections_max: usize,
         runtime: &Handle,
     ) -> Result<Self, ListenError> {
         let (mut ports, registry) = (Self::default(), &config.registry);
@@ -55,8 +54,7 @@ impl ServicePorts {
             (&mut ports.proxy, &registry.proxy_listener, PROXY_LISTENER, "no HTTP proxy", 0),
         ] {
             let Some(listener) = listener.as_ref().filter(|_| config.roles.broker) else { continue };
-            let limits =
-                Limits { connections_max: descriptors.take_for_http(), ..Limits::for_programs(text_bytes) };
+            let limits = Limits { connections_max, ..Limits::for_programs(text_bytes) };
             let bound = bind(listener, tls.clone(), limits, runtime, (key, loss)).await?;
             *port = bound.map(|listener| ServicePort::serve(listener, runtime));
         }

@@ -26,12 +26,12 @@ impl DescriptorShares {
         Self { log_files, reserved, client_connections }
     }
 
-    /// Takes the descriptors of the HTTP listener's connections from those of clients, and returns their number.
-    pub fn take_for_http(&mut self) -> usize {
-        let connections =
-            (self.client_connections / 10).clamp(4, ottla_http::Limits::default().connections_max);
+    /// Takes the descriptors of the HTTP listeners' connections from those of clients, and returns the number for each.
+    pub fn take_for_http(&mut self, listeners: usize) -> usize {
+        let most = ottla_http::Limits::default().connections_max * listeners;
+        let connections = (self.client_connections / 10).max(4).min(most);
         self.client_connections = self.client_connections.saturating_sub(connections);
-        connections
+        (connections / listeners.max(1)).max(2)
     }
 }
 

@@ -3,19 +3,16 @@
 //! The flows run headless: on a node, with `ottla console` against Apache Kafka, and with a login over HTTPS.
 //! Screenshots are saved in `target/e2e/console`.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Stdio};
-
 use anyhow::{Context, Result, ensure};
 use ottla_client::blocking::{Consumer, Producer};
 use ottla_client::{ClientConfig, Record};
 use ottla_e2e::browser::{Browser, ENTER, TAB, eventually};
 use ottla_e2e::node::{Implementation, Node, free_ports};
 use ottla_e2e::security::{ADMIN, Protocol, Security, password_of};
-use ottla_e2e::{artifacts, process};
 use serde_json::{Value, json};
 
 use crate::Named;
+use crate::standalone::Standalone;
 
 pub const TESTS: &[Named] = &[
     ("flows", flows),
@@ -40,23 +37,10 @@ fn flows() -> Result<()> {
     node.explained(mounted(&node).and_then(|()| walk(&node, &format!("http://{http}"))))
 }
 
-/// `ottla console`, which is killed when this is dropped.
-struct Standalone(Child);
-
-impl Drop for Standalone {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 fn flows_apache() -> Result<()> {
     let node = Node::start(Implementation::Apache, "")?;
-    let mut command = process::bound(&artifacts::ottla_binary()?.to_string_lossy());
-    command.args(["console", "--listen", "127.0.0.1:0", "-b", &node.bootstrap()]).stdout(Stdio::piped());
-    let (mut console, mut url) = (Standalone(process::spawn(command)?), String::new());
-    BufReader::new(console.0.stdout.take().context("read the console's URL")?).read_line(&mut url)?;
-    node.explained(walk(&node, url.trim()))
+    let console = Standalone::start("console", &node)?;
+    node.explained(walk(&node, &console.url))
 }
 
 /// Goes through every flow that needs no security.

@@ -35,6 +35,7 @@ mod sections;
 mod security;
 mod share_groups;
 mod soak;
+mod standalone;
 mod takeover;
 mod tiering;
 mod tools;

@@ -34,6 +34,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("console::*_apache", ApacheKafka),
     ("object_stores::*", ObjectStores),
     ("tiering::*", ObjectStores),
+    ("registry_clients::*_apache", ApacheKafka),
     ("old_brokers::*", ApacheKafka),
     ("packages::*", Packages),
     ("packages::*", Root),

@@ -3,8 +3,10 @@
 //!
 //! Confluent's Java serializers are not among them, because they are not on Maven Central. Nor are rules or encryption.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -14,6 +16,7 @@ use ottla_e2e::{artifacts, process};
 use serde_json::{Value, json};
 
 use crate::Named;
+use crate::standalone::Standalone;
 
 pub const TESTS: &[Named] = &[
     ("each_client_reads_what_all_have_written", each_client_reads_what_all_have_written),
@@ -22,6 +25,7 @@ pub const TESTS: &[Named] = &[
     ("franz_go_api", || run_alone(Client::FranzGo, "api")),
     ("confluent_javascript_api", || run_alone(Client::ConfluentJavaScript, "api")),
     ("kafkajs_api", || run_alone(Client::KafkaJs, "api")),
+    ("competing_instances_apache", competing_instances_apache),
     ("javascript_is_well_typed", javascript_is_well_typed),
 ];
 
@@ -98,6 +102,27 @@ impl Registry {
 
 fn run_alone(client: Client, command: &str) -> Result<()> {
     Registry::start()?.run(client, &[command]).map(drop)
+}
+
+/// Apache Kafka's partitions fence the writers as Ottla's do.
+fn competing_instances_apache() -> Result<()> {
+    let node = Node::start(Implementation::Apache, "")?;
+    let instances = [Standalone::start("registry", &node)?, Standalone::start("registry", &node)?];
+    let register = |n: usize| {
+        let schema =
+            json!({ "schema": json!({ "type": "fixed", "name": format!("F{n}"), "size": 1 }).to_string() });
+        let request = ureq::post(format!("{}/subjects/s{n}/versions", instances[n % 2].url));
+        let request = request.config().proxy(None).build().content_type("application/json");
+        let response = request.send(schema.to_string())?.body_mut().read_to_string()?;
+        serde_json::from_str::<Value>(&response)?["id"].as_i64().context(response)
+    };
+    let ids: Result<BTreeSet<_>> = thread::scope(|scope| {
+        let requests = Vec::from_iter((0..40).map(|n| scope.spawn(move || register(n))));
+        requests.into_iter().map(|request| request.join().expect("a request does not panic")).collect()
+    });
+    let ids = node.explained(ids)?;
+    ensure!(ids == (1..=40).collect(), "the ids are {ids:?}");
+    Ok(())
 }
 
 fn each_client_reads_what_all_have_written() -> Result<()> {

@@ -1,15 +1,15 @@
 //! The registry's state: subjects, versions, ids, configs and modes.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::OrdMap;
 
 use super::definition::Definition;
 use super::error::StoreError;
-use super::parsing::ParsedCache;
 use super::record::{self, Content, Key, Record, Unreadable};
 use super::settings::{Config, Level, Mode};
+use super::stored::{ParsedCache, StoredSchema};
 use super::subject::{DEFAULT_CONTEXT, Subject};
 use crate::frame::Guid;
 
@@ -44,25 +44,6 @@ struct Usage {
     schema: Arc<StoredSchema>,
     versions: Arc<Vec<(Subject, i32)>>,
 }
-
-/// A schema with its id.
-#[derive(Debug)]
-pub struct StoredSchema {
-    /// The context, in which the id is unique.
-    pub context: Arc<str>,
-    /// The id.
-    pub id: i32,
-    /// The guid.
-    pub guid: Guid,
-    /// The schema, exactly as its record has it.
-    pub definition: Definition,
-    /// The fingerprints of the schema's sketch and of its identity, once a lookup has needed them.
-    pub(super) sketch: OnceLock<Fingerprint>,
-    pub(super) identity: OnceLock<Fingerprint>,
-}
-
-/// The SHA-256 of a text.
-pub(super) type Fingerprint = [u8; 32];
 
 /// A version of a subject.
 #[derive(Clone, Debug)]
@@ -119,12 +100,6 @@ pub struct Outcome<T> {
     pub records: Vec<Record>,
     /// The response, for when they are committed.
     pub response: T,
-}
-
-impl StoredSchema {
-    pub(super) fn new(context: Arc<str>, id: i32, guid: Guid, definition: Definition) -> Arc<Self> {
-        Arc::new(Self { context, id, guid, definition, sketch: OnceLock::new(), identity: OnceLock::new() })
-    }
 }
 
 impl Catalog {

@@ -52,7 +52,9 @@ impl Catalog {
         Ok(Outcome { records, response: *number })
     }
 
-    /// Deletes all versions of a subject, and responds with their numbers. Errors: 40401, 40404, 40405, 42205 and 42206.
+    /// Deletes all versions of a subject, and responds with their numbers.
+    ///
+    /// Errors: 40401, 40404, 40405, 42205 and 42206.
     pub fn delete_subject(
         &self,
         subject: &Subject,

@@ -1,21 +1,17 @@
-//! Resolves the references of a schema, and keeps the most recently used schemas parsed.
+//! Resolves the references of a schema, and parses it on first use.
 //!
 //! Replay parses nothing, so a registry starts quickly and a schema that no longer parses affects only its own users.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use super::catalog::{Catalog, Deleted, Selector, StoredSchema};
+use super::catalog::{Catalog, Deleted, Selector};
 use super::definition::Definition;
+use super::stored::{Entry, StoredSchema};
 use super::subject::Subject;
 use crate::format::{Import, Origin, SchemaError};
 use crate::limits::{REFERENCE_DEPTH_MAX, REFERENCED_BYTES_MAX, REFERENCES_MAX};
 use crate::schema::Schema;
-
-/// The most bytes of text, with the imports, whose schemas are in each of the cache's two generations.
-const GENERATION_BYTES_MAX: usize = 8 << 20;
-/// The least that a schema counts for in the cache, which therefore holds at most 2,048.
-const ENTRY_BYTES_MIN: usize = 8 << 10;
 
 /// The schemas that a schema references, directly or through others. Each follows its own references.
 #[derive(Debug, Default)]
@@ -84,50 +80,6 @@ impl Imports {
     /// Returns the size of all their texts.
     pub fn bytes(&self) -> usize {
         self.bytes
-    }
-}
-
-/// Parsed schemas by the address of their [`StoredSchema`], which each entry keeps alive. When the newer generation is
-/// full, the older one is dropped.
-#[derive(Debug, Default)]
-pub(super) struct ParsedCache(Mutex<[Generation; 2]>);
-
-#[derive(Debug, Default)]
-struct Generation {
-    entries: BTreeMap<usize, Entry>,
-    bytes: usize,
-}
-
-#[derive(Debug)]
-struct Entry {
-    stored: Arc<StoredSchema>,
-    parsed: Arc<Schema>,
-    /// The size of the text with its imports.
-    bytes: usize,
-}
-
-impl ParsedCache {
-    fn get(&self, stored: &Arc<StoredSchema>) -> Option<(Arc<Schema>, usize)> {
-        let address = Arc::as_ptr(stored).addr();
-        let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(entry) = generations[0].entries.get(&address) {
-            return Some((entry.parsed.clone(), entry.bytes));
-        }
-        let entry = generations[1].entries.remove(&address)?;
-        drop(generations);
-        Some(self.insert(entry))
-    }
-
-    fn insert(&self, entry: Entry) -> (Arc<Schema>, usize) {
-        let (found, mut dropped) = ((entry.parsed.clone(), entry.bytes), Generation::default());
-        let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if generations[0].bytes >= GENERATION_BYTES_MAX {
-            generations.swap(0, 1);
-            std::mem::swap(&mut generations[0], &mut dropped);
-        }
-        generations[0].bytes += entry.bytes.max(ENTRY_BYTES_MIN);
-        generations[0].entries.insert(Arc::as_ptr(&entry.stored).addr(), entry);
-        found
     }
 }
 

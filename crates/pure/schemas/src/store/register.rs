@@ -8,12 +8,13 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
-use super::catalog::{Catalog, Deleted, Fingerprint, Outcome, Selector, StoredSchema, Version};
+use super::catalog::{Catalog, Deleted, Outcome, Selector, Version};
 use super::definition::{Definition, merge};
 use super::error::{Code, StoreError};
 use super::parsing::missing_reference;
 use super::record::schema_record;
 use super::settings::{Config, Mode};
+use super::stored::{Fingerprint, StoredSchema};
 use super::subject::Subject;
 use crate::format::{Format, Origin};
 use crate::schema::Schema;

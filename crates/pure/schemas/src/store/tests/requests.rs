@@ -1,3 +1,5 @@
+//! The requests that change and query the catalog.
+
 use super::*;
 use crate::limits::REFERENCE_DEPTH_MAX;
 

@@ -1,3 +1,5 @@
+//! The topics that other registries and compaction leave.
+
 use super::*;
 
 fn key(subject: &str, version: i32) -> String {
