@@ -1,7 +1,8 @@
 //! The planner: pursues the goals in order on a model of the cluster, and reports the difference as moves.
 //!
 //! Planning ends because every step lowers the violation of one goal and raises that of no earlier one. The goals are
-//! repeated until none finds a step, so the resulting cluster plans no further move.
+//! repeated until none finds a step, so the resulting cluster plans no further move, unless the limit on the searches
+//! for goals 6 and 7 was reached.
 
 mod counts;
 mod gauge;

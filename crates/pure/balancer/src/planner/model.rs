@@ -128,6 +128,8 @@ pub struct Model<'a> {
     origin: Vec<Slot>,
     /// The number of steps so far.
     pub steps: usize,
+    /// The number of searches for a step of goals 6 and 7 so far.
+    pub searches: usize,
     /// The parts of goals 4 to 7 that have taken a step.
     pub started: BTreeSet<(Cause, Uuid)>,
     /// The parts of goals 4 to 7 that were violated when this or an unfinished plan began.
@@ -148,6 +150,7 @@ impl<'a> Model<'a> {
             slots: Vec::new(),
             origin: Vec::new(),
             steps: 0,
+            searches: 0,
             started: BTreeSet::new(),
             violated: history.pursuit.violated.clone(),
         };

@@ -16,6 +16,9 @@ pub const PARTNERS_MAX: usize = 16;
 
 /// The most planned moves that the search for a relay looks at.
 const RELAYS_MAX: usize = 24;
+/// The most searches for a step in one plan. Goals 6 and 7 can conflict in a large cluster with unequal disks, and then
+/// advance by many small exchanges. The next plan continues them.
+const SEARCHES_MAX: usize = 30_000;
 
 pub fn even_out(model: &mut Model<'_>, metric: Metric) {
     let gauge = Gauge::new(model, metric);
@@ -80,6 +83,10 @@ struct Search<'a> {
 impl Search<'_> {
     /// Takes the best step that moves weight from one broker to the other and yields at least `least`.
     fn step(&mut self, model: &mut Model<'_>, from: usize, to: usize, least: f64) -> bool {
+        if model.searches == SEARCHES_MAX {
+            return false;
+        }
+        model.searches += 1;
         let direct = self.best(model, (from, to), least).map(|(_, out, back)| (out, back));
         let Some((out, back)) = direct.or_else(|| self.best_relay(model, (from, to), least)) else {
             return false;
