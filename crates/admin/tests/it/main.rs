@@ -1,5 +1,6 @@
 //! Plans and views against a broker inside the test.
 
+mod balancer;
 mod health;
 mod health_notes;
 mod schemas;
