@@ -129,6 +129,11 @@ pub fn group_classes() -> Result<PathBuf> {
     compile_java("groups", &client_api_jars()?, &["-Xlint:all", "-Werror"])
 }
 
+/// Returns the classes of `clients/balancer`. Any lint warning fails their compilation.
+pub fn balancer_classes() -> Result<PathBuf> {
+    compile_java("balancer", &client_api_jars()?, &["-Xlint:all", "-Werror"])
+}
+
 /// Returns the classes of `clients/security`. Any lint warning fails their compilation.
 pub fn security_classes() -> Result<PathBuf> {
     compile_java("security", &jars("broker")?, &["-Xlint:all", "-Werror"])

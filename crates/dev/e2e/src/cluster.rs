@@ -184,6 +184,11 @@ impl Cluster {
         Ok(twin)
     }
 
+    /// Adds lines to the server.properties of one node, for its next start.
+    pub fn configure(&self, id: i32, extra: &str) -> Result<()> {
+        self.node(id).configure(&format!("{}{extra}", self.extra))
+    }
+
     pub fn node(&self, id: i32) -> &Node {
         &self.nodes[id as usize - 1]
     }

@@ -321,19 +321,19 @@ fn partitions_move() -> Result<()> {
 }
 
 /// Runs lines against a cluster in a directory of their own; each has to succeed.
-struct Lines {
+pub struct Lines {
     home: TempDir,
     implementation: Implementation,
     bootstrap: String,
 }
 
 impl Lines {
-    fn against(cluster: &Cluster) -> Result<Self> {
+    pub fn against(cluster: &Cluster) -> Result<Self> {
         let home = tempfile::tempdir().context("create a directory")?;
         Ok(Self { home, implementation: cluster.node(1).implementation(), bootstrap: cluster.bootstrap() })
     }
 
-    fn run(&self, script: &str) -> Result<String> {
+    pub fn run(&self, script: &str) -> Result<String> {
         let (status, stdout, stderr) =
             shell(self.home.path(), self.implementation, &self.bootstrap, "", script)?;
         ensure!(status == 0, "{script}: {stdout}{stderr}");
@@ -341,7 +341,7 @@ impl Lines {
     }
 
     /// Runs a line until its output contains what is expected.
-    fn until(&self, script: &str, expected: &str) -> Result<()> {
+    pub fn until(&self, script: &str, expected: &str) -> Result<()> {
         self.run(&format!("until {script} | grep -q '{expected}'; do sleep 0.2; done")).map(drop)
     }
 

@@ -3,6 +3,7 @@
 //! Tests run one at a time, because they share nodes and a few cores. Only some that mostly wait run in the background.
 
 mod avro;
+mod balancer;
 mod clients;
 mod clients_suite;
 mod commands;
@@ -86,6 +87,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("faults", faults::TESTS),
     ("disks", disks::TESTS),
     ("failures", failures::TESTS),
+    ("balancer", balancer::TESTS),
     ("mixed", mixed::TESTS),
     ("transactions", transactions::TESTS),
     ("share_groups", share_groups::TESTS),

@@ -51,6 +51,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("disks::*_apache", ApacheKafka),
     ("failures::*", Root),
     ("failures::unclean_election", ApacheKafka),
+    ("balancer::*", Root),
+    ("balancer::*_apache", ApacheKafka),
     ("mixed::*", ApacheKafka),
     ("mixed::*", Root),
     ("transactions::*_apache", ApacheKafka),

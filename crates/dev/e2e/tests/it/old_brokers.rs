@@ -84,6 +84,7 @@ fn client_and_commands(release: Release) -> Result<()> {
     for (script, first, stdout, stderr) in LATER {
         expect(&broker, script, if release >= *first { Ok(stdout) } else { Err(stderr) })?;
     }
+    expect(&broker, "ottla balancer run", Err("the balancer needs Apache Kafka 4.0 or later"))?;
     expect(&broker, "ottla topics delete cmd --yes", Ok("deleted cmd"))
 }
 

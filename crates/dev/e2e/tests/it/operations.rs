@@ -25,6 +25,7 @@ pub const TESTS: &[Named] = &[
     }),
     ("migration", || follow(Implementation::Apache, &[CLUSTER, MIGRATION])),
     ("upgrading", || follow(Implementation::Ottla, &[CLUSTER, "operations/upgrading"])),
+    ("balancer", || follow(Implementation::Ottla, &[CLUSTER, "operations/balancer"])),
     ("security", || follow(Implementation::under_test(), &["operations/security"])),
     ("securing_running_cluster", || {
         follow(Implementation::Ottla, &[CLUSTER, "operations/securing-running-cluster"])
