@@ -231,7 +231,8 @@ fn announce(action: &Action, snapshot: &Snapshot, sink: &mut impl FnMut(Event)) 
         }
         Action::MoveToDir { broker, partition, path } => {
             let Some(it) = dir_move(snapshot, *broker, partition, path) else { return };
-            info!(%partition, %broker, to = %path, bytes = it.bytes, reason = %it.reason, "moving a replica to another log directory");
+            let (bytes, reason) = (it.bytes, &it.reason);
+            info!(%partition, %broker, to = %path, bytes, %reason, "moving a replica to another log directory");
             sink(Event::Started(it));
         }
         _ => {}

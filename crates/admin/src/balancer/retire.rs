@@ -61,8 +61,8 @@ enum Host {
 }
 
 impl Retirement {
-    /// Proves that the replicas of these brokers fit elsewhere, and changes nothing. `overrides` apply to the proof, and
-    /// to the loop if [`Self::wait`] runs it.
+    /// Proves that the replicas of these brokers fit elsewhere, and changes nothing. `overrides` apply to the proof,
+    /// and to the loop if [`Self::wait`] runs it.
     pub async fn check(
         admin: &Admin,
         brokers: BTreeSet<NodeId>,

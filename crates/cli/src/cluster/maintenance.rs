@@ -58,7 +58,10 @@ pub async fn can_stop(admin: &Admin, target: &Target, format: Format) -> Result<
     let is_safe = verdict.obstacles.is_empty();
     let printed = match format {
         Format::Json => {
-            let finding = |it: &Finding| json!({"reason": it.text, "topics": Value::from_iter(it.topics.iter().map(|name| &**name))});
+            let finding = |it: &Finding| {
+                let topics = Value::from_iter(it.topics.iter().map(|name| &**name));
+                json!({"reason": it.text, "topics": topics})
+            };
             let [obstacles, warnings] =
                 [&verdict.obstacles, &verdict.warnings].map(|all| Value::from_iter(all.iter().map(finding)));
             print_json(
