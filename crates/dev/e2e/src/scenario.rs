@@ -355,9 +355,16 @@ fn masked(step: &Step, outcome: Outcome, side: &Side<'_>) -> StepOutput {
     StepOutput { status: outcome.status, stdout, stderr }
 }
 
+/// Returns whether a text starts with the name of a config that Ottla describes, and Apache Kafka does not have.
+pub fn is_own_config(text: &str) -> bool {
+    let starts =
+        ["acks.durability", "balancer.", "confluent.key.", "confluent.value.", "schema.validation.payload"];
+    starts.iter().any(|start| text.starts_with(start))
+}
+
 /// Returns whether a line depends on the JVM and not on the node, or shows a config that only Ottla has.
 fn noise(line: &str) -> bool {
-    line.trim_start().starts_with("acks.durability=")
+    is_own_config(line.trim_start())
         || line.trim_start().starts_with("num.request.threads=")
         || line.trim_start().starts_with("test.move.connections=")
 || line.starts_with("\tat ")

@@ -163,6 +163,8 @@ fn every_honoured_config_is_named_by_the_code_of_a_node() {
     let mut code = String::new();
     for directory in [
         "src",
+        "../admin/src/balancer",
+        "../pure/balancer/src",
         "../pure/controller/src",
         "../pure/coordinator/src",
         "../engines/providers/src",

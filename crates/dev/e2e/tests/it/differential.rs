@@ -322,10 +322,10 @@ fn run_case(session: &mut Session, series: &Series<'_>, case: &str, request: &Va
         let own = fixtures::TRANSACTIONS.map(|variable| &session.variables[variable]);
         listed.retain(|entry| own.contains(&&entry["TransactionalId"]));
     }
-    // Ottla describes the one config that it adds.
+    // Ottla describes the configs that it adds.
     outcome::edit_objects(&mut response, &|fields| {
         if let Some(Value::Array(configs)) = fields.get_mut("Configs") {
-            configs.retain(|config| config["Name"] != "acks.durability");
+            configs.retain(|config| !config["Name"].as_str().is_some_and(ottla_e2e::scenario::is_own_config));
         }
     });
     fixtures::keep_own_token(session, &mut response);
