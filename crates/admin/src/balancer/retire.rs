@@ -85,7 +85,7 @@ impl Retirement {
     }
 
     /// Waits until the brokers have no replicas and no throttle. If no broker runs the loop, or the broker's loop
-    /// does not act, this runs it. Dropping the future is as safe as stopping [the loop](super::run).
+    /// does not act, this runs it. Dropping the future is as safe as stopping [the loop](super::run()).
     pub async fn wait(&self, admin: &Admin, mut report: impl FnMut(Report)) -> Result<()> {
         let (mut driver, mut host) = (Driver::new(admin), Host::Trusted);
         let (mut replicas, mut active_at) = (usize::MAX, Instant::now());

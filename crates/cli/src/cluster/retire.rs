@@ -63,6 +63,7 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
             "--set does not reach the broker that moves the replicas; change the cluster's configs instead"
         );
     }
+    retirement.plan.obstacles.iter().for_each(|obstacle| warning!("{obstacle}"));
     let work = format!(
         "{}, {}",
         plural(retirement.plan.moves.len(), "move"),

@@ -59,6 +59,9 @@ pub async fn retire(visit: &Visit) -> Outcome {
     if !caveats.is_empty() {
         page = page.with(Notice::new(Tone::Warn, "A further step is needed").sentences(caveats));
     }
+    if !plan.obstacles.is_empty() {
+        page = page.with(Notice::new(Tone::Warn, "Disk space is short").sentences(plan.obstacles.clone()));
+    }
     let form = Form::new(visit, "Retire broker", BACK)
         .dangerous()
         .text("The balancer moves all replicas to other brokers, under its throttle, and the broker gets no new \

@@ -1,6 +1,6 @@
 //! Plans the replica moves that balance a cluster, and the steps that carry them out.
 //!
-//! The caller reads a [`Snapshot`] through Kafka's protocol. [`plan`] returns all moves to the balanced state, and
+//! The caller reads a [`Snapshot`] through Kafka's protocol. [`plan()`] returns all moves to the balanced state, and
 //! [`check_retirement`] proves that the replicas of retiring brokers fit elsewhere. [`Balancer::step`] decides one
 //! round of the loop: it returns the next [`Action`]s and the [`Status`]. Equal inputs give equal results.
 

@@ -20,7 +20,6 @@ use ottla_model::NodeId;
 
 use self::gauge::{Gauge, Metric};
 use self::model::Model;
-use self::placement::Overflow;
 pub use self::spread::Spread;
 use crate::config::{BalancerConfig, Mode};
 use crate::history::{History, Pursuit};
@@ -55,7 +54,7 @@ pub(crate) fn plan_and_pursuit(
     let mut unplaced = Vec::new();
     for _ in 0..PASSES_MAX {
         let steps = model.steps;
-        unplaced = placement::evacuate(&mut model, Overflow::Allowed);
+        unplaced = placement::evacuate(&mut model);
         if config.mode != Mode::Off {
             placement::relieve_dirs(&mut model);
         }
@@ -90,15 +89,19 @@ pub(crate) fn plan_and_pursuit(
     (Plan { suspended, obstacles, ..report::plan(&model, before) }, pursuit)
 }
 
-/// Proves that the replicas of `config.retiring_brokers` fit on the other brokers within `balancer.disk.max.percent`,
-/// and returns the plan that moves only them. Brokers that are fenced, cordoned or in maintenance offer no place.
+/// Proves that the replicas of `config.retiring_brokers` fit on the other brokers, and returns the plan that moves only
+/// them. Brokers that are fenced, cordoned or in maintenance offer no place. Goal 1 precedes goal 2, so a directory may
+/// end above `balancer.disk.max.percent`; the plan's obstacles then say so.
 pub fn check_retirement(config: &BalancerConfig, snapshot: &Snapshot) -> Result<Plan, Misfit> {
     let history = History::default();
     let mut model = Model::new(config, snapshot, &history);
     model.release_busy_partitions();
     let before = report::Before::of(&model);
-    match placement::evacuate(&mut model, Overflow::Forbidden).as_slice() {
-        [] => Ok(report::plan(&model, before)),
+    match placement::evacuate(&mut model).as_slice() {
+        [] => Ok(Plan {
+            obstacles: report::overfilled(&model).into_iter().collect(),
+            ..report::plan(&model, before)
+        }),
         unplaced => Err(report::misfit(&model, unplaced)),
     }
 }

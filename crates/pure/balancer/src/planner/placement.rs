@@ -6,13 +6,6 @@ use super::model::{Mobility, Model, Slot};
 use crate::history::Cause;
 use crate::plan::EVACUATION_DISK_PERCENT_MAX;
 
-/// Whether goal 1 may take a directory above `balancer.disk.max.percent` if a replica has no other place.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Overflow {
-    Allowed,
-    Forbidden,
-}
-
 /// Why a replica cannot leave its retiring or dead broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
@@ -24,17 +17,14 @@ pub enum Obstacle {
 }
 
 /// Pursues goal 1, and returns the partitions that keep a replica that should leave.
-pub fn evacuate(model: &mut Model<'_>, overflow: Overflow) -> Vec<(usize, Obstacle)> {
+pub fn evacuate(model: &mut Model<'_>) -> Vec<(usize, Obstacle)> {
     let is_leaving = |model: &Model<'_>, slot: &Slot| model.nodes[slot.node].is_leaving;
     let mut parts: Vec<usize> = (0..model.parts.len())
         .filter(|part| model.slots(*part).iter().any(|it| is_leaving(model, it)))
         .collect();
     // The largest first, while there is most room.
     parts.sort_by_key(|part| (Reverse(model.parts[*part].bytes), model.parts[*part].id));
-    let limit = match overflow {
-        Overflow::Allowed => model.disk_limit().max(f64::from(EVACUATION_DISK_PERCENT_MAX) / 100.0),
-        Overflow::Forbidden => model.disk_limit(),
-    };
+    let limit = model.disk_limit().max(f64::from(EVACUATION_DISK_PERCENT_MAX) / 100.0);
     parts.into_iter().filter_map(|part| Some((part, evacuate_partition(model, part, limit).err()?))).collect()
 }
 

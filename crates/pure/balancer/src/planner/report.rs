@@ -197,6 +197,13 @@ pub fn full_dirs(model: &Model<'_>) -> Option<String> {
     })
 }
 
+/// Describes a directory that is above the limit once the retiring brokers are empty.
+pub fn overfilled(model: &Model<'_>) -> Option<String> {
+    let is_full = |dir: &&Dir<'_>| dir.excess_bytes(model.config.disk_max_percent) > 0;
+    let dir = model.dirs.iter().filter(|dir| model.nodes[dir.node].receives).find(is_full)?;
+    Some(format!("after the retirement, {}", fullness(model, dir)))
+}
+
 /// Describes the partitions that keep a replica on a retiring or dead broker.
 pub fn misfit(model: &Model<'_>, unplaced: &[(usize, Obstacle)]) -> Misfit {
     let mut topics = BTreeMap::<Obstacle, BTreeSet<_>>::new();
@@ -211,8 +218,8 @@ pub fn misfit(model: &Model<'_>, unplaced: &[(usize, Obstacle)]) -> Misfit {
                 words::counted(model.receivers().count(), "broker")
             ),
             Obstacle::NoRoom => format!(
-                "no other broker has room for the replicas of {topics} (balancer.disk.max.percent is {})",
-                model.config.disk_max_percent
+                "no other broker has room for the replicas of {topics} without filling a disk beyond {} %",
+                model.config.disk_max_percent.max(crate::plan::EVACUATION_DISK_PERCENT_MAX)
             ),
             Obstacle::Leaderless => format!("partitions of {topics} have no leader to copy from"),
             Obstacle::Busy => format!("partitions of {topics} must first finish another change"),

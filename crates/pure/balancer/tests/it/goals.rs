@@ -42,20 +42,29 @@ fn retiring_broker_is_emptied_in_every_mode_and_within_its_rack() {
 fn retirement_check_names_the_topics_that_do_not_fit() {
     let mut cluster = Cluster::new("aaa");
     cluster.add("wide", &[1, 2, 3], MIB);
-    cluster.add("large", &[1, 2], 850 * GIB);
+    cluster.add("large", &[1, 2], 990 * GIB);
     cluster.add("small", &[1], MIB);
     let misfit = check_retirement(&config("retiring.brokers=1"), &cluster.snapshot()).unwrap_err();
     assert_eq!(misfit.topics, BTreeSet::from(["large".into(), "wide".into()]));
     assert_eq!(
         misfit.to_string(),
         "only 2 brokers can take replicas, too few for the replication factor of topic wide; \
-         no other broker has room for the replicas of topic large (balancer.disk.max.percent is 80)"
+         no other broker has room for the replicas of topic large without filling a disk beyond 95 %"
     );
-    cluster.state.topics.retain(|_, topic| &*topic.name != "wide");
-    let fitting = check_retirement(&config("retiring.brokers=1 disk.max.percent=90"), &cluster.snapshot());
-    assert_eq!(fitting.unwrap().moves.len(), 2);
-    // Once a broker is retiring, goal 1 precedes goal 2.
-    assert_eq!(cluster.plan("retiring.brokers=1").moves.len(), 2);
+}
+
+#[test]
+fn retirement_above_the_disk_limit_is_possible_with_a_warning() {
+    let mut cluster = Cluster::new("aa");
+    cluster.add("large", &[1], 850 * GIB);
+    let check = |configs| check_retirement(&config(configs), &cluster.snapshot()).unwrap();
+    assert!(check("retiring.brokers=1 disk.max.percent=90").obstacles.is_empty());
+    let plan = check("retiring.brokers=1");
+    assert!(
+        plan.obstacles[0].contains("of broker 2 is 8") && plan.obstacles[0].contains("limit 80 %"),
+        "{plan:?}"
+    );
+    assert_eq!((plan.moves.len(), cluster.plan("retiring.brokers=1").moves.len()), (1, 1));
 }
 
 #[test]
