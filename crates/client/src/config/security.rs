@@ -12,22 +12,27 @@ use ottla_tls::{ClientTls, Side};
 
 use super::{ClientConfig, ConfigBuilder, ConfigError};
 
-/// The application's source of OAuth tokens. Two are equal if they are clones of each other.
-pub(super) struct Tokens(AssertUnwindSafe<Arc<dyn TokenProvider>>);
+/// A part of a config that is not text, and that its clones share. Two are equal if they are clones of each other.
+pub(super) struct Shared<T: ?Sized>(AssertUnwindSafe<Arc<T>>);
 
-impl Clone for Tokens {
+/// The application's source of OAuth tokens.
+pub(super) type Tokens = Shared<dyn TokenProvider>;
+/// TLS and SASL settings that are loaded already.
+pub(super) type Loaded = Shared<Security>;
+
+impl<T: ?Sized> Clone for Shared<T> {
     fn clone(&self) -> Self {
         Self(AssertUnwindSafe(Arc::clone(&self.0)))
     }
 }
 
-impl PartialEq for Tokens {
+impl<T: ?Sized> PartialEq for Shared<T> {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
-impl Eq for Tokens {}
+impl<T: ?Sized> Eq for Shared<T> {}
 
 impl fmt::Debug for Tokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -35,34 +40,17 @@ impl fmt::Debug for Tokens {
     }
 }
 
-/// TLS and SASL settings that are loaded already. Two are equal if they are clones of each other.
-pub(super) struct Loaded(AssertUnwindSafe<Arc<Security>>);
-
-impl Clone for Loaded {
-    fn clone(&self) -> Self {
-        Self(AssertUnwindSafe(Arc::clone(&self.0)))
-    }
-}
-
-impl PartialEq for Loaded {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-}
-
-impl Eq for Loaded {}
-
 impl ClientConfig {
     /// Replaces the TLS and SASL configs with the settings that a node has loaded. For the services that it hosts.
     #[doc(hidden)]
     pub fn with_loaded_security(self, security: Security) -> Self {
-        Self { loaded: Some(Loaded(AssertUnwindSafe(Arc::new(security)))), ..self }
+        Self { loaded: Some(Shared(AssertUnwindSafe(Arc::new(security)))), ..self }
     }
 
     /// Sets the source of the tokens for `sasl.mechanism=OAUTHBEARER`, in place of a token endpoint. It is called on a
     /// background thread, and again before each token expires.
     pub fn set_token_provider(&mut self, provider: impl TokenProvider) -> &mut Self {
-        self.tokens = Some(Tokens(AssertUnwindSafe(Arc::new(provider))));
+        self.tokens = Some(Shared(AssertUnwindSafe(Arc::new(provider))));
         self
     }
 

@@ -79,7 +79,7 @@ impl Schema {
         any_format!(self, it => it.normalized())
     }
 
-    /// Returns a text that is equal for two schemas exactly if they are the same schema, whoever has printed them.
+    /// Returns a canonical form. Two texts of one schema have the same, whichever client or registry printed them.
     pub fn identity(&self) -> String {
         any_format!(self, it => it.identity())
     }
