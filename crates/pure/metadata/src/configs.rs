@@ -102,7 +102,7 @@ mod tests {
     fn tables_are_sorted_complete_and_their_defaults_valid() {
         for (table, len) in [
             (&broker::BROKER[..], 382),
-            (&broker::OTTLA_BROKER[..], 35),
+            (&broker::OTTLA_BROKER[..], 38),
             (&topic::TOPIC[..], 38),
             (&topic::OTTLA_TOPIC[..], 6),
             (&group::GROUP[..], 27),

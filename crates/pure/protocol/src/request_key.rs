@@ -51,8 +51,9 @@ macro_rules! private_keys {
     };
 }
 
-// 20000 is reserved for mirrors, and 20001 for diagnosis.
+// 20000 is reserved for mirrors.
 private_keys! {
+    Diagnose = 20001: diagnose::{DiagnoseRequest, DiagnoseResponse};
     DescribeTiering = 20002: describe_tiering::{DescribeTieringRequest, DescribeTieringResponse};
 }
 

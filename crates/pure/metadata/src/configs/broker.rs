@@ -40,6 +40,8 @@ config_table! {
     String "balancer.stalled.reason" = none, Any, ClusterWide internal, Honoured, "Why the balancer's moves make no progress. The balancer sets and deletes it, for `ottla balancer status`.";
     Long "balancer.throttle.bytes.per.second" = "52428800", AtLeast(1), ClusterWide, Honoured, "The rate at which a broker sends, and at which it receives, the replicas that the balancer moves.";
     Int "balancer.tolerance.percent" = "10", Between(1, 100), ClusterWide, Honoured, "A broker's distance from the mean at which the balancer starts to even out. It stops at half of that.";
+    Long "diagnosis.lag.threshold.ms" = "60000", AtLeast(0), ReadOnly internal, Honoured, "The lag in time from which a group's partition is reported with a cause.";
+    Long "diagnosis.sample.interval.ms" = "60000", AtLeast(1), ReadOnly internal, Honoured, "Time between the samples of a node's load. It keeps the last 1440 for `ottla cluster history`.";
     String "http.console.cluster.name" = none, Any, ReadOnly internal, Honoured, "The name of the cluster in the console's navigation and page titles. Default: only the cluster id is shown.";
     List "http.console.hosts" = "", List, ReadOnly internal, Honoured, "The host names under which browsers reach the console, besides `localhost`, IP addresses and the advertised hosts.";
     String "http.console.listener" = none, Any, ReadOnly internal, Honoured, "The broker listener to which the console connects. Default: one with SASL, else one with TLS, else the inter-broker listener.";
@@ -62,6 +64,7 @@ config_table! {
     String "ssl.certificate.location" = none, Any, ReadOnly internal, Honoured, "PEM file with the certificate chain for `ssl.key.location`.";
     String "ssl.crl.location" = none, Any, ReadOnly internal, Honoured, "PEM or DER file with the revocation list of each CA in the chains of peers. It is reloaded when it changes.";
     String "ssl.key.location" = none, Any, ReadOnly internal, Honoured, "PEM file with the private key, instead of a key store. It and its chain are reloaded when they change.";
+    String "telemetry.otlp.endpoint" = none, Any, ReadOnly internal, Honoured, "The URL to which a broker forwards the metrics of clients (KIP-714), by OTLP over HTTP. Default: it collects none.";
     Boolean "test.move.connections" = "false", Any, ReadOnly internal, Honoured, "For tests: moves connections between the threads constantly, and varies the number of replica fetchers.";
 }
 

@@ -8,5 +8,6 @@ pub mod describe_cluster;
 pub mod describe_log_dirs;
 pub mod describe_quorum;
 pub mod describe_tiering;
+pub mod diagnose;
 pub mod find_coordinator;
 pub mod quorum;
