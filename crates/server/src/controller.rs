@@ -2,6 +2,7 @@
 
 pub mod client;
 mod event_loop;
+mod events;
 mod full_disk;
 mod handle;
 mod leadership;
@@ -13,6 +14,7 @@ mod syncer;
 
 pub use client::ControllerClient;
 pub use event_loop::Fault;
+pub use events::{Event, EventLog};
 pub use handle::{ControllerError, ControllerHandle, QuorumInfo, QuorumLeader};
 pub use start::{Options, Running, StartError, start};
 pub use status::{QuorumStatus, QuorumTotals};

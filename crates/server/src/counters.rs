@@ -1,18 +1,25 @@
-//! The counters behind a node's metrics. Gauges are not here: a scrape reads them from their owners.
+//! The counters behind a node's metrics and its diagnosis. Gauges are not here: a scrape reads them from their owners.
 //!
-//! Counters on the produce and fetch paths are relaxed atomics that belong to one thread or one partition, and a scrape
-//! sums them. They exist only on a node with `http.listener`.
+//! Counters on the produce and fetch paths are relaxed atomics that belong to one thread, connection or partition, and
+//! their readers sum them. Every node has a [`Load`]. [`Counters`] exist only on a node with `http.listener`.
 
+mod clients;
+mod connection;
 mod counter;
+mod load;
 mod requests;
 mod traffic;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ottla_model::ErrorCode;
 use parking_lot::Mutex;
 
+pub use clients::{ClientEntry, ListedConnection};
+pub use connection::{ConnectionMeter, Software, TopicMark};
 pub use counter::Counter;
+pub use load::Load;
 pub use requests::{BUCKET_BOUNDS_US, RequestCounters, RequestKind};
 pub use traffic::{Traffic, TrafficTable};
 
@@ -23,7 +30,8 @@ pub type Usage = (usize, usize);
 #[derive(Default)]
 pub struct Counters {
     pub requests: RequestCounters,
-    pub traffic: TrafficTable,
+    /// The table of the node's [`Load`].
+    pub traffic: Arc<TrafficTable>,
     pub isr_shrinks: Counter,
     pub isr_expands: Counter,
     /// The produced batches in which a record has failed schema validation.
@@ -67,6 +75,10 @@ pub struct Throttling {
 }
 
 impl Counters {
+    pub fn new(load: &Load) -> Self {
+        Self { traffic: Arc::clone(&load.traffic), ..Self::default() }
+    }
+
     /// Counts a throttle time, unless it is zero.
     pub fn throttled(&self, quota: Throttled, ms: i32) {
         if ms > 0 {

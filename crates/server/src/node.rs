@@ -26,6 +26,7 @@ use ottla_transport::ListenError;
 use thiserror::Error;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -41,6 +42,7 @@ use crate::broker::schemas::SchemaValidator;
 use crate::broker::tiering::TierAccess;
 use crate::config::{Endpoint, ServerConfig, ServerConfigError};
 use crate::controller::{self, ControllerClient, registration};
+use crate::counters::Load;
 use crate::environment::Environment;
 use crate::http::{NodeHttp, Phase, ServicePorts};
 use crate::metadata::MetadataHandle;
@@ -94,6 +96,8 @@ pub struct RunningNode {
     /// Set if the node has the broker role.
     broker: Option<BrokerRole>,
     services: RunningServices,
+    /// Samples a broker's load. Dropping it stops the task.
+    _history: JoinSet<()>,
 }
 
 impl RunningNode {
@@ -197,7 +201,7 @@ impl RunningNode {
         }
         drop(quorum_guard);
         let mut fault = running.fault;
-        let mut broker_role = None;
+        let (mut broker_role, mut history) = (None, JoinSet::new());
         let publisher = ConfigPublisher::new(&node.broker().context, &network, &security);
         let cluster = ClusterWatch::new(node.broker(), publisher.cluster_changes());
         if config.roles.broker {
@@ -212,6 +216,8 @@ impl RunningNode {
             addresses.extend(Vec::from_iter(open.into_iter().filter(|port| !addresses.contains(port))));
             // If the quorum thread has exited, only super users are served until `failed` reports why.
             acls.completed().await;
+            let interval = Duration::from_millis(config.sample_interval_ms);
+            history.spawn(Load::keep_history(Arc::clone(&node.broker().context.load), interval));
             serve(clients);
             tokio::spawn(listeners.follow(changed, serve));
         } else {
@@ -243,7 +249,17 @@ impl RunningNode {
             cluster: &cluster,
         };
         let services = RunningServices::start(&services, &host, &http_runtime);
-        Ok(Self { node, addresses, http, service_ports, network, fault, broker: broker_role, services })
+        Ok(Self {
+            node,
+            addresses,
+            http,
+            service_ports,
+            network,
+            fault,
+            broker: broker_role,
+            services,
+            _history: history,
+        })
     }
 
     /// Waits for a fatal error and returns its description.

@@ -11,7 +11,7 @@ use ottla_transport::Budget;
 
 use crate::broker::Broker;
 use crate::config::ResourceConfig;
-use crate::controller::ControllerHandle;
+use crate::controller::{ControllerHandle, EventLog};
 use crate::metadata::MetadataHandle;
 use crate::security::Security;
 
@@ -20,6 +20,7 @@ pub struct Node {
     broker: Arc<Broker>,
     metadata: MetadataHandle,
     controller: ControllerHandle,
+    events: tokio::sync::Mutex<EventLog>,
     security: Arc<Security>,
     broker_capacity: Capacity,
     controller_capacity: Capacity,
@@ -60,7 +61,15 @@ impl Node {
     ) -> Arc<Self> {
         let resources = broker.context.config.resources;
         let (broker_capacity, controller_capacity) = (Capacity::new(&resources), Capacity::new(&resources));
-        Arc::new(Self { broker, metadata, controller, security, broker_capacity, controller_capacity })
+        Arc::new(Self {
+            broker,
+            metadata,
+            controller,
+            events: Default::default(),
+            security,
+            broker_capacity,
+            controller_capacity,
+        })
     }
 
     pub fn capacity(&self, listener: Listener) -> &Capacity {
@@ -80,6 +89,11 @@ impl Node {
 
     pub fn image(&self) -> Guard<Arc<MetadataImage>> {
         self.metadata.peek()
+    }
+
+    /// Returns the events that have been derived from the metadata log so far.
+    pub fn events(&self) -> &tokio::sync::Mutex<EventLog> {
+        &self.events
     }
 
     /// Returns the node's TLS and SASL state.

@@ -100,7 +100,9 @@ fn cap_versions(response: &mut Response, highest: impl Fn(ApiKey) -> i16) {
     }
     response.edit::<ApiVersionsRequest>(|body| {
         body.api_keys.retain_mut(|api| {
-            api.max_version = api.max_version.min(highest(ApiKey::from_i16(api.api_key).unwrap()));
+            // Apache Kafka has none of Ottla's private APIs.
+            let Some(key) = ApiKey::from_i16(api.api_key) else { return false };
+            api.max_version = api.max_version.min(highest(key));
             api.max_version >= api.min_version
         });
     });

@@ -8,6 +8,7 @@ use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{RequestKey, Str};
 
 use super::long_poll::LongPoll;
+use crate::counters::ConnectionMeter;
 use crate::quotas::Client;
 
 /// Everything about a request except its body.
@@ -31,6 +32,8 @@ pub struct RequestContext {
     pub is_forwarded: bool,
     /// Set for a fetch.
     pub long_poll: Option<Arc<LongPoll>>,
+    /// The counters of the client's connection. Not set for a pipelined or forwarded request.
+    pub meter: Option<Arc<ConnectionMeter>>,
 }
 
 impl RequestContext {

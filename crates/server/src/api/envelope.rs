@@ -73,6 +73,7 @@ pub fn open(
         is_forwarded: true,
         connection_id: outer.connection_id,
         long_poll: None,
+        meter: None,
     };
     Ok((context, inner))
 }
@@ -127,6 +128,7 @@ mod tests {
             is_forwarded: false,
             connection_id: 0,
             long_poll: None,
+            meter: None,
         };
         let sealed = seal(&context, &Bytes::from_static(b"body")).unwrap();
         assert_eq!(&sealed.request_data[..], b"\0\x14\0\x06\0\0\0\x05\0\x01c\0body");

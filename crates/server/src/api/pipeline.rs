@@ -35,6 +35,7 @@ use super::listener::ListenerContext;
 use super::response::{EncodedResponse, IntoReply, OverLimit, Rejected, Unhandled};
 use super::table::{self, Route};
 use super::{denied, envelope, forwarding, offloaded, stages};
+use crate::counters::ConnectionMeter;
 
 /// The largest request of an `offloaded` API that uses the threads for small requests.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
@@ -205,14 +206,19 @@ pub fn start<'a>(
     context: RequestContext,
     body: Decoder,
     completed: &Arc<Notify>,
+    meter: &ConnectionMeter,
 ) -> Result<Started<'a>, Rejected> {
     let Verdict::Allowed(Route::Pipelined, limits) = admission.0 else {
         return Ok(Started::Alone(context, body));
     };
     match stages::decode(listener, &context, stages::limit_inline(body, limits), Placement::Inline) {
-        Ok(request) => {
-            Ok(Started::Pending(produce::start(listener.node.broker(), context, request, completed)))
-        }
+        Ok(request) => Ok(Started::Pending(produce::start(
+            listener.node.broker(),
+            context,
+            request,
+            completed,
+            Some(meter),
+        ))),
         Err(Unhandled::Large(body)) => Ok(Started::Alone(context, body)),
         Err(Unhandled::Rejected(rejected)) => Err(rejected),
     }
@@ -232,7 +238,8 @@ async fn produce_alone(
     let request = ProduceRequest::decode(&mut body, context.api_version)?;
     drop(body);
     let completed = Arc::new(Notify::new());
-    let mut pending = produce::start(listener.node.broker(), context.clone(), request, &completed);
+    let meter = context.meter.as_deref();
+    let mut pending = produce::start(listener.node.broker(), context.clone(), request, &completed, meter);
     continue_produce(listener, &mut pending).await;
     while !pending.is_complete() {
         completed.notified().await;

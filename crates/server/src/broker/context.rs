@@ -11,7 +11,7 @@ use ottla_runtime::threads::Threads;
 use crate::authorizer::Authorizer;
 use crate::config::ServerConfig;
 use crate::controller::ControllerClient;
-use crate::counters::Counters;
+use crate::counters::{Counters, Load};
 use crate::quotas::ClientQuotas;
 use crate::threads::NetworkThreads;
 
@@ -28,6 +28,7 @@ pub struct BrokerContext {
     pub authorizer: Option<Arc<Authorizer>>,
     /// `None` on a node without an HTTP listener.
     pub counters: Option<Arc<Counters>>,
+    pub load: Arc<Load>,
     pub(crate) quotas: ClientQuotas,
     pub(crate) network_threads: Arc<NetworkThreads>,
     image: SharedImage,
@@ -42,12 +43,14 @@ impl BrokerContext {
         threads: Arc<Threads>,
     ) -> Arc<Self> {
         let authorizer = config.authorizer.as_ref().map(|config| Authorizer::new(&config.policy));
+        let load = Load::start();
         Arc::new(Self {
             node_id: config.node_id,
             cluster_id: cluster_id.into(),
             network_threads: NetworkThreads::new(threads, &config.resources.budgets()),
             quotas: ClientQuotas::new(&config.layers()),
-            counters: config.http.is_some().then(Arc::default),
+            counters: config.http.is_some().then(|| Arc::new(Counters::new(&load))),
+            load,
             config,
             controller,
             authorizer,

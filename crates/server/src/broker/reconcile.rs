@@ -77,6 +77,7 @@ impl Reconciler {
             isr_changes: Box::new(IsrChanges::new(Arc::clone(&broker))),
             image: broker.shared_image(),
             counters: broker.counters.clone(),
+            traffic: Arc::clone(&broker.load.traffic),
         });
         Self {
             broker,

@@ -37,6 +37,8 @@ pub struct ServerConfig {
     pub authorizer: Option<AuthorizerConfig>,
     /// `None` opens no HTTP listener, and counts nothing for metrics.
     pub http: Option<HttpConfig>,
+    /// `diagnosis.sample.interval.ms`
+    pub sample_interval_ms: u64,
     pub console: NodeConsoleConfig,
     pub registry: RegistryConfig,
     pub rack: Option<String>,
@@ -351,6 +353,7 @@ impl ServerConfig {
             security_protocols,
             authorizer: AuthorizerConfig::read(properties, problems),
             http: HttpConfig::read(HTTP_LISTENER, properties, problems),
+            sample_interval_ms: values.long("diagnosis.sample.interval.ms").max(1) as u64,
             registry: RegistryConfig::read(properties, values, problems),
             console: NodeConsoleConfig {
                 mode: values.text("http.console.mode").unwrap_or_default(),

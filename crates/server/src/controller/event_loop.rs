@@ -23,6 +23,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_raft::{Outgoing, ReplicaKey, Token};
 use tokio::sync::{mpsc, oneshot};
 
+use super::events::RetainedLog;
 use super::full_disk;
 use super::handle::{
     Atomicity, ControllerError, Decision, Message, QuorumInfo, QuorumLeader, Recipient, Release,
@@ -176,6 +177,9 @@ impl ControllerThread {
             }
             Message::Status(reply) => {
                 let _ = reply.send(self.meter.status(self.driver.raft()));
+            }
+            Message::RetainedLog(reply) => {
+                let _ = reply.send(RetainedLog::of(&self.driver));
             }
             Message::Quorum(request, reply) => {
                 let token = Token(self.next_token);

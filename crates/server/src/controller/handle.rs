@@ -47,6 +47,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_raft::{Failure, Raft, Replicas, Request, RequestId, VoterSet};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
+use super::events::RetainedLog;
 use super::status::QuorumStatus;
 use crate::counters::Usage;
 use crate::metadata::Publisher;
@@ -157,6 +158,7 @@ pub(super) enum Message {
     Lost(NodeId, BrokerEpoch),
     DescribeQuorum(oneshot::Sender<QuorumInfo>),
     Status(oneshot::Sender<QuorumStatus>),
+    RetainedLog(oneshot::Sender<RetainedLog>),
     /// A quorum request from another node or a tool.
     Quorum(Request, oneshot::Sender<Reply>),
     /// The outcome of a quorum request that this node sent.
@@ -372,6 +374,13 @@ impl ControllerHandle {
     pub async fn quorum_status(&self) -> Result<QuorumStatus, ControllerError> {
         let (sender, receiver) = oneshot::channel();
         self.send(Message::Status(sender))?;
+        receiver.await.map_err(|_| ControllerError::Stopping)
+    }
+
+    /// Returns this node's copy of the metadata log, for reading on another thread.
+    pub async fn retained_log(&self) -> Result<RetainedLog, ControllerError> {
+        let (sender, receiver) = oneshot::channel();
+        self.send(Message::RetainedLog(sender))?;
         receiver.await.map_err(|_| ControllerError::Stopping)
     }
 

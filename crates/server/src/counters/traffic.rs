@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::counter::Counter;
 
-/// The counters of one partition, on a cache line of their own.
+/// The counters of one partition, on a cache line of their own. Only its shard writes the first three.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub struct Traffic {
@@ -23,14 +23,16 @@ pub struct Traffic {
     pub bytes_out: Counter,
     pub fetch_requests: Counter,
     pub failed_fetch_requests: Counter,
+    /// The produce requests that failed validation, and so did not reach the shard.
+    pub invalid_produce_requests: Counter,
 }
 
-/// The values of a [`Traffic`] in the order of its fields, or the sums of several.
+/// The values of a [`Traffic`] in the order of its first seven fields, or the sums of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TrafficTotals(pub [u64; 7]);
 
 impl Traffic {
-    /// Counts a consumer's read of the partition.
+    /// Counts a share consumer's read of the partition.
     pub fn fetched(&self, bytes: usize) {
         self.fetch_requests.add(1);
         if bytes > 0 {
@@ -51,7 +53,23 @@ impl Traffic {
     }
 
     fn totals(&self) -> TrafficTotals {
-        TrafficTotals(self.counters().map(Counter::get))
+        let mut values = self.counters().map(Counter::get);
+        values[2] += self.invalid_produce_requests.get();
+        TrafficTotals(values)
+    }
+}
+
+impl TrafficTotals {
+    pub fn bytes_in(self) -> u64 {
+        self.0[0]
+    }
+
+    pub fn records_in(self) -> u64 {
+        self.0[1]
+    }
+
+    pub fn bytes_out(self) -> u64 {
+        self.0[4]
     }
 }
 
@@ -79,8 +97,8 @@ impl TrafficTable {
     pub fn remove(&self, topic_id: Uuid) {
         let mut topics = self.topics.lock();
         for traffic in topics.remove(&topic_id).unwrap_or_default().values() {
-            for (sum, part) in self.unattributed.counters().into_iter().zip(traffic.counters()) {
-                sum.add(part.get());
+            for (sum, part) in self.unattributed.counters().into_iter().zip(traffic.totals().0) {
+                sum.add(part);
             }
         }
     }

@@ -22,7 +22,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ottla_model::{BrokerEpoch, NodeId};
-use ottla_protocol::Str;
+use ottla_protocol::{Listener, Str};
 use ottla_runtime::threads::Seat;
 use ottla_transport::{Connection, FrameError, Received};
 use tokio::time::Instant;
@@ -34,6 +34,7 @@ use super::stopping::Stopping;
 use super::throttle::{Stopwatch, Throttle};
 use super::unsent::{NotReading, Unsent};
 use crate::api::{EncodedResponse, ListenerContext, LongPoll, limits, pipeline};
+use crate::counters::{ConnectionMeter, ListedConnection};
 use produce_queue::ProduceQueue;
 use timing::Timing;
 use turn::Turn;
@@ -51,7 +52,7 @@ static NEXT_CONNECTION_ID: AtomicU64 = AtomicU64::new(1);
 pub async fn serve(
     connection: Connection,
     peer: SocketAddr,
-    credentials: Credentials,
+    mut credentials: Credentials,
     listener: Arc<ListenerContext>,
     idle_max: Duration,
     stopping: Arc<Stopping>,
@@ -59,15 +60,23 @@ pub async fn serve(
 ) {
     let (node, stopwatch) = (&listener.node, Stopwatch::default());
     let (quotas, counters) = (&node.broker().context.quotas, node.broker().context.counters.as_deref());
+    let (id, meter) = (NEXT_CONNECTION_ID.fetch_add(1, Ordering::Relaxed), Arc::<ConnectionMeter>::default());
+    credentials.software.take().into_iter().for_each(|software| meter.set_software(*software));
+    let listed = (listener.kind == Listener::Broker).then(|| {
+        let principal = format!("{}:{}", credentials.principal.r#type, credentials.principal.name);
+        node.broker().context.load.clients.open(id, peer, &principal, &meter)
+    });
     let mut session = Session {
         connection,
-        id: NEXT_CONNECTION_ID.fetch_add(1, Ordering::Relaxed),
+        id,
+        meter: Arc::clone(&meter),
+        listed,
         unsent: Unsent::new(&listener.capacity().responses),
         peer,
         listener_name: Arc::from(&*listener.name),
         listener: &listener,
         credentials,
-        throttle: Throttle::new(quotas, counters, &stopwatch),
+        throttle: Throttle::new(quotas, counters, &meter, &stopwatch),
         timing: Timing::new(counters),
         client_id: None,
         heartbeat_broker: None,
@@ -109,6 +118,9 @@ fn is_limit(error: &(dyn Error + Send + Sync + 'static)) -> bool {
 struct Session<'a> {
     connection: Connection,
     id: u64,
+    meter: Arc<ConnectionMeter>,
+    /// `None` on a controller listener, whose peers are nodes.
+    listed: Option<ListedConnection<'a>>,
     unsent: Unsent,
     peer: SocketAddr,
     listener: &'a ListenerContext,
@@ -292,8 +304,11 @@ impl Session<'_> {
         }
     }
 
+    /// Queues and counts a response to a client.
     fn queue(&mut self, response: EncodedResponse) {
+        let before = self.connection.outgoing().len();
         self.unsent.queue(&mut self.connection, response);
+        self.meter.responded(self.connection.outgoing().len() - before);
     }
 
     /// Completes the pending requests and sends all responses before the connection closes.

@@ -23,7 +23,7 @@ use super::sasl::{Authenticated, LARGE_LOGINS_MAX, LOGIN_PROTECTION, Login, Requ
 use super::stopping::Stopping;
 use crate::api::{self, ListenerContext};
 use crate::config::security::FAILURE_DELAY;
-use crate::counters::{Counter, Usage};
+use crate::counters::{Counter, Software, Usage};
 use crate::security::ListenerSecurity;
 
 /// The most connections of a listener that have not logged in.
@@ -68,6 +68,8 @@ pub struct Credentials {
     pub principal: Arc<DefaultPrincipalData>,
     /// Set if the identity expires.
     pub session: Option<Box<SaslSession>>,
+    /// Set if the client has named its software before a SASL login.
+    pub software: Option<Box<Software>>,
 }
 
 /// A SASL session that has a lifetime.
@@ -88,7 +90,7 @@ pub enum Verdict {
 
 impl Credentials {
     pub fn anonymous() -> Self {
-        Self { principal: api::anonymous(), session: None }
+        Self { principal: api::anonymous(), session: None, software: None }
     }
 }
 
@@ -214,6 +216,7 @@ impl Gate {
             large_logins,
             large_permit: None,
             has_begun: false,
+            software: None,
         }
     }
 
@@ -222,7 +225,8 @@ impl Gate {
             tls.handshake(|config| login.connection.accept_tls(config)).await?;
         }
         if let Some(sasl) = &self.security.sasl {
-            return Ok(self.credentials(login.authenticate(sasl).await?, None));
+            let credentials = self.credentials(login.authenticate(sasl).await?, None);
+            return Ok(Credentials { software: login.software.take().map(Box::new), ..credentials });
         }
         let Some(certificate) = login.connection.peer_certificates().and_then(<[_]>::first) else {
             return Ok(Credentials::anonymous());
@@ -230,13 +234,13 @@ impl Gate {
         let subject = ottla_tls::subject_name(certificate)
             .ok_or_else(|| Failure::new(Cause::Tls, "cannot read the subject of the client's certificate"))?;
         let name = self.security.principals.map(&subject).map_err(|error| Failure::new(Cause::Tls, error))?;
-        Ok(Credentials { principal: principal(&name, false), session: None })
+        Ok(Credentials { principal: principal(&name, false), session: None, software: None })
     }
 
     fn credentials(self: &Arc<Self>, login: Authenticated, renewed: Option<Millis>) -> Credentials {
         let principal = principal(&login.identity.user, login.identity.is_token);
         let session = login.expires.map(|_| Box::new(SaslSession { gate: Arc::clone(self), login, renewed }));
-        Credentials { principal, session }
+        Credentials { principal, session, software: None }
     }
 
     /// Logs a failure, and sends its response after the failure delay.

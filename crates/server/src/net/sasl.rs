@@ -19,6 +19,7 @@ use ottla_transport::{Connection, FairPermit, FairSemaphore, FrameError, Holder,
 
 use super::login_failure::{Cause, Failure};
 use crate::api::{self, EncodedResponse, ListenerContext, limits};
+use crate::counters::Software;
 use crate::security::ListenerSecurity;
 
 /// The frame size that every connection may use before it has logged in. It fits the largest Kerberos tickets.
@@ -63,6 +64,8 @@ pub struct Login<'a> {
     pub large_permit: Option<FairPermit>,
     /// Whether the client has selected a mechanism.
     pub has_begun: bool,
+    /// From the ApiVersions request before the login.
+    pub software: Option<Software>,
 }
 
 impl Request {
@@ -112,11 +115,11 @@ impl Login<'_> {
                 ApiKey::SaslHandshake => return self.exchange(sasl, request, None).await,
                 ApiKey::ApiVersions if !has_versions => {
                     let response = match request.key.stable_versions().contains(request.version) {
-                        true => api::api_versions::before_login(
-                            self.listener,
-                            request.version,
-                            &request.decode()?,
-                        ),
+                        true => {
+                            let body = request.decode()?;
+                            self.software = api::api_versions::software_of(&body);
+                            api::api_versions::before_login(self.listener, request.version, &body)
+                        }
                         false => {
                             request.version = 0;
                             api::api_versions::unsupported_version(self.listener.kind)

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::api::EncodedResponse;
-use crate::counters::{Counters, Throttled};
+use crate::counters::{ConnectionMeter, Counters, Throttled};
 use crate::quotas::{Client, ClientQuotas, Kind};
 
 /// The time that threads have spent on one connection: receiving, decrypting, handling and sending, but not waiting.
@@ -57,13 +57,19 @@ impl Stopwatch {
 pub struct Throttle<'a> {
     quotas: &'a ClientQuotas,
     counters: Option<&'a Counters>,
+    meter: &'a ConnectionMeter,
     stopwatch: &'a Stopwatch,
     muted_until: Option<Instant>,
 }
 
 impl<'a> Throttle<'a> {
-    pub fn new(quotas: &'a ClientQuotas, counters: Option<&'a Counters>, stopwatch: &'a Stopwatch) -> Self {
-        Self { quotas, counters, stopwatch, muted_until: None }
+    pub fn new(
+        quotas: &'a ClientQuotas,
+        counters: Option<&'a Counters>,
+        meter: &'a ConnectionMeter,
+        stopwatch: &'a Stopwatch,
+    ) -> Self {
+        Self { quotas, counters, meter, stopwatch, muted_until: None }
     }
 
     /// Returns the time until which no request may be read.
@@ -140,6 +146,7 @@ impl<'a> Throttle<'a> {
 
     fn mute(&mut self, ms: i32) -> i32 {
         if ms > 0 {
+            self.meter.throttled(ms as u64);
             self.muted_until = Some(Instant::now() + Duration::from_millis(ms as u64));
         }
         ms

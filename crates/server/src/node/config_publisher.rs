@@ -42,10 +42,8 @@ impl ConfigPublisher {
 
 impl Publisher for ConfigPublisher {
     fn publish(&mut self, changes: &MetadataChanges, image: &Arc<MetadataImage>) {
-        if let Some(counters) = &self.context.counters {
-            let deleted = changes.topics.iter().filter(|(_, change)| change.kind == TopicChangeKind::Deleted);
-            deleted.for_each(|(topic_id, _)| counters.traffic.remove(*topic_id));
-        }
+        let deleted = changes.topics.iter().filter(|(_, change)| change.kind == TopicChangeKind::Deleted);
+        deleted.for_each(|(topic_id, _)| self.context.load.traffic.remove(*topic_id));
         if !changes.client_quotas.is_empty() {
             self.context.quotas.update(&image.client_quotas);
         }

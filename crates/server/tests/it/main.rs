@@ -11,6 +11,7 @@ mod configs;
 mod connections;
 mod consumer_groups;
 mod coordinator_runtime;
+mod diagnose;
 mod disk_changes;
 mod exactly_once;
 mod fake_coordinator;

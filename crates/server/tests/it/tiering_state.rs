@@ -10,7 +10,7 @@ use ottla_protocol::api::create_topics::CreatableTopicConfig;
 use ottla_protocol::api::describe_tiering::{
     DescribeTieringRequest, DescribeTieringResponse, TieringPartition, TieringRemote,
 };
-use ottla_protocol::{PrivateKey, Segment, decode_private_response, encode_private_request};
+use ottla_protocol::{PrivateKey, PrivateRequest, Segment, decode_private_response, encode_private_request};
 use ottla_store::{Fault, MemoryStore, Outcome};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -25,14 +25,15 @@ use crate::tiering::{CONFIGS, configure, environment};
 
 const LAG: &str = r#"ottla_tier_copy_lag_segments{topic="t",partition="0"}"#;
 
-async fn send(client: &mut Client, request: &DescribeTieringRequest) -> DescribeTieringResponse {
+/// Sends a request of a private API.
+pub async fn send<R: PrivateRequest>(client: &mut Client, request: &R) -> R::Response {
     for segment in encode_private_request(request, 0, 7, None).unwrap() {
         let Segment::Bytes(bytes) = segment else { panic!("unexpected file segment in a request") };
         client.stream().write_all(&bytes).await.unwrap();
     }
     let mut frame = vec![0; client.stream().read_i32().await.unwrap() as usize];
     client.stream().read_exact(&mut frame).await.unwrap();
-    decode_private_response::<DescribeTieringRequest>(frame.into(), 0).unwrap().1
+    decode_private_response::<R>(frame.into(), 0).unwrap().1
 }
 
 fn all() -> DescribeTieringRequest {

@@ -35,7 +35,7 @@ use super::settings::{Side, TopicSettings};
 use super::shard::{self, ShardedPartition, Slot};
 use super::syncer::{self, Syncable};
 use super::waiters::{Change, Subscribers};
-use crate::counters::{Counters, Traffic};
+use crate::counters::{Counters, Traffic, TrafficTable};
 
 /// The error message for a producer whose partition is on a full disk.
 const DISK_FULL: &str = "The broker's disk is full.";
@@ -69,8 +69,7 @@ pub struct PartitionHandle {
     pub readable: Mutex<Vec<FollowerProgress>>,
     /// The replicas and the ISR, according to the leader state or the metadata log.
     pub replicas: ArcSwap<ReplicaSets>,
-    /// Set on a node that has metrics.
-    pub traffic: Option<Arc<Traffic>>,
+    pub traffic: Arc<Traffic>,
     /// Held from the creation of a checkpoint job until it has run. Two of them would write the same files.
     pub checkpoint_turn: Mutex<()>,
     min_insync_replicas: AtomicUsize,
@@ -229,6 +228,7 @@ pub struct ReplicaContext {
     /// The current metadata image. It is published before it is applied to the partitions.
     pub image: Arc<ArcSwap<MetadataImage>>,
     pub counters: Option<Arc<Counters>>,
+    pub traffic: Arc<TrafficTable>,
 }
 
 impl ReplicaContext {
@@ -310,7 +310,7 @@ impl Partition {
             followers: Subscribers::default(),
             readable: Mutex::default(),
             replicas: ArcSwap::default(),
-            traffic: context.counters.as_ref().map(|it| it.traffic.of(topic_id, log.partition().partition)),
+            traffic: context.traffic.of(topic_id, log.partition().partition),
             min_insync_replicas: AtomicUsize::new(1),
             durable: AtomicBool::default(),
             throttled: Default::default(),
@@ -500,8 +500,8 @@ impl Partition {
     /// Stages a batch, unless it has to wait for the verification of a transaction. [`Partition::write_staged`] must
     /// follow. Returns whether the batch is the first since the last write.
     pub fn stage(&mut self, append: StagedAppend, now: Millis) -> bool {
-        if let Some(traffic) = self.handle.traffic.as_ref().filter(|_| append.completion.is_produce()) {
-            traffic.produce_requests.add(1);
+        if append.completion.is_produce() {
+            self.handle.traffic.produce_requests.add_alone(1);
         }
         if append.batch.header().is_transactional() || !self.unverified.is_empty() {
             return self.stage_or_verify(append, now);
@@ -540,9 +540,10 @@ impl Partition {
         let bytes = batch.size_bytes() as u64;
         match self.log.stage(batch, leader.leader_epoch(), origin, now) {
             Ok(staged) => {
-                if let Some(traffic) = self.handle.traffic.as_ref().filter(|_| !staged.duplicate) {
-                    traffic.bytes_in.add(bytes);
-                    traffic.messages_in.add((staged.last_offset - staged.base_offset + 1) as u64);
+                if !staged.duplicate {
+                    let traffic = &*self.handle.traffic;
+                    traffic.bytes_in.add_alone(bytes);
+                    traffic.messages_in.add_alone((staged.last_offset - staged.base_offset + 1) as u64);
                 }
                 self.staged.push((staged, acks, deadline, completion));
                 self.staged.len() == 1

@@ -83,7 +83,7 @@ impl Turn {
             })?;
             if let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) {
                 budget.found_bytes += run.plan.size_bytes;
-                handle.traffic.iter().for_each(|traffic| traffic.fetched(run.plan.size_bytes));
+                handle.traffic.fetched(run.plan.size_bytes);
                 return Ok(Some(Delivery { plan: run.plan, acquired }));
             }
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use ottla_protocol::{ApiKey, Decoder, Listener, Str};
+use ottla_protocol::{ApiKey, Decoder, Listener, PrivateKey, RequestKey, Str};
 use ottla_transport::Received;
 use tokio::time::Instant;
 
@@ -57,7 +57,8 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         let admission = pipeline::admit(self.listener, &context, &body)?;
-        match pipeline::start(self.listener, admission, context, body, &self.pending.completed)? {
+        match pipeline::start(self.listener, admission, context, body, &self.pending.completed, &self.meter)?
+        {
             Started::Pending(produce) => self.pipeline(produce, arrival).await,
             Started::Alone(mut context, body) => {
                 self.serve_alone(admission, &mut context, body, arrival).await?
@@ -81,6 +82,7 @@ impl<'a> Session<'a> {
             }
         }
         produce.throttle_time_ms = self.throttle.produce(produce.context().client(), bytes);
+        self.meter.received(bytes);
         self.pending.push(produce, read_at);
     }
 
@@ -114,7 +116,16 @@ impl<'a> Session<'a> {
             let client = Client::new(&self.credentials.principal, self.client_id.as_ref());
             self.throttle.respond(client, api, bytes, &mut response);
         }
-        self.queue(response);
+        if response.is_for_replica() {
+            self.meter.set_replica();
+        }
+        // Neither replication nor looking at the load counts as load.
+        if response.is_for_replica() || api.0 == RequestKey::Private(PrivateKey::Diagnose) {
+            self.unsent.queue(&mut self.connection, response);
+        } else {
+            self.meter.received(bytes);
+            self.queue(response);
+        }
         // One read can yield thousands of requests that never wait.
         tokio::task::coop::consume_budget().await;
         Ok(())
@@ -131,7 +142,8 @@ impl<'a> Session<'a> {
         context: &mut RequestContext,
         body: Decoder,
     ) -> io::Result<EncodedResponse> {
-        let Self { connection, unsent, listener, long_poll, .. } = self;
+        let Self { connection, unsent, listener, long_poll, meter, .. } = self;
+        context.meter = Some(Arc::clone(meter));
         let mut reads_ahead = matches!(context.api_key.kafka(), Some(ApiKey::Fetch | ApiKey::ShareFetch));
         if reads_ahead {
             context.long_poll = Some(Arc::clone(long_poll));
@@ -165,6 +177,9 @@ impl<'a> Session<'a> {
         // Keep one copy of the client id instead of a slice that retains the frame.
         if self.client_id != header.client_id {
             self.client_id = header.client_id.as_deref().map(Str::from);
+            self.listed
+                .iter()
+                .for_each(|listed| listed.rename(self.client_id.as_deref().unwrap_or_default()));
         }
         let context = RequestContext {
             api_key,
@@ -178,6 +193,7 @@ impl<'a> Session<'a> {
             security_protocol: self.listener.security_protocol,
             is_forwarded: false,
             long_poll: None,
+            meter: None,
         };
         Ok((context, body))
     }

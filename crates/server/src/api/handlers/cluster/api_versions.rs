@@ -16,6 +16,7 @@ use ottla_rpc::SOFTWARE_NAME;
 
 use crate::api::context::RequestContext;
 use crate::api::listener::ListenerContext;
+use crate::counters::Software;
 
 /// Clients up to this version reject features whose minimum level is zero.
 const MIN_LEVEL_ABOVE_ZERO_VERSION: i16 = 3;
@@ -25,6 +26,9 @@ pub async fn handle(
     context: &RequestContext,
     request: ApiVersionsRequest,
 ) -> ApiVersionsResponse {
+    if let Some((meter, software)) = context.meter.as_ref().zip(software_of(&request)) {
+        meter.set_software(software);
+    }
     match check(listener, context.api_version, &request) {
         ErrorCode::None => offer(listener, context.api_version, &request),
         error => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
@@ -53,11 +57,14 @@ pub fn unsupported_version(listener: Listener) -> ApiVersionsResponse {
     }
 }
 
+/// Returns the client's software, if the request names it validly.
+pub fn software_of(request: &ApiVersionsRequest) -> Option<Software> {
+    let (name, version) = (&request.client_software_name, &request.client_software_version);
+    (is_software_name(name) && is_software_name(version)).then(|| Software::new(name, version))
+}
+
 fn check(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest) -> ErrorCode {
-    if version >= 3
-        && !(is_software_name(&request.client_software_name)
-            && is_software_name(&request.client_software_version))
-    {
+    if version >= 3 && software_of(request).is_none() {
         return ErrorCode::InvalidRequest;
     }
     if version >= 5 {

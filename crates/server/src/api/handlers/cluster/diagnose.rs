@@ -4,11 +4,16 @@
 //! describe.
 
 mod certificates;
+mod clients;
+mod events;
 mod lag;
+mod load;
 mod metrics;
 
+use ottla_model::Millis;
 use ottla_protocol::api::diagnose::{DiagnoseRequest, DiagnoseResponse};
 
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::listener::ListenerContext;
 
@@ -18,7 +23,28 @@ pub async fn handle(
     request: DiagnoseRequest,
 ) -> DiagnoseResponse {
     let node = &listener.node;
-    let mut response = DiagnoseResponse { node_id: node.id().0, ..Default::default() };
+    let (counters, access) = (&node.broker().context.load, Access::new(node.broker(), context).quiet());
+    let mut response = DiagnoseResponse {
+        node_id: node.id().0,
+        start_time_ms: counters.start_time.0,
+        uptime_us: counters.started.elapsed().as_micros() as i64,
+        ..Default::default()
+    };
+    if request.clients {
+        response.clients = clients::counters(node, access);
+    }
+    if request.load {
+        response.load = load::counters(node.broker(), access);
+    }
+    if request.history {
+        response.history = counters.history(Millis(request.since_ms));
+    }
+    if request.events {
+        match events::since(node, access, Millis(request.since_ms)).await {
+            Ok(events) => response.events = events,
+            Err(error) => response.error_code = error.code(),
+        }
+    }
 
     if request.lag {
         response.lag = lag::groups(node, context, request.groups.as_deref()).await;

@@ -33,6 +33,7 @@ use crate::broker::partition::{
     LogWait, PartitionHandle, ShardSet, TopicRef, TransactionalRequest, VerificationMode,
 };
 use crate::broker::schemas::{Attempt, NotValid};
+use crate::counters::ConnectionMeter;
 use ottla_runtime::clock;
 use ottla_runtime::offload::Offload;
 
@@ -91,6 +92,7 @@ pub fn start<'a>(
     context: RequestContext,
     mut request: ProduceRequest,
     completed: &Arc<Notify>,
+    meter: Option<&ConnectionMeter>,
 ) -> PendingProduce<'a> {
     drop_repeated(&mut request.topic_data);
     let (now, began) = (clock::now(), clock::steady());
@@ -128,6 +130,9 @@ pub fn start<'a>(
         let (name, topic_id) = (topic.name.detached(), topic.topic_id);
         pending.topics.push(TopicProduceResponse { name, topic_id, partition_responses: entries.collect() });
         broker.partitions.with_topic(pending.topic_ref(topic_id, &topic.name), |hosted| {
+            if let (Some(meter), Some(hosted), None) = (meter, hosted, &error) {
+                meter.used(hosted.id);
+            }
             for data in topic.partition_data {
                 let records = match data.records {
                     Some(Records::Bytes(records)) => records,
@@ -257,8 +262,7 @@ impl PendingProduce<'_> {
             Ok(()) => {}
             Err(_) if is_deferred => self.deferred.push(entry),
             Err(outcome) => {
-                // The partition counts the requests that reach it.
-                handle.traffic.iter().for_each(|traffic| traffic.produce_requests.add(1));
+                handle.traffic.invalid_produce_requests.add(1);
                 self.ticket.fail(entry.index, outcome);
             }
         }
@@ -432,7 +436,7 @@ impl PendingProduce<'_> {
     fn count_error(&self, topic: TopicRef<'_>, partition: i32, error: ErrorCode) {
         if let Some(counters) = &self.broker.context.counters {
             let handle = self.broker.partitions.find(topic, partition).ok();
-            counters.produce_failed(error, handle.as_ref().and_then(|it| it.traffic.as_deref()));
+            counters.produce_failed(error, handle.as_ref().map(|it| &*it.traffic));
         }
     }
 }

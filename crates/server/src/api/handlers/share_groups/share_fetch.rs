@@ -68,6 +68,9 @@ pub async fn handle(
     }
     // The records are locked for this member, so a quota delays its next request instead of withholding them.
     let throttle_time_ms = broker.context.quotas.charge_fetch(context.client(), fetch.budget.found_bytes);
+    if let Some(meter) = &context.meter {
+        fetch.targets.iter().filter(|it| it.delivery.is_some()).for_each(|it| meter.used(it.key.topic_id));
+    }
     let (mut partitions, Files(files)) = fetch.into_partitions(&session);
     for (key, error) in acknowledged {
         let data = partitions.entry(key).or_insert_with(|| empty_partition(key));

@@ -354,6 +354,7 @@ mod tests {
             is_forwarded: false,
             connection_id: 0,
             long_poll: None,
+            meter: None,
         };
         let wrong = |index| produce::PartitionProduceResponse { index, error_code: 6, ..Default::default() };
         let responses = vec![produce::TopicProduceResponse {

@@ -32,6 +32,7 @@ pub fn replica_context() -> Arc<ReplicaContext> {
         isr_changes: Box::new(NoController),
         image: Arc::default(),
         counters: None,
+        traffic: Arc::default(),
     })
 }
 

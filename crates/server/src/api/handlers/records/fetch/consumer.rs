@@ -68,6 +68,10 @@ pub async fn fetch(
         return Ok(FetchResponse { throttle_time_ms, session_id, ..Default::default() }.into_reply());
     }
     session.lock()?.sent(&topics, |partition, data| {
+        if let (Some(bytes @ 1..), Some(handle)) = (data.map(records_bytes), partition.handle()) {
+            handle.traffic.bytes_out.add(bytes as u64);
+            context.meter.iter().for_each(|meter| meter.used(handle.topic_id));
+        }
         broker.context.counters.iter().for_each(|counters| count(counters, partition, data));
     });
     if version < STORAGE_ERROR_VERSION {
@@ -186,10 +190,10 @@ fn records_bytes(data: &PartitionData) -> usize {
     data.records.as_ref().map_or(0, Records::len)
 }
 
-/// Counts a partition of the pass whose result is sent.
+/// Counts a partition of the pass whose result is sent, for the metrics.
 fn count(counters: &Counters, partition: &SessionPartition, data: Option<&PartitionData>) {
-    let traffic = partition.handle().and_then(|handle| handle.traffic.as_deref());
-    traffic.iter().for_each(|traffic| traffic.fetched(data.map_or(0, records_bytes)));
+    let traffic = partition.handle().map(|handle| &*handle.traffic);
+    traffic.iter().for_each(|traffic| traffic.fetch_requests.add(1));
     if let Some(error) =
         data.filter(|it| it.error_code != 0).and_then(|it| ErrorCode::from_code(it.error_code))
     {
