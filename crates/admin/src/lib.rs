@@ -17,6 +17,7 @@ pub mod health;
 pub mod health_notes;
 pub mod internal_records;
 pub mod json;
+pub mod load;
 pub mod login;
 pub mod offsets;
 pub mod partition_file;

@@ -21,6 +21,12 @@ impl Timestamp {
     pub fn now() -> Self {
         Self(jiff::Timestamp::now().as_millisecond())
     }
+
+    /// Formats the time without its milliseconds: `2026-11-22T18:16:52Z`.
+    pub fn to_seconds(self) -> String {
+        let time = EPOCH.checked_add(SignedDuration::from_millis(self.0));
+        time.map_or_else(|_| self.0.to_string(), |time| format!("{time:.0}Z"))
+    }
 }
 
 /// Parses milliseconds since the epoch, an ISO 8601 date or time (UTC unless it has an offset), or a time before now:
@@ -46,9 +52,13 @@ impl FromStr for Timestamp {
     }
 }
 
-/// Parses a positive length of time: `90s`, `30m`, `12h` or `7d`.
+/// Parses a positive length of time: `500ms`, `90s`, `30m`, `12h` or `7d`.
 pub fn period(text: &str) -> Result<Duration, String> {
-    let period = parse_ago(text).map(|period| period.unsigned_abs()).filter(|period| !period.is_zero());
+    let period = match text.strip_suffix("ms") {
+        Some(ms) => ms.parse::<u32>().ok().map(|ms| Duration::from_millis(ms.into())),
+        None => parse_ago(text).map(|period| period.unsigned_abs()),
+    };
+    let period = period.filter(|period| !period.is_zero());
     period.ok_or_else(|| "expected a period such as 90s, 30m, 12h or 7d".into())
 }
 
