@@ -16,6 +16,7 @@ use crate::clusters::{self, Cluster};
 use crate::connect::Actions;
 use crate::diagnosis::warn_if_stale;
 use crate::exit::{Failures, Usage};
+use crate::load::history;
 use crate::table::{Format, Severity, Table, print_json};
 
 pub type Args = Actions<Action>;
@@ -28,6 +29,10 @@ pub enum Action {
     Health(health::Args),
     /// List the brokers, including fenced ones
     Brokers,
+    /// Print the traffic of each broker over time, by default for each minute of the last day
+    History(history::Args),
+    /// List recent events: fenced brokers, elections, reassignments, and changes of configs and topics
+    Events(history::Args),
     /// List the named clusters, which -b takes instead of an address
     ///
     /// Each is a file of client configs, NAME.properties, in ~/.config/ottla/clusters.
@@ -62,6 +67,8 @@ pub fn run(args: Args) -> Result<()> {
             }
         }
         Action::Brokers => warn_if_stale(&admin, brokers(&admin, format)).await,
+        Action::History(args) => history::history(&admin, &args, format).await,
+        Action::Events(args) => history::events(&admin, &args, format).await,
         Action::List => unreachable!("named clusters are listed without a connection"),
         Action::CanStop(_) | Action::Maintenance(_) | Action::Retire(_)
             if admin.client().peers() == Peers::Controllers =>

@@ -61,7 +61,7 @@ fn hide_controller_option(path: &[&str], command: Command) -> Command {
     match path {
         // A subcommand's own option replaces the global one.
         ["cluster"] => command.mut_subcommands(|child| match child.get_name() {
-            "brokers" | "list" | "can-stop" | "maintenance" | "retire" => {
+            "brokers" | "history" | "list" | "can-stop" | "maintenance" | "retire" => {
                 child.arg(option.clone().hide(true))
             }
             _ => child,

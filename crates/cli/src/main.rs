@@ -19,6 +19,7 @@ mod elect;
 mod features;
 mod format;
 mod groups;
+mod load;
 mod log_dirs;
 mod man;
 mod migrate_zookeeper;
@@ -144,6 +145,10 @@ enum Command {
     Features(features::Args),
     /// Check the health of the cluster, and list, maintain, retire and unregister brokers
     Cluster(cluster::Args),
+    /// List the clients with their traffic, topics and throttling, the busiest first
+    Clients(load::clients::Args),
+    /// Show the busiest brokers, topics and partitions; on a terminal it refreshes until Ctrl-C
+    Top(load::top::Args),
     /// List, add and remove ACLs, and check what a principal may do
     Acls(acls::Args),
     /// List and delete SCRAM users, and set their passwords
@@ -206,6 +211,8 @@ fn main() -> ExitCode {
         Command::Quorum(args) => quorum::run(args),
         Command::Features(args) => features::run(args),
         Command::Cluster(args) => cluster::run(args),
+        Command::Clients(args) => load::clients::run(&args),
+        Command::Top(args) => load::top::run(&args),
         Command::Acls(args) => acls::run(args),
         Command::Users(args) => users::run(args),
         Command::Quotas(args) => quotas::run(args),

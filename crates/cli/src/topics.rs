@@ -2,10 +2,13 @@
 
 mod describe;
 
+use std::time::Duration;
+
 use anyhow::Result;
 use ottla_admin::configs::risks_of_new_topic;
 use ottla_admin::pattern::Glob;
 use ottla_admin::selection;
+use ottla_admin::survey::Storage;
 use ottla_admin::topics::{self, Health, TopicView};
 use ottla_admin::units::plural;
 use ottla_client::Admin;
@@ -21,6 +24,9 @@ use crate::outcomes::Outcomes;
 use crate::select;
 use crate::table::{Format, Severity, Table};
 
+/// The time that a broker has to report the sizes of its replicas.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(10);
+
 pub type Args = Actions<Action>;
 
 #[derive(clap::Subcommand)]
@@ -32,6 +38,9 @@ pub enum Action {
         /// Leave out internal topics
         #[arg(long)]
         exclude_internal: bool,
+        /// Add the local size of each topic, counting one replica of each partition
+        #[arg(long)]
+        sizes: bool,
     },
     /// Describe topics with their config overrides, and their partitions with offsets and sizes
     Describe {
@@ -115,8 +124,8 @@ fn assignment(text: &str) -> Result<Assignment, String> {
 
 pub fn run(args: Args) -> Result<()> {
     args.run(async |admin, action, format| match action {
-        Action::List { topics, exclude_internal } => {
-            warn_if_stale(&admin, list(&admin, &topics, exclude_internal, format)).await
+        Action::List { topics, exclude_internal, sizes } => {
+            warn_if_stale(&admin, list(&admin, &topics, exclude_internal, sizes, format)).await
         }
         Action::Describe { topics, filter } => {
             warn_if_stale(&admin, describe::run(&admin, &topics, &filter, format)).await
@@ -150,31 +159,49 @@ pub fn run(args: Args) -> Result<()> {
     })
 }
 
-async fn list(admin: &Admin, patterns: &[Glob], exclude_internal: bool, format: Format) -> Result<()> {
+async fn list(
+    admin: &Admin,
+    patterns: &[Glob],
+    exclude_internal: bool,
+    sizes: bool,
+    format: Format,
+) -> Result<()> {
     let metadata = selection::metadata_for(admin, patterns).await?;
-    let mut table = Table::new(&[
+    const COLUMNS: &[&str] = &[
         "topic",
         "partitions",
         "replication_factor",
         "under_replicated",
         "unavailable",
         "internal",
-    ]);
+        "size_bytes",
+    ];
+    let mut table = Table::new(&COLUMNS[..COLUMNS.len() - usize::from(!sizes)]);
+    let sizes = match sizes {
+        true => Some(Storage::fetch(admin, &metadata, None, SIZES_TIMEOUT).await.partition_bytes()),
+        false => None,
+    };
     let topics = selection::topics(&metadata, patterns)?.into_iter().map(TopicView::from);
     for topic in topics.filter(|topic| !(exclude_internal && topic.is_internal)) {
         let count = |health| topic.partitions.iter().filter(|partition| topic.is(partition, health)).count();
-        table.row([
+        let mut row = vec![
             topic.name.as_str().into(),
             topic.partitions.len().into(),
             topic.replication_factor().into(),
             count(Health::UnderReplicated).into(),
             count(Health::Unavailable).into(),
             topic.is_internal.into(),
-        ]);
+        ];
+        if let Some((sizes, described)) = sizes.as_ref().zip(metadata.topic(&topic.name)) {
+            row.push(
+                selection::partitions_of(described).map(|of| sizes.get(&of)).sum::<Option<i64>>().into(),
+            );
+        }
+        table.push(row);
         table.mark_if(count(Health::UnderReplicated) > 0, Severity::Warning);
         table.mark_if(count(Health::Unavailable) > 0, Severity::Error);
     }
-    table.total(&["partitions", "under_replicated", "unavailable"]);
+    table.total(&["partitions", "under_replicated", "unavailable", "size_bytes"]);
     table.print_or(format, if patterns.is_empty() { "there are no topics" } else { "no topic matches" })
 }
 

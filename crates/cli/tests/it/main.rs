@@ -17,6 +17,7 @@ mod habits;
 mod health;
 mod hosted_balancer;
 mod input;
+mod load;
 mod logs;
 mod node;
 mod quorum;

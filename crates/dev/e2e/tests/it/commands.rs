@@ -27,6 +27,7 @@ pub const TESTS: &[Named] = &[
     ("groups", || on_both("groups")),
     ("transactions", || on_both("transactions")),
     ("cluster", || on_both("cluster")),
+    ("load", || on_both("load")),
     ("mistakes", || on_both("mistakes")),
     ("json_fields", json_fields),
     ("nothing_is_lost_silently", nothing_is_lost_silently),
@@ -197,6 +198,10 @@ fn json_fields() -> Result<()> {
             ("cluster list`", "cluster list"),
             ("cluster id`", "cluster id"),
             ("cluster brokers`", "cluster brokers"),
+            ("clients`", "clients --sample 1ms"),
+            ("clients --connections`", "clients --connections --sample 1ms"),
+            ("top`", "top --sample 1ms"),
+            ("topics list --sizes`", "topics list cmd-j --sizes"),
             ("quorum describe`", "quorum describe"),
             ("quorum describe replication`", "quorum describe replication"),
             ("features describe`", "features describe"),
@@ -209,9 +214,11 @@ fn json_fields() -> Result<()> {
             let object = printed.get(0).unwrap_or(&printed);
             check_fields(&promised, command, object)?;
             seen.push(command.to_owned());
-            for inner in ["partitions", "members"] {
+            for inner in ["partitions", "members", "brokers", "topics"] {
                 let name = format!("{command}, `{inner}`");
-                if let Some(object) = object.get(inner).and_then(|list| list.get(0)) {
+                if let Some(object) =
+                    object.get(inner).and_then(|list| list.get(0)).filter(|it| it.is_object())
+                {
                     check_fields(&promised, &name, object)?;
                     seen.push(name);
                 }
@@ -225,6 +232,13 @@ fn json_fields() -> Result<()> {
         let fields = header.trim().split("  ").map(|name| (name.replace(' ', "_"), Value::Null));
         check_fields(&promised, "transactions find-hanging`", &Value::Object(fields.collect()))?;
         seen.push("transactions find-hanging`".into());
+        // Apache Kafka has neither samples nor events.
+        for command in ["cluster history", "cluster events"] {
+            let header = run(&format!("ottla {command} --since 2999-01-01"))?.to_lowercase();
+            let fields = header.trim().split("  ").map(|name| (name.replace(' ', "_"), Value::Null));
+            check_fields(&promised, &format!("{command}`"), &Value::Object(fields.collect()))?;
+            seen.push(format!("{command}`"));
+        }
         if let Some(unseen) = promised.keys().find(|command| !seen.iter().any(|seen| seen == *command)) {
             bail!("no command checks the fields of {unseen}");
         }
