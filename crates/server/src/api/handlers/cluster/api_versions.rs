@@ -3,8 +3,8 @@
 //! A request with an unknown version gets a version 0 response, so that every client can negotiate a common version.
 //! Version 5 checks that the client reached the intended broker. See KIP-35, KIP-511 and KIP-584.
 //!
-//! Private APIs are listed only to Ottla's own client, and only while their feature is on. Every other client and tool
-//! therefore sees the keys of Apache Kafka and no others.
+//! Of the private APIs, Diagnose is always listed, and Mirrors while a mirror exists. DescribeTiering is listed only to
+//! Ottla's own client, and only by a broker with a store.
 
 use ottla_metadata::features::KRAFT_VERSION;
 use ottla_model::ErrorCode;
@@ -85,7 +85,12 @@ fn check(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest)
 
 fn offer(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
     let is_ottla = request.client_software_name == SOFTWARE_NAME;
-    let keys = listener.advertised.iter().filter(|key| is_ottla || key.kafka().is_some());
+    let keys = listener.advertised.iter().filter(|key| match key {
+        RequestKey::Private(PrivateKey::DescribeTiering) => {
+            is_ottla && listener.node.broker().tiering.is_some()
+        }
+        _ => true,
+    });
     let image = listener.node.image();
     let features = &image.features;
     ApiVersionsResponse {
@@ -117,9 +122,6 @@ fn offer(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest)
 /// Returns the versions to advertise for `key`. For a forwarded API, a broker advertises only the versions that the
 /// active controller also serves.
 fn offered(listener: &ListenerContext, key: RequestKey) -> Option<ApiVersion> {
-    if key == RequestKey::Private(PrivateKey::DescribeTiering) && listener.node.broker().tiering.is_none() {
-        return None;
-    }
     let mut row = row(key, listener.kind);
     if listener.kind == Listener::Broker
         && let Some(key) = key.kafka().filter(|key| key.is_forwarded())
