@@ -102,9 +102,9 @@ mod tests {
     fn tables_are_sorted_complete_and_their_defaults_valid() {
         for (table, len) in [
             (&broker::BROKER[..], 382),
-            (&broker::OTTLA_BROKER[..], 38),
+            (&broker::OTTLA_BROKER[..], 41),
             (&topic::TOPIC[..], 38),
-            (&topic::OTTLA_TOPIC[..], 6),
+            (&topic::OTTLA_TOPIC[..], 11),
             (&group::GROUP[..], 27),
             (&client_metrics::CLIENT_METRICS[..], 3),
         ] {

@@ -51,8 +51,8 @@ macro_rules! private_keys {
     };
 }
 
-// 20000 is reserved for mirrors.
 private_keys! {
+    Mirrors = 20000: mirrors::{MirrorsRequest, MirrorsResponse};
     Diagnose = 20001: diagnose::{DiagnoseRequest, DiagnoseResponse};
     DescribeTiering = 20002: describe_tiering::{DescribeTieringRequest, DescribeTieringResponse};
 }

@@ -15,6 +15,11 @@ config_table! {
     String "confluent.key.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy", SubjectNameStrategy, [], Honoured, "How validation derives the subject of a key: from the topic, from the record's name, or from both.";
     Boolean "confluent.value.schema.validation" = "false", Any, [], Honoured, "Whether the leader rejects a record whose value has no schema id that is registered under its subject.";
     String "confluent.value.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy", SubjectNameStrategy, [], Honoured, "How validation derives the subject of a value: from the topic, from the record's name, or from both.";
+    Long "mirror.caught.up.timestamp" = none, AtLeast(0), [] internal, Honoured, "A time at which a compacted mirror topic had all records of its source. The mirror sets it.";
+    String "mirror.name" = none, NonEmptyString, [] internal, Honoured, "The mirror to which the topic belongs. `ottla mirrors start` sets it.";
+    String "mirror.source.topic.id" = none, Any, [] internal, Honoured, "The id of the topic in the mirror's source. The mirror sets it.";
+    String "mirror.state" = none, OneOf(&["LOG_ALIGNMENT", "MIRRORING", "PAUSED", "STOPPING", "STOPPED"]), [] internal, Honoured, "What the mirror does with the topic. Only a `STOPPED` topic accepts writes. `ottla mirrors` changes it.";
+    Boolean "mirror.unclean.leader.election.enable" = "false", Any, [] internal, Honoured, "Whether a mirror topic that has diverged from its source is truncated without an operator.";
     Boolean "schema.validation.payload" = "false", Any, [], Honoured, "Whether validation also decodes each record with its schema.";
 }
 

@@ -1,0 +1,179 @@
+//! The configs that hold the state of mirrors.
+//!
+//! A mirror is a set of cluster-wide broker configs, `mirrors.NAME.KEY`. A topic belongs to it through its own configs.
+//! The controller, the leaders, the sync loop and the commands all read them through this module.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The start of the names of all mirrors' configs.
+pub const PREFIX: &str = "mirrors.";
+
+/// The topic config that names the topic's mirror.
+pub const NAME: &str = "mirror.name";
+/// The topic config with the topic's [`MirrorState`].
+pub const STATE: &str = "mirror.state";
+/// The topic config with the id of the topic in the source. Sources before Apache Kafka 2.8 have no topic ids.
+pub const SOURCE_TOPIC_ID: &str = "mirror.source.topic.id";
+/// The topic config with a time at which all partitions of a compacted topic had every record of the source.
+pub const CAUGHT_UP_TIMESTAMP: &str = "mirror.caught.up.timestamp";
+/// The topic config that lets a diverged topic be aligned without an operator.
+pub const UNCLEAN_ELECTION: &str = "mirror.unclean.leader.election.enable";
+
+/// The longest name of a mirror.
+pub const NAME_BYTES_MAX: usize = 100;
+
+/// The value of a topic's `mirror.state`. Every change gives each partition a new leader epoch.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum MirrorState {
+    /// The leaders truncate their logs to the prefix that they share with the source.
+    LogAlignment,
+    /// The leaders fetch.
+    Mirroring,
+    /// Nothing is fetched or synced.
+    Paused,
+    /// The leaders abort the open transactions.
+    Stopping,
+    /// The topic accepts writes, like any other.
+    Stopped,
+}
+
+impl MirrorState {
+    pub const ALL: [Self; 5] =
+        [Self::LogAlignment, Self::Mirroring, Self::Paused, Self::Stopping, Self::Stopped];
+
+    /// Reads the value of the config.
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|state| state.name() == text.trim())
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::LogAlignment => "LOG_ALIGNMENT",
+            Self::Mirroring => "MIRRORING",
+            Self::Paused => "PAUSED",
+            Self::Stopping => "STOPPING",
+            Self::Stopped => "STOPPED",
+        }
+    }
+
+    /// Returns whether a topic may change from this state to `next`.
+    pub fn may_become(self, next: Self) -> bool {
+        match self {
+            Self::LogAlignment | Self::Paused => matches!(next, Self::Mirroring | Self::Stopping),
+            Self::Mirroring => matches!(next, Self::LogAlignment | Self::Paused | Self::Stopping),
+            Self::Stopping => next == Self::Stopped,
+            Self::Stopped => next == Self::LogAlignment,
+        }
+    }
+
+    /// Returns whether only the mirror may change the topic's logs.
+    pub fn is_read_only(self) -> bool {
+        self != Self::Stopped
+    }
+}
+
+impl fmt::Display for MirrorState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+/// The configs of one mirror, by key. `Debug` prints only the keys.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct MirrorConfigs(pub BTreeMap<String, String>);
+
+impl MirrorConfigs {
+    /// Finds all mirrors in the cluster-wide broker configs, and returns them by name.
+    pub fn all<'a>(configs: impl IntoIterator<Item = (&'a str, &'a str)>) -> BTreeMap<String, Self> {
+        let mut mirrors = BTreeMap::<String, Self>::new();
+        for (name, value) in configs {
+            if let Some((mirror, key)) = split_config_name(name) {
+                mirrors.entry(mirror.to_owned()).or_default().0.insert(key.to_owned(), value.to_owned());
+            }
+        }
+        mirrors
+    }
+
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(String::as_str)
+    }
+}
+
+impl fmt::Debug for MirrorConfigs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+/// Returns the name of the broker config that holds a mirror's key.
+pub fn config_name(mirror: &str, key: &str) -> String {
+    format!("{PREFIX}{mirror}.{key}")
+}
+
+/// Splits `mirrors.NAME.KEY` into the mirror's name and the key.
+pub fn split_config_name(name: &str) -> Option<(&str, &str)> {
+    name.strip_prefix(PREFIX)?.split_once('.')
+}
+
+/// Returns whether a mirror may have this name. It has no dot, because a dot ends it in the names of its configs.
+pub fn is_valid_name(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
+}
+
+/// The keys whose values are regular expressions. Each is a list, and an expression matches a whole name.
+pub const PATTERN_KEYS: [&str; 7] = [
+    "acls.exclude",
+    "acls.include",
+    "groups.exclude",
+    "groups.include",
+    "topic.properties.exclude",
+    "topics.exclude",
+    "topics.include",
+];
+
+/// The start of the keys in which the sync loop publishes what it has found.
+pub const STATUS_PREFIX: &str = "status.";
+
+/// Returns whether the value of a mirror's key may be shown. Any other value may contain a credential.
+pub fn is_public(key: &str) -> bool {
+    const PUBLIC: [&str; 5] =
+        ["bootstrap.servers", "fetch.max.bytes", "sasl.mechanism", "security.protocol", "source.cluster.id"];
+    PUBLIC.contains(&key) || PATTERN_KEYS.contains(&key) || key.starts_with(STATUS_PREFIX)
+}
+
+/// Returns whether a topic config belongs to mirroring, so that changing it needs ALTER on the cluster.
+pub fn is_topic_config(name: &str) -> bool {
+    [NAME, STATE, SOURCE_TOPIC_ID, CAUGHT_UP_TIMESTAMP, UNCLEAN_ELECTION].contains(&name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topic_accepts_writes_only_after_its_transactions_were_aborted() {
+        for state in MirrorState::ALL {
+            assert_eq!(state.may_become(MirrorState::Stopped), state == MirrorState::Stopping);
+            assert_eq!(MirrorState::parse(state.name()), Some(state));
+            assert!(!state.may_become(state));
+        }
+    }
+
+    #[test]
+    fn stopped_topic_is_aligned_before_it_is_mirrored_again() {
+        let next = MirrorState::ALL.into_iter().filter(|next| MirrorState::Stopped.may_become(*next));
+        assert_eq!(next.collect::<Vec<_>>(), [MirrorState::LogAlignment]);
+    }
+
+    #[test]
+    fn mirrors_are_found_among_other_configs_and_print_no_values() {
+        let configs =
+            [("log.retention.ms", "1"), ("mirrors.east.sasl.jaas.config", "secret"), ("mirrors.x", "1")];
+        let mirrors = MirrorConfigs::all(configs);
+        assert_eq!(mirrors["east"].get("sasl.jaas.config"), Some("secret"));
+        assert_eq!(format!("{mirrors:?}"), r#"{"east": {"sasl.jaas.config"}}"#);
+        assert!(!is_public("sasl.jaas.config") && !is_public("unknown") && is_public("topics.include"));
+    }
+}
