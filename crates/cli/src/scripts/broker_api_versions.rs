@@ -37,7 +37,7 @@ fn lines(versions: &[ApiVersion]) -> Vec<String> {
     let expected = ApiKey::ALL.iter().filter(|key| key.is_served_on(Listener::Broker));
     let mut lines: BTreeMap<_, _> =
         expected.map(|key| (*key as i16, format!("{key}({}): UNSUPPORTED", *key as i16))).collect();
-    // Apache Kafka's script is not told about Ottla's private APIs.
+    // Without Ottla's private APIs, the output is the same as for an Apache Kafka broker.
     let is_public =
         |api: &&ApiVersion| !matches!(RequestKey::from_i16(api.api_key), Some(RequestKey::Private(_)));
     lines.extend(versions.iter().filter(is_public).map(|api| (api.api_key, line(api))));

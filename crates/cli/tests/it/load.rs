@@ -41,7 +41,13 @@ fn while_producing(bootstrap: &str, words: &str, check: impl FnOnce() + Send) {
     let (mut input, is_over) = (child.stdin.take().unwrap(), AtomicBool::new(false));
     let line = "x".repeat(999) + "\n";
     let checked = std::thread::scope(|scope| {
-        scope.spawn(|| while !is_over.load(Ordering::Relaxed) && input.write_all(line.as_bytes()).is_ok() {});
+        scope.spawn(|| {
+            while input.write_all(line.as_bytes()).is_ok() {
+                if is_over.load(Ordering::Relaxed) {
+                    break;
+                }
+            }
+        });
         let checked = scope.spawn(check).join();
         is_over.store(true, Ordering::Relaxed);
         child.kill().unwrap();

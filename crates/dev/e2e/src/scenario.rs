@@ -332,12 +332,15 @@ fn run_step(step: &Step, side: &mut Side<'_>, tools: Tools, repeat_timeout: Dura
     Ok(masked(step, outcome, side))
 }
 
+/// How Apache's `kafka-broker-api-versions` lists the one API that Ottla always advertises beyond Kafka's.
+const DIAGNOSE_API: &str = ",\n\tUNKNOWN(20001): 0\n";
+
 fn masked(step: &Step, outcome: Outcome, side: &Side<'_>) -> StepOutput {
     // The table of options after a usage error is long and does not depend on the node.
     let is_table = |line: &str| line.starts_with("Option ") && line.trim_end().ends_with("Description");
     let stderr = outcome.stderr.split_inclusive('\n').take_while(|line| !is_table(line)).collect();
     let mut texts = [outcome.stdout, stderr].map(|text| {
-        let text = mask::normalised(&text, &side.masks);
+        let text = mask::normalised(&text.replace(DIAGNOSE_API, "\n"), &side.masks);
         let text = if step.numbers { mask::without_numbers(&text) } else { text };
         let mut lines: Vec<&str> = text.lines().filter(|line| !noise(line)).collect();
         if step.sort {

@@ -57,7 +57,7 @@ async fn brokers_and_controllers_advertise_and_serve_the_api() {
     let node = TestNode::start("").await;
     for listener in ["PLAINTEXT", "CONTROLLER"] {
         let mut client = node.client_of(listener).await;
-        let keys = client.send(&software("ottla"), 3).await.api_keys;
+        let keys = client.send(&software("any"), 3).await.api_keys;
         assert!(keys.iter().any(|api| api.api_key == PrivateKey::Diagnose as i16), "{listener}");
         let events = send(&mut client, &all()).await.events;
         let events: Vec<_> = events.iter().map(|it| (it.kind.as_str(), it.broker_id)).collect();
@@ -127,8 +127,8 @@ async fn connections_and_partitions_count_clients_but_not_followers() {
 async fn api_needs_describe_on_the_cluster_and_omits_other_topics() {
     let (node, _) = secured_node("").await;
     let mut client = node.client().await;
-    let denied =
-        DiagnoseResponse { error_code: ErrorCode::ClusterAuthorizationFailed.code(), ..Default::default() };
+    let error_code = ErrorCode::ClusterAuthorizationFailed.code();
+    let denied = DiagnoseResponse { error_code, node_id: -1, ..Default::default() };
     assert_eq!(send(&mut client, &all()).await, denied);
 
     let describe = allow(Operation::Describe, ResourceType::Cluster, "kafka-cluster");

@@ -7,7 +7,9 @@ use ottla_model::ErrorCode;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::create_topics::CreateTopicsRequest;
 use ottla_protocol::api::envelope::EnvelopeRequest;
-use ottla_protocol::{ApiKey, Encoder, Listener, Message, RequestHeader, Segment, decode_response};
+use ottla_protocol::{
+    ApiKey, Encoder, Listener, Message, RequestHeader, RequestKey, Segment, decode_response,
+};
 use ottla_server::api::{Acl, Intervention, RequestContext, RequestHook, required_acl};
 use ottla_server::environment::Environment;
 use parking_lot::Mutex;
@@ -35,11 +37,22 @@ async fn recorded_node(extra: &str) -> (TestNode, Arc<Recorder>) {
     (TestNode::start_in(environment, &format!("{AUTHORIZER}{extra}")).await, recorder)
 }
 
+/// Records the key of each request, including the private ones.
+#[derive(Debug, Default)]
+struct KeyRecorder(Mutex<Vec<(RequestKey, bool)>>);
+
+impl RequestHook for KeyRecorder {
+    fn intervene(&self, request: &RequestContext, _: Bytes) -> Option<Intervention> {
+        self.0.lock().push((request.api_key, request.is_forwarded));
+        None
+    }
+}
+
 /// Returns a request frame without a body.
-fn header_only(key: ApiKey, version: i16) -> Vec<u8> {
+fn header_only(key: RequestKey, version: i16) -> Vec<u8> {
     let mut encoder = Encoder::frame();
     let header =
-        RequestHeader { request_api_key: key as i16, request_api_version: version, ..Default::default() };
+        RequestHeader { request_api_key: key.number(), request_api_version: version, ..Default::default() };
     header.encode(&mut encoder, key.request_header_version(version)).unwrap();
     let bytes = encoder.finish_frame().unwrap().into_iter().map(|segment| match segment {
         Segment::Bytes(bytes) => bytes,
@@ -52,13 +65,15 @@ fn header_only(key: ApiKey, version: i16) -> Vec<u8> {
 #[tokio::test]
 async fn every_advertised_api_reaches_the_hook_and_the_authorize_stage() {
     let log = AuditLog::capture();
-    let (node, recorder) = recorded_node("").await;
+    let recorder = Arc::<KeyRecorder>::default();
+    let environment = Environment { hook: Some(recorder.clone()), ..Environment::default() };
+    let node = TestNode::start_in(environment, AUTHORIZER).await;
     for (kind, listener) in [(Listener::Broker, "PLAINTEXT"), (Listener::Controller, "CONTROLLER")] {
         let advertised =
             node.client_of(listener).await.send(&ApiVersionsRequest::default(), 0).await.api_keys;
         assert!(advertised.len() > 30);
         for api in advertised {
-            let key = ApiKey::from_i16(api.api_key).unwrap();
+            let key = RequestKey::from_i16(api.api_key).unwrap();
             let mut client = node.client_of(listener).await;
             client.stream().write_all(&header_only(key, api.max_version)).await.unwrap();
             // The node responds or closes the connection; either way it has processed the request.
@@ -66,7 +81,8 @@ async fn every_advertised_api_reaches_the_hook_and_the_authorize_stage() {
             assert_eq!(recorder.0.lock().pop(), Some((key, false)));
             let denials = log.take();
             match required_acl(key, kind).unwrap() {
-                Acl::Cluster(_) if kind == Listener::Broker && key.is_forwarded() => {}
+                Acl::Cluster(_)
+                    if kind == Listener::Broker && key.kafka().is_some_and(ApiKey::is_forwarded) => {}
                 Acl::Cluster(operation) => {
                     let expected =
                         format!("api={} listener={listener} operation=\"{operation}\"", key.name());

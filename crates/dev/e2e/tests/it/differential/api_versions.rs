@@ -1,4 +1,4 @@
-//! Compares what nodes with default configs advertise. No difference is allowed.
+//! Compares what nodes with default configs advertise. The only allowed difference is Ottla's Diagnose API.
 
 use anyhow::{Result, ensure};
 use ottla_e2e::node::{Implementation, Node};

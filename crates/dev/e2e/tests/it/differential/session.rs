@@ -9,7 +9,7 @@ use ottla_e2e::disk::Disk;
 use ottla_e2e::node::{CLUSTER_ID, Implementation, Node, Place, Roles, free_ports};
 use ottla_e2e::security::{ADMIN, Protocol, Security};
 use ottla_e2e::wire::{self, Connection, Reply};
-use ottla_protocol::{ApiKey, Listener};
+use ottla_protocol::{ApiKey, Listener, PrivateKey};
 use serde_json::{Value, json};
 
 use super::{Advertised, codec, outcome};
@@ -176,7 +176,7 @@ impl Session {
         match connection.read() {
             Reply::Frame(frame) if frame.starts_with(&CORRELATION_ID.to_be_bytes()) => {
                 *self.slot(listener) = (!is_followed).then_some(connection);
-                codec::decode(key, version, frame).context("decode the response")
+                codec::decode(key, version, frame).map(without_diagnose).context("decode the response")
             }
             Reply::Frame(_) => {
                 ensure!(is_followed, "the response has the wrong correlation id");
@@ -305,4 +305,12 @@ pub fn entries(list: &Value) -> impl Iterator<Item = &Value> {
 /// Returns the key of an entry of an ApiVersions response.
 fn key_of(api: &Value) -> Option<ApiKey> {
     ApiKey::from_i16(api["ApiKey"].as_i64()?.try_into().ok()?)
+}
+
+/// Removes the one API that Ottla always advertises beyond those of Apache Kafka.
+fn without_diagnose(mut response: Value) -> Value {
+    if let Some(apis) = response.get_mut("ApiKeys").and_then(Value::as_array_mut) {
+        apis.retain(|api| api["ApiKey"] != PrivateKey::Diagnose as i16);
+    }
+    response
 }
