@@ -72,13 +72,31 @@ impl DirShared {
         partition: &TopicPartition,
         offset: Offset,
     ) -> Result<(), StorageError> {
-        let mut on_disk = self.recovery_points.lock();
+        self.lower(RECOVERY_POINT_CHECKPOINT, &mut self.recovery_points.lock(), partition, offset)
+    }
+
+    /// Lowers the checkpointed log start offset to at most `offset`, for a log that restarts there.
+    pub(crate) fn lower_log_start(
+        &self,
+        partition: &TopicPartition,
+        offset: Offset,
+    ) -> Result<(), StorageError> {
+        self.lower(LOG_START_CHECKPOINT, &mut self.log_starts.lock(), partition, offset)
+    }
+
+    fn lower(
+        &self,
+        name: &str,
+        on_disk: &mut OffsetCheckpoint,
+        partition: &TopicPartition,
+        offset: Offset,
+    ) -> Result<(), StorageError> {
         if on_disk.get(partition).is_none_or(|known| *known <= offset) {
             return Ok(());
         }
         let mut lowered = on_disk.clone();
         lowered.insert(partition.clone(), offset);
-        self.write_offsets(RECOVERY_POINT_CHECKPOINT, &lowered)?;
+        self.write_offsets(name, &lowered)?;
         *on_disk = lowered;
         Ok(())
     }

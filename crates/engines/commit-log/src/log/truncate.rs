@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use ottla_model::{Millis, Offset};
 
 use super::{Log, StagedBatches};
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::names;
 use crate::producer_state::ProducerStates;
 use crate::scan::Walk;
@@ -46,7 +46,10 @@ impl Log {
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.check_online()?;
         let removed = self.checkpoint_log_start(offset).and_then(|()| self.remove_all(offset, now));
-        let result = removed.and_then(|()| self.restart_at(offset, offset, now));
+        // After a crash, a higher checkpoint would hide the records that are appended next.
+        let lowered =
+            removed.and_then(|()| unless_disk_full(self.dir.lower_log_start(self.partition(), offset)));
+        let result = lowered.and_then(|()| self.restart_at(offset, offset, now));
         self.or_offline(result)
     }
 
