@@ -23,6 +23,9 @@ const JWT_BEARER_RETRIEVER: &str = "oauthbearer.JwtBearerJwtRetriever";
 /// out without one; the next connection tries again.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(3);
 
+/// The assumed lifetime of a token in a file that is not a JWT. The file is read again before it ends.
+const OPAQUE_TOKEN_MS: i64 = 30_000;
+
 /// Returns the source of tokens that the configs and the JAAS options describe.
 pub fn retriever(configs: &Configs<'_>, module: &LoginModule) -> Result<Source, ConfigError> {
     const RETRIEVERS: &[&str] = &[
@@ -42,12 +45,16 @@ pub fn retriever(configs: &Configs<'_>, module: &LoginModule) -> Result<Source, 
 
     match Endpoint::new(configs, TOKEN_URL, module)? {
         Endpoint::File(path) => {
+            // Nodes accept only JWTs from each other, but other services have formats of their own.
+            let may_be_opaque = configs.listener.is_none();
             let read = move || {
                 let text = read_file(&path)?;
                 let token = text.expose().trim();
-                let invalid =
-                    || LoginError::retriable(format!("{} has no JWT with a claim exp", path.display()));
-                Ok(OAuthToken::expiring_at(token.into(), unverified_expiry(token).ok_or_else(invalid)?))
+                let opaque = (may_be_opaque && !token.is_empty()).then(|| super::now() + OPAQUE_TOKEN_MS);
+                let lacking = if may_be_opaque { "token" } else { "JWT with a claim exp" };
+                let invalid = || LoginError::retriable(format!("{} has no {lacking}", path.display()));
+                let expiry = unverified_expiry(token).or(opaque).ok_or_else(invalid)?;
+                Ok(OAuthToken::expiring_at(token.into(), expiry))
             };
             read().map_err(|error: LoginError| ConfigError::new(TOKEN_URL, error))?;
             Ok(Box::new(read))
