@@ -1,12 +1,13 @@
 //! Dynamic configs of topics, brokers, groups and client-metrics subscriptions.
 //!
 //! The checks that a broker runs on its own configs before it forwards a request are not repeated here, except for
-//! the `balancer.` configs, on which the controller acts.
+//! the `balancer.` configs, on which the controller acts. Only the controller checks the configs of mirrors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::configs::{self, AlterOperation, ConfigDef, ConfigMap, ConfigType, Described};
+use ottla_metadata::mirrors;
 use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};
@@ -20,7 +21,7 @@ use ottla_protocol::records::metadata::{
 
 use crate::balancer_configs::{BrokerList, check_balancer_config, is_balancer_config};
 use crate::outcome::{code_and_message, each_once};
-use crate::{Outcome, Rejection, State, topic_names};
+use crate::{Outcome, Rejection, State, mirror_configs, topic_names};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -84,7 +85,7 @@ impl ConfigControl<'_> {
         Outcome::new(records, IncrementalAlterConfigsResponse { responses, ..Default::default() })
     }
 
-    /// The old request: what is not named is deleted.
+    /// The old request: what is not named is deleted, except for the configs of mirrors.
     pub fn alter_all(&self, request: &AlterConfigsRequest) -> Outcome<AlterConfigsResponse> {
         let change = |name: &Str, operation: AlterOperation, value: Option<Str>| AlterableConfig {
             name: name.clone(),
@@ -94,7 +95,8 @@ impl ConfigControl<'_> {
         let resource = |resource: &alter_configs::AlterConfigsResource| {
             let named: BTreeSet<&str> = resource.configs.iter().map(|config| &*config.name).collect();
             let known = self.state.configs(resource.resource_type, &resource.resource_name);
-            let others = known.keys().filter(|name| !named.contains(&***name)).map(|name| Str::from(&**name));
+            let others = known.keys().filter(|name| !named.contains(&***name) && !mirrors::is_config(name));
+            let others = others.map(|name| Str::from(&**name));
             let set = resource.configs.iter().map(|c| change(&c.name, AlterOperation::Set, c.value.clone()));
             AlterConfigsResource {
                 resource_type: resource.resource_type,
@@ -196,6 +198,11 @@ impl ConfigControl<'_> {
         self.check_resource(resource_type, name, resource)?;
         self.check_values(resource_type, &current, &after)?;
         self.check_min_isr(resource_type, name, changes, &after)?;
+        match resource_type {
+            TOPIC => records.extend(mirror_configs::change_topic(self.state, name, &current, &after)?),
+            BROKER => records.extend(mirror_configs::change_mirrors(self.state, name, &current, &after)?),
+            _ => {}
+        }
         if after.get(MIN_INSYNC_REPLICAS) != current.get(MIN_INSYNC_REPLICAS) && self.state.elr_enabled() {
             let topic_name = if resource_type == TOPIC { name.clone() } else { Str::default() };
             records.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name: topic_name.clone() }));

@@ -23,6 +23,7 @@ mod features;
 mod full_disks;
 mod heartbeats;
 mod maintenance;
+mod mirror_configs;
 mod mutation_budget;
 mod outcome;
 mod partition_change;

@@ -5,6 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
+
+use ottla_model::Uuid;
+
+use crate::configs::ConfigMap;
 
 /// The start of the names of all mirrors' configs.
 pub const PREFIX: &str = "mirrors.";
@@ -79,6 +84,28 @@ impl fmt::Display for MirrorState {
     }
 }
 
+/// The configs that make a topic a mirror topic. Every change of them gives each partition a new leader epoch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicMirror {
+    pub name: Arc<str>,
+    pub state: MirrorState,
+    pub source_topic_id: Option<Uuid>,
+}
+
+impl TopicMirror {
+    /// Reads a topic's own configs. Returns `None` for an ordinary topic.
+    pub fn of(configs: &ConfigMap) -> Option<Self> {
+        let (name, state) = (configs.get(NAME)?.trim().into(), MirrorState::parse(configs.get(STATE)?)?);
+        let id = configs.get(SOURCE_TOPIC_ID).and_then(|id| id.trim().parse::<Uuid>().ok());
+        Some(Self { name, state, source_topic_id: id.filter(|id| !id.is_zero()) })
+    }
+
+    /// As [`Self::of`], but also returns `None` for a stopped topic.
+    pub fn unless_stopped(configs: &ConfigMap) -> Option<Self> {
+        Self::of(configs).filter(|mirror| mirror.state.is_read_only())
+    }
+}
+
 /// The configs of one mirror, by key. `Debug` prints only the keys.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct MirrorConfigs(pub BTreeMap<String, String>);
@@ -93,6 +120,11 @@ impl MirrorConfigs {
             }
         }
         mirrors
+    }
+
+    /// As [`Self::all`], for the configs of a metadata image.
+    pub fn all_in(cluster_wide: &ConfigMap) -> BTreeMap<String, Self> {
+        Self::all(cluster_wide.iter().map(|(name, value)| (&**name, &**value)))
     }
 
     pub fn get(&self, key: &str) -> Option<&str> {
@@ -146,6 +178,11 @@ pub fn is_public(key: &str) -> bool {
 /// Returns whether a topic config belongs to mirroring, so that changing it needs ALTER on the cluster.
 pub fn is_topic_config(name: &str) -> bool {
     [NAME, STATE, SOURCE_TOPIC_ID, CAUGHT_UP_TIMESTAMP, UNCLEAN_ELECTION].contains(&name)
+}
+
+/// Returns whether a config is one of a mirror, or one for which [`is_topic_config`] holds.
+pub fn is_config(name: &str) -> bool {
+    name.starts_with(PREFIX) || is_topic_config(name)
 }
 
 #[cfg(test)]
