@@ -252,7 +252,8 @@ impl Client {
     /// # Errors
     ///
     /// UNSUPPORTED_VERSION, without sending anything, if the broker does not advertise the API: it is Apache Kafka or
-    /// an older Ottla, or the API's feature is off. Otherwise as [`Self::call`].
+    /// an older Ottla, or the API's feature is off. Mirrors is sent to every Ottla broker, which advertises it only
+    /// while a mirror exists. Otherwise as [`Self::call`].
     pub async fn call_private<R: PrivateRequest>(&self, target: Target, request: R) -> Result<R::Response> {
         let node = self.route(target, Lane::Main).await?;
         if self.inner.closed.load(Ordering::Acquire) {

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
 use ottla_protocol::api::api_versions::ApiVersionsResponse;
+use ottla_protocol::{ApiKey, PrivateKey, RequestKey, Versions};
 use ottla_rpc::{Completed, Expect, RpcError};
 
 use super::request::{Outgoing, unencodable, unsupported};
@@ -93,13 +94,24 @@ impl Connection {
         Some(Wait { what: what.into(), elapsed, last: None })
     }
 
+    fn version_of(&self, key: RequestKey, ours: Versions) -> Option<i16> {
+        // An Ottla broker serves Mirrors even if no mirror existed when it listed its APIs on this connection.
+        let is_unlisted = || {
+            let lists = |key: RequestKey| self.rpc.version_of(key, Versions::ALL).is_some();
+            key == RequestKey::Private(PrivateKey::Mirrors)
+                && lists(PrivateKey::Diagnose.into())
+                && lists(ApiKey::Produce.into())
+        };
+        self.rpc.version_of(key, ours).or_else(|| is_unlisted().then_some(ours.min))
+    }
+
     /// Queues a request in the highest common version, or completes it with the reason why it cannot be sent.
     pub fn push(&mut self, mut request: Box<dyn Outgoing>) {
         if request.is_cancelled() {
             return;
         }
         let key = request.key();
-        let Some(version) = self.rpc.version_of(key, request.versions()) else {
+        let Some(version) = self.version_of(key, request.versions()) else {
             return request.complete(Err(unsupported(key, &self.address)), 0, &self.address);
         };
         if let Err(feature) = request.downgrade(version) {
