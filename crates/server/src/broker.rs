@@ -13,6 +13,7 @@ pub mod leadership;
 pub mod lifecycle;
 pub mod log_dirs;
 pub mod markers;
+pub mod mirror;
 pub mod partition;
 mod parts;
 pub mod peers;

@@ -7,6 +7,7 @@
 mod certificates;
 mod groups;
 mod limits;
+mod mirrors;
 mod partitions;
 mod quorum;
 mod recent;
@@ -101,6 +102,7 @@ impl Sources {
         limits.add_fullest("transactional_id_bytes", summaries.iter().map(|(_, it)| it.memory_usage));
         limits.add_fullest("transaction_queue", summaries.iter().map(|(_, it)| it.queue_usage));
         if is_current {
+            mirrors::write(page, &broker.mirrors);
             groups::write(page, broker, &image, &self.leaders);
         }
     }

@@ -38,6 +38,7 @@ use crate::broker::Broker;
 use crate::broker::context::BrokerContext;
 use crate::broker::lifecycle::{self, BrokerRole, Registration};
 use crate::broker::log_dirs::BrokerDir;
+use crate::broker::mirror::MirrorAccess;
 use crate::broker::schemas::SchemaValidator;
 use crate::broker::tiering::TierAccess;
 use crate::config::{Endpoint, ServerConfig, ServerConfigError};
@@ -126,6 +127,11 @@ impl RunningNode {
         let http_runtime = http_runtime.unwrap_or_else(Handle::current);
         let began = Instant::now();
         let config = Arc::new(config);
+        let mirror_access = MirrorAccess {
+            network: RpcNetwork::over(Arc::clone(&machine)),
+            system: system_properties.clone(),
+            keeps_producer_ids: hook.as_ref().is_some_and(|hook| hook.keeps_mirrored_producer_ids()),
+        };
         let security = Security::new(&config, system_properties, &machine);
         loops::run_long_here(|| security.load())?;
         security.watch_outbound_stores();
@@ -171,7 +177,7 @@ impl RunningNode {
             security.to_brokers(),
             &running.metadata,
             threads,
-            (tier, schemas),
+            (tier, schemas, mirror_access),
         );
         let node =
             Node::new(broker, running.metadata.clone(), running.controller.clone(), Arc::clone(&security));
@@ -346,7 +352,7 @@ fn new_broker(
     network: Arc<RpcNetwork>,
     metadata: &MetadataHandle,
     threads: Arc<Threads>,
-    (tier, schemas): (Option<TierAccess>, Option<Arc<dyn SchemaValidator>>),
+    (tier, schemas, mirror_access): (Option<TierAccess>, Option<Arc<dyn SchemaValidator>>, MirrorAccess),
 ) -> Arc<Broker> {
     let data = directories.data.iter().filter(|_| config.roles.broker);
     let dirs = data.map(|directory| BrokerDir::new(directory.id, directory.log_dir.clone())).collect();
@@ -364,6 +370,7 @@ fn new_broker(
         directories.offline.clone(),
         tier.map(|it| (it, metadata.clone())),
         schemas,
+        mirror_access,
     )
 }
 

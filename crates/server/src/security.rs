@@ -6,6 +6,7 @@
 //! Must not know sockets or requests.
 
 mod listener;
+pub mod mirrors;
 mod outbound;
 mod sources;
 mod users;

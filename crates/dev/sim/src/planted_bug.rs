@@ -83,6 +83,8 @@ pub enum PlantedBug {
     CountSegmentsTwice,
     /// After a restart, the first local segment of a tiered log becomes its log start offset (KAFKA-15351).
     StartAtLocalStart,
+    /// A mirror leaves the producer ids of its source unchanged, so a new local producer is taken for a mirrored one.
+    KeepProducerIds,
     /// A member of an ensemble forwards a write twice.
     RepeatForward,
     /// A member of an ensemble forwards two writes in the wrong order.
@@ -149,6 +151,9 @@ impl PlantedBug {
 
     /// Those that the workload of tiered topics shows.
     pub const OF_TIERING: [Self; 2] = [Self::CountSegmentsTwice, Self::StartAtLocalStart];
+
+    /// Those that two clusters with a mirror show.
+    pub const OF_MIRRORING: [Self; 1] = [Self::KeepProducerIds];
 
     pub const OF_ENSEMBLES: [Self; 5] =
         [Self::ForgetSync, Self::RepeatForward, Self::ReorderForwards, Self::DelayEvent, Self::DropEvent];

@@ -37,7 +37,7 @@ pub struct Leader {
     epoch_start: Offset,
     /// The log start offset. It never decreases, and raises `high_watermark` if it passes it.
     log_start: Offset,
-    /// The log end offset. It never decreases, because a leader does not truncate.
+    /// The log end offset. Like the other offsets, it decreases only in [`Self::truncated`].
     log_end: Offset,
     /// Every record below it is durable. It never decreases, and limits `high_watermark` if `config.durable` is set.
     synced: Offset,
@@ -242,6 +242,30 @@ impl Leader {
         );
         self.log_start = log_start;
         self.set_high_watermark(self.high_watermark.max(log_start));
+    }
+
+    /// Adopts the offsets of a log that has been truncated or restarted, which only a mirror's leader does. A follower
+    /// that had more records has an unknown position until it has truncated them too.
+    pub fn truncated(&mut self, log: LogOffsets, now: Millis) -> LeaderActions {
+        for follower in &mut self.followers {
+            if follower.log_end > log.end {
+                follower.log_end = Offset::NONE;
+            }
+            if self.isr.contains(&follower.replica) {
+                follower.last_caught_up = now;
+            }
+        }
+        self.epoch_start = self.epoch_start.min(log.end);
+        (self.log_start, self.high_watermark) = (log.start, log.high_watermark);
+        (self.log_end, self.synced) = (log.end, log.synced);
+        self.assert_offsets();
+        self.moved(now)
+    }
+
+    /// Returns whether the whole log is committed, and every replica in the ISR has exactly this log.
+    pub fn is_replicated(&self) -> bool {
+        let mut in_sync = self.followers.iter().filter(|follower| self.isr.contains(&follower.replica));
+        self.high_watermark == self.log_end && in_sync.all(|follower| follower.log_end == self.log_end)
     }
 
     /// Records a follower's fetch at `fetch.offset`, which shows that it has all earlier records. `eligible` means that

@@ -5,8 +5,8 @@
 //! caller passes offsets and times, and performs the returned actions.
 //!
 //! Invariants: while an ISR change is pending, the high watermark holds for both the old and the new ISR; a leader's
-//! high watermark never decreases and never passes its log end offset; only a registration from the metadata log makes
-//! a replica leader or follower.
+//! high watermark never passes its log end offset, and decreases only when a mirror truncates the log; only a
+//! registration from the metadata log makes a replica leader or follower.
 //!
 //! In reading order: [`Registration`], [`Leader`], [`Purgatory`], [`FollowerState`].
 

@@ -73,4 +73,15 @@ impl ExpiryPlan {
         deleted.sort_by_key(|it| (it.end, it.id));
         Self { log_start, deleted }
     }
+
+    /// Adds the segments of an earlier log that `log` has replaced, as when a mirror's partition is copied anew.
+    pub fn add_replaced(&mut self, catalog: &[CatalogEntry], log: &LocalLog) {
+        let Some((first, _)) = log.epochs.first().filter(|(_, start)| *start <= log.log_start) else {
+            return;
+        };
+        let readable = catalog.iter().filter(|it| it.is_readable()).map(|it| &it.segment);
+        self.deleted.extend(readable.filter(|it| it.last_epoch() < *first && !log.includes(it)).cloned());
+        self.deleted.sort_by_key(|it| (it.end, it.id));
+        self.deleted.dedup_by_key(|it| it.id);
+    }
 }

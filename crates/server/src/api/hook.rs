@@ -28,4 +28,9 @@ pub trait RequestHook: Debug + Send + Sync {
     /// Returns the action for a request, or `None` to handle it normally. `body` is the request without its header,
     /// encoded in the API version of `request`.
     fn intervene(&self, request: &RequestContext, body: Bytes) -> Option<Intervention>;
+
+    /// Returns whether mirrors leave producer ids unchanged. That loses records, and is a planted bug of the simulator.
+    fn keeps_mirrored_producer_ids(&self) -> bool {
+        false
+    }
 }

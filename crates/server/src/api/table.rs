@@ -322,6 +322,7 @@ api_table! {
         forward, local(decisions::unregister_controller::handle);
 
     @private
+    Mirrors: [Describe Cluster], offloaded(250_000, 32 * MIB), local(mirrors::handle), none;
     Diagnose: [Describe Cluster], offloaded(250_000, 32 * MIB), local(diagnose::handle), local(diagnose::handle);
     DescribeTiering: filtered, offloaded(250_000, 32 * MIB), local(describe_tiering::handle), none;
 }

@@ -31,7 +31,10 @@ pub use read::{Read, ReadBudget, Subscription};
 pub use registry::{Partitions, TopicRef};
 #[cfg(test)]
 pub(crate) use replica::tests;
-pub use replica::{IsrChangeSink, Partition, PartitionHandle, ReplicaContext, Shard, ShardState, Syncer};
+pub use replica::{
+    Cut, IsrChangeSink, MirrorWriteError, Partition, PartitionHandle, ReplicaContext, Shard, ShardState,
+    Syncer, write_rejection,
+};
 pub use settings::{Side, TopicSettings};
 pub use shard::Slot;
 pub use table::{PartitionTable, TopicPartitions};

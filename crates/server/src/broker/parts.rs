@@ -16,6 +16,7 @@ use super::fetch_session::{FetchSessions, SessionIds};
 use super::groups::{self, GroupCoordinators};
 use super::leadership::LeadershipListeners;
 use super::log_dirs::{BrokerDir, LogDirMoves, LogDirs};
+use super::mirror::{MirrorAccess, Mirrors};
 use super::partition::{PartitionHandle, Partitions, ReadBudget};
 use super::producer_ids::ProducerIds;
 use super::reconcile::Reconciler;
@@ -36,6 +37,8 @@ pub struct Broker {
     pub context: Arc<BrokerContext>,
     pub partitions: Arc<Partitions>,
     pub replication: Replication,
+    /// The mirror partitions that this broker leads.
+    pub mirrors: Arc<Mirrors>,
     pub log_dirs: Arc<LogDirs>,
     pub log_dir_moves: Arc<LogDirMoves>,
     /// The coordinators of the partitions of `__transaction_state` that this broker leads.
@@ -71,6 +74,7 @@ impl Broker {
         unopened_dirs: Vec<PathBuf>,
         tier: Option<(TierAccess, MetadataHandle)>,
         schemas: Option<Arc<dyn SchemaValidator>>,
+        mirror_access: MirrorAccess,
     ) -> Arc<Self> {
         // Fetch session ids must differ from those of an earlier run.
         let seed = clock::now().0 as u64;
@@ -80,6 +84,7 @@ impl Broker {
             Tiering::new(context.clone(), partitions.clone(), network.clone(), auto_topics.clone(), it)
         });
         let replication = Replication::new(context.clone(), network.clone(), tiering.clone());
+        let mirrors = Mirrors::new(context.clone(), mirror_access);
         let groups = groups::runtime(&context);
         let producer_ids = ProducerIds::new(context.clone());
         let transactions = Transactions::new(
@@ -98,6 +103,7 @@ impl Broker {
         let verifier = Verifier::new(context.clone(), network, transactions.clone());
         let mut listeners = LeadershipListeners(vec![
             replication.fetchers.clone(),
+            mirrors.clone(),
             groups.clone(),
             transactions.coordinators.clone(),
             share_state.coordinators.clone(),
@@ -122,6 +128,7 @@ impl Broker {
         Arc::new(Self {
             partitions,
             replication,
+            mirrors,
             log_dirs,
             log_dir_moves,
             transactions,

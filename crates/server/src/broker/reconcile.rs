@@ -365,14 +365,14 @@ impl Reconciler {
             let slot = *index as usize;
             let is_assigned_here = registration.replicas.contains(&self.broker.node_id);
             match &partitions[slot] {
-                Some(handle) if is_assigned_here => self.apply_registration(handle, registration),
+                Some(handle) if is_assigned_here => self.apply_registration(handle, registration, &settings),
                 Some(_) => partitions.to_mut()[slot] = None,
                 None if self.may_create(topic.id, *index, registration) => {
                     let name = TopicPartition::new(Arc::clone(&topic.name), *index);
                     match self.create(&name, topic.id, registration, &settings) {
                         Ok(handle) => {
                             self.tiered_topics.check(&handle);
-                            self.apply_registration(&handle, registration);
+                            self.apply_registration(&handle, registration, &settings);
                             partitions.to_mut()[slot] = Some(handle);
                         }
                         Err(error) if error.is_full() => {
@@ -507,7 +507,7 @@ impl Reconciler {
             }
         };
         moved.run_blocking(move |partition| partition.take_over(waiting, clock::steady()));
-        self.apply_registration(&moved, registration);
+        self.apply_registration(&moved, registration, &settings);
         let mut partitions = known.partitions.clone();
         partitions[index as usize] = Some(Arc::clone(&moved));
         table.insert(TopicPartitions { name: Arc::clone(&known.name), id: known.id, partitions });
@@ -516,7 +516,12 @@ impl Reconciler {
     }
 
     /// Applies the role that the metadata assigns to this broker for a partition.
-    fn apply_registration(&self, handle: &Arc<PartitionHandle>, registration: &PartitionRegistration) {
+    fn apply_registration(
+        &self,
+        handle: &Arc<PartitionHandle>,
+        registration: &PartitionRegistration,
+        settings: &TopicSettings,
+    ) {
         let known = Registration {
             replicas: registration.replicas.clone(),
             isr: registration.isr.clone(),
@@ -526,7 +531,9 @@ impl Reconciler {
         };
         let is_withdrawn = |id: &NodeId| registration.directory(*id).is_some_and(full_directory::is_id);
         let withdrawn = registration.replicas.iter().copied().filter(is_withdrawn).collect();
+        let mirror = settings.mirror.clone();
         handle.run_blocking(move |partition| {
+            partition.set_mirror(mirror);
             partition.apply(&known, clock::steady());
             partition.set_withdrawn(withdrawn, clock::steady());
         });

@@ -11,6 +11,7 @@ use ottla_coordinator::transaction::{
     Operation, Partitions, Producer, Protocol, Reply, Request, Response, TransactionConfig,
     TransactionCoordinator, by_topic,
 };
+use ottla_metadata::mirrors::TopicMirror;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::add_partitions_to_txn::{
@@ -139,7 +140,10 @@ impl Transactions {
             }
             let exists =
                 image.topics.by_name(topic).is_some_and(|known| known.partitions.contains_key(index));
-            (!exists).then_some(ErrorCode::UnknownTopicOrPartition)
+            let read_only = || TopicMirror::unless_stopped(&image.configs.topic(topic));
+            (!exists)
+                .then_some(ErrorCode::UnknownTopicOrPartition)
+                .or_else(|| Some(partition::write_rejection(read_only()?.state)))
         };
         partitions.iter().find_map(error)?;
         Some(results(by_topic(partitions), |partition| {

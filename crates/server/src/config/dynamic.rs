@@ -8,6 +8,7 @@ use ottla_metadata::configs::{
     self, AlterOperation, BrokerTarget, ConfigMap, ConfigValue, Layers, NotDynamic, broker_or_listener,
     broker_synonyms, split_listener_prefix,
 };
+use ottla_metadata::mirrors;
 
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::node::ServerConfig;
@@ -99,7 +100,8 @@ pub fn with_dynamic_listeners(config: &ServerConfig, layers: &Layers) -> (Server
 fn problems(config: &ServerConfig, layers: &Layers) -> Vec<String> {
     let mut effective = config.static_broker.clone();
     for layer in [&layers.dynamic_default, &layers.dynamic_broker] {
-        for (name, value) in layer {
+        // A mirror's configs are a client's, and say nothing about this node.
+        for (name, value) in layer.iter().filter(|(name, _)| !name.starts_with(mirrors::PREFIX)) {
             // Remove the synonyms from lower layers, which this value overrides.
             if split_listener_prefix(name).0.is_none() {
                 for synonym in broker_synonyms(name) {

@@ -23,6 +23,7 @@ mod log_dir_moves;
 mod log_dirs;
 mod maintenance;
 mod metrics;
+mod mirror;
 mod new_logs;
 mod node;
 mod pipeline;

@@ -78,7 +78,8 @@ fn unregistered(
         metadata.shared(),
         Threads::current(),
     );
-    let broker = Broker::new(context, RpcNetwork::new(), Vec::new(), Vec::new(), None, None);
+    let broker =
+        Broker::new(context, RpcNetwork::new(), Vec::new(), Vec::new(), None, None, Default::default());
     let (log_dirs, session) = (broker.log_dirs.clone(), broker.session.clone());
     let lifecycle = BrokerLifecycle::new(config, controller, metadata.clone(), log_dirs, session);
     let registration = Registration {

@@ -2,6 +2,7 @@
 
 mod between_nodes;
 mod certificates;
+mod mirrors;
 mod reload;
 mod sasl;
 mod sessions;

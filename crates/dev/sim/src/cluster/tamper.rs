@@ -50,6 +50,10 @@ impl Tamper {
 }
 
 impl RequestHook for Tamper {
+    fn keeps_mirrored_producer_ids(&self) -> bool {
+        self.planted_bug == PlantedBug::KeepProducerIds
+    }
+
     fn intervene(&self, context: &RequestContext, body: Bytes) -> Option<Intervention> {
         let is_of_quorum = &*context.listener == "CONTROLLER";
         match (self.planted_bug, context.api_key.kafka()?) {

@@ -54,6 +54,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "tiering",
             "fetch_session",
             "replication",
+            "mirror",
             "log_dirs",
             "coordinator_runtime",
             "groups",

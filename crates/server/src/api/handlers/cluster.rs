@@ -10,4 +10,5 @@ pub mod describe_quorum;
 pub mod describe_tiering;
 pub mod diagnose;
 pub mod find_coordinator;
+pub mod mirrors;
 pub mod quorum;

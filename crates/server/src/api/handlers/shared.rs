@@ -4,6 +4,7 @@ pub mod config_access;
 pub mod groups;
 pub mod high_watermarks;
 pub mod leaders;
+pub mod new_mirrors;
 pub mod record_files;
 pub mod repeats;
 pub mod transactions;

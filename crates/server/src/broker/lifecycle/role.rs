@@ -159,6 +159,7 @@ impl BrokerRole {
         }
         self.broker.log_dir_moves.stop().await;
         self.broker.replication.fetchers.stop();
+        self.broker.mirrors.stop();
         let epoch = self.lifecycle.epoch();
         let closed = loops::run_long(move || self.broker.reconciler.lock().close(epoch)).await;
         if let Ok(Err(error)) = closed {

@@ -66,6 +66,10 @@ impl Partition {
     pub fn replicate(&mut self, replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
         self.check_follows(replicated.epoch)?;
         self.truncate_at_gap(now)?;
+        if self.read_only.is_some() && self.starts_too_late(replicated.log_start) {
+            self.log.truncate_fully_and_start_at(replicated.log_start, now)?;
+            return Ok(self.follower_log());
+        }
         let has_batches = !replicated.batches.is_empty();
         // A withdrawn replica leaves the reserve to those that are still needed.
         let mut is_full = has_batches && self.handle.is_withdrawn() && self.log.is_disk_full();
@@ -84,6 +88,15 @@ impl Partition {
         }
         self.log.increment_log_start(replicated.log_start);
         if is_full { Err(FollowError::DiskFull(self.follower_log())) } else { Ok(self.follower_log()) }
+    }
+
+    /// Returns whether this log is empty and starts after the leader's, which may have been copied anew from an earlier
+    /// offset. An empty log has no leader epoch that would show the divergence. An alignment waits for the ISR.
+    fn starts_too_late(&self, leader_start: Offset) -> bool {
+        let start = self.log.log_start_offset();
+        start == self.log.log_end_offset()
+            && (Offset::ZERO..start).contains(&leader_start)
+            && !self.is_in_sync()
     }
 
     /// Returns the end position of the log.

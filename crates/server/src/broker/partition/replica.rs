@@ -4,16 +4,18 @@
 //! `ottla-replication` implements the replication rules; this module carries out the resulting actions.
 
 mod isr;
+mod mirror;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_commit_log::{
     AppendError, AppendOrigin, Log, LogStatus, LogView, Staged, StorageError, SyncKind, VerificationGuard,
 };
 use ottla_metadata::MetadataImage;
+use ottla_metadata::mirrors::{MirrorState, TopicMirror};
 use ottla_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, ProducerId, TopicPartition,
     Uuid,
@@ -28,6 +30,7 @@ use ottla_runtime::clock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+pub use self::mirror::{Cut, MirrorWriteError, write_rejection};
 use super::append::{Acks, AppendOutcome, Appended, Completion, Durability, StagedAppend};
 use super::follower_task::{FollowError, FollowerLog, FollowerTask};
 use super::leadership::{LeadershipState, ReplicaSets, Served};
@@ -72,6 +75,8 @@ pub struct PartitionHandle {
     pub traffic: Arc<Traffic>,
     /// Held from the creation of a checkpoint job until it has run. Two of them would write the same files.
     pub checkpoint_turn: Mutex<()>,
+    /// The mirror of the topic in the current leader epoch.
+    mirror: ArcSwapOption<TopicMirror>,
     min_insync_replicas: AtomicUsize,
     /// Whether records must be synced before they are committed (`acks.durability=fsync`).
     durable: AtomicBool,
@@ -268,6 +273,8 @@ pub struct Partition {
     pub log: Log,
     pub durability: Durability,
     role: Role,
+    /// The state of a mirror topic that is not stopped. Only the mirror may then change the log.
+    pub(super) read_only: Option<MirrorState>,
     /// The replicas that the metadata has as offline because their disks are full. They may not join the ISR.
     withdrawn: Vec<NodeId>,
     /// The batches of each producer whose transaction is being verified, in order of arrival.
@@ -311,6 +318,7 @@ impl Partition {
             readable: Mutex::default(),
             replicas: ArcSwap::default(),
             traffic: context.traffic.of(topic_id, log.partition().partition),
+            mirror: ArcSwapOption::empty(),
             min_insync_replicas: AtomicUsize::new(1),
             durable: AtomicBool::default(),
             throttled: Default::default(),
@@ -328,6 +336,7 @@ impl Partition {
             log,
             durability: Durability::PageCache,
             role: Role::Follows,
+            read_only: None,
             withdrawn: Vec::new(),
             unverified: BTreeMap::new(),
             staged: Vec::new(),
@@ -424,12 +433,7 @@ impl Partition {
         // Acknowledgements from an earlier epoch of this leader stay pending, because their records stay in the log.
         let epoch = registration.leader_epoch;
         self.log.become_leader(epoch);
-        let log = LogOffsets {
-            start: self.log.log_start_offset(),
-            high_watermark: self.log.high_watermark(),
-            end: self.log.log_end_offset(),
-            synced: self.log.synced_offset(),
-        };
+        let log = self.log_offsets();
         let (leader, moved) = Leader::new(self.context.node_id, registration, log, self.leader_config(), now);
         self.handle.epoch_start.store(log.end.0, Ordering::Release);
         self.handle.is_high_watermark_confirmed.store(false, Ordering::Release);
@@ -441,6 +445,15 @@ impl Partition {
         self.handle.set_leadership(LeadershipState { epoch, leads: true });
         self.sync_if_durable();
         moved
+    }
+
+    fn log_offsets(&self) -> LogOffsets {
+        LogOffsets {
+            start: self.log.log_start_offset(),
+            high_watermark: self.log.high_watermark(),
+            end: self.log.log_end_offset(),
+            synced: self.log.synced_offset(),
+        }
     }
 
     fn follow(&mut self, registration: &Registration) {
@@ -522,6 +535,10 @@ impl Partition {
         now: Millis,
     ) -> bool {
         let StagedAppend { batch, acks, deadline, completion } = append;
+        if self.read_only.is_some() {
+            self.complete_read_only(completion);
+            return false;
+        }
         let leader = match &self.role {
             Role::Leads(leader) if completion.is_for(leader.leader_epoch()) => leader,
             _ => {

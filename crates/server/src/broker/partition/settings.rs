@@ -1,9 +1,12 @@
 //! Resolves a topic's configs for the log and for produce validation. A topic override takes precedence over the
 //! broker's config, which takes precedence over the default.
 
+use std::sync::Arc;
+
 use ottla_commit_log::{LogConfig, Tiering};
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::{ConfigValue, Layers};
+use ottla_metadata::mirrors::TopicMirror;
 use ottla_model::NodeId;
 use ottla_record::validate::{ProduceRules, SchemaRules, SubjectStrategy};
 use ottla_record::{Codec, Compression, TimestampType};
@@ -24,6 +27,8 @@ pub struct TopicSettings {
     pub throttled_leaders: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`
     pub throttled_followers: ThrottledReplicas,
+    /// Takes effect with the leader epoch that the same metadata has, not with the other settings.
+    pub mirror: Option<Arc<TopicMirror>>,
 }
 
 /// The side of replication that a throttle applies to.
@@ -81,6 +86,10 @@ impl TopicSettings {
                 false => Tiering::ReadOnly,
             }
         });
+        let mirror = TopicMirror::of(&overrides).map(Arc::new);
+        // A mirror topic deletes its records when its source does.
+        let is_mirrored = mirror.as_ref().is_some_and(|it| it.state.is_read_only());
+        let retention = |name: &str| if is_mirrored { -1 } else { long(name) };
         let log = LogConfig {
             // `internal.segment.bytes` is Kafka's config for tests. It has no lower bound.
             segment_bytes: match long("internal.segment.bytes") {
@@ -91,8 +100,8 @@ impl TopicSettings {
             segment_jitter_ms: long("segment.jitter.ms"),
             segment_index_bytes: long("segment.index.bytes") as u32,
             index_interval_bytes: long("index.interval.bytes") as u32,
-            retention_bytes: long("retention.bytes"),
-            retention_ms: long("retention.ms"),
+            retention_bytes: retention("retention.bytes"),
+            retention_ms: retention("retention.ms"),
             cleanup_delete: has_policy("delete"),
             cleanup_compact: has_policy("compact"),
             delete_retention_ms: long("delete.retention.ms"),
@@ -148,6 +157,7 @@ impl TopicSettings {
             min_insync_replicas: long("min.insync.replicas").max(1) as usize,
             throttled_leaders: ThrottledReplicas(list("leader.replication.throttled.replicas")),
             throttled_followers: ThrottledReplicas(list("follower.replication.throttled.replicas")),
+            mirror,
         }
     }
 }

@@ -40,7 +40,7 @@ impl Partition {
     /// Implements [`Self::stage`] for a batch that may have to wait.
     pub(super) fn stage_or_verify(&mut self, append: StagedAppend, now: Millis) -> bool {
         let header = *append.batch.header();
-        if !header.has_producer_id() || !append.completion.is_produce() {
+        if !header.has_producer_id() || !append.completion.is_produce() || self.read_only.is_some() {
             return self.stage_verified(append, None, now);
         }
         let producer = (header.producer_id, header.producer_epoch);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_commit_log::{EpochEntry, LogConfig, LogStatus, Tiering};
+use ottla_metadata::mirrors::MirrorState;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_remote_log::RemoteLog;
 use ottla_runtime::clock;
@@ -201,7 +202,14 @@ impl TieredReplica {
             true => limits(config.retention_ms, config.retention_bytes),
             false => Retention::default(),
         };
-        let ExpiryPlan { log_start, deleted } = ExpiryPlan::new(catalog, log, tier, retention, clock::now());
+        let mut plan = ExpiryPlan::new(catalog, log, tier, retention, clock::now());
+        // Until the alignment has ended, a replica that still needs the old segments can become the leader.
+        if self.handle.mirror().is_some_and(|it| it.state == MirrorState::Mirroring)
+            && self.handle.leader_epoch() == epoch
+        {
+            plan.add_replaced(catalog, log);
+        }
+        let ExpiryPlan { log_start, deleted } = plan;
         if log_start > log.log_start {
             let raised = self.handle.run(move |partition| {
                 partition.handle.check_leader_epoch(epoch)?;

@@ -7,6 +7,7 @@
 //! Ottla's own client, and only by a broker with a store.
 
 use ottla_metadata::features::KRAFT_VERSION;
+use ottla_metadata::{ConfigResource, mirrors};
 use ottla_model::ErrorCode;
 use ottla_protocol::api::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -85,13 +86,17 @@ fn check(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest)
 
 fn offer(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
     let is_ottla = request.client_software_name == SOFTWARE_NAME;
+    let image = listener.node.image();
     let keys = listener.advertised.iter().filter(|key| match key {
+        RequestKey::Private(PrivateKey::Mirrors) => {
+            let configs = image.configs.of(&ConfigResource::default_broker());
+            configs.keys().any(|name| mirrors::split_config_name(name).is_some())
+        }
         RequestKey::Private(PrivateKey::DescribeTiering) => {
             is_ottla && listener.node.broker().tiering.is_some()
         }
         _ => true,
     });
-    let image = listener.node.image();
     let features = &image.features;
     ApiVersionsResponse {
         api_keys: keys.filter_map(|key| offered(listener, *key)).collect(),

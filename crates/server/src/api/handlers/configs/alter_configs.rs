@@ -17,6 +17,7 @@ use super::incremental_alter_configs::{
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::config_access::{self, ConfigChanges, ResourceKey, ResourceResult, decide};
+use crate::api::handlers::shared::new_mirrors;
 use crate::broker::Broker;
 use crate::controller::{ControllerClient, ControllerError};
 use crate::roles::Node;
@@ -27,8 +28,10 @@ pub async fn handle(
     context: &RequestContext,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
+    let names = request.resources.iter().flat_map(AlterConfigsRequest::names);
+    let objection = new_mirrors::objection(node, context, names.collect()).await;
     process(node.broker(), context, Listener::Broker, request, |broker, context, resource| {
-        check(broker, node.security(), context, resource)
+        check(broker, node.security(), context, resource).unless(&objection, resource.resource_type)
     })
     .await
 }
@@ -85,6 +88,10 @@ impl ConfigChanges for AlterConfigsRequest {
 
     fn key(resource: &AlterConfigsResource) -> ResourceKey {
         (resource.resource_type, resource.resource_name.clone())
+    }
+
+    fn names(resource: &AlterConfigsResource) -> impl Iterator<Item = &str> {
+        resource.configs.iter().map(|config| &*config.name)
     }
 
     fn results(response: AlterConfigsResponse) -> impl Iterator<Item = (ResourceKey, ResourceResult)> {

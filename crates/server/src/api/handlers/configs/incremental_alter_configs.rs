@@ -18,7 +18,7 @@ use crate::api::context::RequestContext;
 use crate::api::handlers::shared::config_access::{
     self, ConfigChanges, ResourceKey, ResourceResult, decide, denial,
 };
-use crate::api::handlers::shared::repeats;
+use crate::api::handlers::shared::{new_mirrors, repeats};
 use crate::broker::Broker;
 use crate::config::dynamic::apply_change;
 use crate::config::log_levels;
@@ -39,13 +39,28 @@ pub(super) enum Checked {
     Denied,
 }
 
+impl Checked {
+    /// Rejects a change of the brokers' configs to which there is an objection.
+    pub(super) fn unless(self, objection: &Option<String>, resource_type: i8) -> Self {
+        match (self, objection) {
+            (Self::Forward, Some(message)) if resource_type == ConfigResourceType::Broker as i8 => {
+                Self::Done(Err((ErrorCode::InvalidConfig, message.clone())))
+            }
+            (checked, _) => checked,
+        }
+    }
+}
+
 pub async fn handle(
     node: &Node,
     context: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
+    let names = request.resources.iter().flat_map(IncrementalAlterConfigsRequest::names);
+    let objection = new_mirrors::objection(node, context, names.collect()).await;
     process(node.broker(), context, Listener::Broker, request, |broker, context, resource, validate_only| {
         check(broker, node.security(), context, resource, validate_only)
+            .unless(&objection, resource.resource_type)
     })
     .await
 }
@@ -146,6 +161,10 @@ impl ConfigChanges for IncrementalAlterConfigsRequest {
 
     fn key(resource: &AlterConfigsResource) -> ResourceKey {
         (resource.resource_type, resource.resource_name.clone())
+    }
+
+    fn names(resource: &AlterConfigsResource) -> impl Iterator<Item = &str> {
+        resource.configs.iter().map(|config| &*config.name)
     }
 
     fn results(

@@ -101,6 +101,7 @@ async fn delete(
     }
     handle.check_leader_epoch(LeaderEpoch::NONE)?;
     let deleted = handle.run(move |partition| {
+        partition.check_writable()?;
         let config = partition.log.config();
         if config.cleanup_compact && !config.cleanup_delete {
             return Err(ErrorCode::PolicyViolation);

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use ottla_auth::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_metadata::configs::{self, AlterOperation};
+use ottla_metadata::mirrors;
 use ottla_model::{ConfigResourceType, ErrorCode};
 use ottla_protocol::{Listener, Request, Str};
 
@@ -24,6 +25,7 @@ pub trait ConfigChanges: Request + Clone {
 
     fn resources(&mut self) -> &mut Vec<Self::Resource>;
     fn key(resource: &Self::Resource) -> ResourceKey;
+    fn names(resource: &Self::Resource) -> impl Iterator<Item = &str>;
     fn results(response: Self::Response) -> impl Iterator<Item = (ResourceKey, ResourceResult)>;
     /// Sends the request to the active controller, with this node's own rights.
     fn apply(
@@ -49,7 +51,9 @@ pub async fn decide<R: ConfigChanges>(
     let mut results = HashMap::new();
     request.resources().retain(|resource| {
         let (kind, name) = R::key(resource);
-        let Err(error) = check(Access::new(broker, context), Operation::AlterConfigs, kind, &name) else {
+        let access = Access::new(broker, context);
+        let checked = check(access, Operation::AlterConfigs, kind, &name);
+        let Err(error) = checked.and_then(|()| check_mirror_configs(access, R::names(resource))) else {
             return true;
         };
         results.insert((kind, name), denial(error));
@@ -79,6 +83,17 @@ pub fn check(
         Some(ConfigResourceType::Topic) => access.check(operation, ResourceType::Topic, name),
         Some(ConfigResourceType::Group) => access.check(operation, ResourceType::Group, name),
         _ => access.check(operation, ResourceType::Cluster, CLUSTER_NAME),
+    }
+}
+
+/// Checks ALTER on the cluster if any of `names` is a config of a mirror or of a mirror topic.
+pub fn check_mirror_configs<'a>(
+    access: Access<'_>,
+    mut names: impl Iterator<Item = &'a str>,
+) -> Result<(), ErrorCode> {
+    match names.any(mirrors::is_config) {
+        true => access.check(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME),
+        false => Ok(()),
     }
 }
 

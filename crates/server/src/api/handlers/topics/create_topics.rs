@@ -5,13 +5,15 @@ use std::sync::Arc;
 use ottla_auth::acl::Operation;
 use ottla_commit_log::METADATA_TOPIC;
 use ottla_model::ErrorCode;
-use ottla_protocol::api::create_topics::{CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse};
+use ottla_protocol::api::create_topics::{
+    CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
+};
 use ottla_protocol::{ApiKey, Str};
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::cluster::decisions::within;
-use crate::api::handlers::shared::repeats;
+use crate::api::handlers::shared::{config_access, repeats};
 use crate::api::{forwarding, mutation_quota};
 use crate::broker::Broker;
 use crate::controller::ControllerError;
@@ -27,7 +29,8 @@ pub async fn handle(
 ) -> CreateTopicsResponse {
     let names: Vec<Str> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let access = Access::new(node.broker(), context);
-    let denied = remove_unauthorized(access, &names, &mut request);
+    let mut denied = remove_unauthorized(access, &names, &mut request);
+    denied.extend(remove_unauthorized_mirror_topics(access, &mut request));
     let timeout_ms = request.timeout_ms;
     let decide = |budget| node.controller().create_topics_within(request, budget);
     let decided = within(timeout_ms, mutation_quota::charge(node.broker(), context, decide)).await;
@@ -86,6 +89,23 @@ fn remove_unauthorized(
             ..Default::default()
         });
     denied.collect()
+}
+
+/// Removes the topics with configs of mirroring unless the sender may alter the cluster, and returns their results.
+fn remove_unauthorized_mirror_topics(
+    access: Access<'_>,
+    request: &mut CreateTopicsRequest,
+) -> Vec<CreatableTopicResult> {
+    let denied = request.topics.extract_if(.., |topic| {
+        config_access::check_mirror_configs(access, topic.configs.iter().map(|config| &*config.name)).is_err()
+    });
+    let result = |topic: CreatableTopic| CreatableTopicResult {
+        name: topic.name,
+        error_code: ErrorCode::ClusterAuthorizationFailed.code(),
+        error_message: Some(Str::from_static("Setting mirror.* configs needs ALTER on the cluster.")),
+        ..Default::default()
+    };
+    denied.map(result).collect()
 }
 
 /// Removes the configs and the size of a created topic from its result, unless the sender may describe its configs.

@@ -26,6 +26,11 @@ impl Partition {
         }
     }
 
+    /// Returns whether this replica is in the ISR, as far as it knows.
+    pub fn is_in_sync(&self) -> bool {
+        self.handle.replicas.load().in_sync.contains(&self.context.node_id)
+    }
+
     /// Sets the replicas that have withdrawn because of a full disk. The high watermark stops waiting for them to catch
     /// up.
     pub fn set_withdrawn(&mut self, replicas: Vec<NodeId>, now: Millis) {

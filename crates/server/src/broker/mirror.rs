@@ -1,0 +1,176 @@
+//! Cluster mirroring on a broker: the leaders of mirror partitions copy their records from another cluster.
+//!
+//! A mirror with led partitions has one `router` task, which finds their leaders in the source. It passes a partition
+//! to a `fetcher` in `MIRRORING`, and to an `aligner` in `LOG_ALIGNMENT`. After any error the partition returns to the
+//! router, and is compared with the source again before anything is appended.
+//!
+//! Nothing is stored. The state of a topic comes with its leader epoch, and each leader derives the rest from its log.
+//! The decisions are in `ids`, `compare` and `search`, which do no I/O.
+
+mod aligner;
+mod compare;
+mod fetcher;
+mod ids;
+mod led;
+mod local;
+mod position;
+mod router;
+mod search;
+mod source;
+mod throttle;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_coordinator::ImageUpdate;
+use ottla_metadata::mirrors::MirrorState;
+use ottla_model::{ConfigResourceType, LeaderEpoch, Uuid};
+use ottla_protocol::api::mirrors::MirrorPartition;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
+
+pub use self::led::LedPartition;
+use self::router::Router;
+pub use self::source::MirrorAccess;
+use self::source::{Settings, Source};
+use self::throttle::Throttle;
+use super::context::BrokerContext;
+use super::leadership::{LeadershipListener, ReplicaRole};
+use super::partition::PartitionHandle;
+
+/// The longest time that a preview takes. It is shorter than a client's default timeout.
+const PREVIEW_TIMEOUT: Duration = Duration::from_secs(25);
+/// The pause before abort markers are written again, as on a full disk.
+const ABORT_BACKOFF: Duration = Duration::from_millis(500);
+
+/// The mirror partitions that a broker leads.
+pub struct Mirrors {
+    broker: Arc<BrokerContext>,
+    access: MirrorAccess,
+    throttle: Arc<Throttle>,
+    runtime: Handle,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// By topic id and index, also those of stopped topics.
+    led: BTreeMap<(Uuid, i32), Arc<LedPartition>>,
+    /// The mirrors that have tasks, by name.
+    routers: BTreeMap<Arc<str>, Router>,
+    /// Whether a router may have lost its last partition.
+    has_released: bool,
+    is_stopped: bool,
+}
+
+impl Mirrors {
+    /// Must be called inside a runtime.
+    pub fn new(broker: Arc<BrokerContext>, access: MirrorAccess) -> Arc<Self> {
+        let (throttle, runtime) = (Arc::default(), Handle::current());
+        Arc::new(Self { broker, access, throttle, runtime, state: Mutex::default() })
+    }
+
+    /// Returns the led partitions of all mirror topics.
+    pub fn led(&self) -> Vec<Arc<LedPartition>> {
+        self.state.lock().led.values().cloned().collect()
+    }
+
+    /// Returns the led partitions of one mirror topic.
+    pub fn led_of(&self, topic_id: Uuid) -> Vec<Arc<LedPartition>> {
+        let state = self.state.lock();
+        state.led.range((topic_id, 0)..=(topic_id, i32::MAX)).map(|(_, led)| led.clone()).collect()
+    }
+
+    /// Compares logs with the source of `mirror`, and reports for each where an alignment would cut it.
+    pub async fn preview(&self, mirror: &str, handles: &[Arc<PartitionHandle>]) -> Vec<MirrorPartition> {
+        let source = self.source(mirror, Settings::of(&self.broker, mirror));
+        aligner::preview(&source, handles, Instant::now() + PREVIEW_TIMEOUT).await
+    }
+
+    /// Ends all tasks when the broker shuts down.
+    pub fn stop(&self) {
+        let mut state = self.state.lock();
+        state.led.values().for_each(|led| led.retire());
+        *state = State { is_stopped: true, ..State::default() };
+    }
+
+    fn source(&self, mirror: &str, settings: Settings) -> Source {
+        Source::new(self.broker.clone(), self.access.clone(), self.runtime.clone(), mirror, settings)
+    }
+
+    fn start_router(&self, mirror: &str, settings: Settings) -> Router {
+        self.throttle.apply_configs(&self.broker.layers());
+        Router::start(self.source(mirror, settings), self.throttle.clone())
+    }
+
+    fn lead(&self, state: &mut State, handle: &Arc<PartitionHandle>, epoch: LeaderEpoch) {
+        let key = (handle.topic_id, handle.name.partition);
+        if state.led.get(&key).is_some_and(|it| it.epoch == epoch && Arc::ptr_eq(&it.handle, handle)) {
+            return;
+        }
+        let earlier = state.release(key);
+        let Some(mirror) = handle.mirror().filter(|_| !state.is_stopped) else { return };
+        let led = LedPartition::new(handle.clone(), epoch, mirror, earlier.as_deref());
+        state.led.insert(key, led.clone());
+        if led.needs_source() {
+            let name = &led.mirror.name;
+            let start = || self.start_router(name, Settings::of(&self.broker, name));
+            state.routers.entry(name.clone()).or_insert_with(start).add(led.clone());
+        } else if led.mirror.state == MirrorState::Stopping {
+            self.runtime.spawn(async move {
+                while led.is_current() && !led.abort_transactions().await {
+                    sleep(ABORT_BACKOFF).await;
+                }
+            });
+        }
+    }
+}
+
+impl State {
+    fn release(&mut self, key: (Uuid, i32)) -> Option<Arc<LedPartition>> {
+        let led = self.led.remove(&key)?;
+        led.retire();
+        self.has_released = true;
+        Some(led)
+    }
+}
+
+impl LeadershipListener for Mirrors {
+    fn on_role(self: Arc<Self>, partition: &Arc<PartitionHandle>, role: ReplicaRole) {
+        let (mut state, key) = (self.state.lock(), (partition.topic_id, partition.name.partition));
+        match role {
+            ReplicaRole::Leader(epoch) if !partition.view().is_offline() => {
+                self.lead(&mut state, partition, epoch)
+            }
+            // After a log directory move, the replacement may have been reported already.
+            _ if state.led.get(&key).is_some_and(|it| Arc::ptr_eq(&it.handle, partition)) => {
+                drop(state.release(key))
+            }
+            _ => {}
+        }
+    }
+
+    fn on_image(&self, update: &ImageUpdate<'_>) {
+        let State { led, routers, has_released, .. } = &mut *self.state.lock();
+        let needing =
+            |name: Arc<str>| led.values().filter(move |it| it.needs_source() && it.mirror.name == name);
+        if std::mem::take(has_released) {
+            routers.retain(|name, _| needing(name.clone()).next().is_some());
+        }
+        if routers.is_empty()
+            || !update.changes.configs.iter().any(|it| it.kind == ConfigResourceType::Broker)
+        {
+            return;
+        }
+        self.throttle.apply_configs(&self.broker.layers());
+        for (name, router) in routers {
+            let settings = Settings::of(&self.broker, name);
+            if settings != *router.settings() {
+                *router = self.start_router(name, settings);
+                needing(name.clone()).for_each(|it| router.add(it.clone()));
+            }
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! `LOG_ALIGNMENT` and its preview: the requests and reads with which a leader finds where to cut its log.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_model::{Millis, Offset};
+use ottla_protocol::api::mirrors::MirrorPartition;
+use ottla_record::Batch;
+use ottla_rpc::NodeAddress;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::warn;
+
+use super::compare;
+use super::led::{LedPartition, Problem, Returns, offsets_of};
+use super::local::{self, Compaction};
+use super::position::write;
+use super::search::{Alignment, Search};
+use super::source::{Link, Route, Source, Wanted, batches_of, rejected};
+use crate::broker::partition::{Cut, PartitionHandle};
+use crate::broker::producer::checked;
+
+/// The bytes that one probe reads of each log.
+const PROBE_BYTES: usize = 256 << 10;
+/// How long a read may wait for a tier, here or in the source.
+const TIER_WAIT_MAX: Duration = Duration::from_secs(10);
+const TIER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a fetch from a compacted topic, which has no tier, waits for records below the high watermark.
+const COMPACTED_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The result of comparing one log with its source.
+#[derive(Clone)]
+struct Plan {
+    cut: Cut,
+    source_end: Offset,
+}
+
+/// Aligns the partitions that arrive in `inbox`, which the source's broker at `address` leads.
+pub async fn run(
+    source: Arc<Source>,
+    address: NodeAddress,
+    mut inbox: UnboundedReceiver<(Arc<LedPartition>, Route)>,
+    returns: Returns,
+) {
+    let mut queued = Vec::new();
+    while inbox.recv_many(&mut queued, usize::MAX).await > 0 {
+        queued.retain(|(led, _)| led.is_current());
+        let logs: Vec<_> = queued.iter().map(|(led, route)| (&*led.handle, route)).collect();
+        let plans = plan_all(&source, &address, &logs).await;
+        for ((led, _), plan) in queued.drain(..).zip(plans) {
+            if let Err(problem) = async { apply(&led, plan?).await }.await {
+                returns.retry(led, problem);
+            }
+        }
+    }
+}
+
+async fn apply(led: &LedPartition, Plan { cut, source_end }: Plan) -> Result<(), Problem> {
+    let (epoch, start, end) = (led.epoch, led.handle.log_start_offset(), led.handle.view().log_end_offset());
+    write(led, move |partition| partition.align(epoch, cut)).await?;
+    let from = first_removed(cut, start);
+    if from < end {
+        let (partition, mirror) = (&led.handle.name, &*led.mirror.name);
+        warn!(%partition, mirror, %from, to = %end, "deleted records to align the log with its source");
+    }
+    led.confirm(source_end, None);
+    led.status().is_aligned = true;
+    Ok(())
+}
+
+fn first_removed(cut: Cut, log_start: Offset) -> Offset {
+    match cut {
+        Cut::At(offset) => offset,
+        Cut::Restart(_) => log_start,
+    }
+}
+
+/// Reports for each log where an alignment would cut it, or why that is unknown at `deadline`.
+pub async fn preview(
+    source: &Source,
+    handles: &[Arc<PartitionHandle>],
+    deadline: Instant,
+) -> Vec<MirrorPartition> {
+    if handles.is_empty() {
+        return Vec::new();
+    }
+    let mut plans = vec![Err(Problem::of("the source has not responded in time")); handles.len()];
+    let compare = async {
+        let names: Vec<_> = handles.iter().map(|handle| &handle.name).collect();
+        let routes = async { source.locate(&mut source.connect_any().await?, &names).await }.await;
+        let routes = routes.unwrap_or_else(|problem| vec![Err(problem); names.len()]);
+        let mut by_leader = BTreeMap::<String, (Vec<usize>, Vec<_>)>::new();
+        for (index, route) in routes.iter().enumerate() {
+            match route {
+                Ok(route) => by_leader
+                    .entry(route.leader.to_string())
+                    .or_default()
+                    .extend([(index, (&*handles[index], route))]),
+                Err(problem) => plans[index] = Err(problem.clone()),
+            }
+        }
+        for (indexes, logs) in by_leader.into_values() {
+            let found = plan_all(source, &logs[0].1.leader, &logs).await;
+            indexes.into_iter().zip(found).for_each(|(index, plan)| plans[index] = plan);
+        }
+    };
+    // After a timeout, the plans that are missing keep their error.
+    let _ = timeout_at(deadline, compare).await;
+    let report = |(handle, plan): (&Arc<PartitionHandle>, Result<Plan, Problem>)| {
+        let offsets = offsets_of(handle, handle.leader_epoch());
+        match plan {
+            Ok(Plan { cut, source_end }) => MirrorPartition {
+                alignment_offset: first_removed(cut, handle.log_start_offset()).0,
+                source_end_offset: source_end.0,
+                last_known_source_end_offset: source_end.0,
+                ..offsets
+            },
+            Err(problem) => MirrorPartition { error: Some(problem.to_string().into()), ..offsets },
+        }
+    };
+    handles.iter().zip(plans).map(report).collect()
+}
+
+/// Compares logs with the partitions of one broker of the source.
+async fn plan_all(
+    source: &Source,
+    address: &NodeAddress,
+    logs: &[(&PartitionHandle, &Route)],
+) -> Vec<Result<Plan, Problem>> {
+    let compare = async {
+        let mut prober = Prober { link: source.connect(address).await?, broken: None };
+        let routes: Vec<_> = logs.iter().map(|(_, route)| *route).collect();
+        let mut plans = Vec::new();
+        for ((handle, route), range) in logs.iter().zip(source.ranges(&mut prober.link, &routes).await?) {
+            let compaction = Compaction::of(&source.broker, &route.name.topic);
+            plans.push(async { prober.plan(handle, route, range?, compaction).await }.await);
+            prober.broken.take().map_or(Ok(()), Err)?;
+        }
+        // Before Apache Kafka 3.1, a fetch could have read a re-created topic.
+        let unchanged = source.check_unchanged(&mut prober.link, &routes).await?;
+        Ok(unchanged.into_iter().zip(plans).map(|(unchanged, plan)| unchanged.and(plan)).collect())
+    };
+    compare.await.unwrap_or_else(|problem: Problem| vec![Err(problem); logs.len()])
+}
+
+struct Prober {
+    link: Link,
+    /// Why the connection cannot be used any more.
+    broken: Option<Problem>,
+}
+
+impl Prober {
+    async fn plan(
+        &mut self,
+        handle: &PartitionHandle,
+        route: &Route,
+        source: Range<Offset>,
+        compaction: Option<Compaction>,
+    ) -> Result<Plan, Problem> {
+        let local = handle.log_start_offset()..handle.view().log_end_offset();
+        let (mut search, mut last_timestamp) = (Search::new(&local, &source), Millis::NONE);
+        while let Some(wanted) = search.wanted() {
+            let ours = await_tier(|| local::read(handle, wanted.start, PROBE_BYTES)).await?;
+            let theirs = self.fetch(route, wanted.start, compaction.is_some()).await?;
+            last_timestamp = ours.iter().map(|it| it.header.max_timestamp).fold(last_timestamp, Millis::max);
+            search.record(compare::runs(&ours, &theirs, wanted.end, self.link.mask));
+        }
+        let (source_end, equal_end) = (source.end, search.equal_end());
+        let tiered_end = match equal_end {
+            Some(end) if end < local.end => await_tier(|| Ok(handle.tiered_end())).await?,
+            _ => Offset::ZERO,
+        };
+        // A topic that has never been mirrored was last up to date when its last record was written.
+        let is_stale = compaction.is_some_and(|it| it.has_expired(it.caught_up_at.unwrap_or(last_timestamp)));
+        let alignment =
+            Alignment { local, source, equal_end, tiered_end, is_compacted: compaction.is_some(), is_stale };
+        Ok(Plan { cut: alignment.cut(), source_end })
+    }
+
+    /// Fetches from an offset below the source's end. Only a compacted topic may have no batch from there on.
+    async fn fetch(
+        &mut self,
+        route: &Route,
+        offset: Offset,
+        is_compacted: bool,
+    ) -> Result<Vec<Batch>, Problem> {
+        let wait = if is_compacted { COMPACTED_WAIT_MAX } else { TIER_WAIT_MAX };
+        let deadline = Instant::now() + wait;
+        loop {
+            let wanted = [Wanted { route, offset, max_bytes: PROBE_BYTES }];
+            let fetched = async {
+                let sent = self.link.send_fetch(&wanted, PROBE_BYTES, COMPACTED_WAIT_MAX).await?;
+                self.link.receive_fetch(&sent).await
+            };
+            let mut response = fetched.await.inspect_err(|problem| self.broken = Some(problem.clone()))?;
+            let is_late = Instant::now() >= deadline;
+            if let Some(data) = response.pop().flatten() {
+                checked(data.error_code).map_err(rejected)?;
+                let batches = batches_of(data.records, offset)?;
+                if !batches.is_empty() || is_late && is_compacted {
+                    return Ok(batches);
+                }
+            }
+            if is_late {
+                return Err(Problem::of(format_args!(
+                    "the source has returned no records for offset {offset}"
+                )));
+            }
+            sleep(TIER_POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Repeats a read until the local tier has supplied its result.
+async fn await_tier<T>(read: impl Fn() -> Result<Option<T>, Problem>) -> Result<T, Problem> {
+    let deadline = Instant::now() + TIER_WAIT_MAX;
+    loop {
+        match read()? {
+            Some(found) => return Ok(found),
+            None if Instant::now() >= deadline => return Err(Problem::of("the local tier cannot be read")),
+            None => sleep(TIER_POLL_INTERVAL).await,
+        }
+    }
+}
