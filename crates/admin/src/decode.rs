@@ -157,6 +157,15 @@ impl RecordDecoder {
         }
     }
 
+    /// Decodes only the key or only the value, like [`Self::decode`].
+    pub fn decode_part(&self, source: &Source<'_>, part: Part) -> Result<Decoded, RegistryError> {
+        let at = usize::from(part == Part::Value);
+        match InternalTopic::named(source.topic).filter(|_| self.numbers == [None; 2]) {
+            Some(topic) => Ok(std::mem::replace(&mut internal(topic, source)[at], Decoded::Raw)),
+            None => self.part(source, at),
+        }
+    }
+
     fn part(&self, source: &Source<'_>, at: usize) -> Result<Decoded, RegistryError> {
         if let Some((number, bytes)) = self.numbers[at].zip(source.parts[at]) {
             return Ok(number.read(bytes).map_or_else(Decoded::Failed, |value| Decoded::Json(value, None)));

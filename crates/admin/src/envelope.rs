@@ -12,10 +12,15 @@ use serde_json::{Map, Value};
 
 /// Writes a record and a newline.
 pub fn write(record: &ConsumerRecord, out: &mut impl Write) -> io::Result<()> {
+    write_object(&object(record), out)
+}
+
+/// Returns the fields of a record's line.
+pub fn object(record: &ConsumerRecord) -> Map<String, Value> {
     let mut object = head(record);
     put(&mut object, "key", record.key.as_deref());
     put(&mut object, "value", record.value.as_deref());
-    write_object(&object, out)
+    object
 }
 
 /// Writes an object and a newline.

@@ -12,6 +12,7 @@ pub mod configs;
 pub mod decode;
 pub mod envelope;
 mod error;
+pub mod filter;
 pub mod groups;
 pub mod health;
 pub mod health_notes;
