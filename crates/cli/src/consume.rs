@@ -7,6 +7,7 @@ mod format;
 mod layout;
 mod output;
 mod range;
+mod search;
 mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,7 @@ pub use self::format::escape;
 use self::layout::Layout;
 use self::output::{Output, POLL};
 use self::range::{Range, Stop};
+use self::search::SearchOptions;
 use crate::connect::{self, Options};
 use crate::exit::usage;
 use crate::interrupt::Interrupt;
@@ -65,7 +67,7 @@ pub struct Args {
     /// Stop at the current end of the partitions
     #[arg(short = 'e', long)]
     until_end: bool,
-    /// Stop after N records
+    /// Stop after N records have been printed
     #[arg(short = 'n', long, aliases = ["max-messages", "num"], value_name = "N")]
     count: Option<u64>,
     /// The record format: %t topic, %p partition, %o offset, %k key, %s value, %h headers, %T timestamp, %K and %S key
@@ -92,6 +94,8 @@ pub struct Args {
     /// Write to this file instead of stdout
     #[arg(short = 'O', long, value_name = "FILE")]
     to: Option<PathBuf>,
+    #[command(flatten)]
+    search: SearchOptions,
 }
 
 impl Args {
@@ -121,6 +125,11 @@ impl Args {
 
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
+        if args.group.is_some() && !args.search.filter().is_empty() {
+            return usage(
+                "--key, --header, --contains and --where do not work with --group, which would lose the skipped records",
+            );
+        }
         if let (true, Some(group)) = (args.share, &args.group) {
             return share::run(&args, group).await;
         }
@@ -238,7 +247,7 @@ impl Reading {
                 ends = stop.offsets(&consumer, &wanted).await?;
             }
             range.start.unwrap_or(BEGINNING).seek(&mut consumer, &wanted).await?;
-            if stop.is_some() {
+            if stop.is_some() && args.search.filter().is_empty() {
                 let mut there = 0;
                 for (partition, end) in &ends {
                     there += (end.0 - consumer.position(partition).await?.0).max(0) as u64;

@@ -1,4 +1,4 @@
-//! How `ottla consume` prints a record: by a template, as JSON, or decoded.
+//! How `ottla consume` prints a record: by a template, as columns, as JSON, or decoded.
 
 use std::io::Write;
 
@@ -10,6 +10,7 @@ use ottla_client::{ClientConfig, RecordRef};
 
 use super::Args;
 use super::format::Template;
+use super::search::Search;
 use crate::escape;
 use crate::print::labelled;
 use crate::table::Format;
@@ -27,6 +28,7 @@ pub fn number() -> impl clap::builder::TypedValueParser<Value = Number> {
 }
 
 pub struct Layout {
+    pub search: Search,
     style: Style,
     decoder: RecordDecoder,
     null: String,
@@ -36,6 +38,7 @@ pub struct Layout {
 
 enum Style {
     Template(Template),
+    Columns,
     Json,
     Decoded,
 }
@@ -46,6 +49,7 @@ impl Style {
             _ if args.decode => Self::Decoded,
             (Format::Json, _) if args.key_as.or(args.value_as).is_some() => Self::Decoded,
             (Format::Json, _) => Self::Json,
+            (Format::Table, _) if !args.search.fields.is_empty() => Self::Columns,
             (Format::Table, Some(template)) => {
                 template.advice().into_iter().for_each(|advice| labelled("hint", advice));
                 Self::Template(template.clone())
@@ -69,10 +73,20 @@ impl Style {
 impl Layout {
     pub fn of(args: &Args, config: &ClientConfig) -> Result<Self> {
         let internal = args.topics.iter().filter(|it| InternalTopic::named(&it.topic).is_some()).count();
-        let uses_schemas = args.decode && internal < args.topics.len();
-        let mut decoder = RecordDecoder::new(if uses_schemas { args.registry.client(config)? } else { None });
+        let uses_schemas = (args.decode || args.search.reads_content()) && internal < args.topics.len();
+        let mut searching =
+            RecordDecoder::new(if uses_schemas { args.registry.client(config)? } else { None });
+        let mut decoder = if args.decode { searching.clone() } else { RecordDecoder::new(None) };
         decoder.numbers = [args.key_as, args.value_as];
-        Ok(Self { style: Style::of(args, internal), decoder, null: args.null.clone(), has_warned: false })
+        searching.numbers = decoder.numbers;
+        let search = Search::new(&args.search, searching);
+        Ok(Self {
+            search,
+            style: Style::of(args, internal),
+            decoder,
+            null: args.null.clone(),
+            has_warned: false,
+        })
     }
 
     /// Writes a record. One that cannot be decoded is written as it is.
@@ -96,13 +110,14 @@ impl Layout {
                 }
                 template.write(record, texts.each_ref().map(Option::as_deref), &self.null, out)?;
             }
-            Style::Json => envelope::write(&record.to_shared(), out)?,
+            Style::Columns => self.search.write_columns(record, &self.null, out)?,
+            Style::Json => self.search.write_json(record, envelope::object(&record.to_shared()), out)?,
             Style::Decoded => {
                 let line =
                     self.decoder.line(&record.to_shared()).with_context(|| format!("decode {}", place()))?;
-                envelope::write_object(&line, out)?;
                 let cause = line.get(UNDECODABLE).filter(|_| InternalTopic::named(record.topic()).is_none());
                 reason = cause.and_then(|it| it.as_str().map(str::to_owned));
+                self.search.write_json(record, line, out)?;
             }
         }
         if let Some(reason) = reason.filter(|_| !self.has_warned) {

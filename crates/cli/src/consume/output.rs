@@ -86,10 +86,12 @@ impl Output {
         Ok((!has_no_reader).then_some(records))
     }
 
-    /// Writes a record to the buffer.
+    /// Writes a record to the buffer, if it matches the filters.
     pub fn write(&mut self, record: &RecordRef<'_>) -> Result<()> {
-        self.layout.write(record, &mut self.out)?;
-        self.printed += 1;
+        if self.layout.search.matches(record)? {
+            self.layout.write(record, &mut self.out)?;
+            self.printed += 1;
+        }
         Ok(())
     }
 

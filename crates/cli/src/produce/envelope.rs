@@ -1,4 +1,4 @@
-//! Parses a line of JSON as `ottla consume --output json` prints it. The topic and offset are ignored.
+//! Parses a line of JSON as `ottla consume --output json` prints it. The topic, offset and `fields` are ignored.
 
 use anyhow::{Context, Result};
 use base64::Engine;
@@ -22,6 +22,7 @@ const FIELDS: &[&str] = &[
     "key_base64",
     "value",
     "value_base64",
+    "fields",
 ];
 
 /// Returns whether a line has no content.

@@ -31,6 +31,7 @@ mod restore;
 mod schema_validation;
 mod schemas;
 mod scripts;
+mod search;
 mod security;
 mod server;
 mod server_check;

@@ -49,6 +49,32 @@ fn records_of_each_format_are_encoded_and_decoded_with_references_and_contexts()
 }
 
 #[test]
+fn filters_and_fields_apply_to_decoded_keys_and_values() {
+    let broker = broker();
+    let shell = Shell::on_topic(&broker, "_schemas");
+    shell.register_orders("");
+    shell.write("keyed", format!("first|{ORDER}\nsecond|{}\n", ORDER.replace('3', "20")));
+    shell.prints(r#"ottla topics create t -p 1; echo '"string"' | ottla schemas register word -"#);
+    for (kind, _) in FORMATS {
+        shell.prints(&format!("ottla produce t --key-schema word --schema {kind}-value -K '|' < keyed"));
+    }
+    shell.prints(r"printf '\0\0\0\0\77x' | ottla produce t; printf '\0\0\0\7|n' | ottla produce t -K '|'");
+    let offsets = |filters: &str| shell.prints(&format!("ottla consume t -e -f %o {filters}"));
+    assert_eq!(offsets("--where 'price.cents > 3'"), "135");
+    assert_eq!(offsets("--key first --where 'item=pear: ü'"), "024");
+    assert_eq!(offsets(r#"--contains '"cents":20'"#), "135");
+    assert_eq!(offsets("--key 7 --key-as int32"), "7");
+    assert_eq!(shell.prints("ottla consume t -e --key second --fields price.cents"), "20\n20\n20\n");
+    assert_eq!(shell.consumed("t -n 1 --decode --fields price", "fields"), json!([{"price": {"cents": 3}}]));
+    shell.fails("ottla consume t -e --where a=1", 0, &["cannot be decoded", "t-0 at offset 6"]);
+    shell.fails(
+        "ottla consume t -e --where a=1 -X schema.registry.url=",
+        0,
+        &["has a schema id", "--registry"],
+    );
+}
+
+#[test]
 fn keys_json_input_transactions_and_share_groups_work_with_schemas() {
     let broker = broker();
     let (shell, order) = (Shell::on_topic(&broker, "_schemas"), ORDER.parse::<Value>().unwrap());
