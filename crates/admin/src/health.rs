@@ -183,6 +183,13 @@ impl Health {
         self.nodes.values().filter(|node| node.state == NodeState::Up).count()
     }
 
+    /// Returns the metadata without the brokers that have not responded, so that a survey does not wait for them.
+    pub fn reachable(&self) -> Metadata {
+        let mut metadata = (*self.metadata).clone();
+        metadata.brokers.retain(|id, _| self.nodes.get(id).is_some_and(|node| node.state == NodeState::Up));
+        metadata
+    }
+
     /// Returns `broker` or `controller`, whichever the nodes are.
     pub fn node_kind(&self) -> &'static str {
         if self.peers == Peers::Brokers { "broker" } else { "controller" }

@@ -18,7 +18,7 @@ use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::api::diagnose::{DiagnoseRequest, DiagnoseResponse};
 
 pub use self::clients::{ClientRow, ClientSample, Grouping};
-pub use self::history::{Event, History, HistoryRow, events};
+pub use self::history::{Event, History, HistoryRow, Totals, events};
 pub use self::top::{BrokerRow, PartitionRow, Top, TopSample, TopicRow};
 use crate::survey::within;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_client::admin::GroupMember;
+use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, Result};
 use ottla_model::NodeId;
 use ottla_protocol::Str;
@@ -73,9 +74,13 @@ type Identity<'a> = (&'a str, &'a str, &'a str);
 impl ClientSample {
     /// Reads the counters of all brokers that respond within `timeout`. Errors: those of [`Reports::fetch`].
     pub async fn take(admin: &Admin, timeout: Duration) -> Result<Self> {
-        let (client, request) = (admin.client(), DiagnoseRequest { clients: true, ..Default::default() });
-        let metadata = admin.metadata().await?;
-        Ok(Self { reports: Reports::fetch(client, &metadata, &request, timeout).await? })
+        Self::take_from(admin, &*admin.metadata().await?, timeout).await
+    }
+
+    /// Reads the counters of the brokers in `metadata`, like [`Self::take`].
+    pub async fn take_from(admin: &Admin, metadata: &Metadata, timeout: Duration) -> Result<Self> {
+        let request = DiagnoseRequest { clients: true, ..Default::default() };
+        Ok(Self { reports: Reports::fetch(admin.client(), metadata, &request, timeout).await? })
     }
 
     /// Returns the rows with their rates since `earlier`, the busiest first. If any broker lacks the private API, they
@@ -95,7 +100,8 @@ impl ClientSample {
         Ok(rows)
     }
 
-    fn counted(&self, earlier: &Self, grouping: Grouping) -> Vec<ClientRow> {
+    /// Returns the rows of [`Self::since`] that the brokers have counted, without the members of groups.
+    pub fn counted(&self, earlier: &Self, grouping: Grouping) -> Vec<ClientRow> {
         let mut rows = BTreeMap::<_, (ClientRow, Vec<&[Str]>)>::new();
         for (broker, response) in &self.reports.responses {
             let rates = earlier.reports.until(*broker, response).map(|interval| rates(interval, response));

@@ -1,10 +1,12 @@
 //! What happened earlier: the samples of each broker's load, and the cluster's events.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, Result};
 use ottla_model::NodeId;
-use ottla_protocol::api::diagnose::{ClusterEvent, DiagnoseRequest};
+use ottla_protocol::api::diagnose::{ClusterEvent, DiagnoseRequest, DiagnoseResponse, LoadSample};
 
 use super::{Rates, Reports, diagnose, is_denied};
 use crate::utc::Timestamp;
@@ -29,6 +31,15 @@ pub struct HistoryRow {
     pub rates: Rates,
 }
 
+/// The load of all brokers that have responded, over time.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Totals {
+    /// The end of each interval with its sums, oldest first.
+    pub rows: Vec<(Timestamp, Rates)>,
+    /// The time after which the rows include each broker. A restart resets it.
+    pub beginnings: BTreeMap<NodeId, Timestamp>,
+}
+
 /// A change of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
@@ -47,25 +58,67 @@ pub struct Event {
 impl History {
     /// Fetches the samples from `since` on. Errors: those of [`Reports::fetch`].
     pub async fn fetch(admin: &Admin, since: Option<Timestamp>, timeout: Duration) -> Result<Self> {
+        Self::fetch_from(admin, &*admin.metadata().await?, since, timeout).await
+    }
+
+    /// Fetches the samples of the brokers in `metadata`, like [`Self::fetch`].
+    pub async fn fetch_from(
+        admin: &Admin,
+        metadata: &Metadata,
+        since: Option<Timestamp>,
+        timeout: Duration,
+    ) -> Result<Self> {
         let request =
             DiagnoseRequest { history: true, since_ms: since.map_or(0, |it| it.0), ..Default::default() };
-        let metadata = admin.metadata().await?;
         let (reports, mut rows) =
-            (Reports::fetch(admin.client(), &metadata, &request, timeout).await?, Vec::new());
+            (Reports::fetch(admin.client(), metadata, &request, timeout).await?, Vec::new());
         for (broker, response) in &reports.responses {
             rows.extend(response.history.iter().map(|sample| HistoryRow {
                 time: Timestamp(sample.time_ms),
                 broker: *broker,
-                rates: Rates {
-                    bytes_in: Some(sample.bytes_in_per_second),
-                    bytes_out: Some(sample.bytes_out_per_second),
-                    records_in: Some(sample.records_in_per_second),
-                    requests: Some(sample.requests_per_second),
-                },
+                rates: rates(sample),
             }));
         }
         rows.sort_by_key(|row| row.time.0);
         Ok(Self { rows, reports })
+    }
+
+    /// Adds up the brokers. Each samples at its own times, so the sums are taken at those of the longest history.
+    pub fn totals(&self) -> Totals {
+        let brokers = self.reports.responses.iter().map(|(id, it)| (*id, beginning(it), &it.history));
+        let brokers: Vec<_> = brokers.collect();
+        let sampled = brokers.iter().filter(|(_, _, samples)| !samples.is_empty());
+        let Some((_, _, longest)) = sampled.min_by_key(|(_, from, _)| *from) else {
+            return Totals::default();
+        };
+        let sum = |time: i64| {
+            let covering =
+                brokers.iter().filter(|(_, from, _)| *from < time).filter_map(|(_, _, samples)| {
+                    samples.get(samples.partition_point(|it| it.time_ms < time)).or(samples.last())
+                });
+            (Timestamp(time), covering.map(rates).fold(Rates::default(), Rates::plus))
+        };
+        Totals {
+            rows: longest.iter().map(|sample| sum(sample.time_ms)).collect(),
+            beginnings: brokers.iter().map(|(id, from, _)| (*id, Timestamp(*from))).collect(),
+        }
+    }
+}
+
+fn rates(sample: &LoadSample) -> Rates {
+    Rates {
+        bytes_in: Some(sample.bytes_in_per_second),
+        bytes_out: Some(sample.bytes_out_per_second),
+        records_in: Some(sample.records_in_per_second),
+        requests: Some(sample.requests_per_second),
+    }
+}
+
+/// Returns the time at which the interval of a broker's oldest sample began.
+fn beginning(response: &DiagnoseResponse) -> i64 {
+    match &response.history[..] {
+        [first, second, ..] => first.time_ms.saturating_sub(second.time_ms.saturating_sub(first.time_ms)),
+        _ => response.start_time_ms,
     }
 }
 
@@ -101,5 +154,31 @@ impl From<ClusterEvent> for Event {
             topic: event.topic.map(String::from),
             message: event.message.into(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn totals_align_the_brokers_and_name_one_that_started_later() {
+        let broker = |id, samples: &[(i64, f64)]| {
+            let sample =
+                |&(time_ms, rate)| LoadSample { time_ms, bytes_in_per_second: rate, ..Default::default() };
+            (
+                NodeId(id),
+                DiagnoseResponse { history: samples.iter().map(sample).collect(), ..Default::default() },
+            )
+        };
+        let responses = [
+            broker(1, &[(135, 10.0), (145, 20.0)]),
+            broker(2, &[(110, 1.0), (120, 2.0), (130, 3.0), (140, 4.0), (150, 5.0)]),
+        ];
+        let reports = Reports { responses: responses.into(), ..Reports::default() };
+        let totals = History { rows: Vec::new(), reports }.totals();
+        let sums: Vec<_> = totals.rows.iter().map(|(time, it)| (time.0, it.bytes_in.unwrap())).collect();
+        assert_eq!(sums, [(110, 1.0), (120, 2.0), (130, 13.0), (140, 24.0), (150, 25.0)]);
+        assert_eq!(totals.beginnings, [(NodeId(1), Timestamp(125)), (NodeId(2), Timestamp(100))].into());
     }
 }
