@@ -6,7 +6,7 @@
   /** The pause in typing after which a list is searched. */
   const SEARCH_DELAY_MS = 200;
   /** The parts of a live page that are reloaded after each sample. */
-  const LIVE_PARTS = "#warning, #notes, #summary, #state, #figures, #charts, #brokers, #quorum, #list-rows";
+  const LIVE_PARTS = "#warning, #notes, #summary, #state, #figures, #charts, #busiest, #brokers, #quorum, #list-rows";
   const root = document.documentElement;
 
   /** @param {string} id */

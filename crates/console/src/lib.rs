@@ -24,6 +24,7 @@ mod guard;
 mod health;
 mod history;
 mod live;
+mod load;
 mod login;
 mod pages;
 mod records;

@@ -5,6 +5,7 @@ pub mod produce;
 pub mod tail;
 pub mod transfer;
 
+mod columns;
 mod content;
 mod decoder;
 mod excerpt;

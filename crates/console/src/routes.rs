@@ -13,8 +13,9 @@ use crate::failure::Failure;
 use crate::guard::Access::{self, Change, Public, View};
 use crate::guard::{self, Handler};
 use crate::pages::{
-    acls, balancer, broker_changes, brokers, elections, group, group_changes, groups, overview, quotas,
-    reassignments, record_deletion, schemas, spread, topic, topic_changes, topics, transactions, users,
+    acls, balancer, broker_changes, brokers, clients, elections, events, group, group_changes, groups,
+    overview, quotas, reassignments, record_deletion, schemas, spread, topic, topic_changes, topics,
+    transactions, users,
 };
 use crate::records::{browse, produce, tail, transfer};
 use crate::{assets, login};
@@ -67,6 +68,9 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/transactions", View, |visit| Box::pin(transactions::list(visit))),
     ("/transaction", View, |visit| Box::pin(transactions::page(visit))),
     ("/transaction/abort", Change, |visit| Box::pin(transactions::abort(visit))),
+    ("/clients", View, |visit| Box::pin(clients::list(visit))),
+    ("/clients/connections", View, |visit| Box::pin(clients::connections(visit))),
+    ("/events", View, |visit| Box::pin(events::list(visit))),
     ("/acls", View, |visit| Box::pin(acls::list(visit))),
     ("/acls/add", Change, |visit| Box::pin(acls::add(visit))),
     ("/acls/delete", Change, |visit| Box::pin(acls::delete(visit))),

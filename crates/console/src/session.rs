@@ -21,6 +21,7 @@ use crate::config::Limits;
 use crate::failure::Failure;
 use crate::health::{Checked, HealthChecks};
 use crate::history::History;
+use crate::load::Load;
 
 /// The key of the shared session. No token is empty.
 const SHARED: &str = "";
@@ -42,6 +43,7 @@ pub struct Session {
     pub user: Option<String>,
     pub admin: Admin,
     pub history: watch::Sender<History>,
+    pub load: Load,
     pub is_sampling: AtomicBool,
     checks: HealthChecks,
     started: Instant,
@@ -66,6 +68,7 @@ impl Session {
             user,
             admin,
             history,
+            load: Load::default(),
             is_sampling: AtomicBool::new(false),
             checks: HealthChecks::default(),
             started: now,

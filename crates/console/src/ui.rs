@@ -8,4 +8,5 @@ pub mod form;
 pub mod json;
 pub mod page;
 pub mod table;
+pub mod text;
 pub mod url;

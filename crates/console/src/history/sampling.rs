@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::join;
 use ottla_admin::utc::Timestamp;
 use tokio::time::sleep;
 
@@ -51,8 +52,11 @@ pub fn start_sampling(console: &Arc<Console>, session: &Arc<Session>) {
 async fn sample(session: &Session, before: Option<Sample>) -> Option<Sample> {
     let checked = session.check_health().await;
     let (time_ms, admin) = (Timestamp::now().0, &session.admin);
-    let now = match checked {
-        Ok(_) => Some(Sample::take(admin, session.detail_timeout()).await),
+    let now = match &checked {
+        Ok(health) => {
+            let timeout = session.detail_timeout();
+            Some(join(Sample::take(admin, timeout), session.load.prepare(admin, health, timeout)).await.0)
+        }
         Err(_) => None,
     };
     let values = now.as_ref().map(|now| now.values(before.as_ref())).unwrap_or_default();

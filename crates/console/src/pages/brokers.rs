@@ -86,9 +86,7 @@ pub fn subpage(id: NodeId, title: &str) -> Page {
 pub async fn survey(visit: &Visit) -> Result<(Arc<Health>, Storage), Failure> {
     let (admin, timeout) = (visit.admin(), visit.detail_timeout());
     let health = visit.health().await.clone()?;
-    let mut reachable = (*health.metadata).clone();
-    reachable.brokers.retain(|id, _| health.nodes.get(id).is_some_and(|node| node.state == NodeState::Up));
-    let storage = Storage::fetch(admin, &reachable, None, timeout).await;
+    let storage = Storage::fetch(admin, &health.reachable(), None, timeout).await;
     Ok((health, storage))
 }
 
@@ -131,9 +129,19 @@ pub async fn list(visit: &Visit) -> Outcome {
     let (surveyed, marks) = join(survey(visit), Marks::read(visit)).await;
     let (health, storage) = surveyed?;
     let empty = Empty::new("brokers", "No brokers", "No broker is registered.");
+    let (top, mut rows) = (visit.session().load.known(), rows(&health, &storage, &marks));
+    for (id, row) in health.nodes.keys().zip(&mut rows) {
+        let rates = top.brokers.iter().find(|it| it.broker == *id).map(|it| it.rates).unwrap_or_default();
+        row.extend([
+            Cell::byte_rate(rates.bytes_in),
+            Cell::byte_rate(rates.bytes_out),
+            Cell::rate(rates.requests),
+        ]);
+    }
+    let columns = [COLUMNS, &[Number("In"), Number("Out"), Number("Requests/s")]].concat();
     Ok(Page::of(BROKERS)
         .button(Button::Change, "Elect leaders", "/brokers/elect")
-        .with(List::new(visit, "broker", COLUMNS).table(rows(&health, &storage, &marks), empty))
+        .with(List::new(visit, "broker", &columns).table(rows, empty))
         .live()
         .into())
 }

@@ -1,16 +1,20 @@
-//! The overview: health, key figures, throughput, brokers and the metadata quorum.
+//! The overview: health, key figures, throughput, what is busiest, brokers and the metadata quorum.
 
-use futures_util::future::join;
+use askama::Template;
+use futures_util::future::join4;
 use ottla_admin::health::{Health, Quorum};
 use ottla_admin::health_notes;
+use ottla_admin::load::{Rates, Totals};
 use ottla_admin::quorum::{QuorumView, Role};
 use ottla_admin::reach::Reach;
 use ottla_admin::selection;
 use ottla_admin::survey::Storage;
 use ottla_admin::units;
+use ottla_admin::utc::Timestamp;
 
 use super::brokers::{self, Marks};
-use crate::history::{self, Subject};
+use super::busiest::Busiest;
+use crate::history::{self, Point, Subject};
 use crate::session::Session;
 use crate::ui::blocks::{Figures, Notes, Notice};
 use crate::ui::cell::{Cell, Tone};
@@ -18,18 +22,38 @@ use crate::ui::chart::{Chart, Charts, Unit};
 use crate::ui::page::{OVERVIEW, Page};
 use crate::ui::table::Column::{Id, Number, Text};
 use crate::ui::table::{ROWS_PER_PAGE, Table};
+use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
 use crate::{health, live};
+
+/// The times that the charts can span: the value of the parameter `span`, its label and its hours.
+const SPANS: [(&str, &str, i64); 3] =
+    [("", "Last hour", 1), ("6h", "Last 6 hours", 6), ("24h", "Last 24 hours", 24)];
+
+/// The links that choose one of [`SPANS`]: each label, its target, and whether it is the current one.
+#[derive(Template)]
+#[template(path = "spans.html")]
+struct Spans {
+    links: [(&'static str, String, bool); 3],
+}
 
 pub async fn page(visit: &Visit) -> Outcome {
     let (health, storage) = brokers::survey(visit).await?;
     let notes = health_notes::collect(visit.admin(), &health, visit.detail_timeout());
-    let (notes, marks) = join(notes, Marks::read(visit)).await;
-    let page = Page::of(OVERVIEW)
-        .with(status(visit.health().await))
-        .with(Notes::new(notes))
-        .with(figures(&health))
-        .with(charts(visit.session()));
+    let totals = visit.session().load.totals(visit.admin(), &health, visit.detail_timeout());
+    let (mut notes, marks, busiest, totals) =
+        join4(notes, Marks::read(visit), Busiest::read(visit, &health), totals).await;
+    let totals = totals.unwrap_or_default();
+    let (span, _, hours) = SPANS.into_iter().find(|it| it.0 == visit.params.get("span")).unwrap_or(SPANS[0]);
+    let since_ms = Timestamp::now().0 - hours * 3_600_000;
+    notes.extend(missing_history(&totals, &health, since_ms));
+    let mut page =
+        Page::of(OVERVIEW).with(status(visit.health().await)).with(Notes::new(notes)).with(figures(&health));
+    if !totals.rows.is_empty() {
+        let links = SPANS.map(|(it, label, _)| (label, Url::new("/").with("span", it).into(), it == span));
+        page = page.with(Spans { links });
+    }
+    let page = page.with(charts(visit.session(), &totals, since_ms)).with(busiest);
     let page = page.with(broker_table(&health, &storage, &marks)).live();
     Ok(match &health.quorum {
         Quorum::Active(view) => page.with(quorum(view)),
@@ -77,15 +101,37 @@ fn figures(health: &Health) -> Figures {
     )
 }
 
-fn charts(session: &Session) -> Charts {
-    let charts = [
-        ("Records in", Unit::RecordsPerSecond, Subject::Records),
-        ("Bytes in", Unit::BytesPerSecond, Subject::Bytes),
-        ("Lag of all groups", Unit::Records, Subject::Lag),
+/// Returns the charts from `since_ms` on. The brokers' history precedes the session's own samples.
+fn charts(session: &Session, totals: &Totals, since_ms: i64) -> Charts {
+    let chart = |title, unit, subject, rate: fn(&Rates) -> Option<f64>| {
+        let own = history::points(session, subject);
+        // The first sample of a session has no rates.
+        let own = &own[usize::from(own.first().is_some_and(|(_, value)| value.is_none()))..];
+        let until_ms = own.first().map_or(i64::MAX, |(time, _)| *time);
+        let earlier = totals.rows.iter().filter(|(time, _)| time.0 < until_ms);
+        let earlier = earlier.filter_map(|(time, rates)| Some((time.0, Some(rate(rates)?))));
+        let points: Vec<Point> =
+            earlier.chain(own.iter().copied()).filter(|(time, _)| *time >= since_ms).collect();
+        Chart::new(title, unit, &points)
+    };
+    let charts = vec![
+        chart("Records in", Unit::RecordsPerSecond, Subject::Records, |it| it.records_in),
+        chart("Bytes in", Unit::BytesPerSecond, Subject::Bytes, |it| it.bytes_in),
+        chart("Lag of all groups", Unit::Records, Subject::Lag, |_| None),
     ];
-    Charts {
-        charts: charts.map(|(title, unit, of)| Chart::new(title, unit, &history::points(session, of))).into(),
-    }
+    Charts { charts }
+}
+
+/// Returns a note on the brokers that the history in the charts lacks, because they have restarted or do not report it.
+fn missing_history(totals: &Totals, health: &Health, since_ms: i64) -> Option<String> {
+    let first_ms = totals.rows.iter().map(|(time, _)| time.0).find(|time| *time >= since_ms)?;
+    let missing = health.nodes.keys().filter_map(|id| match totals.beginnings.get(id) {
+        Some(from) if from.0 < first_ms => None,
+        Some(from) => Some(format!("broker {id} before {:.19}", units::time(from.0))),
+        None => Some(format!("broker {id}")),
+    });
+    let missing = Vec::from_iter(missing).join(", ");
+    (!missing.is_empty()).then(|| format!("the charts' history from before this session lacks {missing}"))
 }
 
 fn broker_table(health: &Health, storage: &Storage, marks: &Marks) -> Table {

@@ -123,11 +123,17 @@ pub async fn list(visit: &Visit) -> Outcome {
     Ok(page.with(List::new(visit, "quota", &columns).table(rows.collect(), empty)).into())
 }
 
-/// Sets quotas. With `edit`, the form shows the current ones, and clearing one removes it.
+/// Sets quotas. With `edit`, or after a link that names an entity with quotas, the form shows the current ones, and
+/// clearing one removes it.
 pub async fn set(visit: &Visit) -> Outcome {
-    let (current, mut form) = match visit.params.has("edit") {
-        true => existing(visit, "Save quotas").await?,
-        false => {
+    let edited = match visit.params.has("edit") {
+        true => Some(existing(visit, "Save quotas").await?),
+        false if visit.is_post => None,
+        false => existing(visit, "Save quotas").await.ok(),
+    };
+    let (current, mut form) = match edited {
+        Some((current, form)) => (current, form.hidden("edit", "yes")),
+        None => {
             let form = TYPES.into_iter().fold(
                 Form::new(visit, "Save quotas", "/quotas"),
                 |form, (kind, default, label, all)| {
@@ -162,7 +168,7 @@ pub async fn set(visit: &Visit) -> Outcome {
         alter(visit, &changes).await?;
         Reply::done("/quotas", "Saved the quotas.")
     };
-    form.keep(&["edit"]).submit(Page::under(QUOTAS, "Set quotas"), change).await
+    form.submit(Page::under(QUOTAS, "Set quotas"), change).await
 }
 
 pub async fn delete(visit: &Visit) -> Outcome {

@@ -1,7 +1,9 @@
 //! One topic: the heading that its pages share, and its partitions, groups and configs.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_admin::load::Rates;
 use ottla_admin::reach::Reach;
 use ottla_admin::selection;
 use ottla_admin::survey::{self, Progress};
@@ -79,6 +81,7 @@ pub async fn partitions(visit: &Visit) -> Outcome {
     let tiers = Tiers::of_topic(visit.admin(), &topic.metadata, &topic.name, visit.detail_timeout());
     let (usage, tiers) = Usage::fetch(visit, &topic.metadata, std::slice::from_ref(&topic.name), tiers).await;
     let (known, reach, is_tiered) = (topic.known(), visit.reach().await, tiers.is_tiered(&topic.name));
+    let traffic = Traffic::of(visit.session(), &topic.name);
     let rows = selection::partitions_of(known).zip(&known.partitions).map(|(of, partition)| {
         let (start, end) = (usage.starts.get(&of).copied(), usage.ends.get(&of).copied());
         let ids: Vec<_> = partition.replicas.iter().map(ToString::to_string).collect();
@@ -98,6 +101,7 @@ pub async fn partitions(visit: &Visit) -> Outcome {
         if is_tiered {
             cells.extend(tier_cells(&tier));
         }
+        cells.extend(traffic.cells(of.partition));
         cells.push(Cell::default().and_action(
             "Reassign",
             &of.to_string(),
@@ -119,10 +123,10 @@ pub async fn partitions(visit: &Visit) -> Outcome {
             Number("Local start"),
             Number("Remote size"),
             Number("Copy lag"),
-            Actions,
         ]),
-        false => columns.extend([Number("Size"), Actions]),
+        false => columns.push(Number("Size")),
     }
+    columns.extend([Number("In"), Number("Out"), Actions]);
     let empty = Empty::new("topics", "No partitions", "The broker reports no partitions for this topic yet.");
     let figures = Figures::default().with("Records", Cell::count(usage.records(known)));
     let figures = match is_tiered {
@@ -141,6 +145,38 @@ pub async fn partitions(visit: &Visit) -> Outcome {
         .change(visit, "Change replication factor", topic.url("/replication"))
         .change(visit, "Delete records", topic.url("/delete-records"));
     Ok(page.with(list).live().into())
+}
+
+/// The rates of a topic's partitions.
+struct Traffic {
+    rates: HashMap<i32, Rates>,
+    /// The bytes per second into all of them.
+    bytes_in: f64,
+}
+
+impl Traffic {
+    /// A partition is hot if it receives more than this multiple of the others' mean, and of 1 KiB/s.
+    const HOT_FACTOR: f64 = 3.0;
+
+    fn of(session: &Session, topic: &str) -> Self {
+        let partitions =
+            session.load.known().partitions.into_iter().filter(|it| *it.partition.topic == *topic);
+        let rates: HashMap<_, _> = partitions.map(|it| (it.partition.partition, it.rates)).collect();
+        Self { bytes_in: rates.values().filter_map(|it| it.bytes_in).sum(), rates }
+    }
+
+    fn cells(&self, partition: i32) -> [Cell; 2] {
+        let (rates, others) =
+            (self.rates.get(&partition).copied().unwrap_or_default(), self.rates.len().max(1) - 1);
+        let is_hot = |own: &f64| {
+            others > 0 && *own > Self::HOT_FACTOR * ((self.bytes_in - own) / others as f64).max(1024.0)
+        };
+        let bytes_in =
+            rates.bytes_in.filter(is_hot).into_iter().fold(Cell::byte_rate(rates.bytes_in), |cell, own| {
+                cell.and_badge(format!("{:.0} %", 100.0 * own / self.bytes_in), Tone::Warn)
+            });
+        [bytes_in, Cell::byte_rate(rates.bytes_out)]
+    }
 }
 
 /// Returns the local start, the remote size and the copy lag. The notice of the cluster's health has a problem's cause.

@@ -28,6 +28,8 @@ const COLUMNS: &[Column] = &[
     Number("Records"),
     Number("Size"),
     Number("Records/s"),
+    Number("In"),
+    Number("Out"),
     Number("Max lag"),
 ];
 
@@ -139,9 +141,11 @@ pub async fn list(visit: &Visit) -> Outcome {
     let (usage, (progress, tiers)) = Usage::fetch(visit, &metadata, &names, join(progress, tiers)).await;
     let (groups, progress) = progress.unwrap_or_default();
     let lags = max_lags(&groups, &progress, &metadata, &usage.ends).unwrap_or_default();
+    let load: HashMap<_, _> =
+        visit.session().load.known().topics.into_iter().map(|it| (it.topic, it.rates)).collect();
     let history = visit.session().history.borrow();
     let rows = topics.iter().map(|topic| {
-        let rate = history.rates.get(&topic.name).map(|rate| (rate * 100.0) as i64);
+        let rates = load.get(&topic.name).copied().unwrap_or_default();
         vec![
             Cell::link(&topic.name, Url::topic(&topic.name, "")),
             state(&reach, topic),
@@ -149,7 +153,9 @@ pub async fn list(visit: &Visit) -> Outcome {
             Cell::count(replication_factor(topic)),
             Cell::count(usage.records(topic)),
             Cell::bytes(usage.size(topic)).note(remote_size(&tiers, topic)),
-            Cell::number(rate, |hundredths| units::short(hundredths as f64 / 100.0)),
+            Cell::rate(history.rates.get(&topic.name).copied()),
+            Cell::byte_rate(rates.bytes_in),
+            Cell::byte_rate(rates.bytes_out),
             Cell::count(lags.get(&*topic.name).copied().flatten()),
         ]
     });

@@ -34,6 +34,8 @@ const MEMORY_BYTES_MAX: usize = 8 << 20;
 struct QueryForm {
     path: String,
     fields: Vec<Field>,
+    /// The fields of the second line.
+    exact: Vec<Field>,
 }
 
 #[derive(Template)]
@@ -41,6 +43,8 @@ struct QueryForm {
 struct Listing {
     /// The rendered records.
     rows: String,
+    /// The paths of the chosen fields.
+    columns: Vec<String>,
     empty: Option<Empty>,
     summary: String,
     /// The links above the list, with their labels.
@@ -67,13 +71,15 @@ pub async fn list(visit: &Visit) -> Outcome {
     let [text, part, origin, at, partition, uncommitted] = Query::fields();
     let format = Field::select("format", "View", Format::CHOICES);
     let fields = [text, part, origin, at, partition, format, uncommitted].map(|field| field.filled(visit));
-    let page =
-        topic.page(visit, "").await.with(QueryForm { path: topic.url("").into(), fields: fields.into() });
+    let columns = Field::text("fields", "Columns").placeholder("id, customer.name");
+    let exact = Query::exact_fields().into_iter().chain([columns]).map(|field| field.filled(visit));
+    let form = QueryForm { path: topic.url("").into(), fields: fields.into(), exact: exact.collect() };
+    let page = topic.page(visit, "").await.with(form);
     let search = async {
         let query = Query::parse(&visit.params, &topic)?;
         let _permit = visit.console.scans.acquire().await;
         let found = scan::run(visit, &topic, &query, budget(visit, ROWS_PER_PAGE, LISTED_BYTES_MAX)).await?;
-        let (listing, view) = (listing(visit, &topic, &query, &found), View::of(visit));
+        let (listing, view) = (listing(visit, &topic, &query, &found), View::of_list(visit, &query.columns));
         let rows = visit.console.offload(move || content::rows(found.records, &view)).await?;
         Ok::<_, Failure>((query, Listing { rows, ..listing }))
     };
@@ -109,7 +115,7 @@ fn listing(visit: &Visit, topic: &Topic, query: &Query, found: &Found) -> Listin
             Empty::new("search", "Nothing found so far", "Continue to read further.")
         }
         () if !query.filter.is_empty() => {
-            Empty::new("search", "Nothing matches", "No record in this range contains the text.")
+            Empty::new("search", "Nothing matches", "No record in this range matches the search.")
         }
         () => Empty::new("topics", "No records", "There are no records in this range."),
     };
@@ -122,6 +128,7 @@ fn listing(visit: &Visit, topic: &Topic, query: &Query, found: &Found) -> Listin
     let link = |exists: bool, url: Url| if exists { url.into() } else { String::new() };
     Listing {
         rows: String::new(),
+        columns: query.columns.iter().map(|path| path.as_str().to_owned()).collect(),
         empty: found.records.is_empty().then_some(empty),
         summary,
         tools: tools.into_iter().flatten().collect(),

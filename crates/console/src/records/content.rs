@@ -10,6 +10,7 @@ use ottla_admin::units;
 use ottla_schemas::{Part, SchemaKey};
 use serde::de::IgnoredAny;
 
+use super::columns;
 use super::excerpt::{Entry, Excerpt};
 use super::view::{Format, View, integer};
 use crate::ui::blocks::Notice;
@@ -149,9 +150,7 @@ fn is_inflated(tokens: &[Token], length: usize) -> bool {
 fn visible(text: &str) -> String {
     let symbol = |it: char| match it {
         '\t' | '\n' => it,
-        '\0'..' ' => char::from_u32(0x2400 + u32::from(it)).unwrap_or(it),
-        _ if it.is_control() => char::REPLACEMENT_CHARACTER,
-        _ => it,
+        _ => crate::ui::text::symbol(it),
     };
     text.chars().map(symbol).collect()
 }
@@ -194,6 +193,8 @@ pub struct RecordView {
     offset: i64,
     key: Content,
     value: Content,
+    /// The path, the style and the text of each chosen field.
+    fields: Vec<(String, &'static str, String)>,
     headers: Vec<(String, Content)>,
     lacks_headers: bool,
     href: String,
@@ -213,7 +214,17 @@ impl RecordView {
             let value = Content::new(value.as_deref(), value.as_ref().map_or(0, |value| value.len()), format);
             (visible(&String::from_utf8_lossy(name)), value)
         });
+        let fields = match &value {
+            Decoded::Json(..) => columns::read(&view.columns, &excerpt.source(), &value),
+            Decoded::Raw | Decoded::Failed(_) => excerpt.fields.clone(),
+        };
+        let missing = if matches!(value, Decoded::Failed(_)) { "not decoded" } else { "–" };
+        let fields = view.columns.iter().zip(fields).map(|(path, text)| match text {
+            Some(text) => (path.as_str().to_owned(), "code", text),
+            None => (path.as_str().to_owned(), "muted", missing.to_owned()),
+        });
         Self {
+            fields: fields.collect(),
             time: units::time(record.timestamp.0),
             partition: record.partition,
             offset: record.offset.0,

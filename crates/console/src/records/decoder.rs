@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use ottla_admin::decode::RecordDecoder;
+use ottla_admin::filter::Path;
 use ottla_client::RecordRef;
 use ottla_client::consumer::{EncodedBatch, RecordBatch};
 
@@ -43,6 +44,7 @@ pub enum End {
 
 pub struct Decoder {
     pub filter: Filter,
+    pub columns: Vec<Path>,
     /// Decodes keys and values for the search.
     pub parts: Option<RecordDecoder>,
     pub keep: Keep,
@@ -109,9 +111,9 @@ impl Decoder {
         while bytes <= self.keep.bytes
             && let Some(record) = pop(&mut matches)
         {
-            let excerpt = Excerpt::new(&record, self.keep.part_bytes, self.parts.as_ref());
+            let excerpt = Excerpt::new(&record, self.keep.part_bytes, self.parts.as_ref(), &self.columns);
             bytes += excerpt.bytes;
-            decoded.entries.push(Entry::Record(excerpt));
+            decoded.entries.push(Entry::Record(Box::new(excerpt)));
         }
         decoded.bytes_copied += bytes;
         if self.keep.end == End::Newest {

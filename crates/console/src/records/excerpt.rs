@@ -3,12 +3,14 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_admin::decode::{RecordDecoder, Source};
+use ottla_admin::decode::{Decoded, RecordDecoder, Source};
+use ottla_admin::filter::Path;
 use ottla_admin::units;
 use ottla_client::consumer::EncodedBatch;
 use ottla_client::{ConsumerRecord, RecordRef};
 use ottla_model::{Millis, Offset};
 
+use super::columns;
 use crate::failure::Failure;
 
 /// The bytes that each record and each header counts for, besides its content.
@@ -23,7 +25,7 @@ const SCHEMA_HEADER_BYTES_MAX: usize = 256;
 
 /// An entry in a list of records.
 pub enum Entry {
-    Record(Excerpt),
+    Record(Box<Excerpt>),
     Oversized(Oversized),
 }
 
@@ -60,7 +62,7 @@ impl Entry {
     /// Returns the record, for a caller that cannot show a note in its place.
     pub fn into_record(self) -> Result<Excerpt, Failure> {
         match self {
-            Self::Record(excerpt) => Ok(excerpt),
+            Self::Record(excerpt) => Ok(*excerpt),
             Self::Oversized(batch) => Err(Failure::too_large(batch.note())),
         }
     }
@@ -115,13 +117,20 @@ pub struct Excerpt {
     pub part_bytes_max: usize,
     /// The headers with the schema ids of the key and the value, even if other headers are missing.
     schema_headers: [Option<Bytes>; 2],
+    /// The chosen fields if the value's bytes are JSON. They are read before the value is cut.
+    pub fields: Vec<Option<String>>,
     /// The memory that the copy occupies.
     pub bytes: usize,
 }
 
 impl Excerpt {
     /// Copies at most `part_bytes_max` each of the key, the value and the headers, or more for `decoder`.
-    pub fn new(source: &RecordRef<'_>, part_bytes_max: usize, decoder: Option<&RecordDecoder>) -> Self {
+    pub fn new(
+        source: &RecordRef<'_>,
+        part_bytes_max: usize,
+        decoder: Option<&RecordDecoder>,
+        paths: &[Path],
+    ) -> Self {
         let copy = |bytes: &[u8], limit: usize| Bytes::copy_from_slice(&bytes[..bytes.len().min(limit)]);
         let (mut headers, mut left, mut lacks_headers) = (Vec::new(), part_bytes_max, false);
         for (name, value) in source.headers() {
@@ -156,8 +165,9 @@ impl Excerpt {
             headers,
         };
         let [key_bytes, value_bytes] = [source.key(), source.value()].map(|part| part.map_or(0, <[u8]>::len));
-        let bytes = size_of::<Self>() + copied;
-        Self { record, key_bytes, value_bytes, lacks_headers, part_bytes_max, schema_headers, bytes }
+        let fields = columns::read(paths, &parts, &Decoded::Raw);
+        let bytes = size_of::<Self>() + copied + fields.iter().flatten().map(String::len).sum::<usize>();
+        Self { record, key_bytes, value_bytes, lacks_headers, part_bytes_max, schema_headers, fields, bytes }
     }
 
     /// Returns what decoding reads. Its parts may be [cut](Self::is_cut).

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_admin::decode::RecordDecoder;
+use ottla_admin::filter::Path;
 use ottla_client::consumer::EncodedBatch;
 use ottla_client::{ClientConfig, Consumer};
 use ottla_model::{Offset, TopicPartition};
@@ -27,6 +28,7 @@ pub struct Reader {
     topic: Arc<str>,
     console: Arc<Console>,
     filter: Filter,
+    columns: Vec<Path>,
     parts: Option<RecordDecoder>,
     /// The batches that the consumer has returned, and that have not been read to their end.
     batches: Vec<EncodedBatch>,
@@ -60,6 +62,7 @@ impl Reader {
             topic: topic.clone(),
             console: visit.console.clone(),
             filter: query.filter.clone(),
+            columns: query.columns.clone(),
             parts: View::of(visit).decoder,
             batches: Vec::new(),
             records_matched: 0,
@@ -140,8 +143,13 @@ impl Reader {
         let mut entries = Vec::new();
         if !self.batches.is_empty() {
             let batch_bytes_max = self.console.config.limits.batch_bytes_max;
-            let decoder =
-                Decoder { filter: self.filter.clone(), parts: self.parts.clone(), keep, batch_bytes_max };
+            let decoder = Decoder {
+                filter: self.filter.clone(),
+                columns: self.columns.clone(),
+                parts: self.parts.clone(),
+                keep,
+                batch_bytes_max,
+            };
             let (batches, ranges) = (take(&mut self.batches), take(&mut self.ranges));
             let decoded = self.console.offload(move || decoder.run(batches, ranges)).await??;
             self.records_read += decoded.records_read;

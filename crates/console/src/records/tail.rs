@@ -62,7 +62,7 @@ pub async fn stream(visit: &Visit) -> Outcome {
     let tail = Tail {
         reader,
         console: visit.console.clone(),
-        view: View::of(visit),
+        view: View::of_list(visit, &query.columns),
         end: Instant::now() + limits.stream_lifetime,
         read_bytes_max: limits.read_bytes_max,
         sent: 0,

@@ -34,6 +34,7 @@ struct Selected {
 /// Adds the fields that select the records.
 fn with_selection<'a>(visit: &Visit, form: Form<'a>) -> Form<'a> {
     let [text, part, origin, at, partition, uncommitted] = Query::fields();
+    let [key, header, conditions] = Query::exact_fields();
     let count = Field::number("count", "Number of records, at most").value(RECORDS_DEFAULT).required();
     // A cursor replaces the starting point.
     let (form, start) = match visit.params.has("cursor") {
@@ -44,8 +45,8 @@ fn with_selection<'a>(visit: &Visit, form: Form<'a>) -> Form<'a> {
         ),
         false => (form, vec![origin, at]),
     };
-    let fields = start.into_iter().chain([partition, count, text, part]);
-    fields.fold(form, |form, field| form.field(field.half())).field(uncommitted)
+    let fields = start.into_iter().chain([partition, count, text, part, key, header]);
+    fields.fold(form, |form, field| form.field(field.half())).field(conditions).field(uncommitted)
 }
 
 /// Reads the selected records.

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ottla_admin::decode::{Decoded, RecordDecoder, Source};
+use ottla_admin::filter::Path;
 
 use super::excerpt::Excerpt;
 use crate::visit::Visit;
@@ -41,6 +42,8 @@ pub struct View {
     pub format: Format,
     /// `None` if the format shows the bytes as they are.
     pub decoder: Option<RecordDecoder>,
+    /// The fields that a list shows in the place of the value.
+    pub columns: Vec<Path>,
     /// Whether a schema id can link to its schema.
     pub has_registry: bool,
     /// The time after which the remaining records of a list are shown without decoding.
@@ -51,7 +54,18 @@ impl View {
     pub fn of(visit: &Visit) -> Self {
         let (format, registry) = (Format::from_name(visit.params.get("format")), &visit.console.registry);
         let decoder = matches!(format, Format::Auto | Format::Json).then(|| registry.decoder.clone());
-        Self { format, decoder, has_registry: registry.is_configured(), time: visit.detail_timeout() }
+        Self {
+            format,
+            decoder,
+            columns: Vec::new(),
+            has_registry: registry.is_configured(),
+            time: visit.detail_timeout(),
+        }
+    }
+
+    /// Returns the view of a list with these columns.
+    pub fn of_list(visit: &Visit, columns: &[Path]) -> Self {
+        Self { columns: columns.to_vec(), ..Self::of(visit) }
     }
 
     /// Decodes the key and the value of a record, for a list that was begun at `start`. This blocks the thread.

@@ -56,7 +56,7 @@ impl Notice {
     }
 }
 
-/// The notes of a health check. Without any it is an empty element, which a live update can replace.
+/// The notes of a live page. Without any it is an empty element, which a live update can replace.
 #[derive(Template)]
 #[template(path = "notes.html")]
 pub struct Notes {
@@ -66,6 +66,10 @@ pub struct Notes {
 impl Notes {
     pub fn new(lines: Vec<String>) -> Self {
         Self { notice: (!lines.is_empty()).then(|| Notice::new(Tone::Info, "Notes").lines(lines)) }
+    }
+
+    pub fn of(notice: Option<Notice>) -> Self {
+        Self { notice }
     }
 }
 

@@ -58,6 +58,8 @@ pub struct Cell {
     class: &'static str,
     href: String,
     note: String,
+    /// A second line.
+    detail: String,
     chips: Vec<Chip>,
     /// A percentage to show as a bar.
     meter: Option<i64>,
@@ -101,6 +103,15 @@ impl Cell {
         Self::number(number.into(), |number| units::bytes(number as f64))
     }
 
+    /// Returns an amount per second, without its unit.
+    pub fn rate(rate: Option<f64>) -> Self {
+        Self::number(rate.map(|it| (it * 100.0) as i64), |hundredths| units::short(hundredths as f64 / 100.0))
+    }
+
+    pub fn byte_rate(rate: Option<f64>) -> Self {
+        Self::number(rate.map(|it| it.round() as i64), |bytes| format!("{}/s", units::bytes(bytes as f64)))
+    }
+
     pub fn number(number: Option<i64>, format: impl Fn(i64) -> String) -> Self {
         number.map_or_else(Self::unknown, |number| Self::text(format(number)).sorted_as(Key::Number(number)))
     }
@@ -139,6 +150,11 @@ impl Cell {
         Self { note: note.into(), ..self }
     }
 
+    /// Adds a second line, which a search also looks at.
+    pub fn detail(self, detail: impl Into<String>) -> Self {
+        Self { detail: detail.into(), ..self }
+    }
+
     pub fn sorted_as(self, key: Key) -> Self {
         Self { key: Some(key), ..self }
     }
@@ -150,6 +166,7 @@ impl Cell {
     /// Returns the text that a search looks at.
     pub fn searched(&self) -> String {
         let labels = self.chips.iter().filter(|chip| chip.href.is_empty()).map(|chip| chip.text.as_str());
-        [self.text.as_str()].into_iter().chain(labels).collect::<Vec<_>>().join(" ")
+        let detail = Some(self.detail.as_str()).filter(|it| !it.is_empty());
+        [self.text.as_str()].into_iter().chain(labels).chain(detail).collect::<Vec<_>>().join(" ")
     }
 }

@@ -31,14 +31,29 @@ pub const TOPICS: Section = section("", "Topics", "/topics", "topics");
 pub const SCHEMAS: Section = section("", "Schemas", "/schemas", "schemas");
 pub const GROUPS: Section = section("", "Groups", "/groups", "groups");
 pub const TRANSACTIONS: Section = section("", "Transactions", "/transactions", "transactions");
+pub const CLIENTS: Section = section("", "Clients", "/clients", "clients");
 pub const BROKERS: Section = section("Cluster", "Brokers", "/brokers", "brokers");
 pub const BALANCER: Section = section("", "Balancer", "/balancer", "balancer");
 pub const REASSIGNMENTS: Section = section("", "Reassignments", "/reassignments", "reassignments");
+pub const EVENTS: Section = section("", "Events", "/events", "events");
 pub const ACLS: Section = section("Security", "ACLs", "/acls", "lock");
 pub const USERS: Section = section("", "Users", "/users", "user");
 pub const QUOTAS: Section = section("", "Quotas", "/quotas", "quotas");
-const SECTIONS: [Section; 11] =
-    [OVERVIEW, TOPICS, SCHEMAS, GROUPS, TRANSACTIONS, BROKERS, BALANCER, REASSIGNMENTS, ACLS, USERS, QUOTAS];
+const SECTIONS: [Section; 13] = [
+    OVERVIEW,
+    TOPICS,
+    SCHEMAS,
+    GROUPS,
+    TRANSACTIONS,
+    CLIENTS,
+    BROKERS,
+    BALANCER,
+    REASSIGNMENTS,
+    EVENTS,
+    ACLS,
+    USERS,
+    QUOTAS,
+];
 
 impl Section {
     /// Returns the section to which a path belongs.

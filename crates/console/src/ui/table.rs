@@ -126,6 +126,11 @@ impl Table {
         self
     }
 
+    /// Shows `empty` in the place of a table without rows.
+    pub fn or_empty(self, empty: Empty) -> Self {
+        Self { empty: self.rows.is_empty().then_some(empty), ..self }
+    }
+
     pub fn title(self, title: &str) -> Self {
         Self { title: title.to_owned(), ..self }
     }
@@ -145,7 +150,9 @@ pub struct List {
     text: String,
     /// The search text in lower case.
     needle: String,
-    sort: usize,
+    /// The column by which the rows are sorted; `None` keeps their order.
+    sort: Option<usize>,
+    is_sort_chosen: bool,
     is_descending: bool,
     page: usize,
     filters: Vec<Filter>,
@@ -167,12 +174,18 @@ impl List {
             url: visit.url().with("page", ""),
             needle: text.to_lowercase(),
             text,
-            sort: at.unwrap_or(0),
+            sort: at.or(Some(0)),
+            is_sort_chosen: at.is_some(),
             is_descending: at.is_some() && sort.starts_with('-'),
             page: visit.params.get("page").parse::<usize>().unwrap_or(1).max(1) - 1,
             filters: Vec::new(),
             total: None,
         }
+    }
+
+    /// Keeps the order of the rows, unless the parameters choose a column.
+    pub fn in_given_order(self) -> Self {
+        Self { sort: self.sort.filter(|_| self.is_sort_chosen), ..self }
     }
 
     /// Offers links that set the parameter `show` to one of these values. The first is the default.
@@ -188,7 +201,7 @@ impl List {
 
     /// Returns the label of the column by which the list is sorted.
     pub fn sorted_by(&self) -> &'static str {
-        self.columns[self.sort].label()
+        self.sort.map_or("", |at| self.columns[at].label())
     }
 
     pub fn matches(&self, text: &str) -> bool {
@@ -216,7 +229,7 @@ impl List {
                 self.needle.is_empty() || row.iter().any(|cell| self.matches(&cell.searched()))
             });
             let sort = self.sort;
-            self.cut(&mut rows, |row| row.get(sort).map(Cell::key).unwrap_or_default());
+            self.cut(&mut rows, |row| sort.and_then(|at| row.get(at)).map(Cell::key).unwrap_or_default());
         }
         let is_narrowed = !self.needle.is_empty() || self.filters.first().is_some_and(|all| !all.is_current);
         let no_match = || {
@@ -254,7 +267,7 @@ impl List {
 
     fn header(&self, at: usize) -> Header {
         let column = self.columns[at];
-        let (order, descends_next) = match (at == self.sort, self.is_descending) {
+        let (order, descends_next) = match (Some(at) == self.sort, self.is_descending) {
             (true, true) => ("descending", false),
             (true, false) => ("ascending", true),
             (false, _) => ("", matches!(column, Column::Number(_))),

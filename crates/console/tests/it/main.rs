@@ -5,6 +5,7 @@ mod browser;
 mod cluster;
 mod groups;
 mod limits;
+mod load;
 mod operations;
 mod records;
 mod schemas;

@@ -84,6 +84,63 @@ async fn pages_cover_every_record_once_and_in_order_in_both_directions() {
 }
 
 #[tokio::test]
+async fn exact_filters_and_columns_apply_to_pages_exports_and_the_tail() {
+    let world = World::start().await;
+    world.topic("t", 1).await;
+    for number in 0..120 {
+        let status = if number % 2 == 0 { "FAILED" } else { "<b>" };
+        // The fields are beyond the bytes that a list copies.
+        let value = format!(r#"{{"pad": "{:9000}", "status": "{status}", "o": {{"n": {number}}}}}"#, "");
+        let (key, headers) = (
+            format!("ord-{number}"),
+            [Header::new("tens", if number % 10 == 0 { &b"y"[..] } else { b"yy" })],
+        );
+        drop(
+            world
+                .producer
+                .send(Record { headers: &headers, ..Record::to("t").key(&key).value(&value) })
+                .await,
+        );
+    }
+    world.send(Record::to("t").value(&"[".repeat(500_000))).await;
+    let mut browser = world.console(|_| {});
+    for (query, offsets) in [
+        ("key=ord-7", vec![7]),
+        ("key=ORD-7", vec![]),
+        ("header=tens%3Dy&where=o.n%3C30", vec![0, 10, 20]),
+        ("where=status%3DFAILED", (0..120).step_by(2).collect()),
+        ("where=o.n+%3E+9+%26%26+o.n%3C%3D12&q=failed", vec![10, 12]),
+    ] {
+        let (found, _) = all_pages(&mut browser, &format!("/topics/t?from=oldest&{query}")).await;
+        assert_eq!(Vec::from_iter(found.into_iter().map(|(_, offset)| offset)), offsets, "{query}");
+    }
+    for (query, cause) in [
+        ("where=status", "expected a field"),
+        ("header=tens", "expected NAME=VALUE"),
+        ("fields=a,b,c,d,e,f,g,h,i", "at most 8"),
+    ] {
+        browser.get(&format!("/topics/t?{query}")).await.shows(400, cause);
+    }
+    let page = browser.get("/topics/t?key=ord-7&fields=o.n,+status,%3Ci%3E").await;
+    page.shows(200, "Key o.n status <i> Size").shows(200, "ord-7 o.n 7 status <b> <i> –");
+    assert!(!page.html.contains("<b>") && !page.html.contains("<i>"));
+    let export = page.link("Export").unwrap();
+    assert_eq!(browser.get(&export).await.attribute(r#"name="key" value"#), "ord-7");
+    assert_eq!(browser.get(&format!("{export}&file=jsonl")).await.html.lines().count(), 1);
+
+    let tail = browser.get(&page.link("Live tail").unwrap()).await.attribute("data-tail");
+    let mut events = browser.events(&tail).await.unwrap();
+    for key in ["ord-78", "ord-7"] {
+        world.send(Record::to("t").key(key).value(r#"{"status":"NEW"}"#)).await;
+    }
+    let (_, rows) = events.until(|text| text.contains("<details")).await;
+    assert!(
+        crate::browser::text(&rows).contains("ord-7 o.n – status NEW") && !rows.contains("ord-78"),
+        "{rows}"
+    );
+}
+
+#[tokio::test]
 async fn search_that_reaches_its_limit_continues_without_losing_records() {
     let world = World::start().await;
     let mut fizz: Vec<_> = uneven(&world).await.into_iter().step_by(3).collect();

@@ -76,6 +76,10 @@ async fn records_are_decoded_in_lists_searches_the_tail_and_exports() {
         ("q=4711&in=key", vec![]),
         ("q=1234567&in=key", vec![(0, 0)]),
         ("q=4711&format=hex", vec![]),
+        ("where=count%3E1", vec![(0, 0)]),
+        ("where=count%3C4711", vec![(0, 2)]),
+        ("key=1234567", vec![(0, 0)]),
+        ("key=123456", vec![]),
     ] {
         assert_eq!(
             browser.get(&format!("/topics/t?{query}")).await.shows(200, "").records(),
@@ -83,6 +87,8 @@ async fn records_are_decoded_in_lists_searches_the_tail_and_exports() {
             "{query}"
         );
     }
+    let columns = browser.get("/topics/t?fields=count,item").await;
+    columns.shows(200, "1234567 count 4711 item <script> 16 B").shows(200, "count not decoded");
 
     let mut export = async |file: &str| {
         browser.get(&format!("/topics/t/export?from=oldest&count=1&file={file}")).await.html

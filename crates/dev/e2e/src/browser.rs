@@ -167,10 +167,13 @@ impl Browser {
         .map(drop)
     }
 
-    /// Saves a screenshot as `target/e2e/console/NAME.png`.
+    /// Saves a screenshot of the whole page as `target/e2e/console/NAME.png`.
     pub fn screenshot(&self, name: &str) -> Result<PathBuf> {
+        let clip =
+            "({x: 0, y: 0, scale: 1, width: innerWidth, height: document.documentElement.scrollHeight})";
+        let params = json!({"captureBeyondViewport": true, "clip": self.evaluate(clip)?});
         let taken =
-            self.post("/goog/cdp/execute", &json!({"cmd": "Page.captureScreenshot", "params": {}}))?;
+            self.post("/goog/cdp/execute", &json!({"cmd": "Page.captureScreenshot", "params": params}))?;
         let directory = artifacts::target_dir().join("e2e/console");
         fs::create_dir_all(&directory)?;
         let path = directory.join(format!("{name}.png"));

@@ -3,6 +3,8 @@
 //! The flows run headless: on a node, with `ottla console` against Apache Kafka, and with a login over HTTPS.
 //! Screenshots are saved in `target/e2e/console`.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use anyhow::{Context, Result, ensure};
 use ottla_client::blocking::{Consumer, Producer};
 use ottla_client::{ClientConfig, Record};
@@ -20,6 +22,7 @@ pub const TESTS: &[Named] = &[
     ("login", login),
     ("schemas", schemas),
     ("phone", phone),
+    ("load", load),
 ];
 
 const MARKUP: &str = "<script>document.title='run'</script><img src=x onerror=alert(1)>";
@@ -31,6 +34,19 @@ fn mounted(node: &Node) -> Result<()> {
     })
 }
 
+/// Checks a page in both themes and on a phone.
+fn inspect(browser: &Browser, name: &str) -> Result<()> {
+    browser.until("document.title !== 'run' && !document.querySelector('main script, main img')")?;
+    for (variant, theme, width) in [("-dark", "dark", 1360), ("-phone", "light", 390), ("", "light", 1360)] {
+        browser.resize(width)?;
+        browser.evaluate(&format!("document.documentElement.dataset.theme = '{theme}'"))?;
+        browser.screenshot(&format!("{name}{variant}"))?;
+        let overflows = browser.evaluate("document.documentElement.scrollWidth > innerWidth")?;
+        ensure!(overflows == false, "the page {name} is wider than {width} pixels");
+    }
+    Ok(())
+}
+
 fn flows() -> Result<()> {
     let [http] = free_ports()?;
     let node = Node::start(Implementation::Ottla, &format!("http.listener={http}"))?;
@@ -40,7 +56,27 @@ fn flows() -> Result<()> {
 fn flows_apache() -> Result<()> {
     let node = Node::start(Implementation::Apache, "")?;
     let console = Standalone::start("console", &node)?;
-    node.explained(walk(&node, &console.url))
+    node.explained(walk(&node, &console.url).and_then(|()| without_counters(&node, &console.url)))
+}
+
+/// The pages about the load say what Apache Kafka does not report, and show the rest.
+fn without_counters(node: &Node, url: &str) -> Result<()> {
+    let (browser, config) = (Browser::start()?, ClientConfig::new(&node.bootstrap()));
+    let mut consumer = Consumer::new(&config.with("group.id", "audit")?.with("client.id", "auditor")?)?;
+    consumer.subscribe(["orders"])?;
+    eventually(|| {
+        consumer.poll(std::time::Duration::from_millis(200))?;
+        (!consumer.assignment().is_empty()).then_some(()).context("no assignment")
+    })?;
+    browser.open(url)?;
+    browser.shows("Apache Kafka does not report its load")?;
+    browser.shows("Busiest partitions")?;
+    inspect(&browser, "apache-overview")?;
+    browser.click("Clients")?;
+    browser.shows("auditor – 127.0.0.1 orders")?;
+    inspect(&browser, "apache-clients")?;
+    browser.click("Events")?;
+    browser.shows("Apache Kafka does not report events")
 }
 
 /// Goes through every flow that needs no security.
@@ -334,20 +370,7 @@ fn walk_schemas(config: &ClientConfig, url: &str, registry: &str) -> Result<()> 
     }
     register("%3Cscript%3E", json!({"schemaType": "JSON", "schema": json!({"title": MARKUP}).to_string()}))?;
     let browser = Browser::start()?;
-    // Checks a page in both themes and on a phone.
-    let inspect = |name: &str| {
-        browser.until("document.title !== 'run' && !document.querySelector('main script, main img')")?;
-        for (variant, theme, width) in
-            [("-dark", "dark", 1360), ("-phone", "light", 390), ("", "light", 1360)]
-        {
-            browser.resize(width)?;
-            browser.evaluate(&format!("document.documentElement.dataset.theme = '{theme}'"))?;
-            browser.screenshot(&format!("{name}{variant}"))?;
-            let overflows = browser.evaluate("document.documentElement.scrollWidth > innerWidth")?;
-            ensure!(overflows == false, "the page {name} is wider than {width} pixels");
-        }
-        Ok(())
-    };
+    let inspect = |name: &str| inspect(&browser, name);
     browser.open(url)?;
     create_topics(&browser)?;
     browser.click("Produce")?;
@@ -386,6 +409,79 @@ fn walk_schemas(config: &ClientConfig, url: &str, registry: &str) -> Result<()> 
     inspect("schemas")?;
     browser.click("<script>")?;
     browser.shows(&format!(r#""title": "{MARKUP}""#))?;
+    let errors = browser.errors()?;
+    ensure!(errors.is_empty(), "{errors:?}");
+    Ok(())
+}
+
+/// The busiest partition and client, the way from that client to its quota, the events, and the search by fields.
+fn load() -> Result<()> {
+    let [http] = free_ports()?;
+    let configs = format!("http.listener={http}\ndiagnosis.sample.interval.ms=1000\nnum.partitions=4");
+    let node = Node::start(Implementation::Ottla, &configs)?;
+    let producer = Producer::new(&ClientConfig::new(&node.bootstrap()).with("client.id", MARKUP)?)?;
+    let is_over = AtomicBool::new(false);
+    let produce = || {
+        for number in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+            let status = if number % 10 == 8 { "FAILED" } else { "PAID" };
+            let value = json!({"status": status, "order": {"total": number}, "note": MARKUP}).to_string();
+            producer
+                .send(Record::to("orders").partition(2).key(&format!("ord-{number}")).value(&value))?
+                .wait()?;
+        }
+        Ok(())
+    };
+    node.explained(std::thread::scope(|scope| {
+        let producing = scope.spawn(produce);
+        let walked = mounted(&node).and_then(|()| walk_load(&format!("http://{http}")));
+        is_over.store(true, Ordering::Relaxed);
+        producing.join().expect("the producer does not panic").and(walked)
+    }))
+}
+
+fn walk_load(url: &str) -> Result<()> {
+    let browser = Browser::start()?;
+    let leads = |table: &str, text: &str| {
+        let row = format!("document.querySelector('#{table} tbody tr')?.innerText");
+        browser.until(&format!("{row}?.startsWith({}) && /iB\\/s/.test({row})", json!(text)))
+    };
+    browser.open(url)?;
+    leads("busiest-partitions", "orders-2")?;
+    leads("busiest-clients", MARKUP)?;
+    inspect(&browser, "load-overview")?;
+    browser.click("Brokers")?;
+    leads("list", "Broker")?;
+    inspect(&browser, "load-brokers")?;
+    browser.click("Topics")?;
+    leads("list", "orders")?;
+    inspect(&browser, "load-topics")?;
+    browser.open(&format!("{url}/topics/orders/partitions"))?;
+    browser.shows("iB/s 100 %")?;
+    inspect(&browser, "load-partitions")?;
+
+    browser.click("Records")?;
+    browser.fill("fields", "status, order.total, note")?;
+    browser.fill("where", &format!("status=FAILED && order.total<30{ENTER}"))?;
+    browser.shows("3 records found")?;
+    inspect(&browser, "load-search")?;
+    browser.fill("key", &format!("ord-18{ENTER}"))?;
+    browser.shows("1 record found")?;
+
+    browser.click("Events")?;
+    browser.shows("topic orders was created")?;
+    inspect(&browser, "load-events")?;
+    browser.click("Clients")?;
+    browser.click("Connections")?;
+    leads("list", MARKUP)?;
+    inspect(&browser, "load-connections")?;
+    browser.click("Clients")?;
+    browser.click("Quota")?;
+    browser.until(&format!("document.querySelector('[name=client-id]')?.value === {}", json!(MARKUP)))?;
+    browser.fill("producer_byte_rate", &format!("2kB{ENTER}"))?;
+    browser.shows("Saved the quotas.")?;
+    browser.click("Clients")?;
+    browser.until("document.querySelector('td[data-label=Throttled] .warn')")?;
+    inspect(&browser, "load-clients")?;
     let errors = browser.errors()?;
     ensure!(errors.is_empty(), "{errors:?}");
     Ok(())
