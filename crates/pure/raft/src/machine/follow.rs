@@ -232,7 +232,9 @@ impl Raft {
     }
 
     fn truncate(&mut self, offset: Offset) {
-        let high_watermark = self.high_watermark.unwrap_or(Offset::ZERO);
+        // A snapshot has only committed records, and proves that after a restart too. A seed has none.
+        let snapshot = self.log.latest_snapshot().filter(|snapshot| snapshot.epoch > LeaderEpoch(0));
+        let high_watermark = self.high_watermark.max(snapshot.map(|it| it.offset)).unwrap_or(Offset::ZERO);
         if offset < high_watermark {
             return self.fault(Fault::CommittedLost { at: offset, high_watermark });
         }

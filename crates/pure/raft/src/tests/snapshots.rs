@@ -43,3 +43,26 @@ fn follower_fetches_a_snapshot_that_has_its_committed_records_or_replaces_only_i
         assert!(matches!(reaction(end, offer), Ok(Request::FetchSnapshot(_))), "{end}");
     }
 }
+
+/// This happens after a lost quorum has been recovered from a log that is shorter than this node's.
+#[test]
+fn restarted_follower_stops_instead_of_truncating_below_its_snapshot() {
+    let diverge_at = |offset| {
+        let Voter { key, endpoints, kraft_version } = voter(2);
+        let config = RaftConfig::new(Identity { key, endpoints, kraft_version });
+        let (epoch, leader, start, end) = (LeaderEpoch(1002), Some(NodeId(1)), Offset::ZERO, at(20, 1));
+        let epochs = vec![(end.epoch, start)];
+        let log = LogShape { start, end, flushed: end.offset, epochs, snapshots: vec![at(15, 1)] };
+        let history = VoterHistory::new([voter(1)].into_iter().collect());
+        let mut raft = Raft::new(config, QuorumState { epoch, leader, voted: None }, log, history).unwrap();
+        let id = raft.step(Millis(0), Event::Start).requests[0].id;
+        let content = Content::Diverging(at(offset, 1));
+        let body = ResponseBody::Fetch(Fetched { high_watermark: Offset(30), log_start: start, content });
+        let leadership = Leadership { epoch, leader, endpoints: voter(1).endpoints.into() };
+        let result = Ok(Response { error: ErrorCode::None, message: None, leadership, body });
+        let actions = raft.step(Millis(0), Event::Answered { id, result });
+        actions.fault.map_or(Ok(actions.truncate), Err)
+    };
+    assert_eq!(diverge_at(15), Ok(Some(Offset(15))));
+    assert_eq!(diverge_at(14), Err(Fault::CommittedLost { at: Offset(14), high_watermark: Offset(15) }));
+}
