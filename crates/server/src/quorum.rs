@@ -10,8 +10,9 @@ pub use ottla_quorum::{
     Committed, DriverOptions, KRAFT_VERSIONS, QuorumError, batches, open_log, snapshot, snapshots, state_file,
 };
 
+use ottla_model::Uuid;
 use ottla_protocol::records::metadata::MetadataRecord;
-use ottla_raft::Endpoint;
+use ottla_raft::{Endpoint, ReplicaKey, VersionRange, Voter, VoterSet};
 
 use crate::config::ServerConfig;
 
@@ -45,6 +46,17 @@ pub fn controller_endpoints(config: &ServerConfig, opened: &[(String, u16)]) -> 
     let place = |name: &str| config.controller_listener_names.iter().position(|known| known == name);
     endpoints.sort_by_key(|endpoint| place(&endpoint.listener));
     endpoints
+}
+
+/// Returns the voters of `controller.quorum.voters`.
+pub fn configured_voters(config: &ServerConfig) -> VoterSet {
+    let listener = config.controller_listener_names.first().cloned().unwrap_or_default();
+    let voter = |voter: &crate::config::QuorumVoter| Voter {
+        key: ReplicaKey::new(voter.id, Uuid::ZERO),
+        endpoints: vec![Endpoint { listener: listener.clone(), host: voter.host.clone(), port: voter.port }],
+        kraft_version: VersionRange { min: 0, max: 0 },
+    };
+    config.quorum.voters.iter().map(voter).collect()
 }
 
 /// Returns the host name to advertise for a wildcard address: the canonical name, as in Java. In a Kubernetes pod, that

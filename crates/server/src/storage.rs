@@ -1,11 +1,12 @@
-//! A node's storage directories: formatting and opening them.
+//! A node's storage directories: formatting and opening them, and recovering a lost quorum.
 //!
 //! Owns `meta.properties` and the snapshot that formatting writes; `meta.properties` is written last, so a directory
-//! that has it is formatted. Must not know what is in the logs.
+//! that has it is formatted. Only the recovery knows what is in a log.
 
 mod format;
 mod layout;
 mod open;
+mod recovery;
 pub mod scram;
 
 pub use format::{
@@ -14,6 +15,7 @@ pub use format::{
 };
 pub use layout::{BOOTSTRAP_CHECKPOINT, META_PROPERTIES, METADATA_PARTITION, directories};
 pub use open::{Directories, Directory, Inspection, OpenError, info, inspect, is_formatted, open};
+pub use recovery::{Recovered, Recovery, RecoveryError};
 
 pub use ottla_runtime::random::uuid as random_id;
 

@@ -142,11 +142,8 @@ impl<R: LogRecord> Driver<R> {
 
         let start = newest.map_or(Offset::ZERO, |id| id.end);
         let last_epoch = log.latest_epoch().map_or(LeaderEpoch(0), |entry| entry.epoch);
-        // A log that does not begin exactly at a seed was written after another seed.
-        let follows_other_seed = |id: SnapshotId| id.is_seed() && id.end != log.log_start_offset();
-        let ahead = newest.is_some_and(|id| {
-            (id.epoch, id.end) > (last_epoch, log.log_end_offset()) || follows_other_seed(id)
-        });
+        let end = LogPosition { epoch: last_epoch, offset: log.log_end_offset() };
+        let ahead = newest.is_some_and(|id| id.replaces_log(log.log_start_offset(), end));
         if ahead {
             log_check::prepare_truncation(&*disk, &directory, start)?;
             log.truncate_fully_and_start_at(start, now)?;
@@ -670,7 +667,7 @@ fn prune_snapshots(disk: &dyn Disk, log: &Log) -> Result<Vec<LogPosition>, Snaps
     Ok(kept)
 }
 
-fn observe_snapshot(history: &mut VoterHistory, id: SnapshotId, records: &[ControlRecord]) {
+pub(super) fn observe_snapshot(history: &mut VoterHistory, id: SnapshotId, records: &[ControlRecord]) {
     for record in records {
         history.observe(Offset(id.end.0 - 1), record);
     }

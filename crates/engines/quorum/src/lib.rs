@@ -13,12 +13,14 @@ mod reply;
 pub mod snapshot;
 pub mod snapshots;
 pub mod state_file;
+mod stored;
 
 pub use committed::Committed;
 pub use driver::{Delivery, Driver, DriverOptions, Installed, NotLeader, QuorumError, Recovered};
 pub use log_check::open_log;
 pub use record::LogRecord;
 pub use reply::Reply;
+pub use stored::{StoredLog, StoredRecords};
 
 /// The levels of `kraft.version` that this node supports.
 pub const KRAFT_VERSIONS: ottla_raft::VersionRange = ottla_raft::VersionRange { min: 0, max: 1 };

@@ -22,7 +22,8 @@ use ottla_record::{BatchHeader, Batches};
 
 use super::batches::BATCH_BYTES_MAX;
 use super::state_file;
-use scan::{Flaw, LogFiles, ValidEnd, check_follows};
+pub(super) use scan::LogFiles;
+use scan::{Flaw, ValidEnd, check_follows};
 
 /// A leader syncs within seconds of an append. If it kept appending for this long, the earlier batches were synced.
 const UNSYNCED_MS_MAX: i64 = 60_000;
@@ -70,12 +71,12 @@ pub fn open_log(
     log_dir.open_metadata_log(config, now)
 }
 
-fn describe(end: ValidEnd, flaw: &Flaw) -> String {
+pub(super) fn describe(end: ValidEnd, flaw: &Flaw) -> String {
     format!("at position {} (offset {}): {flaw}", end.position, end.offset)
 }
 
 /// Returns the evidence that the damage at `end` is not a torn write, if there is any.
-fn why_not_torn(
+pub(super) fn why_not_torn(
     files: &LogFiles<'_>,
     end: ValidEnd,
     flaw: &Flaw,

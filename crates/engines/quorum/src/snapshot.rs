@@ -10,7 +10,7 @@ use ottla_commit_log::{Disk, DiskFile, IoContext, OpenMode, StorageError};
 use ottla_model::{LeaderEpoch, Millis, Offset};
 use ottla_protocol::EncodeError;
 use ottla_protocol::records::metadata::MetadataRecord;
-use ottla_raft::{ControlRecord, VoterSet};
+use ottla_raft::{ControlRecord, LogPosition, VoterSet};
 use ottla_record::Batch;
 
 use super::batches::{self, BatchData, BatchDataError, ControlData};
@@ -46,6 +46,12 @@ impl SnapshotId {
 
     pub(crate) fn is_seed(self) -> bool {
         self == Self::seed(self.end)
+    }
+
+    /// Returns whether this snapshot, as the newest, makes the log from `start` to `end` obsolete.
+    pub(crate) fn replaces_log(self, start: Offset, end: LogPosition) -> bool {
+        // A log that does not begin exactly at a seed was written after another seed.
+        (self.epoch, self.end) > (end.epoch, end.offset) || (self.is_seed() && self.end != start)
     }
 
     pub fn file_name(self) -> String {

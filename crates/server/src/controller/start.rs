@@ -10,9 +10,7 @@ use ottla_controller::ControllerConfig;
 use ottla_metadata::ReplayError;
 use ottla_model::{Millis, Uuid};
 use ottla_protocol::Str;
-use ottla_raft::{
-    Address, Identity, Outgoing, Part, RaftConfig, ReplicaKey, RequestId, VersionRange, Voter, VoterSet,
-};
+use ottla_raft::{Address, Identity, Outgoing, Part, RaftConfig, ReplicaKey, RequestId};
 use tokio::sync::{mpsc, watch};
 
 use super::event_loop::{ControllerThread, Fault, RunInBackground};
@@ -25,7 +23,9 @@ use crate::metadata::{MetadataHandle, MetadataLoader};
 use crate::quorum::peers::{OutcomeCallback, PeerTraffic, Peers};
 use crate::quorum::snapshots::{SnapshotLimits, Snapshots};
 use crate::quorum::wire::ask::Requester;
-use crate::quorum::{Driver, DriverOptions, KRAFT_VERSIONS, QuorumError, controller_endpoints, open_log};
+use crate::quorum::{
+    Driver, DriverOptions, KRAFT_VERSIONS, QuorumError, configured_voters, controller_endpoints, open_log,
+};
 use crate::security::StoredUsers;
 use crate::storage::Directories;
 use ottla_rpc::RpcNetwork;
@@ -269,18 +269,4 @@ fn controller_config(options: &Options<'_>) -> ControllerConfig {
         heartbeat_interval_ms: config.lifecycle.heartbeat_interval_ms.into(),
         tokens: config.tokens.clone(),
     }
-}
-
-fn configured_voters(config: &ServerConfig) -> VoterSet {
-    let listener = config.controller_listener_names.first().cloned().unwrap_or_default();
-    let voter = |voter: &crate::config::QuorumVoter| Voter {
-        key: ReplicaKey::new(voter.id, Uuid::ZERO),
-        endpoints: vec![ottla_raft::Endpoint {
-            listener: listener.clone(),
-            host: voter.host.clone(),
-            port: voter.port,
-        }],
-        kraft_version: VersionRange { min: 0, max: 0 },
-    };
-    config.quorum.voters.iter().map(voter).collect()
 }

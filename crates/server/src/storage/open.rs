@@ -10,7 +10,7 @@ use ottla_commit_log::{
 use ottla_model::{NodeId, Uuid};
 use tracing::{error, warn};
 
-use super::layout::{META_PROPERTIES, METADATA_PARTITION, directories};
+use super::layout::{META_PROPERTIES, METADATA_PARTITION, directories, is_recovery_interrupted};
 use crate::config::ServerConfig;
 
 /// A node's directories, locked for this process.
@@ -41,6 +41,8 @@ pub enum OpenError {
         .0.display()
     )]
     NotMigrated(PathBuf),
+    #[error("the recovery of the quorum in {} was interrupted: run `ottla quorum recover` again", .0.display())]
+    RecoveryInterrupted(PathBuf),
     #[error("none of the directories in log.dirs can be used")]
     NoneUsable,
     #[error(transparent)]
@@ -85,7 +87,10 @@ pub struct Inspection {
 /// must be usable, and on a broker so must one of `log.dirs`.
 pub fn inspect(disk: &dyn Disk, config: &ServerConfig) -> Inspection {
     let mut found = Inspection::default();
-    found.problems.extend(check_migrated(disk, config).err());
+    match is_recovery_interrupted(disk, &config.metadata_log_dir) {
+        true => found.problems.push(OpenError::RecoveryInterrupted(config.metadata_log_dir.clone())),
+        false => found.problems.extend(check_migrated(disk, config).err()),
+    }
     for path in directories(config) {
         match read_meta_properties(disk, &path) {
             Ok(Some(properties)) => {

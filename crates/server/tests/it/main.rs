@@ -30,6 +30,7 @@ mod pipeline;
 mod quorum;
 mod quorum_crash;
 mod quorum_damage;
+mod quorum_recovery;
 mod quotas;
 mod read_committed;
 mod reconcile;

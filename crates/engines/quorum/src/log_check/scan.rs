@@ -42,12 +42,14 @@ pub fn check_follows(previous: &BatchHeader, batch: &BatchHeader) -> Result<(), 
 }
 
 /// The end of the valid part of the log.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub struct ValidEnd {
     /// An index into [`LogFiles::segments`].
     pub segment: usize,
     pub position: u64,
     pub offset: Offset,
+    /// The epoch of the last valid batch, or 0 if there is none.
+    pub epoch: LeaderEpoch,
 }
 
 /// The files in the directory of the metadata log.
@@ -90,7 +92,7 @@ impl<'a> LogFiles<'a> {
 
     /// Returns where the valid batches end, and the flaw there unless that is the end of the log.
     pub fn scan(&self) -> Result<(ValidEnd, Option<Flaw>), StorageError> {
-        let mut end = ValidEnd::default();
+        let mut end = ValidEnd { segment: 0, position: 0, offset: Offset::ZERO, epoch: LeaderEpoch(0) };
         let mut previous: Option<BatchHeader> = None;
         // The start of the previous batch, if it is the only one in its epoch so far.
         let mut epoch_start = None;
@@ -98,7 +100,7 @@ impl<'a> LogFiles<'a> {
             if segment > 0 && base_offset != end.offset {
                 return Ok((end, Some(Flaw::NextSegment(base_offset))));
             }
-            end = ValidEnd { segment, position: 0, offset: base_offset };
+            end = ValidEnd { segment, position: 0, offset: base_offset, ..end };
             let mut reader = self.open(segment)?;
             while end.position < reader.len {
                 let header = match reader.batch_at(end.position)? {
@@ -115,7 +117,7 @@ impl<'a> LogFiles<'a> {
                 epoch_start = begins_epoch.then_some(end);
                 previous = Some(header);
                 end.position += header.size_bytes() as u64;
-                end.offset = header.next_offset();
+                (end.offset, end.epoch) = (header.next_offset(), header.leader_epoch);
             }
         }
         Ok((end, None))
@@ -168,7 +170,7 @@ impl SegmentReader {
     }
 
     /// Returns the header of the batch at `position`, if that batch is complete and its checksum is valid.
-    fn batch_at(&mut self, position: u64) -> Result<Result<BatchHeader, BatchError>, StorageError> {
+    pub fn batch_at(&mut self, position: u64) -> Result<Result<BatchHeader, BatchError>, StorageError> {
         let size = match BatchHeader::parse(&self.bytes(position, HEADER_BYTES)?) {
             Ok(header) => header.size_bytes(),
             Err(error) => return Ok(Err(error)),
