@@ -3,6 +3,7 @@
 //! Invariants: a request sees the ACLs of exactly one image, also when a snapshot replaces all metadata. They are in
 //! force before that image is visible. Until the node has caught up with the quorum, only super users are allowed.
 
+pub mod commit_budget;
 mod denial_budget;
 mod denied_nodes;
 

@@ -1,4 +1,4 @@
-//! The audit log: authorization decisions, and changes to ACLs, users, tokens, quotas and configs.
+//! The audit log: authorization decisions, changes to ACLs, users, tokens, quotas and configs, deletions and resets.
 //!
 //! Its logger is [`AUDIT`]. Text from a peer appears only in quoted fields, escaped and limited in length. Callers must
 //! not pass secrets.
@@ -51,6 +51,22 @@ pub struct Verdict<'a> {
 /// Logs a change that has succeeded, such as `created ACL ...`.
 pub fn changed(context: &RequestContext, change: fmt::Arguments<'_>) {
     entry!(Level::INFO, context, "audit: changed", change = change);
+}
+
+/// Logs that a group's offsets in the partitions of a topic have been set, unless there are none.
+pub fn offsets_reset(
+    context: &RequestContext,
+    (group_id, topic): (&str, &str),
+    offsets: impl Iterator<Item = (i32, i64)>,
+    remark: &str,
+) {
+    let offsets: Vec<_> = offsets.map(|(partition, offset)| format!("{partition}={offset}")).collect();
+    if !offsets.is_empty() {
+        changed(
+            context,
+            format_args!("reset offsets in topic {topic} of group {group_id}{remark}: {}", offsets.join(" ")),
+        );
+    }
 }
 
 /// Logs a decision at Apache Kafka's level: INFO for a denied request, DEBUG for an allowed one, TRACE for a filter.

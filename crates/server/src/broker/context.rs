@@ -9,6 +9,7 @@ use ottla_model::{BrokerEpoch, NodeId};
 use ottla_runtime::threads::Threads;
 
 use crate::authorizer::Authorizer;
+use crate::authorizer::commit_budget::CommitBudget;
 use crate::config::ServerConfig;
 use crate::controller::ControllerClient;
 use crate::counters::{Counters, Load};
@@ -29,6 +30,8 @@ pub struct BrokerContext {
     /// `None` on a node without an HTTP listener.
     pub counters: Option<Arc<Counters>>,
     pub load: Arc<Load>,
+    /// Limits the offset commits in the audit log, which needs no authorizer.
+    pub(crate) audited_commits: CommitBudget,
     pub(crate) quotas: ClientQuotas,
     pub(crate) network_threads: Arc<NetworkThreads>,
     image: SharedImage,
@@ -48,6 +51,7 @@ impl BrokerContext {
             node_id: config.node_id,
             cluster_id: cluster_id.into(),
             network_threads: NetworkThreads::new(threads, &config.resources.budgets()),
+            audited_commits: CommitBudget::default(),
             quotas: ClientQuotas::new(&config.layers()),
             counters: config.http.is_some().then(|| Arc::new(Counters::new(&load))),
             load,

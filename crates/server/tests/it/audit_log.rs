@@ -10,17 +10,28 @@ use std::time::Duration;
 use ottla_protocol::api::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasRequestEntityData, AlterClientQuotasRequestEntryData, OpData,
 };
+use ottla_protocol::api::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestTopic,
+};
+use ottla_protocol::api::delete_groups::DeleteGroupsRequest;
+use ottla_protocol::api::delete_records::{DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_protocol::api::delete_share_group_offsets::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
+};
 use ottla_protocol::api::describe_groups::DescribeGroupsRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use ottla_protocol::api::metadata::MetadataRequest;
+use ottla_protocol::api::offset_delete::{OffsetDeleteRequest, OffsetDeleteRequestTopic};
 use tempfile::NamedTempFile;
 use tracing::Dispatch;
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
 
-use crate::authorization::{AUTHORIZER, produce_to};
+use crate::authorization::{AUTHORIZER, commit, delete_topic, produce_to};
+use crate::cluster::within;
 use crate::configs::{BROKER, resource, set};
 use crate::node::TestNode;
 use crate::quorum::create;
+use crate::transaction_requests::find_coordinator;
 
 /// The lines that this thread has written to the audit log.
 pub struct AuditLog {
@@ -54,6 +65,12 @@ impl AuditLog {
         let log = fs::read_to_string(self.file.path()).unwrap();
         log[self.taken.replace(log.len())..].lines().map(|line| line.trim().to_owned()).collect()
     }
+}
+
+/// Returns the line for a change.
+fn entry(api: &str, change: &str) -> String {
+    let origin = format!("principal=\"User:ANONYMOUS\" host=127.0.0.1 api={api} listener=PLAINTEXT");
+    format!("INFO audit: changed {origin} change=\"{change}\"")
 }
 
 fn describe_groups(ids: impl IntoIterator<Item = String>) -> DescribeGroupsRequest {
@@ -112,16 +129,80 @@ async fn applied_changes_are_logged_without_secrets() {
     let ops = vec![OpData { key: "producer_byte_rate".into(), value: 1024.0, remove: false }];
     let entries = vec![AlterClientQuotasRequestEntryData { entity, ops }];
     client.send(&AlterClientQuotasRequest { entries, validate_only: false }, 1).await;
-    let entry = |api: &str, change: &str| {
-        let origin = format!("principal=\"User:ANONYMOUS\" host=127.0.0.1 api={api} listener=PLAINTEXT");
-        format!("INFO audit: changed {origin} change=\"{change}\"")
-    };
     let config = |change| entry("IncrementalAlterConfigs", change);
     let expected = [
         config("configs of Topic:t: SET retention.ms=7"),
         config("configs of Broker:1: SET plugin.token=[hidden]"),
         config("configs of Broker:1: SET listener.name.other.ssl.key.password=[hidden]"),
         entry("AlterClientQuotas", "quotas of user=<default>: SET producer_byte_rate=1024"),
+    ];
+    assert_eq!(log.take(), expected);
+    node.running.stop().await;
+}
+
+#[tokio::test]
+async fn deletions_and_resets_are_logged_and_a_series_of_commits_only_at_its_start() {
+    let log = AuditLog::capture();
+    let node = TestNode::start("offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n").await;
+    let mut client = node.client().await;
+    let topic_id = client.send(&create("t", 1), 7).await.topics[0].topic_id;
+    find_coordinator(&mut client, 0, "g").await;
+    within(async { while client.send(&commit("t"), 9).await.topics[0].partitions[0].error_code != 0 {} })
+        .await;
+    for _ in 0..20 {
+        client.send(&commit("t"), 9).await;
+    }
+    node.client().await.send(&commit("t"), 9).await;
+    node.client().await.send(&commit("unknown"), 9).await;
+    let topics = vec![OffsetDeleteRequestTopic { name: "t".into(), partitions: vec![Default::default()] }];
+    client.send(&OffsetDeleteRequest { group_id: "g".into(), topics }, 0).await;
+    client.send(&DeleteGroupsRequest { groups_names: vec!["g".into(), "unknown".into()] }, 2).await;
+    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions: vec![Default::default()] }];
+    client.send(&DeleteRecordsRequest { topics, timeout_ms: 0 }, 2).await;
+    for _ in 0..2 {
+        client.send(&delete_topic(None, topic_id), 6).await;
+    }
+    let reset = |remark| entry("OffsetCommit", &format!("reset offsets in topic t of group g{remark}: 0=0"));
+    let expected = [
+        reset(""),
+        reset(""),
+        reset(" (further commits on this connection are omitted until it pauses)"),
+        reset(""),
+        entry("OffsetDelete", "deleted offsets in topic t of group g: 0"),
+        entry("DeleteGroups", "deleted group g"),
+        entry("DeleteRecords", "deleted records of t-0 before offset 0"),
+        entry("DeleteTopics", &format!("deleted topic t with id {topic_id}")),
+    ];
+    assert_eq!(log.take(), expected);
+    node.running.stop().await;
+}
+
+#[tokio::test]
+async fn changes_to_the_offsets_of_a_share_group_are_logged() {
+    let log = AuditLog::capture();
+    let node = TestNode::start(
+        "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n\
+         share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
+         share.coordinator.state.topic.num.partitions=1\n",
+    )
+    .await;
+    let mut client = node.client().await;
+    client.send(&create("t", 1), 7).await;
+    find_coordinator(&mut client, 0, "s").await;
+    let topic =
+        AlterShareGroupOffsetsRequestTopic { topic_name: "t".into(), partitions: vec![Default::default()] };
+    let alter = AlterShareGroupOffsetsRequest { group_id: "s".into(), topics: vec![topic] };
+    within(async {
+        while client.send(&alter, 0).await.responses.first().is_none_or(|it| it.partitions[0].error_code != 0)
+        {
+        }
+    })
+    .await;
+    let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: "t".into() }];
+    client.send(&DeleteShareGroupOffsetsRequest { group_id: "s".into(), topics }, 0).await;
+    let expected = [
+        entry("AlterShareGroupOffsets", "reset offsets in topic t of group s: 0=0"),
+        entry("DeleteShareGroupOffsets", "deleted offsets in topic t of group s"),
     ];
     assert_eq!(log.take(), expected);
     node.running.stop().await;

@@ -10,6 +10,7 @@ use ottla_protocol::Str;
 use ottla_protocol::api::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 
 use crate::api::access::Access;
+use crate::api::audit;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::groups::{self, expect_response};
 use crate::broker::Broker;
@@ -31,6 +32,9 @@ pub async fn handle(
         })
     };
     let mut results: Vec<_> = groups::all(group_ids.map(delete)).await.into_iter().flatten().collect();
+    for result in results.iter().filter(|result| result.error_code == 0) {
+        audit::changed(context, format_args!("deleted group {}", result.group_id));
+    }
     // Kafka lists the denied groups last.
     results.sort_by_key(|result| result.error_code == ErrorCode::GroupAuthorizationFailed.code());
     if context.api_version < DELETION_FAILED_VERSION {

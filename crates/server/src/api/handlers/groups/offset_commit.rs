@@ -8,12 +8,15 @@ use ottla_coordinator::group::{Request, Response};
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+    OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
+    OffsetCommitResponseTopic,
 };
 
 use crate::api::access::Access;
+use crate::api::audit;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::groups::{self, expect_response};
+use crate::authorizer::commit_budget::COMMITS_MAX;
 use crate::broker::Broker;
 
 /// The first version that identifies topics by id.
@@ -26,7 +29,12 @@ pub async fn handle(
 ) -> OffsetCommitResponse {
     let send = |request: OffsetCommitRequest| async move {
         let group_id = request.group_id.clone();
-        groups::request(broker, context, &group_id, Request::OffsetCommit(request)).await
+        let from_outside = (request.generation_id_or_member_epoch < 0).then(|| request.topics.clone());
+        let outcome = groups::request(broker, context, &group_id, Request::OffsetCommit(request)).await;
+        if let (Some(topics), Ok(Response::OffsetCommit(response))) = (from_outside, &outcome) {
+            audit_reset(broker, context, &group_id, &topics, response);
+        }
+        outcome
     };
     commit(
         broker,
@@ -36,6 +44,32 @@ pub async fn handle(
         send,
     )
     .await
+}
+
+/// Logs the offsets that a client outside the group has committed. `response` has the order of `topics`.
+fn audit_reset(
+    broker: &Broker,
+    context: &RequestContext,
+    group_id: &str,
+    topics: &[OffsetCommitRequestTopic],
+    response: &OffsetCommitResponse,
+) {
+    let mut accepted =
+        response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code == 0);
+    if !accepted.clone().any(|is_accepted| is_accepted) {
+        return;
+    }
+    let now = tokio::time::Instant::now();
+    let remark = match broker.context.audited_commits.admit(now, context.connection_id, group_id) {
+        None => return,
+        Some(COMMITS_MAX) => " (further commits on this connection are omitted until it pauses)",
+        Some(_) => "",
+    };
+    for topic in topics {
+        let offsets = topic.partitions.iter().filter(|_| accepted.next() == Some(true));
+        let offsets = offsets.map(|it| (it.partition_index, it.committed_offset));
+        audit::offsets_reset(context, (group_id, &topic.name), offsets, remark);
+    }
 }
 
 /// How a request identifies topics.

@@ -12,6 +12,7 @@ use ottla_protocol::api::offset_delete::{
 };
 
 use crate::api::access::Access;
+use crate::api::audit;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::groups::{self, expect_response};
 use crate::broker::Broker;
@@ -33,6 +34,7 @@ pub async fn handle(
         OffsetDeleteResponse { error_code: error.code(), ..Default::default() }
     });
     if response.error_code == 0 {
+        response.topics.iter().for_each(|topic| audit_deletion(context, &group_id, topic));
         let mut positions: HashMap<Str, usize> = response
             .topics
             .iter()
@@ -48,6 +50,18 @@ pub async fn handle(
         }
     }
     response
+}
+
+fn audit_deletion(context: &RequestContext, group_id: &str, topic: &OffsetDeleteResponseTopic) {
+    let deleted = topic.partitions.iter().filter(|partition| partition.error_code == 0);
+    let deleted: Vec<_> = deleted.map(|partition| partition.partition_index.to_string()).collect();
+    if !deleted.is_empty() {
+        let (name, partitions) = (&topic.name, deleted.join(" "));
+        audit::changed(
+            context,
+            format_args!("deleted offsets in topic {name} of group {group_id}: {partitions}"),
+        );
+    }
 }
 
 /// Removes unauthorized and unknown topics and partitions from the request, and returns their error results.

@@ -11,6 +11,7 @@ use ottla_protocol::api::delete_records::{
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::access::Access;
+use crate::api::audit;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::repeats;
 use crate::broker::Broker;
@@ -39,7 +40,13 @@ pub async fn handle(
             deleted.push(match authorized {
                 Ok(()) => {
                     wait.ready(TopicRef::Name(name), index).await;
-                    delete(broker, name, index, offset).await
+                    // The leader's records are gone even if the wait for the followers fails.
+                    delete(broker, name, index, offset).await.inspect(|(_, offset)| {
+                        audit::changed(
+                            context,
+                            format_args!("deleted records of {name}-{index} before offset {offset}"),
+                        );
+                    })
                 }
                 Err(error) => Err(error),
             });

@@ -12,6 +12,7 @@ use ottla_protocol::api::alter_share_group_offsets::{
 };
 
 use crate::api::access::Access;
+use crate::api::audit;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::{groups, repeats};
 use crate::broker::Broker;
@@ -67,6 +68,10 @@ async fn alter(
         image.topics.partition(topic_id?, index).ok_or(unknown)?;
         outcomes.get(&topic_id?).ok_or(unknown)?.clone()
     };
+    for (name, topic_id, partitions) in &requested {
+        let offsets = partitions.iter().copied().filter(|(index, _)| outcome_of(*topic_id, *index).is_ok());
+        audit::offsets_reset(context, (&group_id, name), offsets, "");
+    }
     let responses = requested.into_iter().map(|(topic_name, topic_id, partitions)| {
         let partitions = partitions.into_iter().map(|(partition_index, _)| {
             let (error_code, error_message) =

@@ -11,6 +11,7 @@ use ottla_protocol::api::delete_share_group_offsets::{
 };
 
 use crate::api::access::Access;
+use crate::api::audit;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::groups;
 use crate::broker::Broker;
@@ -61,6 +62,12 @@ async fn delete(
         DeleteShareGroupOffsetsResponseTopic { topic_name, topic_id, error_code, error_message }
     });
     let mut responses: Vec<_> = responses.collect();
+    for topic in responses.iter().filter(|topic| topic.error_code == 0) {
+        audit::changed(
+            context,
+            format_args!("deleted offsets in topic {} of group {group_id}", topic.topic_name),
+        );
+    }
     // Kafka lists the denied topics first, and the other failures last.
     responses.sort_by_key(|topic| {
         (topic.error_code != ErrorCode::TopicAuthorizationFailed.code(), topic.error_code != 0)

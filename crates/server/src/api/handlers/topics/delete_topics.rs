@@ -12,7 +12,7 @@ use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
 use crate::api::handlers::cluster::decisions::within;
 use crate::api::handlers::shared::repeats;
-use crate::api::mutation_quota;
+use crate::api::{audit, mutation_quota};
 use crate::roles::Node;
 
 pub async fn handle(
@@ -30,6 +30,10 @@ pub async fn handle(
     let decide = |budget| node.controller().delete_topics_within(request, budget);
     let decided = within(timeout_ms, mutation_quota::charge(node.broker(), context, decide)).await;
     let decided = decided.map(|(mut response, throttle_time_ms)| {
+        for topic in response.responses.iter().filter(|topic| topic.error_code == 0) {
+            let name = topic.name.as_deref().unwrap_or_default();
+            audit::changed(context, format_args!("deleted topic {name} with id {}", topic.topic_id));
+        }
         response.throttle_time_ms = throttle_time_ms;
         response.responses.extend(denied);
         response
