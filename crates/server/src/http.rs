@@ -8,6 +8,7 @@ mod in_sync;
 mod port;
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ pub use self::port::{ServicePort, ServicePorts};
 use crate::config::{HTTP_LISTENER, HttpConfig};
 use crate::controller::QuorumStatus;
 use crate::metrics::{self, Scrape, Sources};
+use crate::roles::MetricsSource;
 
 /// The pages of metrics that are being written or sent. Further scrapes wait.
 const PAGES_MAX: usize = 4;
@@ -35,8 +37,6 @@ const PAGES_MAX: usize = 4;
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time after which a peer that has not read its page is disconnected if another scrape waits.
 const PAGE_PROTECTION: Duration = Duration::from_secs(3);
-/// The time for the quorum thread to report its state.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a node checks whether it is in sync, until it is.
 const IN_SYNC_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -153,8 +153,10 @@ impl NodeHttp {
         });
     }
 
-    pub(crate) fn attach(&self, sources: Sources) {
+    /// Serves the metrics of `sources`, and returns the source of the same page for the private API.
+    pub(crate) fn attach(&self, sources: Sources) -> Arc<dyn MetricsSource> {
         self.routes.sources.get_or_init(|| sources);
+        self.routes.clone()
     }
 
     pub(crate) fn enter(&self, phase: Phase) {
@@ -205,7 +207,7 @@ impl Routes {
     }
 
     async fn quorum_status(&self) -> Option<QuorumStatus> {
-        timeout(QUORUM_TIMEOUT, self.sources.get()?.node.controller().quorum_status()).await.ok()?.ok()
+        self.sources.get()?.quorum_status().await
     }
 
     /// Returns why the node cannot serve, if it cannot.
@@ -247,6 +249,18 @@ impl Routes {
                 format_args!("{PAGES_MAX} other scrapes are in progress"),
             );
         };
+        let render = Arc::clone(&self).renderer().await;
+        match spawn_blocking(move || SentPage { text: render(), permit }).await {
+            Ok(page) => {
+                page.permit.set_evictable(PAGE_PROTECTION);
+                ottla_http::response(StatusCode::OK, metrics::CONTENT_TYPE, Bytes::from_owner(page))
+            }
+            Err(_) => text(StatusCode::INTERNAL_SERVER_ERROR, "the scrape was interrupted"),
+        }
+    }
+
+    /// Returns the blocking function that writes the page of metrics.
+    async fn renderer(self: Arc<Self>) -> impl FnOnce() -> String {
         let quorum = self.quorum_status().await;
         let scrape = Scrape {
             is_ready: self.readiness(quorum.as_ref()).is_ok(),
@@ -256,14 +270,12 @@ impl Routes {
         };
         let series = self.series.lock().clone();
         let of_services = move |page: &mut Page| series.iter().for_each(|write| write(page));
-        let render =
-            move || SentPage { text: metrics::render(self.sources.get(), &scrape, of_services), permit };
-        match spawn_blocking(render).await {
-            Ok(page) => {
-                page.permit.set_evictable(PAGE_PROTECTION);
-                ottla_http::response(StatusCode::OK, metrics::CONTENT_TYPE, Bytes::from_owner(page))
-            }
-            Err(_) => text(StatusCode::INTERNAL_SERVER_ERROR, "the scrape was interrupted"),
-        }
+        move || metrics::render(self.sources.get(), &scrape, of_services)
+    }
+}
+
+impl MetricsSource for Routes {
+    fn page(self: Arc<Self>) -> Pin<Box<dyn Future<Output = String> + Send>> {
+        Box::pin(async move { spawn_blocking(self.renderer().await).await.unwrap_or_default() })
     }
 }

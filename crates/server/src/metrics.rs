@@ -15,11 +15,15 @@ mod requests;
 mod tiering;
 mod transactions;
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_commit_log::LogContext;
 pub use ottla_http::metrics::CONTENT_TYPE;
-use ottla_http::metrics::{Page, process};
+use ottla_http::metrics::{Labels, Page, process};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use self::limits::{Limits, WhenFull};
 use self::recent::Recent;
@@ -28,7 +32,10 @@ use crate::broker::peers::PeerClient;
 use crate::controller::QuorumStatus;
 use crate::net::Network;
 use crate::quorum::peers::PeerTraffic;
-use crate::roles::Node;
+use crate::roles::{MetricsSource, Node};
+
+/// The time for the quorum thread to report its state.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of a node that a scrape reads.
 pub struct Sources {
@@ -64,15 +71,30 @@ impl Sources {
         }
     }
 
+    /// Returns `None` if the quorum thread does not respond.
+    pub async fn quorum_status(&self) -> Option<QuorumStatus> {
+        timeout(QUORUM_TIMEOUT, self.node.controller().quorum_status()).await.ok()?.ok()
+    }
+
     fn write(&self, page: &mut Page, limits: &mut Limits, status: Option<&QuorumStatus>) {
         let (broker, image) = (self.node.broker(), self.node.metadata().image());
         let (roles, listeners) = (broker.context.config.roles, self.network.listeners());
-        let counters = broker.context.counters.as_ref().expect("invariant: a node with HTTP has counters");
+        let counters = broker.context.counters.as_ref();
         self.threads.write(page);
-        requests::write_requests(page, counters);
-        requests::write_throttling(page, counters);
+        if let Some(counters) = counters {
+            requests::write_requests(page, counters);
+            requests::write_throttling(page, counters);
+        }
         requests::write_listeners(page, &listeners);
         certificates::write(page, self.node.security());
+        let mut provided =
+            page.gauge("ottla_config_provided", "1 if a config's value is from a config provider.");
+        broker
+            .context
+            .config
+            .references
+            .keys()
+            .for_each(|name| provided.sample(&Labels::of("config", &**name), 1));
         limits.add_network(
             &self.network,
             &listeners,
@@ -92,7 +114,9 @@ impl Sources {
         limits.add_broker(broker);
         let is_current = !broker.session.has_expired(tokio::time::Instant::now());
         partitions::write_log_dirs(page, broker);
-        partitions::write_traffic(page, counters, &image);
+        if let Some(counters) = counters {
+            partitions::write_traffic(page, counters, &image);
+        }
         partitions::write(page, broker, &image, is_current);
         if let Some(tiering) = &broker.tiering {
             tiering::write(page, limits, tiering, is_current);
@@ -105,6 +129,23 @@ impl Sources {
             mirrors::write(page, &broker.mirrors);
             groups::write(page, broker, &image, &self.leaders);
         }
+    }
+}
+
+/// The page of a node without an HTTP listener, which does not count requests and traffic for the metrics.
+impl MetricsSource for Sources {
+    fn page(self: Arc<Self>) -> Pin<Box<dyn Future<Output = String> + Send>> {
+        Box::pin(async move {
+            let status = self.quorum_status().await;
+            let render = move || {
+                let (mut page, mut limits) = (Page::default(), Limits::default());
+                process::write(&mut page);
+                self.write(&mut page, &mut limits, status.as_ref());
+                limits.write(&mut page);
+                page.finish()
+            };
+            spawn_blocking(render).await.unwrap_or_default()
+        })
     }
 }
 

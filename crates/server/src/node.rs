@@ -53,6 +53,7 @@ use crate::net::{
     descriptors_max,
 };
 use crate::quorum::controller_endpoints;
+use crate::roles::MetricsSource;
 pub use crate::roles::Node;
 use crate::security::Security;
 use crate::services::{ClusterWatch, Host, RunningServices};
@@ -97,6 +98,8 @@ pub struct RunningNode {
     /// Set if the node has the broker role.
     broker: Option<BrokerRole>,
     services: RunningServices,
+    /// Keeps the metrics available to the private API.
+    _metrics: Arc<dyn MetricsSource>,
     /// Samples a broker's load. Dropping it stops the task.
     _history: JoinSet<()>,
 }
@@ -181,9 +184,12 @@ impl RunningNode {
         );
         let node =
             Node::new(broker, running.metadata.clone(), running.controller.clone(), Arc::clone(&security));
-        if let Some(http) = &http {
-            http.attach(Sources::new(&node, &network, context, running.peer_traffic));
-        }
+        let sources = Sources::new(&node, &network, context, running.peer_traffic);
+        let metrics = match &http {
+            Some(http) => http.attach(sources),
+            None => Arc::new(sources),
+        };
+        node.set_metrics(&metrics);
         let serve = {
             let (node, network) = (Arc::clone(&node), Arc::clone(&network));
             move |ports| serve(&node, &network, ports, hook.as_ref())
@@ -264,6 +270,7 @@ impl RunningNode {
             fault,
             broker: broker_role,
             services,
+            _metrics: metrics,
             _history: history,
         })
     }

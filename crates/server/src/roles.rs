@@ -1,6 +1,7 @@
 //! The roles of a running node, as request handlers and tests see them.
 
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::Guard;
 use ottla_metadata::MetadataImage;
@@ -22,8 +23,16 @@ pub struct Node {
     controller: ControllerHandle,
     events: tokio::sync::Mutex<EventLog>,
     security: Arc<Security>,
+    /// Weak, because the source holds this node. The lock allows one page at a time.
+    metrics: OnceLock<tokio::sync::Mutex<Weak<dyn MetricsSource>>>,
     broker_capacity: Capacity,
     controller_capacity: Capacity,
+}
+
+/// The writer of a node's metrics, which reads the layers above the request handlers.
+pub trait MetricsSource: Send + Sync {
+    /// Returns the page, or an empty text if the runtime is shutting down.
+    fn page(self: Arc<Self>) -> Pin<Box<dyn Future<Output = String> + Send>>;
 }
 
 /// The memory and the threads for the requests on one kind of listener. Controller listeners have their own, so that
@@ -67,6 +76,7 @@ impl Node {
             controller,
             events: Default::default(),
             security,
+            metrics: OnceLock::new(),
             broker_capacity,
             controller_capacity,
         })
@@ -94,6 +104,21 @@ impl Node {
     /// Returns the events that have been derived from the metadata log so far.
     pub fn events(&self) -> &tokio::sync::Mutex<EventLog> {
         &self.events
+    }
+
+    /// Sets the source of [`Self::metrics_page`], which the caller must keep. Only the first call has an effect.
+    pub fn set_metrics(&self, source: &Arc<dyn MetricsSource>) {
+        self.metrics.get_or_init(|| Arc::downgrade(source).into());
+    }
+
+    /// Returns the node's metrics in Prometheus's text format, or an empty text while it starts or stops.
+    pub async fn metrics_page(&self) -> String {
+        let Some(source) = self.metrics.get() else { return String::new() };
+        let turn = source.lock().await;
+        match turn.upgrade() {
+            Some(source) => source.page().await,
+            None => String::new(),
+        }
     }
 
     /// Returns the node's TLS and SASL state.

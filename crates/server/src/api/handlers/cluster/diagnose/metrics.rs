@@ -1,10 +1,58 @@
-//! The node's metrics as text.
+//! The node's metrics as text, without the series of topics and groups that the sender may not describe.
 
 use bytes::Bytes;
+use ottla_auth::acl::Operation;
 
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::roles::Node;
 
-pub async fn page(_node: &Node, _context: &RequestContext) -> Bytes {
-    Bytes::new()
+/// Returns the page, which is empty while the node starts or stops.
+pub async fn page(node: &Node, context: &RequestContext) -> Bytes {
+    let (page, access) = (node.metrics_page().await, Access::new(node.broker(), context).quiet());
+    if !access.is_enabled() {
+        return page.into();
+    }
+    let is_visible = |(name, value): (&str, String)| match name {
+        "topic" => access.allows_topic(Operation::Describe, &value),
+        "consumergroup" | "group" => access.allows_group(Operation::Describe, &value),
+        "transactional_id" => access.allows_transactional_id(Operation::Describe, &value),
+        _ => true,
+    };
+    let lines = page.split_inclusive('\n').filter(|line| labels(line).all(is_visible));
+    lines.collect::<String>().into()
+}
+
+/// Returns the names and unescaped values of the labels in one line of a page.
+fn labels(line: &str) -> impl Iterator<Item = (&str, String)> {
+    let mut rest = line.split_once('{').filter(|_| !line.starts_with('#')).map_or("", |(_, labels)| labels);
+    std::iter::from_fn(move || {
+        let (name, quoted) = rest.trim_start_matches(',').split_once("=\"")?;
+        let (mut characters, mut value) = (quoted.chars(), String::new());
+        loop {
+            value.push(match characters.next()? {
+                '"' => break,
+                '\\' => characters.next().map(|escaped| if escaped == 'n' { '\n' } else { escaped })?,
+                other => other,
+            });
+        }
+        rest = characters.as_str();
+        Some((name, value))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_http::metrics::{Labels, Page};
+
+    use super::*;
+
+    #[test]
+    fn labels_are_read_as_they_were_written() {
+        let (mut page, group) = (Page::default(), "a\",topic=\"b\\n\n{é}");
+        page.gauge("lag", "Help {topic=\"x\"}.").sample(&Labels::of("group", group).and("topic", "t"), 1);
+        let page = page.finish();
+        let found: Vec<_> = page.lines().flat_map(labels).collect();
+        assert_eq!(found, [("group", group.to_owned()), ("topic", "t".to_owned())]);
+    }
 }
