@@ -1,6 +1,7 @@
 //! Views and changes of the configs of topics, brokers, broker loggers, groups and client metrics subscriptions.
 
 mod plan;
+mod redact;
 mod risks;
 
 use std::collections::BTreeSet;
@@ -10,6 +11,7 @@ use ottla_client::{Admin, Peers};
 use ottla_protocol::ApiKey;
 
 pub use self::plan::{ConfigPlan, ValueChange};
+pub use self::redact::{redact_node, redact_topic};
 pub use self::risks::risks_of_new_topic;
 use crate::{Error, Result, selection};
 

@@ -1,5 +1,5 @@
 //! The health of a cluster: its metadata quorum, the nodes that respond, partitions that lack a leader or replicas,
-//! and tiered storage.
+//! tiered storage and certificates.
 //!
 //! Brokers keep serving their last metadata when the quorum is lost, so that metadata alone looks healthy. The check
 //! therefore contacts every node and the active controller. It sends each request once, and ends within its timeout.
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Client, Error, Lane, Peers, Result, Target};
@@ -17,12 +17,16 @@ use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
+use ottla_protocol::api::diagnose::DiagnoseRequest;
 use ottla_protocol::{PrivateKey, Request};
 
+use crate::certificates::ExpiringCertificate;
+use crate::load::diagnose;
 use crate::quorum::{self, QuorumView};
 use crate::survey::within;
 use crate::tiering::{self, Tiers};
 use crate::units::plural;
+use crate::utc::Timestamp;
 
 /// A separate connection, because a broker that cannot forward DescribeQuorum delays all later requests on it.
 pub(crate) const QUORUM_LANE: Lane = Lane::Coordinator(u64::MAX);
@@ -50,6 +54,8 @@ pub struct Health {
     pub under_min_isr: Vec<TopicPartition>,
     /// The stores of the brokers that tier, and the replicas with a problem.
     pub tiers: Tiers,
+    /// The certificates of `nodes` with less than 30 days left, by node.
+    pub certificates: Vec<ExpiringCertificate>,
     /// The number of brokers that tier and have not reported on that.
     tiers_pending: usize,
     /// Whether `metadata` is from an earlier call, because no node has sent any in time.
@@ -172,6 +178,7 @@ impl Health {
             under_replicated,
             under_min_isr,
             tiers: Tiers::default(),
+            certificates: Vec::new(),
             tiers_pending: 0,
             is_metadata_old: true,
             lacks_fenced: peers == Peers::Brokers,
@@ -254,6 +261,8 @@ impl Health {
             }
         }
         problems.extend(self.tier_problems());
+        let expired = self.certificates.iter().filter(|certificate| certificate.has_expired);
+        problems.extend(expired.map(|certificate| (Status::Degraded, certificate.to_string())));
         for (is_unknown, what) in [
             (self.is_metadata_old, "current metadata"),
             (self.lacks_fenced, "list of fenced brokers"),
@@ -336,8 +345,9 @@ impl Probe<'_> {
             ..Default::default()
         };
         let response = self.call(id, Lane::Main, request).await;
-        let key = PrivateKey::DescribeTiering as i16;
-        let has_tiering = response.as_ref().is_ok_and(|it| it.api_keys.iter().any(|api| api.api_key == key));
+        let [has_tiering, has_diagnose] = [PrivateKey::DescribeTiering, PrivateKey::Diagnose].map(|key| {
+            response.as_ref().is_ok_and(|it| it.api_keys.iter().any(|api| api.api_key == key as i16))
+        });
         let state = match response {
             Ok(_) => NodeState::Up,
             Err(Error::Disconnected { reason, .. }) => NodeState::Unreachable(reason.to_string()),
@@ -354,7 +364,7 @@ impl Probe<'_> {
                 // Only the active controller describes the quorum.
                 Peers::Controllers if is_up => self.quorum(id).await,
                 Peers::Brokers if is_up && rank == 1 => {
-                    futures_util::future::join3(self.quorum(id), self.fenced(id), self.min_isr(id)).await;
+                    join3(self.quorum(id), self.fenced(id), self.min_isr(id)).await;
                 }
                 Peers::Brokers if is_up && rank <= WITNESSES_MAX => self.quorum(id).await,
                 _ => {}
@@ -365,7 +375,25 @@ impl Probe<'_> {
                 self.tiering(id).await;
             }
         };
-        join(tiering, cluster).await;
+        let certificates = async {
+            if has_diagnose {
+                self.certificates(id).await;
+            }
+        };
+        join3(tiering, certificates, cluster).await;
+    }
+
+    async fn certificates(&self, node: NodeId) {
+        let request = DiagnoseRequest { certificates: true, ..Default::default() };
+        if let Ok(response) = diagnose(self.client, node, &request, self.timeout).await {
+            let mut health = self.health();
+            health.certificates.extend(ExpiringCertificate::select(
+                node,
+                response.certificates,
+                Timestamp::now(),
+            ));
+            health.certificates.sort_by_key(|certificate| certificate.node);
+        }
     }
 
     async fn tiering(&self, node: NodeId) {

@@ -29,6 +29,13 @@ const REPLICAS_PER_BROKER_MIN: usize = 3;
 
 /// Returns one line for each note about a checked cluster, in at most `timeout`.
 pub async fn collect(admin: &Admin, health: &Health, timeout: Duration) -> Vec<String> {
+    let expiring = health.certificates.iter().filter(|certificate| !certificate.has_expired);
+    let mut notes: Vec<_> = expiring.map(|certificate| format!("{certificate}; replace it")).collect();
+    notes.extend(of_cluster(admin, health, timeout).await);
+    notes
+}
+
+async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<String> {
     match &health.quorum {
         // The metadata is out of date, and no remedy works without a controller.
         Quorum::Missing => Vec::new(),

@@ -8,6 +8,7 @@
 
 pub mod acls;
 pub mod balancer;
+pub mod certificates;
 pub mod configs;
 pub mod decode;
 pub mod envelope;

@@ -131,6 +131,16 @@ async fn registered_endpoint(
     }))
 }
 
+/// Returns a client of the controllers, with the `config` of the brokers' client `admin`. Their listener may reject it.
+pub async fn connect_to_controllers(admin: &Admin, config: &ClientConfig) -> crate::Result<Admin> {
+    let leader = NodeId(admin.describe_quorum().await?.leader_id);
+    let listeners = admin.describe_quorum_endpoints().await?.remove(&leader).unwrap_or_default();
+    let controllers =
+        Admin::new(&to_controller(config, listeners.first().ok_or(crate::Error::NoQuorumLeader)?)?)?;
+    controllers.metadata().await?;
+    Ok(controllers)
+}
+
 /// Returns `config` with a controller in place of the brokers.
 fn to_controller(config: &ClientConfig, at: &VoterEndpoint) -> ottla_client::Result<ClientConfig> {
     let endpoint = crate::quorum::format_endpoint(at);
