@@ -2,6 +2,7 @@
 
 mod health;
 mod maintenance;
+mod report;
 mod retire;
 mod unregister;
 
@@ -33,6 +34,10 @@ pub enum Action {
     History(history::Args),
     /// List recent events: fenced brokers, elections, reassignments, and changes of configs and topics
     Events(history::Args),
+    /// Write an archive for a bug report: health, quorum, topics, groups, events, configs and metrics
+    ///
+    /// It has no records and no secrets. Parts that cannot be collected are listed in its manifest.json.
+    Report(report::Args),
     /// List the named clusters, which -b takes instead of an address
     ///
     /// Each is a file of client configs, NAME.properties, in ~/.config/ottla/clusters.
@@ -54,6 +59,7 @@ pub enum Action {
 pub fn run(args: Args) -> Result<()> {
     match &args.action {
         Action::Health(health) => return health::run(&args.connection, health),
+        Action::Report(report) => return report::run(&args.connection, report),
         Action::List => return list(args.connection.output),
         _ => {}
     }
@@ -69,6 +75,7 @@ pub fn run(args: Args) -> Result<()> {
         Action::Brokers => warn_if_stale(&admin, brokers(&admin, format)).await,
         Action::History(args) => history::history(&admin, &args, format).await,
         Action::Events(args) => history::events(&admin, &args, format).await,
+        Action::Report(_) => unreachable!("the report connects by itself"),
         Action::List => unreachable!("named clusters are listed without a connection"),
         Action::CanStop(_) | Action::Maintenance(_) | Action::Retire(_)
             if admin.client().peers() == Peers::Controllers =>
@@ -104,6 +111,10 @@ async fn brokers(admin: &Admin, format: Format) -> Result<()> {
     if admin.client().peers() == Peers::Controllers {
         return Err(Usage("controllers cannot list the brokers: use --bootstrap".into()).into());
     }
+    broker_table(admin).await?.print(format)
+}
+
+async fn broker_table(admin: &Admin) -> Result<Table> {
     let mut cluster = admin.describe_cluster().await?;
     let metadata = admin.metadata().await?;
     cluster.brokers.sort_by_key(|broker| broker.broker_id);
@@ -123,5 +134,5 @@ async fn brokers(admin: &Admin, format: Format) -> Result<()> {
         table.mark_if(broker.is_fenced, Severity::Error);
     }
     table.total(&["leaders", "replicas"]);
-    table.print(format)
+    Ok(table)
 }

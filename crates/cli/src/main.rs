@@ -139,7 +139,7 @@ enum Command {
     Reassign(reassign::Args),
     /// Elect preferred or unclean partition leaders
     Elect(elect::Args),
-    /// Describe the metadata quorum, and add or remove voters
+    /// Describe the metadata quorum, add or remove voters, and recover from the loss of their majority
     Quorum(quorum::Args),
     /// Describe, upgrade and downgrade feature levels
     Features(features::Args),

@@ -1,4 +1,6 @@
-//! `ottla quorum`: describes the voters and observers of the metadata log, and adds and removes voters.
+//! `ottla quorum`: describes the voters and observers of the metadata log, and changes the voters.
+
+mod recover;
 
 use anyhow::Result;
 use ottla_admin::quorum::{QuorumView, ReplicaState, parse_endpoint};
@@ -43,6 +45,11 @@ pub enum Action {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Make a stopped controller the only voter, after the majority of the voters has been lost for good
+    ///
+    /// Stop all nodes first. Run it with --dry-run on every node, brokers too, and then once on a controller, with the
+    /// log that has the highest epoch and offset. It reads the node's files, and ignores --bootstrap.
+    Recover(recover::Args),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -60,13 +67,21 @@ fn endpoint(text: &str) -> Result<VoterEndpoint, String> {
 
 pub fn run(args: Args) -> Result<()> {
     let Actions { connection, action } = args;
+    if let Action::Recover(args) = &action {
+        return recover::run(args, connection.output);
+    }
     let (config, format) = (connection.config_anywhere(&[], &[])?, connection.output);
     connect::run(async {
         let admin = connection.admin_with(&config).await?;
         let mut outcomes = Outcomes::of("voter");
         match action {
-            Action::Describe { view: View::Status } => return status(&admin).await?.print(format),
-            Action::Describe { view: View::Replication } => return replication(&admin).await?.print(format),
+            Action::Describe { view: View::Status } => {
+                return status(&admin, &QuorumView::fetch(&admin).await?).await?.print(format);
+            }
+            Action::Describe { view: View::Replication } => {
+                return replication(&QuorumView::fetch(&admin).await?).print(format);
+            }
+            Action::Recover(_) => unreachable!("a recovery needs no connection"),
             Action::AddVoter { controller, directory, mut endpoints } => {
                 let id = NodeId(controller);
                 let directory = match directory {
@@ -93,8 +108,7 @@ pub fn run(args: Args) -> Result<()> {
     })
 }
 
-async fn status(admin: &Admin) -> Result<Table> {
-    let view = QuorumView::fetch(admin).await?;
+pub async fn status(admin: &Admin, view: &QuorumView) -> Result<Table> {
     let mut table = Table::new(&[
         "cluster_id",
         "leader",
@@ -121,8 +135,7 @@ async fn status(admin: &Admin) -> Result<Table> {
     Ok(table)
 }
 
-async fn replication(admin: &Admin) -> Result<Table> {
-    let view = QuorumView::fetch(admin).await?;
+pub fn replication(view: &QuorumView) -> Table {
     let mut table = Table::new(&[
         "controller",
         "directory",
@@ -147,7 +160,7 @@ async fn replication(admin: &Admin) -> Result<Table> {
         ]);
         table.mark_if(view.lag(replica) > 0, Severity::Warning);
     }
-    Ok(table)
+    table
 }
 
 #[cfg(test)]

@@ -89,6 +89,13 @@ async fn check(admin: &Admin, args: &Args) -> Result<Report> {
     Ok(Report { health, status, problems, notes: Vec::new() })
 }
 
+/// Returns the JSON output for a check that has been made, after collecting the notes for at most `timeout`.
+pub async fn with_notes_as_json(admin: &Admin, health: Health, timeout: Duration) -> Value {
+    let notes = health_notes::collect(admin, &health, timeout).await;
+    let problems = health.problems().into_iter().map(|(_, text)| text).collect();
+    Report { status: health.status(), health, problems, notes }.to_json()
+}
+
 impl Report {
     /// Prints the report, and fails unless the cluster is healthy.
     fn print(&self, format: Format) -> Result<()> {
@@ -169,6 +176,14 @@ impl Report {
                 "cache_limit_bytes": store.cache_limit_bytes,
             })
         });
+        let certificates = health.certificates.iter().map(|it| {
+            json!({
+                "node": it.node.0,
+                "listener": it.listener,
+                "subject": it.subject,
+                "expiry_time": it.expiry_time.to_seconds(),
+            })
+        });
         let names =
             |partitions: &[TopicPartition]| Value::from_iter(partitions.iter().map(ToString::to_string));
         json!({
@@ -183,6 +198,7 @@ impl Report {
             "under_min_isr": names(&health.under_min_isr),
             "notes": self.notes,
             "stores": Value::from_iter(stores),
+            "certificates": Value::from_iter(certificates),
         })
     }
 }

@@ -26,6 +26,7 @@ mod records;
 mod registry;
 mod released;
 mod remarks;
+mod report;
 #[cfg(target_os = "linux")]
 mod restore;
 mod schema_validation;

@@ -1,4 +1,4 @@
-//! `ottla quorum add-voter` and `remove-voter` with only a node id.
+//! `ottla quorum add-voter` and `remove-voter` with only a node id, and `ottla quorum recover`.
 
 use std::fs;
 use std::net::TcpListener;
@@ -91,4 +91,49 @@ fn controller_that_lost_its_disk_is_replaced_by_its_id() {
     new.stop(Signal::KILL);
     change(&bootstrap, "quorum add-voter 4");
     assert_eq!(directory_of_voter(&bootstrap, 4), Some(twin_directory));
+}
+
+#[test]
+fn recover_rejects_running_nodes_and_turns_a_static_quorum_into_one_voter() {
+    let (home, other) = (Home::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let own = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let configure = |more_voters: &str| {
+        let properties = format!(
+            "node.id=1\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n\
+             listeners=CONTROLLER://{own}\ncontroller.quorum.voters=1@{own}{more_voters}\n"
+        );
+        fs::write(home.path().join("p"), properties).unwrap();
+    };
+    let start = || {
+        let mut node = Node::spawn(&mut home.shell("exec ottla server p"));
+        node.wait_for("(CONTROLLER)");
+        node
+    };
+    let shell = |script: &str| home.shell(script).output().unwrap();
+    let rejects = |options: &str, code, cause: &str| {
+        let output = shell(&format!("ottla quorum recover p {options}"));
+        assert!(output.status.code() == Some(code) && stderr(&output).contains(cause), "{output:?}");
+    };
+    configure("");
+    assert!(shell("ottla format --cluster-id DFF4aVFKT9OXlxhwrJUsDg --config p").status.success());
+    let mut node = start();
+    rejects("--yes", 1, "data is locked");
+    assert!(node.stop(Signal::TERM).success());
+
+    configure(&format!(",2@{}", other.local_addr().unwrap()));
+    let files = || shell("find data | sort; find data -type f -exec cksum {} + | sort").stdout;
+    let before = files();
+    let position = shell("ottla quorum recover p --dry-run --output json -b unused").stdout;
+    let position: serde_json::Value = serde_json::from_slice(&position).unwrap();
+    assert!(position["last_epoch"] == 1 && position["log_end_offset"].as_i64() > Some(3), "{position}");
+    rejects("--yes", 1, "voter 2 responds");
+    drop(other);
+    rejects("", 2, "pass --yes");
+    assert_eq!(files(), before);
+
+    let output = shell("ottla quorum recover p --from ./data --yes");
+    assert!(output.status.success(), "{output:?}");
+    let _node = start();
+    let quorum = json("", &format!("quorum describe --bootstrap-controller {own}"));
+    assert_eq!((&quorum[0]["voters"], &quorum[0]["leader_epoch"]), (&serde_json::json!([1]), &1002.into()));
 }
