@@ -29,6 +29,7 @@ pub const TESTS: &[Named] = &[
     ("cluster", || on_both("cluster")),
     ("load", || on_both("load")),
     ("mistakes", || on_both("mistakes")),
+    ("report", || on_both("report")),
     ("json_fields", json_fields),
     ("nothing_is_lost_silently", nothing_is_lost_silently),
     ("partitions_move", partitions_move),

@@ -21,6 +21,7 @@ mod harness;
 mod hostile;
 mod intruders;
 mod leaders;
+mod lost_quorum;
 mod mixed;
 mod monitoring;
 mod needs;
@@ -87,6 +88,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("faults", faults::TESTS),
     ("disks", disks::TESTS),
     ("failures", failures::TESTS),
+    ("lost_quorum", lost_quorum::TESTS),
     ("balancer", balancer::TESTS),
     ("mixed", mixed::TESTS),
     ("transactions", transactions::TESTS),

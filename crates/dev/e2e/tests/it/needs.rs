@@ -51,6 +51,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("disks::*_apache", ApacheKafka),
     ("failures::*", Root),
     ("failures::unclean_election", ApacheKafka),
+    ("lost_quorum::survivor_*", Root),
+    ("lost_quorum::*_apache", ApacheKafka),
     ("balancer::*", Root),
     ("balancer::*_apache", ApacheKafka),
     ("mixed::*", ApacheKafka),
@@ -77,6 +79,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("monitoring::prometheus", Prometheus),
     ("hostile::limits_*", ReleaseBuild),
     ("operations::migration", ApacheKafka),
+    ("operations::lost_quorum", Time),
 ];
 
 /// Returns the needs of the test with this name.

@@ -17,6 +17,9 @@ use crate::Named;
 
 const CLUSTER: &str = "operations/cluster";
 const MIGRATION: &str = "operations/migration";
+/// Pages that are not in the manual, and keep a load on the cluster during one that is.
+const START_LOAD: &str = "../crates/dev/e2e/testdata/pages/start-load";
+const CHECK_LOAD: &str = "../crates/dev/e2e/testdata/pages/check-load";
 
 pub const TESTS: &[Named] = &[
     ("tutorial", || follow(Implementation::Ottla, &["tutorial"])),
@@ -25,6 +28,9 @@ pub const TESTS: &[Named] = &[
     }),
     ("migration", || follow(Implementation::Apache, &[CLUSTER, MIGRATION])),
     ("upgrading", || follow(Implementation::Ottla, &[CLUSTER, "operations/upgrading"])),
+    ("lost_quorum", || {
+        follow(Implementation::Ottla, &[CLUSTER, START_LOAD, "operations/lost-quorum", CHECK_LOAD])
+    }),
     ("balancer", || follow(Implementation::Ottla, &[CLUSTER, "operations/balancer"])),
     ("security", || follow(Implementation::under_test(), &["operations/security"])),
     ("securing_running_cluster", || {
