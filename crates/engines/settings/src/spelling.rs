@@ -2,6 +2,8 @@
 
 /// A name of this many letters is recognised with two typing errors, and a shorter one with one.
 const LONG_NAME_LETTERS: usize = 12;
+/// A longer name gets no [`suggestion`], because comparing two names takes quadratic time.
+const SUGGESTED_CHARS_MAX: usize = 255;
 
 /// Returns the letters and digits of a name, in lower case. Names that are equal in this form mean the same.
 pub fn fold(name: &str) -> String {
@@ -24,6 +26,21 @@ pub fn nearest<N: AsRef<str>>(written: &str, names: impl IntoIterator<Item = N>)
     near.min_by_key(|(_, typos)| *typos)
 }
 
+/// Returns the name to offer in a "did you mean", which is never `written` itself. It is more lenient than
+/// [`nearest`], because a person decides: a quarter of the characters may differ, but at most three.
+pub fn suggestion<N: AsRef<str>>(written: &str, names: impl IntoIterator<Item = N>) -> Option<N> {
+    let (lower, length) = (written.to_lowercase(), written.chars().count());
+    let edits = |name: &str| {
+        let other_length = name.chars().count();
+        let edits_max = (length.max(other_length) / 4).min(3);
+        (name != written && length.abs_diff(other_length) <= edits_max && length <= SUGGESTED_CHARS_MAX)
+            .then(|| strsim::osa_distance(&lower, &name.to_lowercase()))
+            .filter(|edits| *edits <= edits_max)
+    };
+    let near = names.into_iter().filter_map(|name| Some((edits(name.as_ref())?, name)));
+    near.min_by(|a, b| (a.0, a.1.as_ref()).cmp(&(b.0, b.1.as_ref()))).map(|(_, name)| name)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -34,5 +51,13 @@ mod tests {
         assert_eq!(nearest("\u{200b}LOG_dir"), Some(("log.dir", 0)));
         assert_eq!(nearest("ssl.cleint.aut"), Some(("ssl.client.auth", 2)));
         assert_eq!([nearest("log.disk"), nearest("ssl.client.id"), nearest("")], [None; 3]);
+    }
+
+    #[test]
+    fn suggestion_is_the_closest_other_name_within_a_quarter_of_the_characters() {
+        let suggest = |written| suggestion(written, ["t", "orders", "borders", "retention.ms"]);
+        assert_eq!(["ordrs", "ORDERS", "odrers"].map(suggest), [Some("orders"); 3]);
+        assert_eq!(suggest("retention.msec"), Some("retention.ms"));
+        assert_eq!(["t", "u", "offers", ""].map(suggest), [None; 4]);
     }
 }

@@ -2,6 +2,7 @@
 
 use ottla_metadata::configs::{self, ConfigDef, ConfigType, Support, split_listener_prefix};
 use ottla_providers::is_provider_config;
+use ottla_settings::spelling::suggestion;
 
 use super::authorizer::POLICY_CONFIGS;
 use super::node::ServerConfig;
@@ -104,8 +105,14 @@ pub(super) fn warnings(config: &ServerConfig, properties: &Properties) -> Vec<St
                 }
             }
             // Escaping shows invisible characters that keep a name from being recognised.
-            None => warnings
-                .push(format!("{place}: {} is not a known config and is ignored", name.escape_default())),
+            None => {
+                let similar = suggestion(name, configs::all_broker().map(|def| def.name));
+                let hint = similar.map(|similar| format!("; did you mean {similar}?")).unwrap_or_default();
+                warnings.push(format!(
+                    "{place}: {} is not a known config and is ignored{hint}",
+                    name.escape_default()
+                ));
+            }
             Some(def) if def.support == Support::JvmTuning => tuning.push(name.as_str()),
             Some(_) => warnings.push(format!("{place}: {name} is not supported and is ignored")),
         }
