@@ -33,6 +33,7 @@ mod spelling;
 mod support;
 #[cfg(test)]
 mod support_tests;
+mod telemetry;
 mod tiering;
 mod unread;
 mod values;
@@ -53,6 +54,7 @@ pub use node::{
 };
 pub use properties::{Properties, Property};
 pub use resources::{MemoryBudgets, ResourceConfig};
+pub use telemetry::TelemetryConfig;
 pub use tiering::TieringConfig;
 pub use unread::check_system_properties;
 pub use variables::{DEFAULT_CLUSTER_ID, Variables};

@@ -17,7 +17,7 @@ use ottla_model::ErrorCode;
 use parking_lot::Mutex;
 
 pub use clients::{ClientEntry, ListedConnection};
-pub use connection::{ConnectionMeter, Software, TopicMark};
+pub use connection::{ConnectionMeter, Software, TopicMark, shortened};
 pub use counter::Counter;
 pub use load::Load;
 pub use requests::{BUCKET_BOUNDS_US, RequestCounters, RequestKind};

@@ -1,8 +1,8 @@
 //! The node: broker and controller in one process, their APIs, and the wiring between the pure cores.
 //!
 //! Modules import downwards only, in this order: `development`, `node`, `environment`, `services`, `http`, `metrics`,
-//! `net`, `api`, `roles`, `broker`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`, `quorum`, `security`,
-//! `threads`, `counters`, `config`. `cargo xtask tidy` checks it.
+//! `net`, `api`, `roles`, `broker`, `telemetry`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`, `quorum`,
+//! `security`, `threads`, `counters`, `config`. `cargo xtask tidy` checks it.
 
 pub mod api;
 mod authorizer;
@@ -23,4 +23,5 @@ mod roles;
 pub mod security;
 pub mod services;
 pub mod storage;
+mod telemetry;
 mod threads;

@@ -12,6 +12,7 @@ mod partitions;
 mod quorum;
 mod recent;
 mod requests;
+mod telemetry;
 mod tiering;
 mod transactions;
 
@@ -112,6 +113,7 @@ impl Sources {
             return;
         }
         limits.add_broker(broker);
+        telemetry::write(page, limits, self.node.telemetry());
         let is_current = !broker.session.has_expired(tokio::time::Instant::now());
         partitions::write_log_dirs(page, broker);
         if let Some(counters) = counters {

@@ -58,6 +58,7 @@ pub use crate::roles::Node;
 use crate::security::Security;
 use crate::services::{ClusterWatch, Host, RunningServices};
 use crate::storage::{self, Directories};
+use crate::telemetry::Telemetry;
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::{loops, random};
 
@@ -135,6 +136,8 @@ impl RunningNode {
             system: system_properties.clone(),
             keeps_producer_ids: hook.as_ref().is_some_and(|hook| hook.keeps_mirrored_producer_ids()),
         };
+        let telemetry = loops::run_long_here(|| Telemetry::start(&config, &system_properties));
+        let telemetry = telemetry.map_err(ServerConfigError::one)?;
         let security = Security::new(&config, system_properties, &machine);
         loops::run_long_here(|| security.load())?;
         security.watch_outbound_stores();
@@ -182,8 +185,13 @@ impl RunningNode {
             threads,
             (tier, schemas, mirror_access),
         );
-        let node =
-            Node::new(broker, running.metadata.clone(), running.controller.clone(), Arc::clone(&security));
+        let node = Node::new(
+            broker,
+            running.metadata.clone(),
+            running.controller.clone(),
+            Arc::clone(&security),
+            telemetry,
+        );
         let sources = Sources::new(&node, &network, context, running.peer_traffic);
         let metrics = match &http {
             Some(http) => http.attach(sources),
@@ -313,6 +321,9 @@ impl RunningNode {
         self.node.controller().stop().await;
         if let Some(broker) = self.broker {
             broker.close().await;
+        }
+        if let Some(exporter) = &self.node.telemetry().exporter {
+            exporter.stop().await;
         }
         if let Some(http) = self.http {
             http.close().await;

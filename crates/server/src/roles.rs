@@ -15,6 +15,7 @@ use crate::config::ResourceConfig;
 use crate::controller::{ControllerHandle, EventLog};
 use crate::metadata::MetadataHandle;
 use crate::security::Security;
+use crate::telemetry::Telemetry;
 
 /// The broker, controller and metadata of one node.
 pub struct Node {
@@ -25,6 +26,7 @@ pub struct Node {
     security: Arc<Security>,
     /// Weak, because the source holds this node. The lock allows one page at a time.
     metrics: OnceLock<tokio::sync::Mutex<Weak<dyn MetricsSource>>>,
+    telemetry: Telemetry,
     broker_capacity: Capacity,
     controller_capacity: Capacity,
 }
@@ -62,11 +64,12 @@ impl Capacity {
 }
 
 impl Node {
-    pub fn new(
+    pub(crate) fn new(
         broker: Arc<Broker>,
         metadata: MetadataHandle,
         controller: ControllerHandle,
         security: Arc<Security>,
+        telemetry: Telemetry,
     ) -> Arc<Self> {
         let resources = broker.context.config.resources;
         let (broker_capacity, controller_capacity) = (Capacity::new(&resources), Capacity::new(&resources));
@@ -77,6 +80,7 @@ impl Node {
             events: Default::default(),
             security,
             metrics: OnceLock::new(),
+            telemetry,
             broker_capacity,
             controller_capacity,
         })
@@ -124,6 +128,11 @@ impl Node {
     /// Returns the node's TLS and SASL state.
     pub fn security(&self) -> &Arc<Security> {
         &self.security
+    }
+
+    /// Returns the state of the clients that push metrics.
+    pub(crate) fn telemetry(&self) -> &Telemetry {
+        &self.telemetry
     }
 
     /// Returns the handle to the latest metadata image.

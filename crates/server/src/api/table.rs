@@ -284,6 +284,8 @@ api_table! {
     ConsumerGroupDescribe: filtered, offloaded(250_000, 16 * MIB), local(consumer_group_describe::handle), none;
     ControllerRegistration: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(decisions::register_controller::handle);
+    GetTelemetrySubscriptions: open, offloaded(1_000, MIB), local(telemetry::subscribe), none;
+    PushTelemetry: open, offloaded(1_000, ANY_SIZE), local(telemetry::push), none;
     AssignReplicasToDirs: [ClusterAction Cluster], offloaded(500_000, 32 * MIB),
         none, local(decisions::assign_replicas_to_dirs::handle);
     ListConfigResources: [DescribeConfigs Cluster], offloaded(1_000, MIB),
@@ -396,6 +398,8 @@ mod tests {
             ApiKey::ApiVersions,
             ApiKey::SaslAuthenticate,
             ApiKey::DescribeCluster,
+            ApiKey::GetTelemetrySubscriptions,
+            ApiKey::PushTelemetry,
         ];
         assert_eq!(open(Listener::Broker), expected);
         expected.retain(|key| {

@@ -14,6 +14,7 @@ use super::http::{HTTP_LISTENER, HttpConfig, NodeConsoleConfig, RegistryConfig};
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::properties::Properties;
 use super::resources::ResourceConfig;
+use super::telemetry::TelemetryConfig;
 use super::tiering::{self, TieringConfig};
 use super::values::Values;
 
@@ -58,6 +59,7 @@ pub struct ServerConfig {
     pub transactions: TransactionConfig,
     pub shares: ShareCoordinatorConfig,
     pub tokens: TokenConfig,
+    pub telemetry: TelemetryConfig,
     /// The object store of a broker that has one, even if it does not tier.
     pub store: Option<StoreConfig>,
     /// Set on a broker with `remote.log.storage.system.enable=true`, which then has a `store`.
@@ -501,6 +503,7 @@ impl ServerConfig {
                 renewal_ms: values.long("delegation.token.expiry.time.ms"),
                 sweep_interval_ms: values.long("delegation.token.expiry.check.interval.ms"),
             },
+            telemetry: TelemetryConfig::read(values, roles.broker, problems),
             store,
             tiering,
             references: properties

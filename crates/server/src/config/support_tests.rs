@@ -20,6 +20,7 @@ fn harmless_value(def: &ConfigDef) -> String {
         "listener.security.protocol.map" => "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
         "remote.storage.cache.bytes" => "1048576",
         "replica.selector.class" => "org.apache.kafka.common.replica.RackAwareReplicaSelector",
+        "telemetry.otlp.endpoint" => "http://127.0.0.1:4318",
         name => built_in.value(name).or(def.default).unwrap_or("1"),
     };
     value.to_owned()
@@ -81,7 +82,7 @@ fn unknown_selector_class_and_unknown_name_are_warned_about() {
     assert_eq!(
         warnings(&["\u{200b}node.id=1", "replica.selector.class=x.Nearest"]),
         [
-            "--override: \\u{200b}node.id is not a known config and is ignored",
+            "--override: \\u{200b}node.id is not a known config and is ignored; did you mean node.id?",
             "replica.selector.class=x.Nearest cannot be loaded and is ignored; using the leader for all reads"
         ]
     );

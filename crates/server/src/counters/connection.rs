@@ -159,7 +159,7 @@ impl Reading {
 }
 
 /// Returns a copy of at most [`NAME_BYTES_MAX`].
-pub(super) fn shortened(name: &str) -> Str {
+pub fn shortened(name: &str) -> Str {
     let end = (0..=NAME_BYTES_MAX.min(name.len())).rfind(|end| name.is_char_boundary(*end));
     Str::from(&name[..end.unwrap_or(0)])
 }

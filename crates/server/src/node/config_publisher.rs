@@ -58,6 +58,16 @@ impl Publisher for ConfigPublisher {
         {
             warn!("{warning}");
         }
+        let config = &self.context.config;
+        let is_subscription = |it: &ConfigResource| it.kind == ConfigResourceType::ClientMetrics;
+        if config.roles.broker
+            && config.telemetry.endpoint.is_none()
+            && changes.configs.iter().any(|it| is_subscription(it) && !image.configs.of(it).is_empty())
+        {
+            warn!(
+                "client metrics subscriptions have no effect on this broker: telemetry.otlp.endpoint is not set"
+            );
+        }
         self.known = image.configs.clone();
         // The changes do not say which config was written, and writing the same path again must reload its store.
         if changes.configs.contains(&ConfigResource::broker(self.context.node_id)) {

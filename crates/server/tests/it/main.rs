@@ -43,6 +43,7 @@ mod share_fetch;
 mod share_groups;
 mod storage;
 mod streams_groups;
+mod telemetry;
 mod tiered_topics;
 mod tiering;
 mod tiering_state;

@@ -32,6 +32,7 @@
 //! - `NOT_COORDINATOR` and `COORDINATOR_LOAD_IN_PROGRESS`, because the test's one node has loaded every coordinator.
 //! - A successful `BrokerRegistration` v0, or `DescribeCluster` v0 on a controller, which are impossible in a 4.4
 //!   cluster. Their errors are compared.
+//! - The metrics in `PushTelemetry`, because neither broker has a receiver for them. The crate tests cover them.
 //! - `Produce` v0-2, which both brokers advertise and neither serves.
 //! - `acks.durability`, the descriptions of configs and the list of loggers, which are Ottla's own.
 //! - Automatic topic creation, moves between log directories, and quotas of IP addresses. They finish in the

@@ -26,6 +26,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "controller",
             "quotas",
             "authorizer",
+            "telemetry",
             "broker",
             "roles",
             "api",

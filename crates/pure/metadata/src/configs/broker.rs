@@ -441,7 +441,7 @@ config_table! {
     String "ssl.truststore.location" = none, Any, PerBroker, Honoured, "File with trusted certificates.";
     Password "ssl.truststore.password" = none, Any, PerBroker, Honoured, "Password of the truststore.";
     String "ssl.truststore.type" = "JKS", Any, PerBroker, Honoured, "Format of the truststore: PEM, PKCS12 or JKS.";
-    Int "telemetry.max.bytes" = "1048576", AtLeast(1), ReadOnly, Ignored, "Largest push of client metrics after decompression.";
+    Int "telemetry.max.bytes" = "1048576", AtLeast(1), ReadOnly, Honoured, "Largest push of client metrics after decompression.";
     Int "transaction.abort.timed.out.transaction.cleanup.interval.ms" = "10000", AtLeast(1), ReadOnly, Honoured, "Time between checks for transactions that have timed out.";
     Int "transaction.max.timeout.ms" = "900000", AtLeast(1), ReadOnly, Honoured, "Longest transaction timeout a producer may request.";
     Boolean "transaction.partition.verification.enable" = "true", Any, ClusterWide, Honoured, "Whether a leader verifies with the coordinator that a partition is part of the transaction.";

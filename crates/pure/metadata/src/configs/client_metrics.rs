@@ -7,7 +7,7 @@ config_table! {
     /// Kafka's configs, by name.
     pub static CLIENT_METRICS: scoped;
 
-    Int "interval.ms" = "300000", Any, [], Ignored, "Time between a client's pushes of metrics.";
-    List "match" = "", List, [], Ignored, "Selectors of clients, as attribute=pattern; empty is every client.";
-    List "metrics" = "", List, [], Ignored, "Prefixes of the metrics to push; empty is none, `*` is all.";
+    Int "interval.ms" = "300000", Any, [], Honoured, "Time between a client's pushes of metrics.";
+    List "match" = "", List, [], Honoured, "Selectors of clients, as attribute=pattern; empty is every client.";
+    List "metrics" = "", List, [], Honoured, "Prefixes of the metrics to push; empty is none, `*` is all.";
 }

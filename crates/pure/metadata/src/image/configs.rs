@@ -60,6 +60,12 @@ impl ConfigsImage {
         self.resources.iter()
     }
 
+    /// Returns the resources of one type that have configs, by name.
+    pub fn of_kind(&self, kind: ConfigResourceType) -> impl Iterator<Item = (&ConfigResource, &ConfigMap)> {
+        let from_first = self.resources.range(ConfigResource::new(kind, "")..);
+        from_first.take_while(move |(resource, _)| resource.kind == kind)
+    }
+
     /// Returns a broker's config layers: its static config, and the valid dynamic configs for it and for all brokers.
     pub fn layers(&self, broker: NodeId, static_broker: ConfigMap) -> Layers {
         let applied = |target, resource| configs::without_ignored(target, self.of(&resource));

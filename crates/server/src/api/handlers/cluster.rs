@@ -1,4 +1,4 @@
-//! The APIs about nodes, their log directories and stores, and the quorum.
+//! The APIs about nodes, their log directories and stores, the quorum, and the metrics of clients.
 
 pub mod alter_replica_log_dirs;
 pub mod api_versions;
@@ -12,3 +12,4 @@ pub mod diagnose;
 pub mod find_coordinator;
 pub mod mirrors;
 pub mod quorum;
+pub mod telemetry;

@@ -128,7 +128,7 @@ pub fn mask(mut outcome: Value, variables: &BTreeMap<&'static str, Value>) -> Va
     let mask_text = |field: &str, text: &str| {
         let text = texts.iter().fold(text.to_owned(), |text, (name, value)| text.replace(value, name));
         let is_generated = match field {
-            "TopicId" => !sent_ids.contains(&text),
+            "TopicId" | "ClientInstanceId" => !sent_ids.contains(&text),
             "MemberId" | "Leader" => !text.is_empty() && text != UNKNOWN_NAME,
             // Ottla has its own descriptions of the configs.
             "Documentation" => !text.is_empty(),
@@ -160,6 +160,12 @@ pub fn mask(mut outcome: Value, variables: &BTreeMap<&'static str, Value>) -> Va
             {
                 entries.sort_by_key(|entry| (entry.as_i64(), entry.as_str().map(str::to_owned)));
             }
+        }
+        // A subscription id depends on the instance id, which a broker may have generated.
+        let is_sent =
+            |id: &Value| variables.get("{instance}") == Some(id) || sent_ids.iter().any(|it| id == it);
+        if fields.get("ClientInstanceId").is_some_and(|id| !is_sent(id)) {
+            fields.remove("SubscriptionId");
         }
         // An InitProducerId response has an id that depends on earlier cases.
         let has_new_producer = fields.contains_key("ProducerEpoch") && fields.contains_key("ThrottleTimeMs");

@@ -13,6 +13,7 @@ mod partitions;
 pub mod rights;
 pub mod security;
 mod shares;
+mod telemetry;
 mod transactions;
 
 use ottla_model::ErrorCode;
@@ -77,6 +78,7 @@ pub fn all() -> Vec<Sample> {
         configs::samples(),
         cluster::samples(),
         transactions::samples(),
+        telemetry::samples(),
         security::samples(security::Cluster::Plaintext),
     ]
     .into_iter()

@@ -127,6 +127,10 @@ impl Session {
             }
         }
         ensure!(!advertised.is_empty(), "the broker advertises no API");
+        // Both brokers serve these without a receiver of the metrics, but do not advertise them then.
+        for key in [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry] {
+            advertised.insert(key, vec![Listener::Broker]);
+        }
         Ok(advertised)
     }
 

@@ -2,6 +2,7 @@
 //!
 //! A request with an unknown version gets a version 0 response, so that every client can negotiate a common version.
 //! Version 5 checks that the client reached the intended broker. See KIP-35, KIP-511 and KIP-584.
+//! The telemetry APIs are listed only by a broker with `telemetry.otlp.endpoint`.
 //!
 //! Of the private APIs, Diagnose is always listed, and Mirrors while a mirror exists. DescribeTiering is listed only to
 //! Ottla's own client, and only by a broker with a store.
@@ -94,6 +95,9 @@ fn offer(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest)
         }
         RequestKey::Private(PrivateKey::DescribeTiering) => {
             is_ottla && listener.node.broker().tiering.is_some()
+        }
+        RequestKey::Kafka(ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry) => {
+            listener.node.telemetry().exporter.is_some()
         }
         _ => true,
     });

@@ -133,6 +133,7 @@ pub fn samples() -> Vec<Sample> {
         cluster(),
         quorum(),
         security(),
+        super::telemetry::plain().map(|sample| sample.needs("")).into(),
     ]
     .concat()
 }

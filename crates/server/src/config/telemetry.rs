@@ -1,0 +1,67 @@
+//! The configs of client telemetry (KIP-714).
+
+use ureq::http::Uri;
+
+use super::values::Values;
+
+const ENDPOINT: &str = "telemetry.otlp.endpoint";
+
+/// The `telemetry.*` configs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TelemetryConfig {
+    /// The URL to which metrics are sent, with its path. Only a broker has one.
+    pub endpoint: Option<Uri>,
+    pub push_bytes_max: usize,
+}
+
+impl TelemetryConfig {
+    pub(super) fn read(values: &Values<'_>, is_broker: bool, problems: &mut Vec<String>) -> Self {
+        let text = values.text(ENDPOINT).filter(|text| !text.is_empty());
+        // The message omits the value, which may hold a token.
+        let mut report = |cause| problems.push(format!("{}: {ENDPOINT} {cause}", values.place(ENDPOINT)));
+        let endpoint = text.and_then(|text| metrics_url(&text).map_err(&mut report).ok());
+        Self {
+            endpoint: endpoint.filter(|_| is_broker),
+            push_bytes_max: values.int("telemetry.max.bytes") as usize,
+        }
+    }
+}
+
+/// Parses a collector's URL. One without a path gets OTLP's path for metrics.
+fn metrics_url(text: &str) -> Result<Uri, &'static str> {
+    const INVALID: &str = "is not an http or https URL, such as http://localhost:4318";
+    let url: Uri = text.parse().map_err(|_| INVALID)?;
+    let (Some(scheme @ ("http" | "https")), Some(authority)) = (url.scheme_str(), url.authority()) else {
+        return Err(INVALID);
+    };
+    if authority.as_str().contains('@') {
+        return Err("must not contain a user or a password");
+    }
+    if authority.host().is_empty() || (authority.as_str() != authority.host() && authority.port().is_none()) {
+        return Err(INVALID);
+    }
+    let path = if url.path() == "/" { "/v1/metrics" } else { url.path() };
+    let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+    format!("{scheme}://{authority}{path}{query}").parse().map_err(|_| INVALID)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn url_without_a_path_gets_the_path_for_metrics() {
+        for (text, expected) in [
+            ("http://c:4318", "http://c:4318/v1/metrics"),
+            ("https://[::1]/?a=b", "https://[::1]/v1/metrics?a=b"),
+            ("http://c/api/v1/otlp/v1/metrics", "http://c/api/v1/otlp/v1/metrics"),
+        ] {
+            assert_eq!(metrics_url(text).unwrap(), expected);
+        }
+        for text in
+            ["c:4318", "grpc://c:4317", "http://", "http://:1", "http://c:99999", "http://u:p@c", "/v1"]
+        {
+            assert!(metrics_url(text).is_err(), "{text}");
+        }
+    }
+}
