@@ -6,13 +6,12 @@ mod histogram;
 mod produce;
 
 use std::io::{self, Write};
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use ottla_client::admin::NewTopic;
 use ottla_client::metadata::Metadata;
-use ottla_client::{Admin, ClientConfig, Consumer, Producer};
+use ottla_client::{Admin, Client, ClientConfig, Consumer, Error, Producer};
 use ottla_model::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
@@ -52,23 +51,31 @@ pub fn run(args: Args) -> Result<()> {
 
 /// Returns the partitions of a topic. With `create`, a missing topic is created with that many partitions.
 async fn partitions(admin: &Admin, topic: &str, create: Option<i32>) -> Result<Vec<TopicPartition>> {
-    let client = admin.client();
-    let known =
-        |metadata: &Metadata| Some(metadata.topic(topic)?.partitions.len()).filter(|count| *count > 0);
-    let mut count = known(&*ottla_admin::selection::metadata_for(admin, &[topic]).await?);
-    if let (None, Some(partitions)) = (count, create) {
-        let topic = NewTopic { name: topic.to_owned(), partitions: Some(partitions), ..NewTopic::default() };
-        admin.create_topic(&topic).await?;
-        // The broker that responds may not know the new topic yet.
-        let find = async |_| {
-            let count = known(&*client.updated_metadata().await?);
-            count.ok_or_else(|| ErrorCode::UnknownTopicOrPartition.into())
-        };
-        count = Some(client.retry(client.api_timeout(), "waiting for the topic", find).await?);
+    let metadata = ottla_admin::selection::metadata_for(admin, &[topic]).await?;
+    match (listed_partitions(&metadata, topic), create) {
+        (Some(partitions), _) => Ok(partitions),
+        (None, None) => Err(ottla_admin::Error::UnknownTopic(topic.into()).into()),
+        (None, partitions) => {
+            admin
+                .create_topic(&NewTopic { name: topic.to_owned(), partitions, ..NewTopic::default() })
+                .await?;
+            Ok(await_partitions(admin.client(), topic).await?)
+        }
     }
-    let count = count.ok_or_else(|| ottla_admin::Error::UnknownTopic(topic.into()))?;
-    let name: Arc<str> = topic.into();
-    Ok((0..count as i32).map(|partition| TopicPartition::new(Arc::clone(&name), partition)).collect())
+}
+
+/// Returns the partitions of a topic that has just been created, which the responding broker may not know yet.
+pub async fn await_partitions(client: &Client, topic: &str) -> Result<Vec<TopicPartition>, Error> {
+    let find = async |_| {
+        let partitions = listed_partitions(&*client.updated_metadata().await?, topic);
+        partitions.ok_or_else(|| ErrorCode::UnknownTopicOrPartition.into())
+    };
+    client.retry(client.api_timeout(), "waiting for the topic", find).await
+}
+
+fn listed_partitions(metadata: &Metadata, topic: &str) -> Option<Vec<TopicPartition>> {
+    let topic = metadata.topic(topic).filter(|topic| !topic.partitions.is_empty())?;
+    Some(ottla_admin::selection::partitions_of(topic).collect())
 }
 
 /// Makes sure that a measurement commits no offsets, even with the config file of a real application.

@@ -5,6 +5,7 @@
 
 mod acls;
 mod broker_api_versions;
+mod client_metrics;
 mod cluster;
 mod configs;
 mod console;
@@ -13,6 +14,7 @@ mod date_format;
 mod delegation_tokens;
 mod delete_records;
 mod dump_log;
+mod e2e_latency;
 mod features;
 mod get_offsets;
 mod groups;
@@ -27,6 +29,7 @@ mod record_json;
 mod server_start;
 mod server_stop;
 mod session;
+mod share_consumer_perf_test;
 mod storage;
 mod table;
 mod topics;
@@ -46,10 +49,12 @@ struct Script {
     bare: &'static str,
     /// Its own options, in addition to [`COMMON`].
     options: &'static [&'static str],
-    /// The options with which it connects to a cluster; empty if it does not.
+    /// The options with which it connects to a cluster; empty if it does not, or declares them itself.
     connection: &'static str,
     /// The prefix of the error for an unknown option.
     complaint: &'static str,
+    /// Converts its positional arguments, if it takes any, to options.
+    named: fn(&[String]) -> Outcome<Vec<String>>,
     run: fn(&Options) -> Outcome,
 }
 
@@ -108,9 +113,30 @@ const SCRIPTS: &[Script] = &[
     Script::new(
         "kafka-consumer-perf-test",
         CONSUMER_PERF,
-        &[consumer_perf_test::OPTIONS],
+        &[consumer_perf_test::OPTIONS, consumer_perf_test::SHARED_OPTIONS],
         consumer_perf_test::run,
     ),
+    Script::new(
+        "kafka-share-consumer-perf-test",
+        SHARE_PERF,
+        &[share_consumer_perf_test::OPTIONS, consumer_perf_test::SHARED_OPTIONS],
+        share_consumer_perf_test::run,
+    ),
+    Script {
+        named: e2e_latency::named,
+        ..Script::new("kafka-e2e-latency", LATENCY, &[e2e_latency::OPTIONS], e2e_latency::run)
+    },
+    Script::new("kafka-client-metrics", CLIENT_METRICS, &[client_metrics::OPTIONS], client_metrics::run),
+    Script {
+        bare: groups::application_reset::NO_APPLICATION,
+        connection: "",
+        ..Script::new(
+            "kafka-streams-application-reset",
+            APPLICATION_RESET,
+            &[groups::application_reset::OPTIONS],
+            groups::application_reset::run,
+        )
+    },
     Script { connection: "", ..Script::new("kafka-dump-log", DUMP_LOG, &[dump_log::OPTIONS], dump_log::run) },
 ];
 
@@ -154,6 +180,14 @@ const ELECTION: &str = "This tool attempts to elect a new leader for a set of to
                         elections supported are preferred replicas and unclean replicas.";
 const API_VERSIONS: &str = "This tool helps to retrieve broker version information.";
 const CONSUMER_PERF: &str = "This tool is used to verify the consumer performance.";
+const SHARE_PERF: &str = "This tool is used to verify the share consumer performance.";
+const LATENCY: &str =
+    "This tool measures end-to-end latency in Kafka by sending messages and timing their reception.";
+const CLIENT_METRICS: &str = "This tool helps to manipulate and describe client metrics configurations.";
+const APPLICATION_RESET: &str = "This tool helps to quickly reset an application in order to reprocess its data from \
+                                 scratch.\nIt resets the offsets of the input topics, and deletes the internal topics \
+                                 for good, so try --dry-run first.\nAfterwards delete the state directory of every \
+                                 instance, or call KafkaStreams#cleanUp().";
 const DUMP_LOG: &str = "This tool helps to parse a log file and dump its contents to the console, useful for \
                         debugging a seemingly corrupt log segment.";
 
@@ -224,12 +258,25 @@ impl Script {
         options: &'static [&'static str],
         run: fn(&Options) -> Outcome,
     ) -> Self {
-        Self { name, about, bare: about, options, connection: CONNECTION, complaint: "", run }
+        Self {
+            name,
+            about,
+            bare: about,
+            options,
+            connection: CONNECTION,
+            complaint: "",
+            named: |words| Ok(words.to_vec()),
+            run,
+        }
     }
 
     fn run(&self, arguments: &[String]) -> ExitCode {
         let table = Table::new(&[self.options, &[self.connection, COMMON]].concat());
-        let outcome = match Options::parse(&table, arguments) {
+        let arguments = match (self.named)(arguments) {
+            Ok(arguments) => arguments,
+            Err(exit) => return ended(Err(exit), ""),
+        };
+        let outcome = match Options::parse(&table, &arguments) {
             Err(wrong) => Err(Exit::Failed(format!("{}{wrong}", self.complaint))),
             // Apache Kafka's tools treat both as usage errors, with status 1.
             Ok(_) if arguments.is_empty() => Err(Exit::Usage(self.bare.to_owned())),

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use ottla_client::Consumer;
 use ottla_client::blocking::block_on;
 use ottla_client::config::CONSUMER;
 use ottla_client::consumer::{Rebalance, RebalanceListener};
 use ottla_client::model::TopicPartition;
+use ottla_client::{Consumer, Records};
 
 use super::java::request_failed;
 use super::options::{Exit, Options, Outcome};
@@ -17,18 +17,22 @@ use super::producer_perf_test::{MIB, NO_METRICS};
 use super::{date_format, session};
 
 pub const OPTIONS: &str = "
+    --include <pattern>    A regular expression for the topics to read
+    --group <id>           The group id (default: a generated one)
+    --from-latest          Start at the log end offset if the group has no committed offset
+    --fetch-size <bytes>   max.partition.fetch.bytes (default: 1048576)
+    --show-detailed-stats  Print a line for each reporting interval instead of the total
+";
+
+/// The options that `kafka-share-consumer-perf-test` has too.
+pub const SHARED_OPTIONS: &str = "
     --topic <name>                   The topic to read
-    --include <pattern>              A regular expression for the topics to read
     --num-records <count>            The number of records to read; required
     --messages <count>               Deprecated name of --num-records
-    --group <id>                     The group id (default: a generated one)
-    --from-latest                    Start at the log end offset if the group has no committed offset
     --timeout [ms]                   Stop if no record arrives for this long (default: 10000)
-    --fetch-size <bytes>             max.partition.fetch.bytes (default: 1048576)
     --socket-buffer-size <bytes>     receive.buffer.bytes (default: 2097152)
     --command-property <name=value>  A consumer config; may be repeated
     --consumer.config <file>         Deprecated name of --command-config
-    --show-detailed-stats            Print a line for each reporting interval instead of the total
     --reporting-interval <ms>        The reporting interval (default: 5000)
     --date-format <pattern>          The format of times, which are in UTC (default: yyyy-MM-dd HH:mm:ss:SSS)
     --hide-header                    Do not print the names of the columns
@@ -37,14 +41,14 @@ pub const OPTIONS: &str = "
 
 const COLUMNS: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, rebalance.time.ms, \
                        fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
-const POLL: Duration = Duration::from_millis(100);
+pub const POLL: Duration = Duration::from_millis(100);
 
 /// The parameters of a measurement.
-struct Test<'a> {
-    records: u64,
-    timeout: Duration,
+pub struct Test<'a> {
+    pub records: u64,
+    pub timeout: Duration,
     /// The reporting interval, with `--show-detailed-stats`.
-    interval: Option<Duration>,
+    pub interval: Option<Duration>,
     date_format: &'a str,
 }
 
@@ -66,7 +70,14 @@ pub fn run(options: &Options) -> Outcome {
             if test.interval.is_some() { "time, threadId" } else { "start.time, end.time" }
         );
     }
-    let config = session::config(options.value("bootstrap-server")?, settings(options)?, CONSUMER)?;
+    let generated = format!("perf-consumer-{}", ottla_runtime::random::u64() % 100_000);
+    let fixed = [
+        ("group.id", options.value("group")?.unwrap_or(&generated)),
+        ("max.partition.fetch.bytes", options.value("fetch-size")?.unwrap_or("1048576")),
+        ("auto.offset.reset", if options.has("from-latest") { "latest" } else { "earliest" }),
+    ];
+    let settings = settings(options, "perf-consumer-client", &fixed)?;
+    let config = session::config(options.value("bootstrap-server")?, settings, CONSUMER)?;
     let mut consumer = Consumer::new(&config).map_err(request_failed)?;
     let joins = Joins::new();
     consumer.set_listener(joins.clone());
@@ -75,25 +86,33 @@ pub fn run(options: &Options) -> Outcome {
     measured.and(block_on(consumer.close()).map_err(request_failed))
 }
 
-fn settings(options: &Options) -> Outcome<Vec<(String, String)>> {
+/// Returns the consumer's configs: the default `client_id`, then those of the options, then `fixed`.
+pub fn settings(
+    options: &Options,
+    client_id: &str,
+    fixed: &[(&str, &str)],
+) -> Outcome<Vec<(String, String)>> {
     let file = options.value("consumer.config")?.or(options.value("command-config")?);
-    let mut settings = vec![("client.id".to_owned(), "perf-consumer-client".to_owned())];
+    let mut settings = vec![("client.id".to_owned(), client_id.to_owned())];
     settings.extend(session::optional_file(file)?);
-    let generated = format!("perf-consumer-{}", ottla_runtime::random::u64() % 100_000);
-    let fixed = [
-        ("group.id", options.value("group")?.unwrap_or(&generated)),
+    let shared = [
         ("receive.buffer.bytes", options.value("socket-buffer-size")?.unwrap_or("2097152")),
-        ("max.partition.fetch.bytes", options.value("fetch-size")?.unwrap_or("1048576")),
-        ("auto.offset.reset", if options.has("from-latest") { "latest" } else { "earliest" }),
         ("check.crcs", "false"),
     ];
     let given = options.values("command-property").map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    settings.extend(given.chain(fixed).map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let all = given.chain(shared).chain(fixed.iter().copied());
+    settings.extend(all.map(|(name, value)| (name.to_owned(), value.to_owned())));
     Ok(settings)
 }
 
+/// Returns the number of records, and the bytes of their keys and values.
+pub fn count(records: &Records) -> (u64, u64) {
+    let size = |part: Option<&[u8]>| part.map_or(0, |part| part.len() as u64);
+    records.iter().fold((0, 0), |(count, bytes), it| (count + 1, bytes + size(it.key()) + size(it.value())))
+}
+
 impl<'a> Test<'a> {
-    fn new(options: &'a Options) -> Outcome<Self> {
+    pub fn new(options: &'a Options) -> Outcome<Self> {
         options.require(&["bootstrap-server"])?;
         for [one, other] in [["topic", "include"], ["messages", "num-records"]] {
             if options.has(one) == options.has(other) {
@@ -127,8 +146,24 @@ impl<'a> Test<'a> {
     }
 
     fn now(&self) -> Outcome<String> {
-        date_format::format(self.date_format, Timestamp::now())
+        self.time(Timestamp::now())
+    }
+
+    /// Formats a time with `--date-format`.
+    pub fn time(&self, time: Timestamp) -> Outcome<String> {
+        date_format::format(self.date_format, time)
             .map_err(|cause| Exit::Failed(format!("--date-format {}: {cause}", self.date_format)))
+    }
+
+    /// Prints a warning if fewer records were read than the options request.
+    pub fn warn_if_incomplete(&self, records: u64) {
+        if records < self.records {
+            println!(
+                "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. You can \
+                 use the --timeout option to increase the timeout.",
+                self.timeout.as_millis()
+            );
+        }
     }
 
     fn measure(&self, consumer: &mut Consumer, joins: &Joins) -> Outcome {
@@ -138,27 +173,17 @@ impl<'a> Test<'a> {
         while now.records < self.records && now.at - received_at <= self.timeout {
             let records = block_on(consumer.poll(POLL)).map_err(request_failed)?;
             (now.at, now.joining) = (Instant::now(), joins.lock().total);
-            for record in &records {
+            let (count, bytes) = count(&records);
+            (now.records, now.bytes) = (now.records + count, now.bytes + bytes);
+            if count > 0 {
                 received_at = now.at;
-                now.records += 1;
-                now.bytes += [record.key(), record.value()]
-                    .iter()
-                    .flatten()
-                    .map(|part| part.len() as u64)
-                    .sum::<u64>();
             }
             if !records.is_empty() && self.interval.is_some_and(|interval| now.at - reported.at >= interval) {
                 println!("{}, 0, {}", self.now()?, now.columns_since(reported));
                 reported = now;
             }
         }
-        if now.records < self.records {
-            println!(
-                "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. You can \
-                 use the --timeout option to increase the timeout.",
-                self.timeout.as_millis()
-            );
-        }
+        self.warn_if_incomplete(now.records);
         if self.interval.is_none() {
             println!("{start_time}, {}, {}", self.now()?, now.columns_since(start));
         }

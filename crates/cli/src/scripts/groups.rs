@@ -1,5 +1,7 @@
-//! The tools for groups: `kafka-groups`, `kafka-consumer-groups`, `kafka-share-groups` and `kafka-streams-groups`.
+//! The tools for groups: `kafka-groups`, `kafka-consumer-groups`, `kafka-share-groups`, `kafka-streams-groups` and
+//! `kafka-streams-application-reset`.
 
+pub mod application_reset;
 mod check;
 mod columns;
 pub mod consumer;

@@ -166,6 +166,11 @@ impl Options {
         self.found.iter().filter(move |(found, _)| *found == name).filter_map(|(_, value)| value.as_deref())
     }
 
+    /// Returns the non-empty items of an option that takes a comma-separated list and may be repeated.
+    pub fn list(&self, name: &str) -> Vec<&str> {
+        self.values(name).flat_map(|list| list.split(',')).filter(|item| !item.is_empty()).collect()
+    }
+
     /// The value of an option that may be given once.
     pub fn value(&self, name: &str) -> Result<Option<&str>, String> {
         let mut values = self.values(name);

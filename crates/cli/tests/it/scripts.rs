@@ -6,7 +6,7 @@ use ottla_client::blocking::block_on;
 use ottla_protocol::ApiKey;
 use ottla_testing::{ErrorCode, Fault, TestBroker, TestCluster};
 
-use crate::commands::{broker, file, prints, produce, remarks, run};
+use crate::commands::{broker, file, prints, produce, remarks, run, start};
 use crate::{golden, ottla, stderr, stdout};
 
 const AT: &str = "--bootstrap-server {bootstrap}";
@@ -200,4 +200,24 @@ fn console_consumer_describes_or_skips_what_its_deserializer_rejects() {
     assert_eq!(prints(&bootstrap, &consume), "(3 bytes, not a 8-byte number)\n1.5\nnull\n");
     let skipping = format!("{consume} --skip-message-on-error");
     assert_eq!(remarks(&bootstrap, &skipping, 0, "skipping this message: t-0 at offset 0"), "1.5\nnull\n");
+}
+
+#[test]
+fn application_reset_removes_members_only_with_force_and_without_dry_run() {
+    let broker = broker();
+    let bootstrap = broker.bootstrap_servers();
+    prints(&bootstrap, "topics create in app-counts-changelog");
+    produce(&bootstrap, "produce in", "a\n");
+    let (mut member, _out) = start(&bootstrap, "consume in --group app -X session.timeout.ms=600000", "a\n");
+    member.kill().unwrap();
+    member.wait().unwrap();
+    let reset = format!("kafka-streams-application-reset {AT} --application-id app --input-topics in");
+    prints(&bootstrap, &format!("{reset} --force --dry-run"));
+    remarks(&bootstrap, &reset, 1, "Consumer group 'app' is still active");
+    let plan = file("other,0,1\n");
+    let from_file = format!("{reset} --force --from-file {}", plan.path().display());
+    remarks(&bootstrap, &from_file, 1, "in-0 has no offset");
+    assert!(prints(&bootstrap, "topics list").contains("app-counts-changelog"));
+    assert!(prints(&bootstrap, &reset).contains("Topic: in Partition: 0 Offset: 0\n"));
+    assert!(!prints(&bootstrap, "topics list").contains("app-counts-changelog"));
 }

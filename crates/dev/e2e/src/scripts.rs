@@ -40,6 +40,10 @@ const SCRIPTS: &[&str] = &[
     "kafka-dump-log",
     "kafka-producer-perf-test",
     "kafka-consumer-perf-test",
+    "kafka-share-consumer-perf-test",
+    "kafka-e2e-latency",
+    "kafka-client-metrics",
+    "kafka-streams-application-reset",
 ];
 
 /// What Apache's 4.3.1 tools print about versions that are new in 4.4, and what Ottla's scripts print instead.

@@ -80,29 +80,7 @@ fn request(
         "to-earliest" => ResetTo::Earliest,
         "to-latest" => ResetTo::Latest,
         "to-current" => ResetTo::Current,
-        "to-datetime" => {
-            let text = options.value(reset)?.unwrap_or_default();
-            let wrong = |reason: &str| Err(Failure::Message(format!("java.text.ParseException: {reason}")));
-            let Some((_, clock)) = text.split_once('T') else {
-                return wrong(
-                    "Error parsing timestamp. It does not contain a 'T' according to ISO8601 format",
-                );
-            };
-            // A time without a zone is UTC, and Apache Kafka's error message shows the added `Z`.
-            let zone = if clock.contains(['Z', '+', '-']) { "" } else { "Z" };
-            match time_of_java(text) {
-                Some(time) => ResetTo::Time(Millis(time)),
-                None => return wrong(&format!("Unparseable date: \"{text}{zone}\"")),
-            }
-        }
-        "by-duration" => {
-            let text = options.value(reset)?.unwrap_or_default();
-            let Some(ResetPolicy::ByDuration { ms }) = ResetPolicy::parse(&format!("by_duration:{text}"))
-            else {
-                return Err(Failure::Message("Text cannot be parsed to a Duration".into()));
-            };
-            ResetTo::Time(Millis(Timestamp::now().0 - ms))
-        }
+        "to-datetime" | "by-duration" => ResetTo::Time(time(options, reset)?),
         _ => {
             let offsets = from_file(options)?.remove(group).unwrap_or_else(|| {
                 print_error(&format!("No reset plan for group {group} found"));
@@ -113,6 +91,24 @@ fn request(
         }
     };
     Ok((to, partitions))
+}
+
+/// Returns the time that the option `to-datetime` or `by-duration` names.
+pub fn time(options: &Options, option: &str) -> Done<Millis> {
+    let text = options.value(option)?.unwrap_or_default();
+    if option == "by-duration" {
+        return match ResetPolicy::parse(&format!("by_duration:{text}")) {
+            Some(ResetPolicy::ByDuration { ms }) => Ok(Millis(Timestamp::now().0 - ms)),
+            _ => Err(Failure::Message("Text cannot be parsed to a Duration".into())),
+        };
+    }
+    let wrong = |reason: &str| Failure::Message(format!("java.text.ParseException: {reason}"));
+    let Some((_, clock)) = text.split_once('T') else {
+        return Err(wrong("Error parsing timestamp. It does not contain a 'T' according to ISO8601 format"));
+    };
+    // A time without a zone is UTC, and Apache Kafka's error message shows the added `Z`.
+    let zone = if clock.contains(['Z', '+', '-']) { "" } else { "Z" };
+    time_of_java(text).map(Millis).ok_or_else(|| wrong(&format!("Unparseable date: \"{text}{zone}\"")))
 }
 
 /// Parses a time as Java's `SimpleDateFormat` does: the digits after the dot count milliseconds, so `.5` is 5 ms.

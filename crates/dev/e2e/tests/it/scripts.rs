@@ -40,6 +40,9 @@ pub const TESTS: &[Named] = &[
     ("records_and_log_dirs", || compare("offsets")),
     ("admin_use", || compare("scripts-admin")),
     ("perf_use", || compare("scripts-perf")),
+    ("latency_and_share_perf", || compare_with_configs("scripts-latency", GROUP_CONFIGS)),
+    ("client_metrics", || compare("scripts-client-metrics")),
+    ("application_reset", || compare_with_configs("scripts-application-reset", GROUP_CONFIGS)),
     ("dump_log", dump_log::equals_apaches_on_golden_files),
 ];
 
