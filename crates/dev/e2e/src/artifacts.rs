@@ -139,6 +139,12 @@ pub fn security_classes() -> Result<PathBuf> {
     compile_java("security", &jars("broker")?, &["-Xlint:all", "-Werror"])
 }
 
+/// Returns the class path for the programs of `clients/telemetry`. Any lint warning fails their compilation.
+pub fn telemetry_programs() -> Result<String> {
+    let jars = jars("broker")?;
+    Ok(format!("{}:{jars}", compile_java("telemetry", &jars, &["-Xlint:all", "-Werror"])?.display()))
+}
+
 /// Returns the class path for the program of `clients/avro`, with Apache Avro 1.12.2.
 pub fn avro_reference() -> Result<String> {
     let jars = maven_jars("clients/avro/pom.xml", "avro-jars")?;

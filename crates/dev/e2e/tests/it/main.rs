@@ -39,6 +39,7 @@ mod share_groups;
 mod soak;
 mod standalone;
 mod takeover;
+mod telemetry;
 mod tiering;
 mod tools;
 mod transactions;
@@ -100,6 +101,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("intruders", intruders::TESTS),
     ("operations", operations::TESTS),
     ("monitoring", monitoring::TESTS),
+    ("telemetry", telemetry::TESTS),
     ("hostile", hostile::TESTS),
 ];
 

@@ -178,7 +178,7 @@ fn ruff() -> Result<()> {
         let mut ruff = Command::new("ruff");
         run(ruff
             .args(check)
-            .args(["--no-cache", "transactions", "security", "groups", "recipes", "registry"])
+            .args(["--no-cache", "transactions", "security", "groups", "recipes", "registry", "telemetry"])
             .current_dir(command::root().join("crates/dev/e2e/clients")))?;
     }
     Ok(())
