@@ -7,6 +7,7 @@ use ottla_client::admin::{ConfigEntry, ConfigResourceType, Resource};
 
 use crate::confirm::Consent;
 use crate::connect::Actions;
+use crate::hints::configs::{Change, explained, warn_of_misspelt};
 use crate::outcomes::Outcomes;
 use crate::table::{Format, Table};
 use crate::{print, select};
@@ -171,6 +172,7 @@ pub async fn alter(
             print::labelled(if plan.risks.is_empty() { "note" } else { "warning" }, change)
         });
         plan.risks.iter().for_each(|risk| warning!("{risk}"));
+        warn_of_misspelt(resource, set);
     };
     let altered = if !consent.is_open() || (delete.is_empty() && plan.risks.is_empty()) {
         configs::alter(admin, resource, set, delete).await.inspect(|()| explain())
@@ -182,6 +184,7 @@ pub async fn alter(
         configs::alter(admin, resource, set, delete).await
     };
     let done = if set.is_empty() && unset.len() == delete.len() { "unchanged" } else { "altered" };
+    let altered = altered.map_err(|error| explained(error, Change::Alter, resource, set));
     let mut outcomes = Outcomes::of(kind(resource));
     outcomes.add_line(name, done, format!("{done} {subject}"), altered);
     outcomes.print(format)

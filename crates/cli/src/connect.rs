@@ -14,7 +14,7 @@ use crate::clusters::{self, Cluster};
 use crate::exit::{Unreachable, Usage, usage, with_hint};
 use crate::print::{self, Remarks};
 use crate::table::Format;
-use crate::{confirm, terminal_log, waiting};
+use crate::{confirm, hints, terminal_log, waiting};
 
 /// How long to keep trying after the first failure, so that every bootstrap server is tried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -206,6 +206,7 @@ impl Options {
         self.start_log(None);
         let admin = Admin::new(config)?;
         waiting::watch(admin.client(), config);
+        hints::set_config(config);
         let reached = reach(admin.client(), config).await;
         if reached.is_err() {
             waiting::stop(&reached);
@@ -362,7 +363,7 @@ pub fn run<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
     let command: Pin<Box<dyn Future<Output = _>>> = Box::pin(command);
     let outcome = runtime.block_on(command);
     waiting::stop(&outcome);
-    outcome
+    outcome.map_err(|error| runtime.block_on(hints::with_similar_name(error)))
 }
 
 #[cfg(test)]

@@ -124,6 +124,11 @@ impl Args {
 }
 
 pub fn run(args: Args) -> Result<()> {
+    let topics = args.topics.clone();
+    consume(args).map_err(|error| crate::hints::denial::of_consumer(error, &topics))
+}
+
+fn consume(args: Args) -> Result<()> {
     connect::run(async move {
         if args.group.is_some() && !args.search.filter().is_empty() {
             return usage(

@@ -9,6 +9,9 @@ use clap::{ArgMatches, Command};
 
 use crate::{connect, help};
 
+/// A tip lists no more commands than this.
+const OWNERS_MAX: usize = 8;
+
 /// Adds hidden aliases to all commands: the singular of a plural, and the usual short forms.
 pub fn with_aliases(root: Command) -> Command {
     help::map_commands(root, &|path, command| match path {
@@ -26,7 +29,7 @@ pub fn with_aliases(root: Command) -> Command {
 pub fn parse(command: &mut Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
     match command.try_get_matches_from_mut(words) {
         Err(error) if error.use_stderr() => {
-            command.try_get_matches_from_mut(rewritten(words)).map_err(with_tip)
+            command.try_get_matches_from_mut(rewritten(words)).map_err(|error| with_tip(error, command))
         }
         parsed => parsed,
     }
@@ -59,8 +62,8 @@ fn rewritten(words: &[OsString]) -> Vec<OsString> {
     words
 }
 
-/// Replaces clap's tip for an option that other tools have.
-fn with_tip(mut error: clap::Error) -> clap::Error {
+/// Replaces clap's tip for an option that other tools or other commands have.
+fn with_tip(mut error: clap::Error, root: &Command) -> clap::Error {
     let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidArg) else { return error };
     let tip = match word.as_str() {
         _ if error.kind() != ErrorKind::UnknownArgument => return error,
@@ -73,9 +76,43 @@ fn with_tip(mut error: clap::Error) -> clap::Error {
         }
         "-P" | "-C" | "-L" => "use `ottla produce`, `ottla consume` or `ottla topics describe`",
         "--zookeeper" => "connect to a broker instead, with -b HOST:PORT",
-        _ => return error,
+        _ => return with_other_commands(error, root),
     };
     error.remove(ContextKind::SuggestedArg);
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     error
+}
+
+/// Names the commands that have an unknown long option. Clap would advise passing it as a value, after `--`.
+fn with_other_commands(mut error: clap::Error, root: &Command) -> clap::Error {
+    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidArg) else { return error };
+    let Some(long) = word.strip_prefix("--") else { return error };
+    let owners = commands_with(long, root, "ottla");
+    let mut tips = Vec::new();
+    match long {
+        "all" => tips.push(
+            "without a name, `list` and `describe` show everything; the pattern '*' selects all".into(),
+        ),
+        "dry-run" => tips.push("this command has no dry run, and nothing was done".into()),
+        _ => {}
+    }
+    if (1..=OWNERS_MAX).contains(&owners.len()) {
+        tips.push(format!("{word} is an option of {}", owners.join(", ")).into());
+    }
+    if !tips.is_empty() {
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
+    }
+    error
+}
+
+/// Returns the commands below `parent` that have this long option, each quoted with its whole path.
+fn commands_with(long: &str, parent: &Command, path: &str) -> Vec<String> {
+    let of_command = |command: &Command| {
+        let path = format!("{path} {}", command.get_name());
+        match command.get_arguments().any(|option| option.get_long() == Some(long) && !option.is_hide_set()) {
+            true => vec![format!("`{path}`")],
+            false => commands_with(long, command, &path),
+        }
+    };
+    parent.get_subcommands().flat_map(of_command).collect()
 }

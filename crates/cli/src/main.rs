@@ -51,6 +51,7 @@ mod escape;
 mod exit;
 mod habits;
 mod help;
+mod hints;
 mod http_service;
 mod interrupt;
 mod moves;

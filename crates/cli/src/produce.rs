@@ -159,7 +159,8 @@ pub fn run(args: Args) -> Result<()> {
             Err(ottla_admin::Error::UnknownTopic(_)) if args.create => {}
             Err(error @ ottla_admin::Error::UnknownTopic(_)) => {
                 let hint = "create the topic, or pass --create if the cluster creates topics automatically";
-                return Err(with_hint(error, hint));
+                let similar = crate::hints::did_you_mean(&args.topic, metadata.topics.keys());
+                return Err(with_hint(error, similar.map_or(hint.to_owned(), |it| format!("{it}\n{hint}"))));
             }
             checked => drop(checked?),
         }

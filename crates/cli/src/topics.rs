@@ -20,6 +20,7 @@ use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::diagnosis::warn_if_stale;
 use crate::exit::usage;
+use crate::hints::configs::{Change, explained};
 use crate::outcomes::Outcomes;
 use crate::select;
 use crate::table::{Format, Severity, Table};
@@ -223,7 +224,11 @@ async fn create(
             Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
                 outcomes.add(name, "exists", Ok::<_, anyhow::Error>(()));
             }
-            created => outcomes.add(name, "created", created),
+            created => {
+                let resource = Resource { kind: ConfigResourceType::Topic, name: name.clone() };
+                let explain = |error| explained(error, Change::Create, &resource, &topic.configs);
+                outcomes.add(name, "created", created.map_err(explain));
+            }
         }
     }
     outcomes.print(format)

@@ -1,4 +1,6 @@
-//! `ottla cluster health`: checks a cluster once, or waits until it is healthy.
+//! `ottla cluster health`: checks a cluster once or repeatedly, or waits until it is healthy.
+
+mod watch;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -26,6 +28,10 @@ pub struct Args {
     /// Check again until the cluster is healthy, for at most this long
     #[arg(long, value_name = "PERIOD", num_args = 0..=1, default_missing_value = "60s", value_parser = period)]
     wait: Option<Duration>,
+    /// Check again at this interval, and print every report, until Ctrl-C
+    #[arg(long, value_name = "PERIOD", num_args = 0..=1, default_missing_value = "2s", value_parser = period)]
+    #[arg(conflicts_with = "wait")]
+    watch: Option<Duration>,
     /// Require at least this many brokers to respond. A broker that has never registered is not missed otherwise
     #[arg(long, value_name = "COUNT", default_value_t = 1, conflicts_with = "bootstrap_controller")]
     brokers: usize,
@@ -44,6 +50,9 @@ struct Report {
 
 pub fn run(connection: &Options, args: &Args) -> Result<()> {
     let config = connection.config_anywhere(&[], &[])?;
+    if let Some(interval) = args.watch {
+        return connect::run(watch::run(connection, &config, args, interval.max(PAUSE)));
+    }
     let deadline = Instant::now() + args.wait.unwrap_or_default();
     connect::run(async {
         let (mut admin, mut announced) = (None, String::new());

@@ -1,10 +1,12 @@
 //! `ottla cluster health`.
 
+use std::io::{BufRead, BufReader};
+
 use ottla_client::blocking::block_on;
 use ottla_testing::{TestBroker, TestCluster};
 use serde_json::Value;
 
-use crate::commands::{json, prints, remarks, run, with_notes};
+use crate::commands::{command, json, prints, remarks, run, start, terminate, with_notes};
 use crate::{stderr, stdout};
 
 #[test]
@@ -61,4 +63,20 @@ fn note_keeps_the_status_and_disappears_after_its_command() {
         prints(&bootstrap, note.split_once("`ottla ").unwrap().1.trim_end_matches('`'));
         assert_eq!(json(&bootstrap, health)["notes"], Value::Array(Vec::new()));
     }
+}
+
+#[test]
+fn watch_keeps_reporting_when_the_cluster_stops() {
+    let mut broker = block_on(TestBroker::start());
+    let bootstrap = broker.bootstrap_servers();
+    let mut child = command(&bootstrap, "cluster health --watch 250ms --output json").spawn().unwrap();
+    let lines = BufReader::new(child.stdout.take().unwrap()).lines().take(100);
+    let mut reports = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    assert!(reports.any(|report| report["status"] == "healthy" && report["time"].is_string()));
+    block_on(broker.stop());
+    assert!(reports.any(|report| report["status"] == "unavailable"));
+    terminate(child);
+    let watch = "cluster health --watch -X default.api.timeout.ms=200";
+    let (child, _out) = start(&bootstrap, watch, "status       unreachable\n");
+    assert_eq!(terminate(child).status.code(), None, "only the signal ends the command");
 }

@@ -15,6 +15,7 @@ mod from_env;
 mod groups;
 mod habits;
 mod health;
+mod hints;
 mod hosted_balancer;
 mod input;
 mod load;
