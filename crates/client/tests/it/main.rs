@@ -8,6 +8,7 @@ mod examples;
 mod foundation;
 mod modern_groups;
 mod old_brokers;
+mod private_apis;
 mod producer;
 mod proxy;
 mod secured;

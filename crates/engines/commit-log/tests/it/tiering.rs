@@ -154,3 +154,15 @@ fn damaged_segment_is_not_exported() {
     write(&disk, "00000000000000000000.log", &bytes);
     assert!(matches!(log.export_job(Offset(0), NOW).unwrap().run(), Err(StorageError::Corrupt { .. })));
 }
+
+#[test]
+fn log_that_restarts_below_its_checkpointed_start_keeps_the_lower_start_after_a_crash() {
+    let config = tiered(-1, -1);
+    let (disk, dir, mut log) = filled(&config);
+    log.delete_records(Offset(30)).unwrap();
+    dir.checkpoint_log_starts().unwrap();
+    log.truncate_fully_and_start_at(Offset(5), NOW).unwrap();
+    append(&mut log, batch(2, 10, NOW.0));
+    let (_, _, log) = restart(&disk, &config);
+    assert_eq!((starts(&log), log.log_end_offset()), ((5, 5), Offset(7)));
+}
