@@ -147,7 +147,7 @@ impl Site {
     }
 
     pub async fn create(&self, configs: Configs<'_>) -> Result<Uuid, (ErrorCode, String)> {
-        let mut request = CreateTopicsRequest { timeout_ms: 30_000, ..create("t", 1) };
+        let mut request = CreateTopicsRequest { timeout_ms: 30_000, ..create("t", -1) };
         let config = |&(name, value): &(&str, &str)| CreatableTopicConfig {
             name: name.into(),
             value: Some(value.into()),
@@ -173,7 +173,11 @@ impl Site {
     }
 
     async fn produce(&self, batch: Bytes) -> Result<i64, ErrorCode> {
-        let partition_data = vec![PartitionProduceData { index: 0, records: Some(Records::Bytes(batch)) }];
+        self.produce_to(0, batch).await
+    }
+
+    async fn produce_to(&self, index: i32, batch: Bytes) -> Result<i64, ErrorCode> {
+        let partition_data = vec![PartitionProduceData { index, records: Some(Records::Bytes(batch)) }];
         let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
         let request =
             ProduceRequest { transactional_id: Some("x".into()), acks: -1, timeout_ms: 30_000, topic_data };

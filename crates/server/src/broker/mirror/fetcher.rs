@@ -121,7 +121,7 @@ impl Fetcher {
         let (share, mut taken, mut any_held) = (backlogged.div_ceil(IN_FLIGHT_MAX), 0, false);
         let mut chosen = Vec::new();
         for (turn, Entry { position, fetched_at }) in &mut self.ready {
-            let is_held = position.is_held(now);
+            let is_held = position.check_held(now);
             any_held |= is_held;
             if is_held && fetched_at.is_none_or(|at| now - at >= HELD_INTERVAL) {
                 chosen.push((*turn, true));

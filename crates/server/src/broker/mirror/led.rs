@@ -239,7 +239,9 @@ impl LedPartition {
         let is_known = self.mirror.state == MirrorState::Mirroring
             && status.confirmed_at.is_some_and(|at| at.elapsed() <= RESPONSE_AGE_MAX);
         let source_end = history.source_end.filter(|_| is_known);
-        let behind_since = history.caught_up_at.or(status.last_timestamp.filter(|at| at.0 >= 0));
+        // A record's timestamp in the future would pass for a lag near 0.
+        let last_written = status.last_timestamp.filter(|at| (Millis(0)..=clock::now()).contains(at));
+        let behind_since = history.caught_up_at.or(last_written);
         MirrorPartition {
             is_failed: status.failure.is_some(),
             error: status

@@ -41,6 +41,8 @@ pub struct Position {
     pub has_more: bool,
     /// Whether the source's offsets must be listed before the next fetch.
     pub needs_range: bool,
+    /// Whether the last fetch only asks for the source's offsets.
+    is_held: bool,
     /// When the whole log was last seen to be committed.
     committed_at: Instant,
 }
@@ -62,6 +64,7 @@ impl Position {
             has_started: false,
             has_more: false,
             needs_range: false,
+            is_held: false,
             committed_at,
         })
     }
@@ -70,12 +73,17 @@ impl Position {
         if self.unverified.is_some() { self.end + -1 } else { self.end }
     }
 
-    /// Returns whether the partition must wait for its replicas before more is appended.
-    pub fn is_held(&mut self, now: Instant) -> bool {
+    /// Decides whether the partition waits for its replicas, so that the records of its next fetch are not appended.
+    pub fn check_held(&mut self, now: Instant) -> bool {
+        self.note_commit(now);
+        self.is_held = now - self.committed_at > UNCOMMITTED_MAX || !self.has_enough_replicas();
+        self.is_held
+    }
+
+    fn note_commit(&mut self, now: Instant) {
         if self.led.handle.view().high_watermark() >= self.end {
             self.committed_at = now;
         }
-        now - self.committed_at > UNCOMMITTED_MAX || !self.has_enough_replicas()
     }
 
     fn has_enough_replicas(&self) -> bool {
@@ -115,7 +123,8 @@ impl Position {
         batches.retain(|it| it.header.last_offset() >= self.end);
         self.check_compaction(broker, &batches, source_end)
             .inspect_err(|_| self.led.note_source_end(source_end))?;
-        if self.is_held(Instant::now()) {
+        self.note_commit(Instant::now());
+        if self.is_held || !self.has_enough_replicas() {
             batches.clear();
         }
         let has_records = !batches.is_empty();

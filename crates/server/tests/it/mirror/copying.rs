@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{MIRRORING, Pair, Site, batch, large, of_producer, until};
 use crate::metrics::{HTTP, check_documented, scrape, value};
-use crate::transaction_requests::{Producer, error, write_marker};
+use crate::transaction_requests::{Producer, error, fetch_committed, write_marker};
 
 const LABELS: &str = r#"{mirror="m",topic="t",partition="0"}"#;
 
@@ -154,4 +154,28 @@ async fn throttled_mirror_reports_its_lag_and_catches_up_when_the_throttle_is_re
     assert!(report.high_watermark == 40 || report.source_end_offset == 40 && report.lag_ms > 0, "{report:?}");
     destination.alter((4, ""), &[("mirror.replication.throttled.rate", "")]).await.unwrap();
     destination.await_end(40).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backlog_of_many_partitions_is_copied_in_order_through_small_responses() {
+    const PARTITIONS: i32 = 6;
+    let Pair { source, destination, nodes: _nodes } =
+        Pair::start(&format!("num.partitions={PARTITIONS}\n")).await;
+    source.create(&[]).await.unwrap();
+    // Some batches exceed a whole response, and others are cut off by its limit.
+    for (index, kib) in (0..PARTITIONS).flat_map(|index| [1, 30, 200, 45, 2].map(|kib| (index, kib))) {
+        source.produce_to(index, large((kib << 10) + index as usize)).await.unwrap();
+    }
+    destination.configure_mirror(&[("fetch.max.bytes", "65536")]).await.unwrap();
+    destination.create_mirrored().await;
+    until(async || {
+        let partitions = destination.describe().await.topics.pop()?.partitions;
+        (partitions.iter().filter(|it| it.high_watermark == 5).count() == PARTITIONS as usize).then_some(())
+    })
+    .await;
+    for index in 0..PARTITIONS {
+        let request = fetch_committed(index, 0, 0);
+        let (ours, theirs) = tokio::join!(destination.send(&request, 12), source.send(&request, 12));
+        assert!(ours == theirs, "partition {index} differs");
+    }
 }

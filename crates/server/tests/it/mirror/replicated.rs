@@ -1,6 +1,6 @@
 //! Mirror topics with several replicas.
 
-use super::{ALIGNING, Site, UNVERIFIED, batch, of_producer, until};
+use super::{ALIGNING, MIRRORING, Site, UNVERIFIED, batch, of_producer, until};
 use crate::cluster::{Cluster, Voters};
 use crate::node::TestNode;
 
@@ -82,4 +82,24 @@ async fn replicas_follow_the_copy_its_cuts_and_its_markers_through_leader_change
     for (_, running) in cluster.running() {
         assert_eq!(Site::of(running).words(0).await, "p q");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_waits_with_a_known_lag_while_the_isr_is_below_its_minimum() {
+    let (source_node, mut cluster) =
+        tokio::join!(TestNode::start(""), Cluster::start(3, Voters::Static, CONFIGS));
+    let (source, any) = (Site::of(&source_node.running), Site::of(cluster.node(1)));
+    source.create(&[]).await.unwrap();
+    source.write("a").await;
+    any.create_mirror(&source, &[]).await;
+    any.create(&[&MIRRORING[..], &[("min.insync.replicas", "3")]].concat()).await.unwrap();
+    let (node, site) = leader(&cluster).await;
+    site.await_end(1).await;
+    cluster.stop(node % 3 + 1).await;
+    site.await_error("min.insync.replicas").await;
+    source.write("bc").await;
+    let report = site.await_report(|it| it.source_end_offset == 3).await;
+    assert!(report.log_end_offset == 1 && report.lag_ms > 0 && !report.is_failed, "{report:?}");
+    cluster.launch(node % 3 + 1).await;
+    assert_eq!(site.await_end(3).await.error, None);
 }
