@@ -9,6 +9,7 @@ const ONLY: &[(&str, &str)] = &[
     ("record raft auth replication delivery runtime", "model"),
     ("protocol", "model protocol-derive"),
     ("metadata controller coordinator", "model protocol metadata auth assignor"),
+    ("lag", "model protocol record"),
     ("znodes", "record zk-protocol"),
     // Storage knows no network.
     ("commit-log", "model record"),

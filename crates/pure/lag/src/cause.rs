@@ -1,0 +1,155 @@
+//! The age of a group's next record, and the first cause that applies to it.
+
+use ottla_model::{Millis, Offset};
+
+use crate::scan::FirstRecord;
+
+/// The default of `diagnosis.lag.threshold.ms`.
+pub const DEFAULT_THRESHOLD_MS: i64 = 60_000;
+
+/// Why a group is behind in a partition. The first variant that applies is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// No consumer is a member of the group.
+    NoMembers,
+    /// The group is assigning its partitions.
+    Rebalancing,
+    /// The next record is at or after the last stable offset.
+    OpenTransaction,
+    /// The committed offset has not changed for the threshold.
+    Stuck,
+    /// The committed offset changes, but the group is still behind.
+    Slow,
+}
+
+impl Cause {
+    const ALL: [Self; 5] =
+        [Self::NoMembers, Self::Rebalancing, Self::OpenTransaction, Self::Stuck, Self::Slow];
+
+    /// Returns the name in responses, metrics and JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::NoMembers => "no_members",
+            Self::Rebalancing => "rebalancing",
+            Self::OpenTransaction => "open_transaction",
+            Self::Stuck => "stuck",
+            Self::Slow => "slow",
+        }
+    }
+
+    /// Returns the cause with this [name](Self::name).
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|cause| cause.name() == name)
+    }
+}
+
+/// Whether the members of a group can consume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Activity {
+    /// There are none.
+    Empty,
+    /// They wait for their assignments.
+    Rebalancing,
+    /// They have their assignments.
+    Consuming,
+}
+
+impl Activity {
+    /// Returns the activity of a group of any type, from its state as ListGroups names it.
+    pub fn of_state(state: &str) -> Self {
+        match state {
+            "Empty" | "Dead" => Self::Empty,
+            "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => Self::Rebalancing,
+            _ => Self::Consuming,
+        }
+    }
+}
+
+/// A group's state in one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Position {
+    /// The state of the whole group.
+    pub activity: Activity,
+    /// The first record at or after the committed offset. `None` if only markers follow, or nothing.
+    pub next_record: Option<FirstRecord>,
+    /// The partition's last stable offset. It must be read after the high watermark that bounds `next_record`, or a
+    /// record that arrives in between would appear to be in a transaction.
+    pub last_stable: Offset,
+    /// When the committed offset last changed. Only an Ottla coordinator knows that.
+    pub last_progress: Option<Millis>,
+}
+
+/// The lag in one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TimeLag {
+    /// The age of the next record: 0 if there is none, or if its timestamp is in the future.
+    pub ms: i64,
+    /// `None` below the threshold, and if only the unknown time of the last progress could decide.
+    pub cause: Option<Cause>,
+}
+
+impl Position {
+    /// Returns the lag at the wall-clock time `now`, or `None` if the next record has no timestamp.
+    pub fn lag(&self, now: Millis, threshold_ms: i64) -> Option<TimeLag> {
+        let Some(record) = self.next_record else { return Some(TimeLag::default()) };
+        let since = |time: Millis| now.0.saturating_sub(time.0).max(0);
+        let ms = (record.timestamp.0 >= 0).then(|| since(record.timestamp))?;
+        let cause = match self.activity {
+            _ if ms < threshold_ms => None,
+            Activity::Empty => Some(Cause::NoMembers),
+            Activity::Rebalancing => Some(Cause::Rebalancing),
+            Activity::Consuming if record.offset >= self.last_stable => Some(Cause::OpenTransaction),
+            Activity::Consuming => self
+                .last_progress
+                .map(|time| if since(time) >= threshold_ms { Cause::Stuck } else { Cause::Slow }),
+        };
+        Some(TimeLag { ms, cause })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Millis = Millis(1_000);
+
+    fn position(state: &str, timestamp: i64, last_stable: i64, last_progress: Option<i64>) -> Position {
+        Position {
+            activity: Activity::of_state(state),
+            next_record: Some(FirstRecord {
+                offset: Offset(5),
+                timestamp: Millis(timestamp),
+                producer: None,
+            }),
+            last_stable: Offset(last_stable),
+            last_progress: last_progress.map(Millis),
+        }
+    }
+
+    #[test]
+    fn first_cause_that_applies_is_reported_from_the_threshold_on() {
+        for (position, expected) in [
+            (position("Empty", 901, 5, Some(0)), None),
+            (position("Empty", 900, 5, Some(0)), Some("no_members")),
+            (position("PreparingRebalance", 900, 5, Some(0)), Some("rebalancing")),
+            (position("Reconciling", 900, 5, Some(0)), Some("rebalancing")),
+            (position("Stable", 900, 5, Some(0)), Some("open_transaction")),
+            (position("Stable", 900, 5, None), Some("open_transaction")),
+            (position("Stable", 900, 6, Some(900)), Some("stuck")),
+            (position("Stable", 900, 6, Some(901)), Some("slow")),
+            (position("Stable", 900, 6, None), None),
+        ] {
+            let cause = position.lag(NOW, 100).unwrap().cause;
+            assert_eq!(cause.map(Cause::name), expected, "{position:?}");
+            assert_eq!(expected.and_then(Cause::from_name), cause);
+        }
+    }
+
+    #[test]
+    fn lag_is_zero_without_a_record_or_with_a_future_one_and_unknown_without_a_timestamp() {
+        let caught_up = Position { next_record: None, ..position("Empty", 0, 5, None) };
+        assert_eq!(caught_up.lag(NOW, 0), Some(TimeLag::default()));
+        assert_eq!(position("Empty", i64::MAX, 5, None).lag(NOW, 100), Some(TimeLag::default()));
+        assert_eq!(position("Empty", -1, 5, None).lag(NOW, 100), None);
+    }
+}
