@@ -1,5 +1,6 @@
 //! Committed offsets of a group, and offsets of transactions that are still open.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_model::{Millis, Offset, ProducerId, Uuid};
@@ -13,6 +14,9 @@ pub(crate) struct OffsetAndMetadata {
     pub leader_epoch: i32,
     pub metadata: Str,
     pub commit_timestamp: Millis,
+    /// When this offset was first committed, without a different one since. No record stores it: after loading, it is
+    /// the time of the first such commit that compaction has left, which is never too early.
+    pub progress_timestamp: Millis,
     /// Set by old clients that chose a retention time.
     pub expire_timestamp: Option<Millis>,
     /// Zero if unknown.
@@ -53,8 +57,17 @@ impl Offsets {
         self.topics.get_key_value(topic).map_or_else(|| topic.detached(), |(name, _)| name.clone())
     }
 
-    pub fn put(&mut self, topic: Str, partition: i32, value: OffsetAndMetadata) {
-        self.topics.entry(topic).or_default().insert(partition, value);
+    /// Stores a commit. One that repeats the current offset is no progress.
+    pub fn put(&mut self, topic: Str, partition: i32, mut value: OffsetAndMetadata) {
+        match self.topics.entry(topic).or_default().entry(partition) {
+            Entry::Vacant(entry) => _ = entry.insert(value),
+            Entry::Occupied(mut entry) => {
+                if entry.get().offset == value.offset && entry.get().is_of(value.topic_id) {
+                    value.progress_timestamp = entry.get().progress_timestamp;
+                }
+                entry.insert(value);
+            }
+        }
     }
 
     pub fn remove(&mut self, topic: &str, partition: i32) {

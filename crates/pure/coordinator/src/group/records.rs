@@ -158,10 +158,6 @@ pub(crate) fn framed(prefix: i16, message: &impl Message, version: i16) -> Bytes
 }
 
 /// The parts of a record that the coordinator uses. Group ids and topic names are copies.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "each value is applied at once, and a box would allocate per record"
-)]
 pub(crate) enum Decoded {
     Offset {
         group: Str,
@@ -246,6 +242,7 @@ fn offset_from_record(value: OffsetCommitValue) -> OffsetAndMetadata {
         leader_epoch: value.leader_epoch,
         metadata: value.metadata.detached(),
         commit_timestamp: Millis(value.commit_timestamp),
+        progress_timestamp: Millis(value.commit_timestamp),
         expire_timestamp: (value.expire_timestamp != -1).then_some(Millis(value.expire_timestamp)),
         topic_id: value.topic_id,
         record_offset: Offset::NONE,
@@ -302,6 +299,7 @@ mod tests {
             leader_epoch: 7,
             metadata: "x".repeat(300).into(),
             commit_timestamp: Millis(1_700_000_000_000),
+            progress_timestamp: Millis::NONE,
             expire_timestamp: None,
             topic_id: ottla_model::Uuid::ZERO,
             record_offset: Offset::NONE,

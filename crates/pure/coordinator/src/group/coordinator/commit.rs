@@ -67,6 +67,7 @@ impl GroupCoordinator {
                     leader_epoch: partition.committed_leader_epoch,
                     metadata: partition.committed_metadata.as_ref().map(Str::detached).unwrap_or_default(),
                     commit_timestamp: now,
+                    progress_timestamp: now,
                     expire_timestamp,
                     topic_id: topic.topic_id,
                     record_offset: Offset::NONE,

@@ -1,9 +1,9 @@
-//! Copies the state, the size and the committed offsets of each group, for metrics.
+//! Copies the state, the size and the committed offsets of each group, for metrics and diagnosis.
 
-use ottla_model::Uuid;
+use ottla_model::{Millis, Uuid};
 use ottla_protocol::Str;
 
-use super::GroupCoordinator;
+use super::{Group, GroupCoordinator};
 use crate::group::body::{Body, Modern, with_group};
 use crate::group::modern::ModernGroup;
 
@@ -26,37 +26,40 @@ pub struct CommittedOffset {
     pub topic_id: Uuid,
     pub partition: i32,
     pub offset: i64,
+    pub last_commit: Millis,
+    /// When the offset last changed. After loading it can be later than that, but never earlier.
+    pub last_progress: Millis,
 }
 
 impl GroupCoordinator {
     /// Returns all groups, in no particular order.
     pub fn summaries(&self) -> Vec<GroupSummary> {
-        let mut summaries = Vec::with_capacity(self.groups.len());
-        for (id, group) in &self.groups {
-            let (type_name, state_name, members) = match group.committed() {
-                None => continue,
-                Some(Body::Classic(group)) => ("classic", group.state.name(), group.members.len()),
-                Some(Body::Modern(modern)) => {
-                    let members = with_group!(modern, group => group.membership().members.len());
-                    (modern.kind().name(), modern.state_name(), members)
-                }
-            };
-            let offsets = group.offsets.topics().map(|(topic, partitions)| {
-                let offsets = partitions.iter().map(|(&partition, it)| CommittedOffset {
-                    topic_id: it.topic_id,
-                    partition,
-                    offset: it.offset,
-                });
-                (topic.clone(), offsets.collect())
-            });
-            summaries.push(GroupSummary {
-                id: id.clone(),
-                type_name,
-                state_name,
-                members,
-                offsets: offsets.collect(),
-            });
-        }
-        summaries
+        self.groups.iter().filter_map(|(id, group)| summarize(id, group)).collect()
     }
+
+    /// Returns one group, if it exists.
+    pub fn summary(&self, id: &str) -> Option<GroupSummary> {
+        self.groups.get_key_value(id).and_then(|(id, group)| summarize(id, group))
+    }
+}
+
+fn summarize(id: &Str, group: &Group) -> Option<GroupSummary> {
+    let (type_name, state_name, members) = match group.committed()? {
+        Body::Classic(group) => ("classic", group.state.name(), group.members.len()),
+        Body::Modern(modern) => {
+            let members = with_group!(modern, group => group.membership().members.len());
+            (modern.kind().name(), modern.state_name(), members)
+        }
+    };
+    let offsets = group.offsets.topics().map(|(topic, partitions)| {
+        let offsets = partitions.iter().map(|(&partition, it)| CommittedOffset {
+            topic_id: it.topic_id,
+            partition,
+            offset: it.offset,
+            last_commit: it.commit_timestamp,
+            last_progress: it.progress_timestamp,
+        });
+        (topic.clone(), offsets.collect())
+    });
+    Some(GroupSummary { id: id.clone(), type_name, state_name, members, offsets: offsets.collect() })
 }
