@@ -29,7 +29,7 @@ pub use context::{RequestContext, anonymous};
 pub(crate) use handlers::cluster::api_versions;
 pub use handlers::cluster::broker_heartbeat::broker_of as heartbeat_sender;
 pub use handlers::records::produce::PendingProduce;
-pub(crate) use handlers::shared::high_watermarks::high_watermarks;
+pub(crate) use handlers::shared::{log_offsets, time_lag};
 pub use hook::{Intervention, RequestHook};
 pub use listener::ListenerContext;
 pub use long_poll::LongPoll;

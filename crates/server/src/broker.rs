@@ -9,6 +9,7 @@ pub mod coordinator_runtime;
 pub(crate) mod fetch_session;
 mod groups;
 pub(crate) mod internal_topics;
+pub(crate) mod lag;
 pub mod leadership;
 pub mod lifecycle;
 pub mod log_dirs;

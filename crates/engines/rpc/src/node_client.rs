@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use ottla_protocol::api::api_versions::ApiVersionsResponse;
 use ottla_protocol::{
-    AnyMessage, ApiKey, Request, decode_any_response, decode_response, encode_any_request, encode_request,
+    AnyMessage, ApiKey, PrivateRequest, Request, decode_any_response, decode_private_response,
+    decode_response, encode_any_request, encode_private_request, encode_request,
 };
 use ottla_transport::BufferPool;
 use tokio::time::{Instant, Sleep, sleep};
@@ -120,6 +121,18 @@ impl NodeClient {
         self.connection.push((), key, version, Expect::Response, encode).map_err(|((), error)| error)?;
         self.discard_earlier_responses().await?;
         Ok(decode_any_response(key, self.next_response().await?.frame, version)?.1)
+    }
+
+    /// As [`Self::call`], for an API that only Ottla has. Returns `None`, and sends nothing, if the peer lacks it.
+    pub async fn call_private<R: PrivateRequest>(
+        &mut self,
+        request: &R,
+    ) -> Result<Option<R::Response>, RpcError> {
+        let Some(version) = self.connection.version_of(R::KEY, R::VERSIONS) else { return Ok(None) };
+        let encode = |_: &(), id, client_id| encode_private_request(request, version, id, Some(client_id));
+        self.connection.push((), R::KEY, version, Expect::Response, encode).map_err(|((), error)| error)?;
+        self.discard_earlier_responses().await?;
+        Ok(Some(decode_private_response::<R>(self.next_response().await?.frame, version)?.1))
     }
 
     async fn discard_earlier_responses(&mut self) -> Result<(), RpcError> {

@@ -14,6 +14,7 @@ use super::auto_topics::AutoTopics;
 use super::context::BrokerContext;
 use super::fetch_session::{FetchSessions, SessionIds};
 use super::groups::{self, GroupCoordinators};
+use super::lag::NextRecords;
 use super::leadership::LeadershipListeners;
 use super::log_dirs::{BrokerDir, LogDirMoves, LogDirs};
 use super::mirror::{MirrorAccess, Mirrors};
@@ -45,6 +46,8 @@ pub struct Broker {
     pub(crate) transactions: Arc<Transactions>,
     /// The coordinators of the partitions of `__consumer_offsets` that this broker leads.
     pub groups: Arc<GroupCoordinators>,
+    /// Finds the next records of groups, for their lag in time.
+    pub(crate) lag: NextRecords,
     /// The coordinators of the partitions of `__share_group_state` that this broker leads.
     pub(crate) share_state: Arc<ShareState>,
     pub(crate) share_groups: Arc<ShareGroups>,
@@ -100,6 +103,7 @@ impl Broker {
         let share_groups = ShareGroups::new(groups.clone(), state_client);
         let share_leader =
             Arc::new(ShareLeader::new(context.clone(), &network, partitions.clone(), share_state.clone()));
+        let lag = NextRecords::new(&context, network.clone(), partitions.clone());
         let verifier = Verifier::new(context.clone(), network, transactions.clone());
         let mut listeners = LeadershipListeners(vec![
             replication.fetchers.clone(),
@@ -133,6 +137,7 @@ impl Broker {
             log_dir_moves,
             transactions,
             groups,
+            lag,
             share_state,
             share_groups,
             share_leader,

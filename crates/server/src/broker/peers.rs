@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, NodeId};
-use ottla_protocol::{AnyMessage, Message, Request, Str};
+use ottla_protocol::{AnyMessage, Message, PrivateRequest, Request, Str};
 use ottla_rpc::RpcNetwork;
 
 use self::batches::{Api, Batches, Erased};
@@ -91,6 +91,17 @@ impl PeerClient {
             return Ok(local(request).await);
         }
         self.remote.connections.call(broker, &AnyMessage::new(request)).await.map(typed)
+    }
+
+    /// Sends a request of an API that only Ottla has to another broker.
+    ///
+    /// Errors: as [`Self::call`]. Apache Kafka causes UNSUPPORTED_VERSION.
+    pub async fn call_private<R: PrivateRequest>(
+        &self,
+        broker: NodeId,
+        request: &R,
+    ) -> Result<R::Response, ErrorCode> {
+        self.remote.connections.call_private(broker, request).await
     }
 
     /// As [`Self::call`], for a call that may share its request to another broker. Dropping the future withdraws a call

@@ -38,6 +38,8 @@ pub struct ServerConfig {
     pub authorizer: Option<AuthorizerConfig>,
     /// `None` opens no HTTP listener, and counts nothing for metrics.
     pub http: Option<HttpConfig>,
+    /// `diagnosis.lag.threshold.ms`
+    pub lag_threshold_ms: i64,
     /// `diagnosis.sample.interval.ms`
     pub sample_interval_ms: u64,
     pub console: NodeConsoleConfig,
@@ -355,6 +357,7 @@ impl ServerConfig {
             security_protocols,
             authorizer: AuthorizerConfig::read(properties, problems),
             http: HttpConfig::read(HTTP_LISTENER, properties, problems),
+            lag_threshold_ms: values.long("diagnosis.lag.threshold.ms"),
             sample_interval_ms: values.long("diagnosis.sample.interval.ms").max(1) as u64,
             registry: RegistryConfig::read(properties, values, problems),
             console: NodeConsoleConfig {

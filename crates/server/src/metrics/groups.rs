@@ -1,23 +1,22 @@
 //! The series of groups: members, offsets and lag.
 //!
 //! A group's series come from its coordinator, and the lag of a share-partition from its share coordinator. The high
-//! watermarks of partitions on other brokers are requested from their leaders during the scrape.
+//! watermarks and next records of partitions on other brokers are requested from their leaders during the scrape.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use ottla_coordinator::group::GroupSummary;
+use ottla_lag::TimeLag;
 use ottla_metadata::MetadataImage;
 use ottla_model::Uuid;
 use tokio::runtime::Handle;
 
-use crate::api::high_watermarks;
+use crate::api::log_offsets::{LEADER_TIMEOUT, high_watermarks};
+use crate::api::time_lag::{self, Commit};
 use crate::broker::Broker;
 use crate::broker::peers::PeerClient;
 use ottla_http::metrics::{Labels, Page};
 
-/// The time for a leader to report its high watermarks. Without them the scrape has no lag for its partitions.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The size of all series of groups on a page. Clients choose the group ids, which every series repeats.
 const SERIES_BYTES_MAX: usize = 64 << 20;
 /// The size of a line without its group id and topic name.
@@ -43,6 +42,8 @@ struct Series {
     share_members: Vec<(Labels, usize)>,
     /// The committed offsets of each group in each topic.
     topics: Vec<(Labels, Vec<Position>)>,
+    /// One for each position in `topics`, in the same order.
+    timed: Vec<Commit>,
     share_partitions: Vec<Position>,
 }
 
@@ -71,6 +72,23 @@ pub fn write(page: &mut Page, broker: &Broker, image: &MetadataImage, leaders: &
         let done = position.offset.saturating_add(position.completed.into());
         Some(ends.get(&position.partition)?.ok()?.saturating_sub(done).max(0))
     });
+    let measured = Handle::current().block_on(time_lag::measure(broker, image, &series.timed, &ends));
+    let known =
+        series.commits().zip(measured).filter_map(|(it, measured)| Some((&it.labels, measured.ok()?.lag?)));
+    write_time_lag(page, &known.collect::<Vec<_>>());
+}
+
+fn write_time_lag(page: &mut Page, lags: &[(&Labels, TimeLag)]) {
+    page.gauge(
+        "ottla_consumergroup_lag_seconds",
+        "The age of the first record at or after the committed offset.",
+    )
+    .samples(lags.iter().map(|(labels, lag)| (*labels, lag.ms as f64 / 1000.0)));
+    let mut causes =
+        page.gauge("ottla_consumergroup_lag_cause", "1 for why the lag in time is over the threshold.");
+    for (labels, cause) in lags.iter().filter_map(|(labels, lag)| Some((labels, lag.cause?))) {
+        causes.sample(&labels.and("cause", cause.name()), true);
+    }
 }
 
 impl Series {
@@ -94,24 +112,19 @@ impl Series {
             }
         }
         for (name, offsets) in &group.offsets {
-            // The offsets of a deleted topic are removed a little later.
             let Some(topic) = image.topics.by_name(name) else { continue };
-            let current = || {
-                offsets.iter().filter(|it| {
-                    let is_of_topic = it.topic_id == topic.id || it.topic_id.is_zero();
-                    is_of_topic && it.offset >= 0 && topic.partitions.contains_key(&it.partition)
-                })
-            };
+            let current = || offsets.iter().filter_map(|it| Some((it, Commit::new(group, topic, it)?)));
             let count = current().count();
-            if count > 0 && self.has_room(2 * count + 2, &group.id, name) {
+            if count > 0 && self.has_room(4 * count + 2, &group.id, name) {
                 let labels = Labels::of("consumergroup", group.id.as_str()).and("topic", name.as_str());
-                let positions = current().map(|it| Position {
+                let positions = current().map(|(it, _)| Position {
                     labels: labels.and("partition", it.partition),
                     partition: (topic.id, it.partition),
                     offset: it.offset,
                     completed: 0,
                 });
                 let positions = positions.collect();
+                self.timed.extend(current().map(|(_, commit)| commit));
                 self.topics.push((labels, positions));
             }
         }

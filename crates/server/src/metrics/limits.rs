@@ -103,6 +103,7 @@ impl Limits {
 
     pub fn add_broker(&mut self, broker: &Broker) {
         self.add("closed_clients", Evict, broker.context.load.clients.closed_usage());
+        self.add("next_records", Evict, broker.lag.cache.lock().usage());
         self.add("consumer_reads", Wait, broker.partitions.reads.usage());
         self.add("fetch_sessions", Evict, broker.consumer_sessions.slot_usage());
         self.add_in("consumers", "fetch_session_bytes", Evict, bytes_of(broker.consumer_sessions.budget()));

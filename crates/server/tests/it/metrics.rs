@@ -66,6 +66,15 @@ pub async fn check_group_of_one_member(node: &TestNode, kind: &str, epoch: i32) 
     ] {
         assert_eq!(value(&page, series), expected, "{series}");
     }
+    // The records are from 1970, and the commit is recent.
+    let labels = r#"consumergroup="g",topic="t",partition="0""#;
+    assert!(value(&page, &format!("ottla_consumergroup_lag_seconds{{{labels}}}")) > 1e6);
+    let causes: Vec<_> =
+        page.lines().filter(|line| line.starts_with("ottla_consumergroup_lag_cause")).collect();
+    assert_eq!(causes, [format!(r#"ottla_consumergroup_lag_cause{{{labels},cause="slow"}} 1"#)]);
+    // A scrape reads the limits before it looks up records.
+    let page = scrape(&node.running).await;
+    assert_eq!(value(&page, r#"ottla_limit_used{limit="next_records",scope="node",when_full="evict"}"#), 1.0);
     assert!(value(&page, r#"ottla_limit_used{limit="group_bytes",scope="node",when_full="reject"}"#) > 0.0);
 }
 

@@ -9,6 +9,7 @@ use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
 use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
+use ottla_protocol::api::diagnose::{DiagnoseRequest, NextRecordQuery};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -24,6 +25,7 @@ use crate::exactly_once::connect;
 use crate::log_dir_moves::move_to;
 use crate::node::{Client, TestNode};
 use crate::quorum::create;
+use crate::tiering_state::send;
 use crate::transaction_requests::error;
 
 pub const CONFIGS: &str = "remote.log.storage.system.enable=true\nremote.storage.url=file:///replaced\n\
@@ -177,6 +179,25 @@ async fn tiered_records_are_fetched_and_searched_also_after_a_restart_without_ep
     let configs = node.running.node.image().configs.topic(METADATA_TOPIC).clone();
     assert_eq!(configs.get("retention.ms").map(|it| it.to_string()).as_deref(), Some("-1"));
     assert_eq!(segments(&store).len(), 10);
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn next_record_is_found_in_the_tier_and_a_slow_store_does_not_block_the_lookup() {
+    let (node, mut client, store) = start(2, "").await;
+    let mut look_up = async |partition_index, offsets: &[i64]| {
+        let query = |&offset| NextRecordQuery { topic: "t".into(), partition_index, offset };
+        let request =
+            DiagnoseRequest { next_records: offsets.iter().map(query).collect(), ..Default::default() };
+        let found = send(&mut client, &request).await.next_records.into_iter();
+        Vec::from_iter(found.map(|it| (error(it.error_code), it.offset, it.timestamp_ms)))
+    };
+    let found = |offset: i64, timestamp: i64| (ErrorCode::None, offset, timestamp);
+    let expected = [found(0, 0), found(6, 60), found(40, 400), found(-1, -1), found(-1, -1)];
+    until(async || look_up(0, &[-5, 6, 40, 41, i64::MAX]).await == expected).await;
+    store.set_faults(|_, _| Fault { delay: Duration::from_secs(600), ..Fault::default() });
+    let expected = [(ErrorCode::ReplicaNotAvailable, -1, -1), found(40, 400)];
+    until(async || look_up(1, &[6, 40]).await == expected).await;
     node.running.stop().await;
 }
 

@@ -51,6 +51,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "peers",
             "partition",
             "producer",
+            "lag",
             "leadership",
             "tiering",
             "fetch_session",

@@ -2,9 +2,10 @@
 
 pub mod config_access;
 pub mod groups;
-pub mod high_watermarks;
 pub mod leaders;
+pub mod log_offsets;
 pub mod new_mirrors;
 pub mod record_files;
 pub mod repeats;
+pub mod time_lag;
 pub mod transactions;

@@ -95,6 +95,11 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         hosts.into_iter().filter_map(move |(index, host)| Some((index, host.inspect(&read)?)))
     }
 
+    /// Reads the coordinator of `key` under its lock, if it is on this broker and has loaded.
+    pub fn inspect_owner<T>(&self, key: &str, read: impl FnOnce(&M) -> T) -> Option<T> {
+        self.host(self.partition_of(key))?.inspect(read)
+    }
+
     /// Returns the coordinator to notify of a transaction marker in a partition, if it has loaded.
     pub fn marker_target(&self, index: i32) -> Option<MarkerTarget<M>> {
         self.host(index)?.marker_target()

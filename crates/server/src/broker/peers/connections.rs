@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, NodeId};
-use ottla_protocol::AnyMessage;
+use ottla_protocol::{AnyMessage, PrivateRequest};
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -46,42 +46,64 @@ impl Connections {
     ///
     /// Errors: BROKER_NOT_AVAILABLE, NETWORK_EXCEPTION, REQUEST_TIMED_OUT, UNSUPPORTED_VERSION.
     pub async fn call(&self, broker: NodeId, request: &AnyMessage) -> Result<AnyMessage, ErrorCode> {
+        let exchange = |mut connection: NodeClient| async move {
+            connection.call_any(request).await.map(|response| (connection, response))
+        };
+        self.with_connection(broker, request.schema().name(), exchange).await
+    }
+
+    /// As [`Self::call`], for an API that only Ottla has.
+    pub async fn call_private<R: PrivateRequest>(
+        &self,
+        broker: NodeId,
+        request: &R,
+    ) -> Result<R::Response, ErrorCode> {
+        let exchange = |mut connection: NodeClient| async move {
+            connection.call_private(request).await.map(|response| (connection, response))
+        };
+        self.with_connection(broker, R::KEY.name(), exchange).await?.ok_or(ErrorCode::UnsupportedVersion)
+    }
+
+    /// Passes a connection to `exchange`, which returns it if it can be reused.
+    async fn with_connection<T, F: Future<Output = Result<(NodeClient, T), RpcError>>>(
+        &self,
+        broker: NodeId,
+        request: &str,
+        exchange: impl FnOnce(NodeClient) -> F,
+    ) -> Result<T, ErrorCode> {
         // The semaphore is never closed.
         let _permit = self.in_flight.acquire().await;
         let address = self.address_of(broker).ok_or(ErrorCode::BrokerNotAvailable)?;
-        self.exchange(address, request).await.map_err(|error| {
-            debug!(%broker, request = request.schema().name(), %error, "a request to another broker failed");
+        let failed = |error: RpcError| {
+            debug!(%broker, request, %error, "a request to another broker failed");
             match error {
                 RpcError::TimedOut(_) => ErrorCode::RequestTimedOut,
                 RpcError::UnsupportedVersion(_) | RpcError::Encode(_) => ErrorCode::UnsupportedVersion,
                 _ => ErrorCode::NetworkException,
             }
-        })
+        };
+        let connection = match self.take_idle(&address) {
+            Some(connection) => connection,
+            None => security::connect(&self.network, &address, &self.client_id, self.request_timeout)
+                .await
+                .map_err(failed)?,
+        };
+        let exchanged = exchange(connection).await;
+        let mut idle = self.idle.lock();
+        // The broker may have restarted, which breaks its other connections too.
+        let (connection, response) =
+            exchanged.inspect_err(|_| idle.retain(|(known, _)| *known != address)).map_err(failed)?;
+        if idle.len() == IDLE_CONNECTIONS_MAX {
+            idle.remove(0);
+        }
+        idle.push((address, connection));
+        Ok(response)
     }
 
     fn address_of(&self, broker: NodeId) -> Option<NodeAddress> {
         let image = self.image.load();
         let listener = image.cluster.broker(broker)?.listener(&self.listener)?;
         Some(NodeAddress { host: listener.host.to_string(), port: listener.port })
-    }
-
-    async fn exchange(&self, address: NodeAddress, request: &AnyMessage) -> Result<AnyMessage, RpcError> {
-        let mut connection = match self.take_idle(&address) {
-            Some(connection) => connection,
-            None => security::connect(&self.network, &address, &self.client_id, self.request_timeout).await?,
-        };
-        let response = connection.call_any(request).await;
-        let mut idle = self.idle.lock();
-        if response.is_ok() {
-            if idle.len() == IDLE_CONNECTIONS_MAX {
-                idle.remove(0);
-            }
-            idle.push((address, connection));
-        } else {
-            // The broker may have restarted, which breaks its other connections too.
-            idle.retain(|(known, _)| *known != address);
-        }
-        response
     }
 
     fn take_idle(&self, address: &NodeAddress) -> Option<NodeClient> {

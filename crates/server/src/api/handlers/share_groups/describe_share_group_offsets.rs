@@ -18,7 +18,7 @@ use ottla_protocol::api::describe_share_group_offsets::{
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::handlers::shared::high_watermarks::high_watermarks;
+use crate::api::handlers::shared::log_offsets::high_watermarks;
 use crate::api::handlers::shared::{groups, repeats};
 use crate::broker::Broker;
 use crate::broker::share_groups::Summary;

@@ -30,8 +30,8 @@ pub async fn handle(
     listed.unwrap_or_else(|error| ListTransactionsResponse { error_code: error.code(), ..Default::default() })
 }
 
-/// Errors: COORDINATOR_LOAD_IN_PROGRESS, INVALID_REGULAR_EXPRESSION.
-async fn list(
+/// Lists the ids that `access` may describe. Errors: COORDINATOR_LOAD_IN_PROGRESS, INVALID_REGULAR_EXPRESSION.
+pub async fn list(
     broker: &Broker,
     access: Access<'_>,
     request: ListTransactionsRequest,

@@ -1,4 +1,4 @@
-//! Finds the high watermarks of partitions on any broker, for the lag of groups.
+//! Finds the start and end offsets of partitions on any broker, for the lag of groups.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -17,19 +17,47 @@ use super::groups;
 use crate::broker::Broker;
 use crate::broker::peers::PeerClient;
 
-/// In ListOffsets, the timestamp of the log's end, and the replica id of a client.
+/// The time for a leader to respond, after which the lag in its partitions is unknown.
+pub const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// In ListOffsets, the timestamps of the log's end and start, and the replica id of a client.
 const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
 const CONSUMER: i32 = -1;
 
-/// Returns the high watermark of each of the sorted `partitions`, from its leader. It is LEADER_NOT_AVAILABLE if the
-/// request fails or takes longer than `wait_max`.
+/// An offset for each topic id and partition, or why it is unknown.
+pub type LogOffsets = BTreeMap<(Uuid, i32), Result<i64, ErrorCode>>;
+
+/// One of the offsets that bound what consumers can read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Bound {
+    LogStart,
+    LastStable,
+    HighWatermark,
+}
+
+/// Returns the [`log_offsets`] for [`Bound::HighWatermark`].
 pub async fn high_watermarks(
     broker: &Broker,
     image: &MetadataImage,
     partitions: Vec<(Uuid, i32)>,
     leaders: &PeerClient,
     wait_max: Duration,
-) -> BTreeMap<(Uuid, i32), Result<i64, ErrorCode>> {
+) -> LogOffsets {
+    log_offsets(broker, image, partitions, Bound::HighWatermark, leaders, wait_max).await
+}
+
+/// Returns an offset of each of the sorted `partitions`, from its leader. It is LEADER_NOT_AVAILABLE if the request
+/// fails or takes longer than `wait_max`.
+pub async fn log_offsets(
+    broker: &Broker,
+    image: &MetadataImage,
+    partitions: Vec<(Uuid, i32)>,
+    bound: Bound,
+    leaders: &PeerClient,
+    wait_max: Duration,
+) -> LogOffsets {
+    let timestamp = if bound == Bound::LogStart { EARLIEST } else { LATEST };
+    let isolation_level = i8::from(bound == Bound::LastStable);
     let (mut ends, mut by_leader) = (BTreeMap::new(), BTreeMap::<NodeId, Vec<ListOffsetsTopic>>::new());
     for (topic_id, partition_index) in partitions {
         let Some(topic) = image.topics.by_id(topic_id) else { continue };
@@ -37,7 +65,7 @@ pub async fn high_watermarks(
             topic.partitions.get(&partition_index).map_or(NodeId::NONE, |partition| partition.leader);
         if leader.is_some() {
             let topics = by_leader.entry(leader).or_default();
-            let entry = ListOffsetsPartition { partition_index, timestamp: LATEST, ..Default::default() };
+            let entry = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
             match topics.last_mut().filter(|last| last.name == *topic.name) {
                 Some(last) => last.partitions.push(entry),
                 None => {
@@ -49,8 +77,9 @@ pub async fn high_watermarks(
     }
     let mut calls = Vec::new();
     for (leader, topics) in by_leader {
-        let request = ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() };
-        let call = leaders.call(leader, request, |request| ready(read_locally(broker, request)));
+        let request =
+            ListOffsetsRequest { replica_id: CONSUMER, isolation_level, topics, ..Default::default() };
+        let call = leaders.call(leader, request, |request| ready(read_locally(broker, request, bound)));
         calls.push(async move { timeout(wait_max, call).await.ok()?.ok() });
     }
     for topic in groups::all(calls.into_iter()).await.into_iter().flatten().flat_map(|it| it.topics) {
@@ -64,11 +93,15 @@ pub async fn high_watermarks(
     ends
 }
 
-fn read_locally(broker: &Broker, request: ListOffsetsRequest) -> ListOffsetsResponse {
+fn read_locally(broker: &Broker, request: ListOffsetsRequest, bound: Bound) -> ListOffsetsResponse {
     let topics = request.topics.into_iter().map(|ListOffsetsTopic { name, partitions }| {
         let partitions = partitions.iter().map(|&ListOffsetsPartition { partition_index, .. }| {
             let end = broker.partitions.by_name(&name, partition_index).and_then(|handle| {
-                handle.check_leader_epoch(LeaderEpoch::NONE).map(|_| handle.view().high_watermark().0)
+                handle.check_leader_epoch(LeaderEpoch::NONE).map(|_| match bound {
+                    Bound::LogStart => handle.view().log_start_offset().0,
+                    Bound::LastStable => handle.view().last_stable_offset().0,
+                    Bound::HighWatermark => handle.view().high_watermark().0,
+                })
             });
             let (error_code, offset) = (end.err().unwrap_or_default().code(), end.unwrap_or(-1));
             ListOffsetsPartitionResponse { partition_index, error_code, offset, ..Default::default() }
