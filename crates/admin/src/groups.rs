@@ -1,8 +1,10 @@
 //! Groups of all types: selection, descriptions with offsets and lag, and the removal of offsets and members.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_client::Admin;
 use ottla_client::admin::{
     Committed, GroupDescription, GroupListing, GroupMember, GroupType, MemberName, OffsetSpec, ShareOffset,
@@ -14,10 +16,14 @@ use ottla_model::{ErrorCode, TopicPartition};
 use crate::offsets::{self, Leaderless};
 use crate::pattern::{self, Glob};
 use crate::selection::{self, Selection};
+use crate::survey::within;
 use crate::{Error, Result};
 
 /// The group types that consumers use.
 pub const CONSUMER_TYPES: &[&str] = &["Classic", "Consumer"];
+
+/// The most groups that are described concurrently.
+const DESCRIBED_MAX: usize = 50;
 
 /// Returns the groups that the globs match, sorted by id; all groups if there are no globs. A glob without wildcards
 /// must name an existing group.
@@ -97,6 +103,27 @@ impl GroupView {
 /// Describes a listed group of any type.
 pub async fn describe(admin: &Admin, listed: &GroupListing) -> Result<GroupDescription> {
     Ok(GroupView::fetch(admin, &listed.id, type_of(listed)).await?.group)
+}
+
+/// Returns the number of members of those groups that are empty or are described within `timeout`.
+pub async fn count_members(
+    admin: &Admin,
+    listed: &[GroupListing],
+    timeout: Duration,
+) -> HashMap<String, i64> {
+    let (empty, active): (Vec<_>, Vec<_>) = listed.iter().partition(|group| group.state == "Empty");
+    let mut counts: HashMap<_, _> = empty.iter().map(|group| (group.id.clone(), 0)).collect();
+    let count = async {
+        for chunk in active.chunks(DESCRIBED_MAX) {
+            let calls: Vec<_> = chunk.iter().map(|group| describe(admin, group)).collect();
+            let described = join_all(calls).await;
+            counts
+                .extend(described.into_iter().flatten().map(|group| (group.id, group.members.len() as i64)));
+        }
+        Ok(())
+    };
+    let _ = within(admin.client(), timeout, "describing groups", count).await;
+    counts
 }
 
 /// Returns whether groups of this type commit offsets. Share groups acknowledge single records instead.

@@ -35,6 +35,7 @@ pub mod start;
 pub mod streams;
 pub mod survey;
 pub mod tiering;
+pub mod time_lag;
 pub mod topics;
 pub mod transactions;
 pub mod units;

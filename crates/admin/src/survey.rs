@@ -211,6 +211,12 @@ impl Progress {
         partitions.map(|(partition, _)| partition.topic.clone()).collect()
     }
 
+    /// Returns the committed offsets of a group that could be read. A share group has none.
+    pub fn commits_of(&self, group: &str) -> Vec<(TopicPartition, i64)> {
+        let commits = self.commits.get(group).into_iter().flatten();
+        commits.filter_map(|(partition, offset)| Some((partition.clone(), (*offset)?))).collect()
+    }
+
     /// Returns a group's lag in each existing topic that it reads, which is never negative. A topic's lag is `None`
     /// unless it is known in every partition, and the result is `None` if the group's offsets are unknown.
     pub fn lags(
