@@ -1,6 +1,8 @@
 //! `ottla groups`: lists, describes and deletes groups of all types, changes their offsets and removes members.
 
 mod describe;
+mod list;
+mod partitions;
 mod reset;
 
 use std::collections::BTreeSet;
@@ -12,40 +14,27 @@ use ottla_admin::reach::Coordinated;
 use ottla_admin::selection::Selection;
 use ottla_admin::units::plural;
 use ottla_client::Admin;
-use ottla_client::admin::{GroupFilter, GroupType, MemberName};
+use ottla_client::admin::{GroupType, MemberName};
 use ottla_model::TopicPartition;
 
+use self::describe::Describe;
+use self::list::List;
 use self::reset::Reset;
 use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::diagnosis::warn_if_incomplete;
 use crate::outcomes::Outcomes;
 use crate::select;
-use crate::table::{Format, Table};
+use crate::table::Format;
 
 pub type Args = Actions<Action>;
 
 #[derive(clap::Subcommand)]
 pub enum Action {
     /// List groups
-    List {
-        /// Group ids, or patterns with * and ? [default: all groups]
-        groups: Vec<Glob>,
-        /// Only groups in this state, such as Stable or Empty
-        #[arg(long)]
-        state: Option<String>,
-        /// Only groups of these types: classic, consumer, share, streams
-        #[arg(long = "type", value_name = "TYPES", value_delimiter = ',')]
-        types: Vec<GroupType>,
-    },
-    /// Describe groups with their offsets, lag and assignments
-    Describe {
-        /// Group ids, or patterns with * and ? [default: all groups]
-        groups: Vec<Glob>,
-        /// List the members instead of the partitions
-        #[arg(long)]
-        members: bool,
-    },
+    List(List),
+    /// Describe groups with their offsets and assignments, their lag and its cause
+    Describe(Describe),
     /// Delete groups that have no members, with their offsets
     Delete {
         /// Group ids, or patterns with * and ?
@@ -85,10 +74,8 @@ pub fn run(args: Args) -> Result<()> {
     args.run(async |admin, action, format| {
         warn_if_incomplete(&admin, Coordinated::Groups);
         match action {
-            Action::List { groups, state, types } => {
-                list(&admin, &groups, &GroupFilter { states: Vec::from_iter(state), types }, format).await
-            }
-            Action::Describe { groups, members } => describe::run(&admin, &groups, members, format).await,
+            Action::List(list) => list::run(&admin, list, format).await,
+            Action::Describe(describe) => describe::run(&admin, &describe, format).await,
             Action::Delete { groups, consent } => delete(&admin, &groups, &consent, format).await,
             Action::Reset(reset) => reset::run(&admin, &reset, format).await,
             Action::DeleteOffsets { group, topics, consent } => {
@@ -99,21 +86,6 @@ pub fn run(args: Args) -> Result<()> {
             }
         }
     })
-}
-
-async fn list(admin: &Admin, patterns: &[Glob], filter: &GroupFilter, format: Format) -> Result<()> {
-    let is_known = |state: &String| GroupFilter::STATES.iter().any(|known| known.eq_ignore_ascii_case(state));
-    for state in filter.states.iter().filter(|state| !is_known(state)) {
-        warning!("{state} is not a group state; the states are {}", GroupFilter::STATES.join(", "));
-    }
-    let mut table = Table::new(&["group", "type", "protocol", "state"]);
-    for group in groups::list(admin, patterns).await? {
-        if filter.matches(&group) {
-            table.row([group.id, group.kind, group.protocol, group.state].map(Into::into));
-        }
-    }
-    let is_all = patterns.is_empty() && filter.states.is_empty() && filter.types.is_empty();
-    table.print_or(format, if is_all { "there are no groups" } else { "no group matches" })
 }
 
 async fn delete(admin: &Admin, patterns: &[Glob], consent: &Consent, format: Format) -> Result<()> {

@@ -27,7 +27,7 @@ fn bytes(rate: Option<f64>) -> Value {
 }
 
 /// Returns a rate of records or requests with two decimals.
-fn count(rate: Option<f64>) -> Value {
+pub fn count(rate: Option<f64>) -> Value {
     rate.map(|rate| (rate * 100.0).round() / 100.0).into()
 }
 

@@ -49,7 +49,7 @@ pub enum Severity {
 
 /// Rows with named columns.
 pub struct Table {
-    columns: &'static [&'static str],
+    columns: Vec<&'static str>,
     rows: Vec<Vec<Value>>,
     totals: Option<Vec<Value>>,
     /// The rows that stand out, by index.
@@ -58,7 +58,7 @@ pub struct Table {
 
 impl Table {
     pub fn new(columns: &'static [&'static str]) -> Self {
-        Self { columns, rows: Vec::new(), totals: None, marks: BTreeMap::new() }
+        Self { columns: columns.to_vec(), rows: Vec::new(), totals: None, marks: BTreeMap::new() }
     }
 
     /// Adds a row with one value per column.
@@ -68,7 +68,7 @@ impl Table {
 
     /// Adds a row like [`Self::row`], to a table whose columns are chosen at run time.
     pub fn push(&mut self, values: Vec<Value>) {
-        let columns = self.columns;
+        let columns = &self.columns;
         assert_eq!(values.len(), columns.len(), "a row needs one value for each of the columns {columns:?}");
         self.rows.push(values);
     }
@@ -93,6 +93,17 @@ impl Table {
                 _ => "".into(),
             });
         self.totals = (self.rows.len() > 1).then(|| totals.collect());
+    }
+
+    /// Returns the table without these columns.
+    pub fn without(mut self, columns: &[&str]) -> Self {
+        for at in (0..self.columns.len()).rev() {
+            if columns.contains(&self.columns[at]) {
+                self.columns.remove(at);
+                self.rows.iter_mut().chain(&mut self.totals).for_each(|row| drop(row.remove(at)));
+            }
+        }
+        self
     }
 
     pub fn is_empty(&self) -> bool {

@@ -25,6 +25,8 @@ pub const TESTS: &[Named] = &[
     ("topics", || on_both("topics")),
     ("records", || on_both("records")),
     ("groups", || on_both("groups")),
+    ("lag", || on_both("lag")),
+    ("lag_in_a_mixed_cluster", lag_in_a_mixed_cluster),
     ("transactions", || on_both("transactions")),
     ("cluster", || on_both("cluster")),
     ("load", || on_both("load")),
@@ -185,6 +187,7 @@ fn json_fields() -> Result<()> {
             ("topics describe`", "topics describe cmd-j"),
             ("topics set`", "topics set cmd-j retention.ms=1000000"),
             ("groups list`", "groups list cmd-j"),
+            ("groups list --lag`", "groups list cmd-j --lag"),
             ("groups describe`", "groups describe cmd-j"),
             ("transactions list`", "transactions list cmd-j"),
             ("transactions describe`", "transactions describe cmd-j"),
@@ -443,5 +446,32 @@ fn unclean_leaders() -> Result<()> {
         lines.prints("ottla elect unclean cmd-u --yes", "unchanged cmd-u-0\n")?;
         lines.prints("ottla consume cmd-u -e", "")?;
     }
+    Ok(())
+}
+
+/// An Ottla coordinator fetches next records from an Apache Kafka leader. The records are young, so only the
+/// coordinator's threshold can yield a cause, and not the command's own lookup.
+fn lag_in_a_mixed_cluster() -> Result<()> {
+    let mut shape = Shape::of(&[Implementation::Ottla, Implementation::Apache]);
+    shape.extra =
+        "diagnosis.lag.threshold.ms=0\noffsets.topic.num.partitions=2\noffsets.topic.replication.factor=2\n"
+            .into();
+    let cluster = Cluster::start(&shape)?;
+    let lines = Lines::against(&cluster)?;
+    lines.run("ottla topics create cmd-l --assignment 1,2 && seq 3 | ottla produce cmd-l -p 0")?;
+    lines.run("seq 3 | ottla produce cmd-l -p 1")?;
+    let mut causes = BTreeMap::new();
+    // The two ids hash to different partitions.
+    for group in ["a", "b"] {
+        lines.run(&format!("ottla groups reset {group} cmd-l --to-offset 1 --yes"))?;
+        let described: Value =
+            serde_json::from_str(&lines.run(&format!("ottla groups describe {group} --output json"))?)?;
+        let partitions = described[0]["partitions"].as_array().context("read partitions")?;
+        ensure!(partitions.iter().all(|it| it["lag_seconds"].as_i64() > Some(0)), "{described}");
+        let of_group: Value = partitions.iter().map(|it| it["cause"].clone()).collect();
+        causes.insert(described[0]["coordinator"].to_string(), of_group);
+    }
+    let expected = serde_json::json!({"1": ["no_members", "no_members"], "2": [null, null]});
+    ensure!(serde_json::json!(causes) == expected, "{causes:?}");
     Ok(())
 }

@@ -17,6 +17,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("commands::moves_and_voters", Root),
     ("commands::levels_rise", Root),
     ("commands::unclean_leaders", Root),
+    ("commands::lag_in_a_mixed_cluster", ApacheKafka),
+    ("commands::lag_in_a_mixed_cluster", Root),
     ("clients::node_rdkafka", LibrdkafkaBuild),
     ("clients::librdkafka_rust", LibrdkafkaBuild),
     ("clients_suite::*_apache", ApacheKafka),
