@@ -12,6 +12,7 @@ pub mod events;
 pub mod group;
 pub mod group_changes;
 pub mod groups;
+mod lag;
 mod load_notes;
 pub mod overview;
 mod propagation;

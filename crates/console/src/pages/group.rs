@@ -2,18 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::groups::{self as views, GroupView, type_of};
+use ottla_admin::groups::{self as views, GroupView, PartitionLag, type_of};
+use ottla_admin::time_lag::{self, GroupTimeLag};
 use ottla_admin::units;
 use ottla_admin::utc::Timestamp;
 use ottla_client::admin::{GroupListing, GroupType, ResourceType, TaskId};
 use ottla_model::{ErrorCode, TopicPartition};
+use tokio::time::timeout;
 
-use super::groups;
+use super::{groups, lag};
 use crate::failure::Failure;
 use crate::history::{self, Subject};
 use crate::session::Session;
-use crate::ui::blocks::{Empty, Figures};
-use crate::ui::cell::Cell;
+use crate::ui::blocks::{Empty, Figures, Notes};
+use crate::ui::cell::{Cell, Key};
 use crate::ui::chart::{Chart, Charts, Unit};
 use crate::ui::page::{Button, GROUPS, Page};
 use crate::ui::table::Column::{Id, Number, Text};
@@ -34,15 +36,23 @@ pub async fn find(visit: &Visit) -> Result<GroupListing, Failure> {
     }
 }
 
-/// Describes the group, and returns it with the heading and tabs. `current` is the end of the current tab's path.
-async fn describe(visit: &Visit, current: &str) -> Result<(GroupView, Page), Failure> {
+async fn describe(visit: &Visit) -> Result<(GroupListing, GroupView), Failure> {
     let listed = find(visit).await?;
-    let (view, url) = (GroupView::fetch(visit.admin(), &listed.id, type_of(&listed)).await?, |page| {
-        Url::group(&listed.id, page)
-    });
+    let view = GroupView::fetch(visit.admin(), &listed.id, type_of(&listed)).await?;
+    Ok((listed, view))
+}
+
+async fn time_lag(visit: &Visit, view: &GroupView, partitions: &[PartitionLag<'_>]) -> GroupTimeLag {
+    let subject = [time_lag::Subject::described(view, partitions)];
+    time_lag::fetch(visit.admin(), &subject, visit.detail_timeout()).await.pop().unwrap_or_default()
+}
+
+/// Returns the heading and the tabs. `current` is the end of the current tab's path.
+fn heading(listed: &GroupListing, view: &GroupView, times: &GroupTimeLag, current: &str) -> Page {
+    let url = |page| Url::group(&listed.id, page);
     let mut page = Page::under(GROUPS, &listed.id)
-        .summary(groups::state(&view.group.state))
-        .summary(groups::kind(&listed))
+        .summary(lag::state(&view.group.state, times.oldest()))
+        .summary(groups::kind(listed))
         .summary(Cell::text(format!("Coordinator {}", view.group.coordinator)))
         .button(Button::Danger, "Delete group", url("/delete"))
         .button(Button::Change, "Delete offsets", url("/delete-offsets"))
@@ -52,7 +62,7 @@ async fn describe(visit: &Visit, current: &str) -> Result<(GroupView, Page), Fai
     if !view.group.assignor.is_empty() {
         page = page.summary(Cell::text(format!("Assignor {}", view.group.assignor)));
     }
-    Ok((view, page))
+    page
 }
 
 /// Returns the chart of the samples. It ends with the page's own figure, so that the page shows only one.
@@ -63,8 +73,10 @@ fn chart(session: &Session, id: &str, lag: Option<i64>) -> Charts {
 }
 
 pub async fn offsets(visit: &Visit) -> Outcome {
-    let (view, page) = describe(visit, "").await?;
+    let (listed, view) = describe(visit).await?;
     let partitions = view.lag(visit.admin()).await?;
+    let times = time_lag(visit, &view, &partitions).await;
+    let page = heading(&listed, &view, &times, "").with(Notes::of(lag::notice(&times)));
     let topics: BTreeSet<_> = partitions.iter().map(|row| &row.partition.topic).collect();
     let lags = partitions.iter().filter_map(|row| Some(row.lag()?.max(0)));
     let unknown = views::unknown_lags(&visit.admin().client().metadata(), &partitions).len();
@@ -72,9 +84,13 @@ pub async fn offsets(visit: &Visit) -> Outcome {
     let caveat = (unknown > 0).then(|| format!("unknown in {}", units::plural(unknown, "partition")));
     let figures = Figures::default()
         .with("Lag", Cell::count(lag).note(caveat.unwrap_or_default()))
+        .toned("Time lag", lag::time(times.oldest()), lag::tone(times.oldest()))
+        .with("Last commit", lag::ago(times.last_commit_ms()))
         .with("Members", Cell::count(view.group.members.len() as i64))
-        .with("Topics", Cell::count(topics.len() as i64))
-        .with("Partitions", Cell::count(partitions.len() as i64));
+        .with(
+            "Partitions",
+            Cell::count(partitions.len() as i64).note(format!("in {}", units::plural(topics.len(), "topic"))),
+        );
     let rows = partitions.iter().map(|row| {
         let (TopicPartition { topic, partition }, at) =
             (&row.partition, row.committed.as_ref().map(|it| it.offset.0));
@@ -82,8 +98,9 @@ pub async fn offsets(visit: &Visit) -> Outcome {
             .with("partition", partition)
             .with("from", "offset")
             .with("at", at.unwrap_or(0));
+        let time = times.partitions.get(&row.partition);
         vec![
-            Cell::link(topic, Url::topic(topic, "")),
+            lag::with_cause(Cell::link(topic, Url::topic(topic, "")), time).sorted_as(Key::text(topic)),
             Cell::id(i64::from(*partition)),
             row.owner.map_or_else(Cell::unknown, |owner| {
                 Cell::text(&owner.client_id).note(owner.host.trim_start_matches('/'))
@@ -93,6 +110,8 @@ pub async fn offsets(visit: &Visit) -> Outcome {
             }),
             Cell::count(row.end),
             Cell::count(row.lag().map(|lag| lag.max(0))),
+            lag::time(time),
+            lag::ago(time.and_then(|time| time.last_commit_ms)),
         ]
     });
     let position = if view.kind == GroupType::Share { "Start offset" } else { "Committed offset" };
@@ -103,6 +122,8 @@ pub async fn offsets(visit: &Visit) -> Outcome {
         Number(position),
         Number("End offset"),
         Number("Lag"),
+        Number("Time lag"),
+        Number("Last commit"),
     ];
     let empty = Empty::new("groups", "No offsets", "The group has neither offsets nor assigned partitions.");
     let (table, id) = (List::new(visit, "partition", &columns).table(rows.collect(), empty), &view.group.id);
@@ -110,7 +131,11 @@ pub async fn offsets(visit: &Visit) -> Outcome {
 }
 
 pub async fn members(visit: &Visit) -> Outcome {
-    let (view, page) = describe(visit, "/members").await?;
+    let (listed, view) = describe(visit).await?;
+    // The members are shown even if the offsets cannot be read.
+    let partitions = timeout(visit.detail_timeout(), view.lag(visit.admin())).await.ok().and_then(Result::ok);
+    let times = time_lag(visit, &view, &partitions.unwrap_or_default()).await;
+    let page = heading(&listed, &view, &times, "/members");
     let tasks = |ids: &[TaskId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let rows = view.group.members.iter().enumerate().map(|(at, member)| {
         let mut by_topic = BTreeMap::<&str, BTreeSet<i32>>::new();

@@ -2,22 +2,30 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use futures_util::future::join_all;
-use ottla_admin::groups::{self, type_of};
+use ottla_admin::groups::{count_members, type_of};
 use ottla_admin::survey::{self, Progress};
+use ottla_admin::time_lag::{self, GroupTimeLag};
 use ottla_client::admin::{GroupListing, GroupType, OffsetSpec};
-use tokio::time::timeout;
 
+use super::lag;
 use crate::ui::blocks::Empty;
-use crate::ui::cell::{Cell, Key, Tone};
+use crate::ui::cell::{Cell, Key};
 use crate::ui::page::{GROUPS, Page};
 use crate::ui::table::Column::{self, Number, Text};
-use crate::ui::table::{List, ROWS_PER_PAGE};
+use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
 
-const COLUMNS: &[Column] =
-    &[Text("Group"), Text("Type"), Text("State"), Text("Topics"), Number("Members"), Number("Lag")];
+const COLUMNS: &[Column] = &[
+    Text("Group"),
+    Text("Type"),
+    Text("State"),
+    Text("Topics"),
+    Number("Members"),
+    Number("Lag"),
+    Number("Time lag"),
+    Number("Last commit"),
+];
 /// The most topics that a row names.
 const TOPICS_MAX: usize = 2;
 
@@ -37,12 +45,7 @@ pub fn kind(group: &GroupListing) -> Cell {
 }
 
 pub fn state(name: &str) -> Cell {
-    let tone = match name {
-        "Stable" => Tone::Good,
-        "Empty" | "Dead" | "Unknown" => Tone::Neutral,
-        _ => Tone::Warn,
-    };
-    Cell::badge(name, tone)
+    lag::state(name, None)
 }
 
 pub async fn list(visit: &Visit) -> Outcome {
@@ -63,7 +66,7 @@ pub async fn list(visit: &Visit) -> Outcome {
     // Members cost a request per group, so they are counted for all groups only if the order depends on them.
     let mut members = HashMap::new();
     if list.sorted_by() == "Members" {
-        members = count_members(visit, &listed).await;
+        members = count_members(admin, &listed, limit).await;
         list.cut(&mut listed, |group| Cell::count(members.get(&group.id).copied()).key());
     }
     let progress = Progress::fetch(admin, &listed, limit).await;
@@ -80,12 +83,30 @@ pub async fn list(visit: &Visit) -> Outcome {
         "Topics" => list.cut(&mut listed, |group| topic_names(&progress, group).key()),
         _ => {}
     }
+    let times = time_lag::of_listed(admin, &listed, &progress, limit).await;
+    let oldest = |group: &GroupListing| times.get(&group.id).and_then(GroupTimeLag::oldest);
+    let last_commit =
+        |group: &GroupListing| lag::ago(times.get(&group.id).and_then(GroupTimeLag::last_commit_ms));
+    match list.sorted_by() {
+        "Time lag" => list.cut(&mut listed, |group| lag::time(oldest(group)).key()),
+        "Last commit" => list.cut(&mut listed, |group| last_commit(group).key()),
+        _ => {}
+    }
     if members.is_empty() {
-        members = count_members(visit, &listed).await;
+        members = count_members(admin, &listed, limit).await;
     }
     let rows = listed.iter().map(|group| {
         let count = Cell::count(members.get(&group.id).copied());
-        vec![link(group), kind(group), state(&group.state), topic_names(&progress, group), count, lag(group)]
+        vec![
+            link(group),
+            kind(group),
+            lag::state(&group.state, oldest(group)),
+            topic_names(&progress, group),
+            count,
+            lag(group),
+            lag::time(oldest(group)),
+            last_commit(group),
+        ]
     });
     let empty =
         Empty::new("groups", "No groups", "A group appears when a consumer joins it or commits an offset.");
@@ -100,20 +121,4 @@ fn topic_names(progress: &Progress, group: &GroupListing) -> Cell {
         1..=TOPICS_MAX => Cell::text(named),
         count => Cell::text(named).note(format!("and {} more", count - TOPICS_MAX)),
     }
-}
-
-/// Returns the number of members of those groups that are empty or are described in time.
-async fn count_members(visit: &Visit, listed: &[GroupListing]) -> HashMap<String, i64> {
-    let (empty, active): (Vec<_>, Vec<_>) = listed.iter().partition(|group| group.state == "Empty");
-    let mut counts: HashMap<_, _> = empty.iter().map(|group| (group.id.clone(), 0)).collect();
-    let describe = async {
-        for chunk in active.chunks(ROWS_PER_PAGE) {
-            let calls: Vec<_> = chunk.iter().map(|group| groups::describe(visit.admin(), group)).collect();
-            let described = join_all(calls).await;
-            counts
-                .extend(described.into_iter().flatten().map(|group| (group.id, group.members.len() as i64)));
-        }
-    };
-    let _ = timeout(visit.detail_timeout(), describe).await;
-    counts
 }

@@ -6,7 +6,7 @@ use ottla_client::protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, Subtopology, Topology,
 };
 use ottla_client::{Consumer, CoordinatorKey, Record, ShareConsumer, Target};
-use ottla_model::{Offset, TopicPartition};
+use ottla_model::{Millis, Offset, TopicPartition};
 use ottla_testing::{ApiKey, ErrorCode, Fault, TestBroker};
 
 use crate::browser::{World, text};
@@ -32,6 +32,45 @@ async fn commit(world: &World, group: &str, offset: i64) {
         .commit_offsets(group, &[(TopicPartition::new("t", 0), Offset(offset).into())].into())
         .await
         .unwrap();
+}
+
+/// Checks the cells of each row up to its times, which vary.
+#[track_caller]
+fn check_starts(rows: &[String], starts: &[&str]) {
+    let is_expected =
+        rows.len() == starts.len() && rows.iter().zip(starts).all(|(row, start)| row.starts_with(start));
+    assert!(is_expected, "{rows:?} do not start with {starts:?}");
+}
+
+#[tokio::test]
+async fn late_group_shows_its_time_lag_and_cause_and_is_not_green() {
+    let world = world().await;
+    let old = Millis(world.broker.clock().now().0 - 3 * 3_600_000);
+    world.send(Record::to("t").value("old").timestamp(old)).await;
+    for (group, offset) in [("done", 11), ("left", 10), ("stuck", 10)] {
+        commit(&world, group, offset).await;
+    }
+    world.broker.advance(Duration::from_secs(300)).await;
+    let config = world.client.clone().with("group.id", "stuck").unwrap();
+    let mut consumer = Consumer::new(&config.with("enable.auto.commit", false).unwrap()).unwrap();
+    consumer.subscribe(["t"]).unwrap();
+    consumer.next().await.unwrap();
+
+    let mut browser = world.console(|_| {});
+    let list = browser.get("/groups").await;
+    let starts = [
+        "done Classic Empty t 0 0 0 s ",
+        "left Classic Empty No members t 0 1 3 h",
+        "stuck Classic Stable Stuck t 1 1 3 h",
+    ];
+    check_starts(&list.rows(), &starts);
+    assert!(list.html.contains(r#"<span class="badge neutral">Stable"#), "{}", list.html);
+    assert!(list.rows().iter().all(|row| row.ends_with(" now") || row.ends_with(" ago")));
+    assert!(browser.get("/groups?sort=-time+lag").await.rows()[2].starts_with("done "));
+    let page = browser.get("/group?id=stuck").await;
+    page.shows(200, "t-0 has not moved for 5 min").shows(200, "Time lag 3 h");
+    check_starts(&page.rows(), &["t Stuck 0 "]);
+    browser.get("/group/members?id=stuck").await.shows(200, "Stable Stuck");
 }
 
 #[tokio::test]
@@ -79,16 +118,14 @@ async fn groups_of_every_type_are_listed_with_members_and_lag() {
 
     let mut browser = world.console(|_| {});
     let rows = browser.get("/groups").await.rows();
-    assert_eq!(
-        rows[..3],
-        ["classic Classic Stable t 1 6", "consumer Consumer Stable t 1 6", "share Share Stable t 1 3"]
+    check_starts(
+        &rows[..3],
+        &["classic Classic Stable t 1 6 ", "consumer Consumer Stable t 1 6 ", "share Share Stable t 1 3 – –"],
     );
     assert!(rows[3].starts_with("streams Streams "), "{rows:?}");
     for (group, row) in [("classic", "4 10 6"), ("consumer", "4 10 6"), ("share", "7 10 3")] {
-        assert_eq!(
-            browser.get(&format!("/group?id={group}")).await.rows(),
-            [format!("t 0 <app> 127.0.0.1 {row}")]
-        );
+        let rows = browser.get(&format!("/group?id={group}")).await.rows();
+        check_starts(&rows, &[&format!("t 0 <app> 127.0.0.1 {row} ")]);
         browser.get(&format!("/group/members?id={group}")).await.shows(200, "127.0.0.1 t: 0 1");
     }
     browser.get("/group/members?id=streams").await.shows(200, "Active tasks").shows(200, "thread");
@@ -119,10 +156,10 @@ async fn reset_commits_the_reviewed_offsets_for_a_group_with_any_name() {
     browser.fill(&reset, &[("to", "time")]).await.shows(400, "Time is required.");
     let review = browser.fill(&reset, &[("to", "latest"), ("topic", "t")]).await;
     world.send(Record::to("t").value("after the review")).await;
-    assert_eq!(browser.submit(&review, &[]).await.rows(), ["t 0 – 10 11 1"]);
+    check_starts(&browser.submit(&review, &[]).await.rows(), &["t 0 – 10 11 1 "]);
     assert_eq!(
         browser.confirm("/group/reset?id=share", &[("to", "time"), ("at", "-1h")]).await.rows(),
-        ["t 0 – 0 11 11"]
+        ["t 0 – 0 11 11 – –"]
     );
     assert!(browser.get("/groups?sort=-lag").await.rows()[0].starts_with("share "));
 
@@ -178,7 +215,7 @@ async fn page_of_a_group_shows_one_lag_between_samples() {
     for (offset, lag) in [(4, 6), (7, 3)] {
         commit(&world, "g", offset).await;
         let page = browser.get("/group?id=g").await;
-        page.shows(200, &format!("Lag {lag} Members")).shows(200, &format!("Lag {lag} records"));
+        page.shows(200, &format!("Lag {lag} Time lag")).shows(200, &format!("Lag {lag} records"));
     }
 }
 
