@@ -67,6 +67,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumergroup }} is {{ $value }} records behind in {{ $labels.topic }} and is not catching up."
+      - alert: OttlaConsumerLagTime
+        # The cause is not a label, because each change of it would restart the wait.
+        expr: max by (job, consumergroup, topic) (ottla_consumergroup_lag_seconds) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}. `ottla groups describe` names the cause."
       - alert: OttlaTransactionHanging
         expr: ottla_transaction_open_seconds_max > 1200
         for: 1m

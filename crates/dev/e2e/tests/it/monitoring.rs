@@ -100,7 +100,7 @@ fn scrapes_and_alerts() -> Result<()> {
     let mut test = process::bound("promtool");
     let testdata = artifacts::crate_dir().join("testdata");
     test.args(["test", "rules"])
-        .args(["tier-alerts.yml", "balancer-alerts.yml"].map(|name| testdata.join(name)));
+        .args(["tier-alerts.yml", "balancer-alerts.yml", "lag-alerts.yml"].map(|name| testdata.join(name)));
     let tested = process::output(test, TIMEOUT)?;
     ensure!(tested.status.success(), "{tested:?}");
     let rules = fs::read_to_string(packaged("alerts.yml"))?;
