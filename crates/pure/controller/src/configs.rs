@@ -253,6 +253,9 @@ impl ConfigControl<'_> {
         }
         let value = match change.operation {
             AlterOperation::Delete => return Ok(None),
+            AlterOperation::Set if resource_type == TOPIC && change.name == mirrors::STATE => {
+                mirror_configs::next_state(before, &change.value)?.into()
+            }
             AlterOperation::Set => change.value.clone(),
             operation => {
                 let def = definition(resource_type, &change.name);

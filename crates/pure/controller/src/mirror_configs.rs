@@ -21,6 +21,17 @@ fn invalid<T>(message: String) -> Result<T, Rejection> {
     Err(Rejection::new(ErrorCode::InvalidConfig, message))
 }
 
+/// Returns the value to store for `mirror.state`. A conditional change fails unless the topic is in the state that it
+/// expects, or has made the change already.
+pub(crate) fn next_state<'a>(current: Option<&str>, value: &'a str) -> Result<&'a str, Rejection> {
+    let Some((from, to)) = MirrorState::parse_conditional_change(value) else { return Ok(value) };
+    match current.and_then(MirrorState::parse) {
+        Some(state) if state == from || state == to => Ok(to.name()),
+        Some(state) => invalid(format!("The topic is {state}, not {from}.")),
+        None => invalid(format!("The topic is no mirror topic, so it is not {from}.")),
+    }
+}
+
 /// Checks a change of a topic's configs. If it changes the topic's [`TopicMirror`], returns the records that give each
 /// partition a new leader epoch, which fences the writes of the previous state.
 pub(crate) fn change_topic(

@@ -72,6 +72,17 @@ impl MirrorState {
         }
     }
 
+    /// Returns the value for `mirror.state` that changes it to `next` only if the topic is still in this state.
+    pub fn conditional_change(self, next: Self) -> String {
+        format!("{self}->{next}")
+    }
+
+    /// Reads a value of [`Self::conditional_change`].
+    pub fn parse_conditional_change(text: &str) -> Option<(Self, Self)> {
+        let (from, to) = text.split_once("->")?;
+        Self::parse(from).zip(Self::parse(to))
+    }
+
     /// Returns whether only the mirror may change the topic's logs.
     pub fn is_read_only(self) -> bool {
         self != Self::Stopped
