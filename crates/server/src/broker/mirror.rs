@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_coordinator::ImageUpdate;
-use ottla_metadata::mirrors::MirrorState;
+use ottla_metadata::mirrors::{MirrorConfigs, MirrorState};
 use ottla_model::{ConfigResourceType, LeaderEpoch, Uuid};
 use ottla_protocol::api::mirrors::MirrorPartition;
 use parking_lot::Mutex;
@@ -87,6 +87,23 @@ impl Mirrors {
     pub async fn preview(&self, mirror: &str, handles: &[Arc<PartitionHandle>]) -> Vec<MirrorPartition> {
         let source = self.source(mirror, Settings::of(&self.broker, mirror));
         aligner::preview(&source, handles, Instant::now() + PREVIEW_TIMEOUT).await
+    }
+
+    /// Returns the bootstrap servers and the login for a mirror's configs, as its fetchers use them. Blocks.
+    pub fn login(&self, configs: &MirrorConfigs) -> Result<(String, ottla_rpc::Security), String> {
+        let (bootstrap, security) = self.access.load(&self.broker, configs)?;
+        Ok((bootstrap.iter().map(ToString::to_string).collect::<Vec<_>>().join(","), security))
+    }
+
+    /// Returns a message if the producer ids of a source with this cluster id would collide with the local ones.
+    pub fn check_source_id(&self, id: &str) -> Result<(), String> {
+        match ids::IdMask::between(id, &self.broker.cluster_id) {
+            Some(_) => Ok(()),
+            None if id == &*self.broker.cluster_id => Err(format!(
+                "it has the same cluster id as this cluster, {id}, so their producer ids would collide"
+            )),
+            None => Err(led::Failure::SimilarClusterIds.to_string()),
+        }
     }
 
     /// Ends all tasks when the broker shuts down.

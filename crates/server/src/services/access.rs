@@ -67,10 +67,10 @@ impl ClientAccess {
     }
 }
 
-/// A service's way to the cluster as the broker itself.
+/// A service's way to the cluster, or to a mirror's source, as the broker itself.
 #[derive(Clone, Debug)]
 pub struct NodeAccess {
-    /// This broker's inter-broker listener.
+    /// This broker's inter-broker listener, or the source's brokers.
     pub bootstrap_servers: String,
     /// The TLS settings and the login of the connections to other brokers, for `ClientConfig::with_loaded_security`.
     pub security: ottla_rpc::Security,

@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use ottla_metadata::ConfigsImage;
 use ottla_metadata::configs::{ConfigMap, Layers};
+use ottla_metadata::mirrors::MirrorConfigs;
 use ottla_model::NodeId;
 use ottla_runtime::watch;
 use tokio::time::{Instant, timeout};
 
+use super::access::NodeAccess;
 use crate::broker::Broker;
 use crate::broker::context::BrokerContext;
+use crate::broker::mirror::Mirrors;
 use crate::broker::session::Session;
 
 /// The interval at which the designated broker checks its session, whose end is not in its metadata.
@@ -22,13 +25,19 @@ const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub struct ClusterWatch {
     context: Arc<BrokerContext>,
     session: Arc<Session>,
+    mirrors: Arc<Mirrors>,
     /// Signals a change of a broker's registration or of a dynamic config.
     changes: watch::Receiver<()>,
 }
 
 impl ClusterWatch {
     pub(crate) fn new(broker: &Broker, changes: watch::Receiver<()>) -> Self {
-        Self { context: Arc::clone(&broker.context), session: Arc::clone(&broker.session), changes }
+        Self {
+            context: Arc::clone(&broker.context),
+            session: Arc::clone(&broker.session),
+            mirrors: Arc::clone(&broker.mirrors),
+            changes,
+        }
     }
 
     /// Returns whether this is the unfenced broker with the lowest id. A broker that has lost its session is not,
@@ -50,6 +59,17 @@ impl ClusterWatch {
     /// Returns the ids of the unfenced brokers.
     pub fn live_brokers(&self) -> Vec<NodeId> {
         self.context.image().cluster.alive_brokers().map(|broker| broker.id).collect()
+    }
+
+    /// Returns the way to a mirror's source, within the node's allow-lists, or a message without credentials. Blocks.
+    pub fn mirror_source(&self, configs: &MirrorConfigs) -> Result<NodeAccess, String> {
+        let (bootstrap_servers, security) = self.mirrors.login(configs)?;
+        Ok(NodeAccess { bootstrap_servers, security })
+    }
+
+    /// Returns a message if this cluster cannot mirror one with this cluster id.
+    pub fn check_mirror_source_id(&self, cluster_id: &str) -> Result<(), String> {
+        self.mirrors.check_source_id(cluster_id)
     }
 
     /// Waits until a broker's registration or a dynamic config has changed since the last call.

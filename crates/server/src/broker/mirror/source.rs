@@ -53,6 +53,31 @@ pub struct MirrorAccess {
     pub keeps_producer_ids: bool,
 }
 
+impl MirrorAccess {
+    /// Returns the bootstrap servers and the login of a mirror. Blocks.
+    pub(super) fn load(
+        &self,
+        broker: &BrokerContext,
+        written: &MirrorConfigs,
+    ) -> Result<(Vec<NodeAddress>, ottla_rpc::Security), String> {
+        let configs = mirrors::resolve(written, &broker.config.static_broker, &self.system)?;
+        let servers = configs.get("bootstrap.servers").unwrap_or_default().split(',').map(str::trim);
+        let address =
+            |it: Address<'_>| NodeAddress { host: it.host_or_localhost().to_owned(), port: it.port };
+        let bootstrap: Vec<_> = servers.filter_map(Address::parse).map(address).collect();
+        if bootstrap.is_empty() {
+            return Err("bootstrap.servers has no address of the form HOST:PORT".to_owned());
+        }
+        // An error can quote a value, and a provider's value may be a credential.
+        let provided = configs.0.values().zip(written.0.values()).filter(|(new, old)| new != old);
+        let hide = |error: String| {
+            let values = provided.map(|(new, _)| new.trim()).filter(|value| !value.is_empty());
+            values.fold(error, |error, value| error.replace(value, "[hidden]"))
+        };
+        Ok((bootstrap, mirrors::load(&configs, &self.system).map_err(hide)?))
+    }
+}
+
 impl Default for MirrorAccess {
     fn default() -> Self {
         Self { network: RpcNetwork::new(), system: SystemProperties::default(), keeps_producer_ids: false }
@@ -140,16 +165,8 @@ impl Source {
             return Ok(login);
         }
         let load = || {
-            let (file, system) = (&self.broker.config.static_broker, &self.access.system);
-            let configs = mirrors::resolve(&self.settings.connection, file, system)?;
-            let servers = configs.get("bootstrap.servers").unwrap_or_default().split(',').map(str::trim);
-            let address =
-                |it: Address<'_>| NodeAddress { host: it.host_or_localhost().to_owned(), port: it.port };
-            let bootstrap: Vec<_> = servers.filter_map(Address::parse).map(address).collect();
-            if bootstrap.is_empty() {
-                return Err("bootstrap.servers has no address of the form HOST:PORT".to_owned());
-            }
-            Ok(Login { network: self.access.network.secured(mirrors::load(&configs, system)?), bootstrap })
+            let (bootstrap, security) = self.access.load(&self.broker, &self.settings.connection)?;
+            Ok::<_, String>(Login { network: self.access.network.secured(security), bootstrap })
         };
         let invalid =
             |why| Problem::of(format_args!("the configs of mirror {} cannot be used: {why}", self.name));
