@@ -121,6 +121,12 @@ pub enum Error {
     /// Another client has ended the maintenance of this broker.
     #[error("the maintenance of broker {0} has been ended")]
     MaintenanceEnded(i32),
+    /// No mirror has this name.
+    #[error("mirror {0} does not exist")]
+    UnknownMirror(String),
+    /// A mirror cannot be changed as requested, for this reason.
+    #[error("{0}")]
+    Mirror(String),
 }
 
 /// Joins values with commas.

@@ -21,6 +21,7 @@ pub mod internal_records;
 pub mod json;
 pub mod load;
 pub mod login;
+pub mod mirrors;
 pub mod offsets;
 pub mod partition_file;
 pub mod pattern;

@@ -12,7 +12,7 @@ use ottla_client::admin::{
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, ProducerId, TopicPartition};
 
 use crate::pattern::{self, Glob};
-use crate::{Error, Result, selection};
+use crate::{Error, Result, mirrors, selection};
 
 /// The state of a transaction that is neither committed nor aborted yet.
 pub const ONGOING: &str = "Ongoing";
@@ -130,7 +130,7 @@ pub async fn producers(
 /// Returns the hanging transactions among `candidates`, which [`open`] has returned for the same `broker`.
 ///
 /// A transaction counts only if it is still open after the coordinators were queried, so one that ends meanwhile is not
-/// reported, however young it is.
+/// reported, however young it is. Mirror topics are skipped.
 ///
 /// # Errors
 /// [`Error::NoCoordinator`] if a coordinator is missing or moves, because its transactions would all appear to hang.
@@ -138,6 +138,10 @@ pub async fn hanging(admin: &Admin, mut candidates: Vec<Open>, broker: Option<No
     if candidates.is_empty() {
         return Ok(candidates);
     }
+    // The coordinators of a mirror topic's transactions are in its source.
+    let topics: BTreeSet<_> = candidates.iter().map(|open| &*open.partition.topic).collect();
+    let mirrored = mirrors::read_only_topics(admin, &Vec::from_iter(topics)).await?;
+    candidates.retain(|open| !mirrored.contains_key(&*open.partition.topic));
     let before = coordinator_epochs(admin).await?;
     let producers: BTreeSet<_> = candidates.iter().map(|open| open.producer.id).collect();
     let coordinated = coordinated(admin, &Vec::from_iter(producers)).await?;

@@ -1,0 +1,265 @@
+//! Creates, configures and deletes mirrors, and changes the states of their topics.
+//!
+//! A change returns when all brokers show it, so that the next command finds it.
+
+use std::time::Duration;
+
+use ottla_client::admin::{ConfigChange, ConfigResourceType, Resource};
+use ottla_client::{Admin, Target};
+use ottla_metadata::mirrors::{self, MirrorState, NAME_BYTES_MAX};
+use ottla_protocol::PrivateKey;
+use ottla_protocol::api::api_versions::ApiVersionsRequest;
+use tokio::time::{Instant, sleep};
+
+use super::configs::{BOOTSTRAP_SERVERS, Checked, SOURCE_CLUSTER_ID};
+use super::patterns::TOPICS_INCLUDE;
+use super::status::{Finding, HELD, REQUEST, SERVED, SyncRequest, UNCHECKED};
+use super::view::{Mirror, POLL_INTERVAL};
+use super::{rejected, some_of};
+use crate::utc::Timestamp;
+use crate::{Error, Result};
+
+/// How long the sync loop may take for a requested round, after the round in progress.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(180);
+/// How long a committed change may take to reach all brokers.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The keys to set, or with `None` to remove.
+type Edits = Vec<(String, Option<String>)>;
+
+/// Sets and removes keys of a mirror, all at once.
+pub async fn set_configs(admin: &Admin, mirror: &str, edits: Edits) -> ottla_client::Result<()> {
+    let edits = edits.into_iter().map(|(key, value)| (mirrors::config_name(mirror, &key), value));
+    alter(admin, ConfigResourceType::Broker, "", edits.collect()).await
+}
+
+/// Sets and removes configs of a topic, all at once.
+pub async fn set_topic_configs(admin: &Admin, topic: &str, edits: Edits) -> ottla_client::Result<()> {
+    if edits.is_empty() { Ok(()) } else { alter(admin, ConfigResourceType::Topic, topic, edits).await }
+}
+
+/// Changes a topic's `mirror.state`, and other configs with it. `from` is `None` for an ordinary topic. The
+/// controller rejects the change if the topic has left the state `from`.
+pub async fn change_state(
+    admin: &Admin,
+    topic: &str,
+    (from, to): (Option<MirrorState>, MirrorState),
+    mut edits: Edits,
+) -> ottla_client::Result<()> {
+    edits.push((
+        mirrors::STATE.to_owned(),
+        Some(from.map_or(to.to_string(), |from| from.conditional_change(to))),
+    ));
+    set_topic_configs(admin, topic, edits).await
+}
+
+async fn alter(
+    admin: &Admin,
+    kind: ConfigResourceType,
+    name: &str,
+    edits: Edits,
+) -> ottla_client::Result<()> {
+    let change =
+        |(name, value): (_, Option<_>)| (name, value.map_or(ConfigChange::Delete, ConfigChange::Set));
+    let changes: Vec<_> = edits.into_iter().map(change).collect();
+    admin.alter_configs(&Resource { kind, name: name.to_owned() }, &changes).await
+}
+
+/// Returns the edit that stores a list of expressions, or removes an empty one.
+pub(super) fn list_edit(key: &str, expressions: &[String]) -> (String, Option<String>) {
+    (key.to_owned(), (!expressions.is_empty()).then(|| expressions.join(",")))
+}
+
+/// Has the sync loop run a round now, and returns the mirror after it.
+pub async fn sync(admin: &Admin, mirror: &Mirror) -> Result<Mirror> {
+    sync_after(admin, mirror, Edits::new(), String::new()).await
+}
+
+/// As [`sync`], for a round that sees `edits` and reports on the topics that `inspected` matches.
+pub(super) async fn sync_after(
+    admin: &Admin,
+    mirror: &Mirror,
+    edits: Edits,
+    inspected: String,
+) -> Result<Mirror> {
+    let number = request_round(admin, mirror, edits, inspected).await?;
+    await_round(admin, &mirror.name, number).await
+}
+
+pub(super) async fn request_round(
+    admin: &Admin,
+    mirror: &Mirror,
+    mut edits: Edits,
+    inspected: String,
+) -> Result<i64> {
+    let number = Timestamp::now().0.max(SyncRequest::parse(mirror.get(REQUEST)).number.saturating_add(1));
+    edits.push((REQUEST.to_owned(), Some(SyncRequest { number, inspected }.encode())));
+    set_configs(admin, &mirror.name, edits).await?;
+    Ok(number)
+}
+
+async fn await_round(admin: &Admin, name: &str, number: i64) -> Result<Mirror> {
+    // Another command may have replaced the request, with a clock that is behind.
+    let mut was_seen = false;
+    let is_served = |mirror: &Mirror| {
+        let requested = SyncRequest::parse(mirror.get(REQUEST)).number;
+        was_seen |= requested >= number;
+        was_seen && SyncRequest::parse(mirror.get(SERVED)).number == requested
+    };
+    match Mirror::wait(admin, name, "the mirror's sync with its source", SYNC_TIMEOUT, is_served).await? {
+        Some(mirror) => Ok(mirror),
+        None => rejected(format!(
+            "mirror {name} has not synced within {} s; see the log of the live broker with the lowest id",
+            SYNC_TIMEOUT.as_secs()
+        )),
+    }
+}
+
+/// Creates a mirror that copies nothing yet. A broker checks the source's login, cluster id and rights, because only
+/// the brokers need to reach the source and its key stores. If that fails, the mirror is removed again.
+pub async fn create(admin: &Admin, name: &str, Checked { mut configs, .. }: Checked) -> Result<Mirror> {
+    if !mirrors::is_valid_name(name) {
+        return rejected(format!(
+            "a mirror's name has 1 to {NAME_BYTES_MAX} letters, digits, hyphens and underscores"
+        ));
+    }
+    if configs.get(BOOTSTRAP_SERVERS).is_none_or(String::is_empty) {
+        return rejected(format!("{BOOTSTRAP_SERVERS} is missing; it names the source's brokers"));
+    }
+    require_ottla(admin).await?;
+    if Mirror::list(admin).await?.iter().any(|mirror| mirror.name == name) {
+        return rejected(format!("mirror {name} already exists; `ottla mirrors set` changes it"));
+    }
+    configs.extend(configs.get(TOPICS_INCLUDE).map(|all| (HELD.to_owned(), all.clone())));
+    configs.insert(UNCHECKED.to_owned(), "true".to_owned());
+    let keys: Vec<_> = configs.keys().cloned().collect();
+    let edits = configs.into_iter().map(|(key, value)| (key, Some(value))).collect();
+    let new = Mirror { name: name.to_owned(), ..Mirror::default() };
+    let number = request_round(admin, &new, edits, String::new()).await?;
+    let checked = await_round(admin, name, number).await;
+    let checked = checked.and_then(|mirror| mirror.require_no(Finding::Source).map(|()| mirror));
+    if checked.is_err() {
+        remove(admin, name, keys).await?;
+    }
+    checked
+}
+
+/// Fails if a broker is Apache Kafka, which would accept writes to a mirror topic.
+async fn require_ottla(admin: &Admin) -> Result<()> {
+    let (client_software_name, client_software_version) = ("ottla".into(), env!("CARGO_PKG_VERSION").into());
+    let request = ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
+    for id in admin.metadata().await?.brokers.keys() {
+        // The controller rejects what an unreachable broker could not do.
+        let Ok(response) = admin.client().call(Target::Node(*id), request.clone()).await else { continue };
+        if !response.api_keys.iter().any(|api| api.api_key == PrivateKey::Diagnose as i16) {
+            return rejected(format!(
+                "every node of a mirror's destination must be Ottla, but broker {id} is not"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Sets and removes configs of a mirror, and returns it after a round of the sync loop with them.
+pub async fn set(admin: &Admin, mirror: &Mirror, checked: Checked, removed: &[String]) -> Result<Mirror> {
+    if !checked.ignored.is_empty() && checked.configs.is_empty() {
+        return rejected(format!("a mirror does not have {}", checked.ignored.join(", ")));
+    }
+    let id = checked.configs.get(SOURCE_CLUSTER_ID);
+    if id.is_some_and(|id| mirror.get(SOURCE_CLUSTER_ID) != Some(id)) {
+        return rejected(format!(
+            "{SOURCE_CLUSTER_ID} cannot be changed; create another mirror for another source"
+        ));
+    }
+    for key in removed {
+        if [BOOTSTRAP_SERVERS, SOURCE_CLUSTER_ID].contains(&&**key) || key.starts_with(mirrors::STATUS_PREFIX)
+        {
+            return rejected(format!("{key} cannot be removed"));
+        } else if !mirror.configs.contains_key(key) {
+            return rejected(format!("mirror {} has no such config to remove", mirror.name));
+        }
+    }
+    let mut edits: Edits = removed.iter().map(|key| (key.clone(), None)).collect();
+    edits.extend(checked.configs.into_iter().map(|(key, value)| (key, Some(value))));
+    sync_after(admin, mirror, edits, String::new()).await
+}
+
+/// Fails unless all topics of a mirror are stopped.
+pub fn require_stopped(mirror: &Mirror) -> Result<()> {
+    let active: Vec<_> =
+        mirror.topics.iter().filter(|(_, it)| it.state.is_read_only()).map(|it| it.0).collect();
+    match active.is_empty() {
+        true => Ok(()),
+        false => rejected(format!(
+            "mirror {0} has topics that are not stopped: {1}; run `ottla mirrors stop {0}` first",
+            mirror.name,
+            some_of(active)
+        )),
+    }
+}
+
+/// Deletes a mirror with its credentials. Its topics must be stopped, and become ordinary topics.
+pub async fn delete(admin: &Admin, name: &str) -> Result<()> {
+    let mirror = Mirror::fetch(admin, name).await?;
+    require_stopped(&mirror)?;
+    let own = [mirrors::NAME, mirrors::STATE, mirrors::SOURCE_TOPIC_ID, mirrors::CAUGHT_UP_TIMESTAMP];
+    for topic in mirror.topics.keys() {
+        set_topic_configs(admin, topic, own.map(|name| (name.to_owned(), None)).into()).await?;
+    }
+    remove(admin, name, mirror.configs.into_keys().collect()).await
+}
+
+/// Removes all keys of a mirror. The controller removes the status that the sync loop has added since they were read.
+async fn remove(admin: &Admin, name: &str, mut keys: Vec<String>) -> Result<()> {
+    if !keys.iter().any(|key| key == SOURCE_CLUSTER_ID) {
+        keys.push(SOURCE_CLUSTER_ID.to_owned());
+    }
+    set_configs(admin, name, keys.into_iter().map(|key| (key, None)).collect()).await?;
+    let began = Instant::now();
+    while began.elapsed() < PROPAGATION_TIMEOUT && Mirror::fetch(admin, name).await.is_ok() {
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Pauses the chosen topics. Returns for each whether it has changed.
+pub async fn pause(admin: &Admin, mirror: &Mirror, topics: &[String]) -> Result<Vec<(String, Result<bool>)>> {
+    switch(admin, mirror, topics, MirrorState::Mirroring, MirrorState::Paused).await
+}
+
+/// Resumes the chosen topics, like [`pause`].
+pub async fn resume(
+    admin: &Admin,
+    mirror: &Mirror,
+    topics: &[String],
+) -> Result<Vec<(String, Result<bool>)>> {
+    switch(admin, mirror, topics, MirrorState::Paused, MirrorState::Mirroring).await
+}
+
+async fn switch(
+    admin: &Admin,
+    mirror: &Mirror,
+    arguments: &[String],
+    from: MirrorState,
+    to: MirrorState,
+) -> Result<Vec<(String, Result<bool>)>> {
+    let mut outcomes = Vec::new();
+    for (name, topic) in mirror.choose(arguments)? {
+        let outcome = match topic.state {
+            state if state == to => Ok(false),
+            state if state == from => change_state(admin, name, (Some(from), to), Edits::new())
+                .await
+                .map(|()| true)
+                .map_err(Error::from),
+            MirrorState::Stopped if !arguments.iter().any(|argument| argument == name) => continue,
+            state => rejected(format!("the topic is {state}, not {from}")),
+        };
+        outcomes.push((name.to_owned(), outcome));
+    }
+    let is_shown = |mirror: &Mirror| {
+        let mut changed = outcomes.iter().filter(|(_, outcome)| *outcome == Ok(true));
+        changed.all(|(name, _)| mirror.topics.get(name).is_none_or(|topic| topic.state != from))
+    };
+    Mirror::wait(admin, &mirror.name, "the brokers' metadata", PROPAGATION_TIMEOUT, is_shown).await?;
+    Ok(outcomes)
+}

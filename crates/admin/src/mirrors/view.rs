@@ -1,0 +1,447 @@
+//! Mirrors as all brokers together describe them. A figure that is missing is unknown, not zero.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ottla_client::admin::ConfigResourceType;
+use ottla_client::{Admin, Client, Target};
+use ottla_metadata::mirrors::{self, MirrorState};
+use ottla_model::{ErrorCode, TopicPartition};
+use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
+use tokio::time::{Instant, sleep};
+
+use super::configs::BOOTSTRAP_SERVERS;
+use super::patterns::{self, Patterns, Selection};
+use super::rejected;
+use super::status::{Finding, Items};
+use crate::survey::within;
+use crate::{Error, Result};
+
+/// How long a broker may take to describe its partitions.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The time between two descriptions while a command waits.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The most topics in one DescribeConfigs request.
+const TOPICS_PER_REQUEST_MAX: usize = 500;
+
+/// A mirror with its topics.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Mirror {
+    /// The name.
+    pub name: String,
+    /// The configs by key. A value that may be a credential is `None`.
+    pub configs: BTreeMap<String, Option<String>>,
+    /// The topics that this client may describe, including the stopped ones.
+    pub topics: BTreeMap<String, Topic>,
+    /// Whether all brokers that have responded report these configs and states.
+    pub is_settled: bool,
+}
+
+/// A topic of a mirror.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Topic {
+    /// Its `mirror.state`.
+    pub state: MirrorState,
+    /// What each partition's leader reports about this state, if it has responded.
+    pub partitions: Vec<Option<MirrorPartition>>,
+}
+
+/// A partition as operators see it. `None` is unknown.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Partition {
+    /// The topic and the partition number.
+    pub of: TopicPartition,
+    /// The source's high watermark.
+    pub source_offset: Option<i64>,
+    /// The local high watermark.
+    pub destination_offset: Option<i64>,
+    /// The offsets that have not been copied and committed yet.
+    pub lag: Option<i64>,
+    /// How long ago the copy last had all of the source's records.
+    pub lag_ms: Option<i64>,
+    /// The topic's `mirror.state`.
+    pub topic_state: MirrorState,
+    /// Whether the partition waits for an operator.
+    pub is_failed: bool,
+    /// Why it has failed or does not advance.
+    pub error: Option<String>,
+}
+
+impl Partition {
+    /// Returns the topic's state, or `FAILED`.
+    pub fn state(&self) -> &'static str {
+        if self.is_failed { "FAILED" } else { self.topic_state.name() }
+    }
+}
+
+impl Topic {
+    /// Returns whether all leaders have finished the work of `LOG_ALIGNMENT` or `STOPPING`.
+    pub fn is_step_done(&self) -> bool {
+        self.partitions.iter().all(|report| report.as_ref().is_some_and(|it| it.is_step_done))
+    }
+
+    /// Returns whether a partition is `FAILED`.
+    pub fn has_failed(&self) -> bool {
+        self.partitions.iter().flatten().any(|report| report.is_failed)
+    }
+
+    /// Returns whether the leaders of all partitions have responded.
+    pub fn is_reported(&self) -> bool {
+        self.partitions.iter().all(Option::is_some)
+    }
+
+    /// Returns the partitions of this topic, which has the given name.
+    pub fn rows<'a>(&'a self, name: &'a str) -> impl Iterator<Item = Partition> + 'a {
+        (0..).zip(&self.partitions).map(move |(index, report)| {
+            let known =
+                |figure: fn(&MirrorPartition) -> i64| report.as_ref().map(figure).filter(|it| *it >= 0);
+            let is_failed = report.as_ref().is_some_and(|it| it.is_failed);
+            let is_copying = self.state == MirrorState::Mirroring && !is_failed;
+            let source_offset = known(|it| it.source_end_offset).filter(|_| self.state.is_read_only());
+            let destination_offset = known(|it| it.high_watermark);
+            let lag = source_offset.zip(destination_offset).filter(|_| is_copying);
+            let error = match report {
+                Some(report) => report.error.as_deref().map(str::to_owned),
+                None => Some("no leader has reported this partition".to_owned()),
+            };
+            Partition {
+                of: TopicPartition::new(name, index),
+                source_offset,
+                destination_offset,
+                lag: lag.map(|(source, destination)| (source - destination).max(0)),
+                lag_ms: lag.and(known(|it| it.lag_ms)),
+                topic_state: self.state,
+                is_failed,
+                error,
+            }
+        })
+    }
+}
+
+impl Mirror {
+    /// Describes all mirrors, sorted by name. Apache Kafka has none.
+    pub async fn list(admin: &Admin) -> Result<Vec<Self>> {
+        Ok(Self::merge(&describe(admin, &MirrorsRequest { mirror: None, ..everything() }, TIMEOUT).await?))
+    }
+
+    /// Describes one mirror, or fails with [`Error::UnknownMirror`].
+    pub async fn fetch(admin: &Admin, name: &str) -> Result<Self> {
+        let request = MirrorsRequest { mirror: Some(name.into()), ..everything() };
+        let found =
+            Self::merge(&describe(admin, &request, TIMEOUT).await?).into_iter().find(|it| it.name == name);
+        let mirror = found.ok_or_else(|| Error::UnknownMirror(name.into()))?;
+        if !mirror.topics.values().all(Topic::is_reported) {
+            // The leader may be a broker that this client does not know yet.
+            admin.client().refresh_metadata();
+        }
+        Ok(mirror)
+    }
+
+    /// Describes a mirror until all brokers agree and `is_reached`. Returns `None` at the timeout.
+    pub(super) async fn wait(
+        admin: &Admin,
+        name: &str,
+        what: &str,
+        timeout: Duration,
+        mut is_reached: impl FnMut(&Self) -> bool,
+    ) -> Result<Option<Self>> {
+        let (began, _waiting) = (Instant::now(), admin.client().waiting(what));
+        while began.elapsed() < timeout {
+            match Self::fetch(admin, name).await {
+                Ok(mirror) if is_reached(&mirror) && mirror.is_settled => return Ok(Some(mirror)),
+                Ok(_) => {}
+                // The brokers may not have a new mirror's configs yet.
+                Err(Error::UnknownMirror(_)) if began.elapsed() < TIMEOUT => {}
+                Err(Error::Client(error)) if error.is_retriable() => {}
+                Err(error) => return Err(error),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(None)
+    }
+
+    /// Takes the configs and states from the first broker that has a mirror, and the partitions from all that agree.
+    fn merge(responses: &[MirrorsResponse]) -> Vec<Self> {
+        let mut merged = BTreeMap::<String, Self>::new();
+        let views: Vec<_> = responses.iter().map(Self::of_broker).collect();
+        for view in views.iter().flatten() {
+            let mirror = merged.entry(view.name.clone()).or_insert_with(|| view.clone());
+            let is_everywhere = views.iter().all(|other| other.iter().any(|it| it.name == view.name));
+            mirror.is_settled &=
+                is_everywhere && mirror.configs == view.configs && mirror.states() == view.states();
+            for (name, topic) in &mut mirror.topics {
+                let other = view.topics.get(name).filter(|other| other.state == topic.state);
+                for (known, report) in
+                    topic.partitions.iter_mut().zip(other.iter().flat_map(|it| &it.partitions))
+                {
+                    if report.as_ref().map(|it| it.leader_epoch) > known.as_ref().map(|it| it.leader_epoch) {
+                        known.clone_from(report);
+                    }
+                }
+            }
+        }
+        merged.into_values().collect()
+    }
+
+    fn states(&self) -> Vec<(&str, MirrorState, usize)> {
+        self.topics.iter().map(|(name, topic)| (&**name, topic.state, topic.partitions.len())).collect()
+    }
+
+    fn of_broker(response: &MirrorsResponse) -> Vec<Self> {
+        let mirrors = response.mirrors.iter().map(|mirror| {
+            let own = response.topics.iter().filter(|topic| topic.mirror.as_ref() == Some(&mirror.name));
+            let topics = own.filter_map(|topic| {
+                let mut partitions = vec![None; usize::try_from(topic.partition_count).ok()?];
+                for report in &topic.partitions {
+                    *partitions.get_mut(usize::try_from(report.partition_index).ok()?)? =
+                        Some(report.clone());
+                }
+                let state = MirrorState::parse(topic.state.as_deref()?)?;
+                Some((topic.name.as_str().to_owned(), Topic { state, partitions }))
+            });
+            let configs = mirror
+                .configs
+                .iter()
+                .map(|it| (it.key.as_str().to_owned(), it.value.as_deref().map(str::to_owned)));
+            let name = mirror.name.as_str().to_owned();
+            Self { name, configs: configs.collect(), topics: topics.collect(), is_settled: true }
+        });
+        mirrors.filter(|mirror| mirror.configs.contains_key(BOOTSTRAP_SERVERS)).collect()
+    }
+
+    /// Returns the value of a key that may be shown.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.configs.get(key)?.as_deref()
+    }
+
+    /// Returns the expressions in the value of a key.
+    pub fn expressions(&self, key: &str) -> Vec<String> {
+        patterns::split(self.get(key).unwrap_or_default()).into_iter().map(str::to_owned).collect()
+    }
+
+    pub(super) fn selection(&self) -> Result<Selection> {
+        Selection::new(|key| self.get(key)).map_err(Error::Mirror)
+    }
+
+    /// Returns what the sync loop has published for a finding.
+    pub fn finding(&self, finding: Finding) -> Option<Items> {
+        self.get(finding.key()).map(Items::parse)
+    }
+
+    /// Fails with the finding's text if the sync loop has published it.
+    pub(super) fn require_no(&self, finding: Finding) -> Result<()> {
+        self.finding(finding).map_or(Ok(()), |items| rejected(finding.describe(&items)))
+    }
+
+    /// Returns a line for each finding of the sync loop.
+    pub fn findings(&self) -> Vec<String> {
+        Finding::ALL.iter().filter_map(|finding| Some(finding.describe(&self.finding(*finding)?))).collect()
+    }
+
+    /// Returns the number of topics in each state that has any.
+    pub fn state_counts(&self) -> BTreeMap<MirrorState, usize> {
+        let mut counts = BTreeMap::new();
+        self.topics.values().for_each(|topic| *counts.entry(topic.state).or_default() += 1);
+        counts
+    }
+
+    /// Returns all partitions, sorted.
+    pub fn partitions(&self) -> impl Iterator<Item = Partition> + '_ {
+        self.topics.iter().flat_map(|(name, topic)| topic.rows(name))
+    }
+
+    /// Returns the sum of the lags and the longest lag in time, of the topics that are not stopped. Each is `None`
+    /// unless there are such topics and it is known for all their partitions.
+    pub fn lag(&self) -> (Option<i64>, Option<i64>) {
+        let active: Vec<_> = self.partitions().filter(|it| it.topic_state.is_read_only()).collect();
+        let records: Option<i64> = active.iter().map(|it| it.lag).sum();
+        let times: Option<Vec<_>> = active.iter().map(|it| it.lag_ms).collect();
+        (records.filter(|_| !active.is_empty()), times.and_then(|times| times.into_iter().max()))
+    }
+
+    /// Returns the topics that a command's arguments select, or all without arguments. Each argument must match one.
+    pub fn choose(&self, arguments: &[String]) -> Result<Vec<(&str, &Topic)>> {
+        let expressions = patterns::of_arguments(arguments);
+        for expression in &expressions {
+            let pattern = Patterns::new([expression]).map_err(Error::Mirror)?;
+            if !self.topics.keys().any(|name| pattern.matches(name)) {
+                let shown =
+                    patterns::literal(expression).unwrap_or_else(|| format!("that matches {expression}"));
+                return rejected(format!("mirror {} has no topic {shown}", self.name));
+            }
+        }
+        let patterns = Patterns::new(&expressions).map_err(Error::Mirror)?;
+        let chosen = self.topics.iter().filter(|(name, _)| arguments.is_empty() || patterns.matches(name));
+        Ok(chosen.map(|(name, topic)| (&**name, topic)).collect())
+    }
+}
+
+pub(super) fn everything() -> MirrorsRequest {
+    MirrorsRequest { mirror: None, topics: None, preview_alignment: false, add_partitions: Vec::new() }
+}
+
+/// Sends a request to all brokers, and returns the responses in the order of their ids. That of a broker without
+/// mirrors is empty. Fails if no broker responds, or one rejects the request.
+pub(super) async fn describe(
+    admin: &Admin,
+    request: &MirrorsRequest,
+    timeout: Duration,
+) -> Result<Vec<MirrorsResponse>> {
+    let (client, mut metadata) = (admin.client(), admin.client().metadata());
+    if metadata.brokers.is_empty() {
+        metadata = admin.metadata().await?;
+    }
+    let mut calls = Vec::new();
+    for id in metadata.brokers.keys() {
+        calls.push(within(
+            client,
+            timeout,
+            "describing mirrors",
+            call(client, Target::Node(*id), request.clone()),
+        ));
+    }
+    let (mut responses, mut failure) = (Vec::new(), None);
+    for response in join_all(calls).await {
+        match response {
+            Ok(response) => responses.push(response),
+            Err(error) if error.is_retriable() => failure = Some(error),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    if let Some(error) = failure {
+        client.refresh_metadata();
+        if responses.is_empty() {
+            return Err(error.into());
+        }
+    }
+    Ok(responses)
+}
+
+async fn call(
+    client: &Client,
+    target: Target,
+    request: MirrorsRequest,
+) -> ottla_client::Result<MirrorsResponse> {
+    match client.call_private(target, request).await {
+        Err(error) if error.is_unsupported() => Ok(MirrorsResponse::default()),
+        Err(error) => Err(error),
+        Ok(response) => ottla_client::Error::check(response.error_code, response.error_message.as_deref())
+            .map(|()| response),
+    }
+}
+
+/// Returns those of `topics` that only a mirror may write to, each with the name of its mirror and its state. That
+/// takes DESCRIBE on the cluster, or DESCRIBE_CONFIGS on the topic; without either, a topic is not returned.
+pub async fn read_only_topics(
+    admin: &Admin,
+    topics: &[&str],
+) -> Result<BTreeMap<String, (String, MirrorState)>> {
+    let request =
+        MirrorsRequest { topics: Some(topics.iter().map(|name| (*name).into()).collect()), ..everything() };
+    let client = admin.client();
+    let attempt = |_| call(client, Target::Any, request.clone());
+    let entry = |topic: &str, mirror: Option<&str>, state: Option<&str>| {
+        let state = MirrorState::parse(state?).filter(|state| state.is_read_only())?;
+        Some((topic.to_owned(), (mirror?.to_owned(), state)))
+    };
+    match client.retry(client.api_timeout(), "describing mirrors", attempt).await {
+        Ok(response) => {
+            let topics = response.topics.iter();
+            Ok(topics.filter_map(|it| entry(&it.name, it.mirror.as_deref(), it.state.as_deref())).collect())
+        }
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+            let described = describe_topic_configs(admin, topics).await;
+            let entries = described.iter().filter_map(|(topic, configs)| {
+                let get = |name| Some(&*configs.as_ref().ok()?.get(name)?.0);
+                entry(topic, get(mirrors::NAME), get(mirrors::STATE))
+            });
+            Ok(entries.collect())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The effective configs of a topic by name, each with whether it is set on the topic itself.
+pub type TopicConfigs = BTreeMap<String, (String, bool)>;
+
+/// Describes the configs of many topics with few requests.
+pub async fn describe_topic_configs(
+    admin: &Admin,
+    topics: &[&str],
+) -> BTreeMap<String, ottla_client::Result<TopicConfigs>> {
+    const DYNAMIC_TOPIC_CONFIG: i8 = 1;
+    let (client, mut described) = (admin.client(), BTreeMap::new());
+    for chunk in topics.chunks(TOPICS_PER_REQUEST_MAX) {
+        let mut request = DescribeConfigsRequest::default();
+        request.resources.extend(chunk.iter().map(|name| DescribeConfigsResource {
+            resource_type: ConfigResourceType::Topic as i8,
+            resource_name: (*name).into(),
+            configuration_keys: None,
+        }));
+        let attempt = |_| client.call(Target::Any, request.clone());
+        match client.retry(client.api_timeout(), "describing configs", attempt).await {
+            Ok(response) => described.extend(response.results.into_iter().map(|result| {
+                let configs = result.configs.iter().filter_map(|it| {
+                    let value = (it.value.as_deref()?.to_owned(), it.config_source == DYNAMIC_TOPIC_CONFIG);
+                    Some((it.name.as_str().to_owned(), value))
+                });
+                let checked = ottla_client::Error::check(result.error_code, result.error_message.as_deref());
+                (result.resource_name.as_str().to_owned(), checked.map(|()| configs.collect()))
+            })),
+            Err(error) => described.extend(chunk.iter().map(|name| (name.to_string(), Err(error.clone())))),
+        }
+    }
+    described
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::api::mirrors::{MirrorConfigEntry, MirrorDescription, MirrorTopic};
+
+    use super::*;
+
+    fn response(state: &str, partitions: Vec<MirrorPartition>) -> MirrorsResponse {
+        let configs = vec![MirrorConfigEntry { key: BOOTSTRAP_SERVERS.into(), value: Some("a:1".into()) }];
+        let (mirror, state) = (Some("m".into()), Some(state.into()));
+        MirrorsResponse {
+            mirrors: vec![MirrorDescription { name: "m".into(), configs }],
+            topics: vec![MirrorTopic { name: "t".into(), mirror, state, partition_count: 2, partitions }],
+            ..Default::default()
+        }
+    }
+
+    fn report(partition_index: i32, leader_epoch: i32, source_end_offset: i64) -> MirrorPartition {
+        let (high_watermark, lag_ms) = (5, 0);
+        MirrorPartition {
+            partition_index,
+            leader_epoch,
+            source_end_offset,
+            high_watermark,
+            lag_ms,
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn lag_is_unknown_without_the_sources_offset_or_a_leader() {
+        let mirror = Mirror::merge(&[response("MIRRORING", vec![report(0, 1, -1)])]).remove(0);
+        let rows: Vec<_> = mirror.partitions().map(|it| (it.destination_offset, it.lag, it.lag_ms)).collect();
+        assert_eq!(rows, [(Some(5), None, None), (None, None, None)]);
+        assert_eq!(mirror.lag(), (None, None));
+    }
+
+    #[test]
+    fn newest_leader_counts_unless_it_reports_another_state() {
+        let mut responses = vec![
+            response("MIRRORING", vec![report(0, 1, 6), report(1, 1, 7)]),
+            response("MIRRORING", vec![report(0, 2, 9)]),
+        ];
+        let mirror = Mirror::merge(&responses).remove(0);
+        assert_eq!((mirror.lag(), mirror.is_settled), ((Some(6), Some(0)), true));
+        responses.push(response("PAUSED", vec![report(1, 3, 100)]));
+        let mirror = Mirror::merge(&responses).remove(0);
+        assert_eq!((mirror.lag().0, mirror.is_settled), (Some(6), false));
+    }
+}
