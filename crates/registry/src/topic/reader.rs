@@ -1,15 +1,18 @@
 //! Reads the registry's topic into a catalog.
 //!
-//! If the topic is re-created or truncated, reading starts again with an empty catalog.
+//! If the topic is re-created or truncated, reading starts again with an empty catalog. So it does in each leader epoch
+//! of a mirror topic, whose log may have been truncated and have grown back between two rounds.
 
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use ottla_admin::mirrors::MirrorState;
 use ottla_client::admin::{ConfigResourceType, OffsetSpec, Resource};
 use ottla_client::consumer::EncodedBatch;
 use ottla_client::{Admin, ClientConfig, Consumer, Error};
-use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
 use ottla_protocol::api::metadata::MetadataResponseTopic;
 use ottla_schemas::store::{BARRIER_KEY, Catalog};
 use parking_lot::Mutex;
@@ -20,6 +23,8 @@ use super::{TopicConfig, View};
 use crate::describe::describe_topic;
 use crate::error::{ApiError, STORE_FAILED};
 
+/// The config that a mirror topic has.
+const MIRROR_NAME: &str = "mirror.name";
 /// The longest wait of one poll, after which the position is checked.
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 /// The most bytes to which a batch is decompressed.
@@ -53,6 +58,9 @@ pub struct Reader {
     consumer: Consumer,
     partition: TopicPartition,
     topic_id: Uuid,
+    /// The leader epoch in which the topic's configs were last read.
+    epoch: LeaderEpoch,
+    has_read: bool,
     state: State,
 }
 
@@ -89,7 +97,7 @@ impl Reader {
                     // The client may still know an earlier topic of this name.
                     admin.metadata().await.map_err(failed)?;
                     is_new = true;
-                    reader.insert(Self::new(admin, topic.topic_id, config).map_err(failed)?)
+                    reader.insert(Self::new(admin, &topic, config).map_err(failed)?)
                 }
             };
             let result = current.read_to_end(admin, watched).await;
@@ -114,7 +122,7 @@ impl Reader {
         }
     }
 
-    fn new(admin: &Admin, topic_id: Uuid, config: &TopicConfig) -> Result<Self, Error> {
+    fn new(admin: &Admin, topic: &MetadataResponseTopic, config: &TopicConfig) -> Result<Self, Error> {
         let configs = ClientConfig::from_pairs([
             ("allow.auto.create.topics", "false"),
             ("enable.auto.commit", "false"),
@@ -128,7 +136,8 @@ impl Reader {
         consumer.assign([partition.clone()])?;
         consumer.seek_to(&partition, OffsetSpec::Earliest)?;
         let state = State { catalog: Arc::new(Catalog::new(config.level)), ..State::default() };
-        Ok(Self { consumer, partition, topic_id, state })
+        let epoch = LeaderEpoch(topic.partitions.first().map_or(-1, |it| it.leader_epoch));
+        Ok(Self { consumer, partition, topic_id: topic.topic_id, epoch, has_read: false, state })
     }
 
     async fn read_to_end(&mut self, admin: &Admin, watched: &Arc<Mutex<Watched>>) -> Result<(), Error> {
@@ -136,6 +145,16 @@ impl Reader {
         let end = ends.into_values().next().unwrap_or(Offset::ZERO);
         let (after, mut advanced) = (admin.client().api_timeout(), Instant::now());
         let mut position = self.consumer.position(&self.partition).await?;
+        let epoch = admin.client().metadata().partition(&self.partition.topic, 0).map(|it| it.leader_epoch);
+        if let Some(epoch) = epoch.filter(|epoch| *epoch > self.epoch) {
+            if self.has_read
+                && describe_configs(admin, &self.partition.topic).await?.contains_key(MIRROR_NAME)
+            {
+                return Err(Error::invalid("it is a mirror topic, and has a new leader epoch"));
+            }
+            self.epoch = epoch;
+        }
+        self.has_read = true;
         if position > end {
             return Err(Error::invalid(format!(
                 "it now ends at offset {end}, and was read up to {position}"
@@ -222,9 +241,13 @@ pub async fn find(admin: &Admin, name: &str) -> Result<Option<MetadataResponseTo
     client.retry(client.api_timeout(), "describing the topic", attempt).await
 }
 
-/// Checks that the topic keeps its records, and keeps them in one order.
-pub async fn check_layout(admin: &Admin, name: &str, topic: &MetadataResponseTopic) -> Result<(), ApiError> {
-    let client = admin.client();
+/// Checks that the topic keeps its records, and keeps them in one order. Returns the name of the mirror that makes it
+/// read-only, if any.
+pub async fn check_layout(
+    admin: &Admin,
+    name: &str,
+    topic: &MetadataResponseTopic,
+) -> Result<Option<String>, ApiError> {
     if topic.partitions.len() != 1 {
         let message = format!(
             "The topic {name} has {} partitions, but the registry needs exactly one",
@@ -232,17 +255,10 @@ pub async fn check_layout(admin: &Admin, name: &str, topic: &MetadataResponseTop
         );
         return Err(ApiError::new(STORE_FAILED, message));
     }
-    let resource = Resource { kind: ConfigResourceType::Topic, name: name.to_string() };
-    // The broker that describes the configs may learn of a new topic later than the one that has listed it.
-    let configs =
-        client.retry(client.api_timeout(), "describing configs", |_| admin.describe_configs(&resource)).await;
+    let configs = describe_configs(admin, name).await;
     let configs =
         configs.map_err(|error| ApiError::of_client(format_args!("describe the topic {name}"), &error))?;
-    let policy = configs
-        .into_iter()
-        .find(|it| it.name == "cleanup.policy")
-        .and_then(|it| it.value)
-        .unwrap_or_default();
+    let policy = configs.get("cleanup.policy").map_or("", String::as_str);
     if policy.trim() != "compact" {
         let remedy = format!("Run `ottla topics set {name} cleanup.policy=compact`");
         let message = format!(
@@ -250,5 +266,16 @@ pub async fn check_layout(admin: &Admin, name: &str, topic: &MetadataResponseTop
         );
         return Err(ApiError::new(STORE_FAILED, message));
     }
-    Ok(())
+    let state = configs.get("mirror.state").and_then(|state| MirrorState::parse(state));
+    Ok(configs.get(MIRROR_NAME).filter(|_| state.is_some_and(MirrorState::is_read_only)).cloned())
+}
+
+async fn describe_configs(admin: &Admin, name: &str) -> Result<BTreeMap<String, String>, Error> {
+    let (client, resource) =
+        (admin.client(), Resource { kind: ConfigResourceType::Topic, name: name.to_string() });
+    // The broker that describes the configs may learn of a new topic later than the one that has listed it.
+    let configs = client
+        .retry(client.api_timeout(), "describing configs", |_| admin.describe_configs(&resource))
+        .await?;
+    Ok(configs.into_iter().filter_map(|it| Some((it.name, it.value?))).collect())
 }

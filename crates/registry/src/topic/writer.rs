@@ -136,7 +136,13 @@ impl SchemaTopic {
         }
         let attempt = |_| async { find(admin, name).await?.ok_or(ErrorCode::UnknownTopicOrPartition.into()) };
         let topic = client.retry(client.api_timeout(), "waiting for the topic", attempt).await;
-        check_layout(admin, name, &topic.map_err(|error| failed("describe", error))?).await?;
+        if let Some(mirror) =
+            check_layout(admin, name, &topic.map_err(|error| failed("describe", error))?).await?
+        {
+            return Err(read_only(format_args!(
+                "mirror {mirror} copies its topic {name} from another cluster"
+            )));
+        }
         writer.layout_checked = Some(Instant::now());
         // The reader keeps the topic's leader in the client's metadata.
         if view.exists { Ok(()) } else { self.view().await.map(drop) }
@@ -229,6 +235,7 @@ impl SchemaTopic {
                 let message = format!("The change exceeds max.message.bytes of the topic {name}");
                 Err(StoreError::new(Code::TooLarge, message).into())
             }
+            Some(ErrorCode::PolicyViolation) => Err(read_only(error)),
             _ if error.is_retriable() => Ok(error),
             _ if matches!(error, Error::TimedOut { .. }) => Ok(Error::invalid(format!(
                 "{error}. Writing needs the transaction coordinator, and as many brokers as \
@@ -244,6 +251,10 @@ impl Writer {
     fn holds(&self, view: &View) -> bool {
         self.next.is_some_and(|(id, epoch, _)| view.barrier.is_some_and(|it| it.producer == (id, epoch)))
     }
+}
+
+fn read_only(cause: impl std::fmt::Display) -> ApiError {
+    StoreError::new(Code::NotPermitted, format!("The registry is in read-only mode: {cause}")).into()
 }
 
 async fn offsets_replication_factor(admin: &Admin) -> Result<i16, Error> {
