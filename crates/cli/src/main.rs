@@ -23,6 +23,7 @@ mod load;
 mod log_dirs;
 mod man;
 mod migrate_zookeeper;
+mod mirrors;
 mod offsets;
 mod perf;
 mod produce;
@@ -136,6 +137,8 @@ enum Command {
     LogDirs(log_dirs::Args),
     /// Balance replicas, leaders and disk use over the brokers
     Balancer(balancer::Args),
+    /// Copy topics from another Kafka cluster at the same offsets, and switch over to the copies
+    Mirrors(mirrors::Args),
     /// Reassign partitions to other brokers
     Reassign(reassign::Args),
     /// Elect preferred or unclean partition leaders
@@ -207,6 +210,7 @@ fn main() -> ExitCode {
         Command::Records(args) => records::run(args),
         Command::LogDirs(args) => log_dirs::run(args),
         Command::Balancer(args) => balancer::run(args),
+        Command::Mirrors(args) => mirrors::run(args),
         Command::Reassign(args) => reassign::run(args),
         Command::Elect(args) => elect::run(args),
         Command::Quorum(args) => quorum::run(args),

@@ -171,7 +171,7 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
     let registry = NodeRegistry::default();
     let mut services = registry.services(&config);
     services.extend(crate::console::node::service(&config, registry.clone()));
-    services.push(crate::balancer::node::service());
+    services.extend([crate::balancer::node::service(), crate::mirrors::node::service()]);
     let environment = Environment {
         threads: Some(threads),
         quorum_runtime: Some(quorum_runtime.handle().clone()),

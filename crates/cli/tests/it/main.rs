@@ -21,6 +21,7 @@ mod input;
 mod lag;
 mod load;
 mod logs;
+mod mirrors;
 mod node;
 mod quorum;
 mod reassign;

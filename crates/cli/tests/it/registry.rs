@@ -39,7 +39,7 @@ fn schema(name: &str) -> Value {
     json!({ "schema": json!({ "type": "fixed", "name": name, "size": 1 }).to_string() })
 }
 
-fn register(url: &str, name: &str) -> Option<(u16, Value)> {
+pub fn register(url: &str, name: &str) -> Option<(u16, Value)> {
     call(url, &format!("POST /subjects/{name}/versions"), "application/json", &schema(name))
 }
 

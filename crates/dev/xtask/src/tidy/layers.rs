@@ -21,9 +21,12 @@ const ONLY: &[(&str, &str)] = &[
 /// Crates, and the crates that they must not pull in, not even through others.
 const NEVER: &[(&str, &str)] = &[
     // Clients and black-box tests contain no part of a node.
-    ("client admin console registry zk-client http e2e bench xtask", "server commit-log raft runtime znodes"),
     (
-        "client admin console registry zk-client http e2e bench xtask",
+        "client admin console registry mirror zk-client http e2e bench xtask",
+        "server commit-log raft runtime znodes",
+    ),
+    (
+        "client admin console registry mirror zk-client http e2e bench xtask",
         "controller coordinator replication delivery",
     ),
     ("client http zk-client ensemble", "metadata"),

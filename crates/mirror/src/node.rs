@@ -1,0 +1,91 @@
+//! What the loop needs from the broker that runs it, and one mirror's part of that broker's metadata.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_admin::mirrors::configs::BOOTSTRAP_SERVERS;
+use ottla_admin::mirrors::status::{Finding, SERVED};
+use ottla_client::ClientConfig;
+use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState};
+use ottla_metadata::{ConfigResource, ConfigsImage};
+use ottla_model::ConfigResourceType;
+
+/// The broker that runs the loop. Each clone tracks which changes it has seen.
+pub trait Node: Clone + Send + Sync + 'static {
+    /// Returns the dynamic configs, including the credentials that DescribeConfigs hides.
+    fn configs(&self) -> ConfigsImage;
+
+    /// Waits until the dynamic configs may have changed since the last call.
+    fn changed(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// Returns `mirror.metadata.refresh.interval.ms`.
+    fn refresh_interval(&self) -> Duration;
+
+    /// Returns the config of a client of this cluster, with the broker's own credentials.
+    fn client(&self) -> ClientConfig;
+
+    /// Returns the config of a client of a mirror's source, or a message without credentials. It may read files.
+    fn source_client(&self, configs: &MirrorConfigs) -> Result<ClientConfig, String>;
+
+    /// Returns a message if the producer ids of a source with this cluster id would collide with this cluster's.
+    fn check_source_id(&self, cluster_id: &str) -> Result<(), String>;
+}
+
+/// Returns whether any mirror has configs.
+pub fn has_mirrors(configs: &ConfigsImage) -> bool {
+    configs
+        .of(&ConfigResource::default_broker())
+        .keys()
+        .any(|name| mirrors::split_config_name(name).is_some())
+}
+
+pub(crate) fn all_mirrors(configs: &ConfigsImage) -> BTreeMap<String, MirrorConfigs> {
+    let cluster = configs.of(&ConfigResource::default_broker());
+    MirrorConfigs::all(cluster.iter().map(|(name, value)| (&**name, &**value)))
+}
+
+/// Returns the state of a topic if it belongs to this mirror.
+pub(crate) fn state_of(configs: &ConfigsImage, mirror: &str, topic: &str) -> Option<MirrorState> {
+    let own = configs.topic(topic);
+    MirrorState::parse(own.get(mirrors::STATE)?)
+        .filter(|_| own.get(mirrors::NAME).is_some_and(|it| **it == *mirror))
+}
+
+/// What a mirror's rounds depend on. A change starts a round.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Orders {
+    /// The mirror's configs, without those in which the loop publishes its results.
+    pub configs: MirrorConfigs,
+    pub states: BTreeMap<String, MirrorState>,
+    pub interval: Duration,
+}
+
+impl Orders {
+    pub fn read(node: &impl Node, mirror: &str) -> Self {
+        let image = node.configs();
+        let mut configs = all_mirrors(&image).remove(mirror).unwrap_or_default();
+        configs.0.retain(|key, _| key != SERVED && Finding::ALL.iter().all(|finding| finding.key() != key));
+        let topics = image.iter().filter(|(resource, _)| resource.kind == ConfigResourceType::Topic);
+        let states =
+            topics.filter_map(|(it, _)| Some((state_of(&image, mirror, &it.name)?, it.name.to_string())));
+        Self {
+            configs,
+            states: states.map(|(state, name)| (name, state)).collect(),
+            interval: node.refresh_interval(),
+        }
+    }
+
+    /// Returns whether the mirror has a source.
+    pub fn exists(&self) -> bool {
+        self.configs.get(BOOTSTRAP_SERVERS).is_some()
+    }
+
+    pub fn has(&self, state: MirrorState) -> bool {
+        self.states.values().any(|it| *it == state)
+    }
+
+    /// Returns whether a topic belongs to the mirror, and is neither paused nor stopped.
+    pub fn is_synced(&self, topic: &str) -> bool {
+        self.states.get(topic).is_some_and(|state| state.is_read_only() && *state != MirrorState::Paused)
+    }
+}

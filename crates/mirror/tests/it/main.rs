@@ -1,0 +1,108 @@
+//! The plans for pairs of clusters that are built by hand. The commands' tests run the loop on real brokers.
+
+mod acls;
+mod offsets;
+mod topics;
+
+use std::collections::BTreeMap;
+
+use ottla_admin::mirrors::patterns::Patterns;
+use ottla_admin::mirrors::status::Finding;
+use ottla_mirror::snapshot::{Destination, LocalTopic, Reading, Source, SourceTopic};
+use ottla_mirror::{Memory, Plan, Selection};
+use ottla_model::{Millis, Uuid};
+use ottla_protocol::api::mirrors::MirrorPartition;
+
+const SOURCE_ID: &str = "AAAAAAAAAAAAAAAAAAAAZA";
+const LOCAL_ID: &str = "AAAAAAAAAAAAAAAAAAAAyA";
+const OTHER_ID: &str = "AAAAAAAAAAAAAAAAAAABLA";
+const DAY_MS: i64 = 86_400_000;
+
+/// The mirror `m` with the topic `t`, whose one partition has the offsets 10 to 100 in both clusters.
+struct World {
+    configs: BTreeMap<&'static str, &'static str>,
+    source: Option<Source>,
+    destination: Destination,
+    memory: Memory,
+    now: Millis,
+}
+
+fn id(text: &str) -> Uuid {
+    text.parse().unwrap()
+}
+
+impl World {
+    fn new(state: &str) -> Self {
+        let remote =
+            SourceTopic { id: Some(id(SOURCE_ID)), partition_count: 1, configs: Reading::Known([].into()) };
+        let configs = [("mirror.name", "m"), ("mirror.state", state), ("mirror.source.topic.id", SOURCE_ID)];
+        let report = MirrorPartition {
+            log_start_offset: 10,
+            high_watermark: 100,
+            log_end_offset: 100,
+            source_end_offset: 100,
+            lag_ms: 0,
+            ..Default::default()
+        };
+        let local = LocalTopic {
+            id: id(LOCAL_ID),
+            configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+            partitions: vec![Some(report)],
+        };
+        let now = Millis(1000 * DAY_MS);
+        Self {
+            configs: [("topics.include", ".*")].into(),
+            source: Some(Source { topics: [("t".to_owned(), remote)].into(), ..Default::default() }),
+            destination: Destination {
+                topics: [("t".to_owned(), local)].into(),
+                has_all_groups: true,
+                ..Default::default()
+            },
+            memory: Memory { recommitted_at: Some(now), ..Default::default() },
+            now,
+        }
+    }
+
+    fn source(&mut self) -> &mut Source {
+        self.source.as_mut().unwrap()
+    }
+
+    fn remote(&mut self) -> &mut SourceTopic {
+        self.source().topics.get_mut("t").unwrap()
+    }
+
+    fn local(&mut self) -> &mut LocalTopic {
+        self.destination.topics.get_mut("t").unwrap()
+    }
+
+    fn report(&mut self) -> &mut MirrorPartition {
+        self.local().partitions[0].as_mut().unwrap()
+    }
+
+    /// Sets the source's effective configs. A name that starts with `+` is set on the topic itself.
+    fn remote_configs(&mut self, configs: &[(&str, &str)]) {
+        let entry = |(name, value): &(&str, &str)| {
+            (name.trim_start_matches('+').to_owned(), (value.to_string(), name.starts_with('+')))
+        };
+        self.remote().configs = Reading::Known(configs.iter().map(entry).collect());
+    }
+
+    fn set(&mut self, name: &str, value: impl ToString) {
+        self.local().configs.insert(name.to_owned(), value.to_string());
+    }
+
+    fn plan(&self) -> Plan {
+        self.plan_inspecting(&[])
+    }
+
+    fn plan_inspecting(&self, inspected: &[&str]) -> Plan {
+        let selection = Selection::new(|key| self.configs.get(key).copied()).unwrap();
+        let expressions = (&selection, &Patterns::new(inspected).unwrap());
+        ottla_mirror::plan("m", expressions, self.source.as_ref(), &self.destination, &self.memory, self.now)
+    }
+}
+
+/// Returns a plan that changes nothing, and has this finding.
+fn only(finding: Finding, item: &str) -> Plan {
+    Plan { findings: [(finding, vec![item.to_owned()])].into(), ..Plan::default() }
+}
