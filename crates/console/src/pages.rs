@@ -14,6 +14,7 @@ pub mod group_changes;
 pub mod groups;
 mod lag;
 mod load_notes;
+pub mod mirrors;
 pub mod overview;
 mod propagation;
 pub mod quotas;

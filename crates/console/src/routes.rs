@@ -14,7 +14,7 @@ use crate::guard::Access::{self, Change, Public, View};
 use crate::guard::{self, Handler};
 use crate::pages::{
     acls, balancer, broker_changes, brokers, clients, elections, events, group, group_changes, groups,
-    overview, quotas, reassignments, record_deletion, schemas, spread, topic, topic_changes, topics,
+    mirrors, overview, quotas, reassignments, record_deletion, schemas, spread, topic, topic_changes, topics,
     transactions, users,
 };
 use crate::records::{browse, produce, tail, transfer};
@@ -39,6 +39,8 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/brokers/elect", Change, |visit| Box::pin(elections::elect(visit))),
     ("/balancer", View, |visit| Box::pin(balancer::status(visit))),
     ("/balancer/plan", View, |visit| Box::pin(balancer::plan(visit))),
+    ("/mirrors", View, |visit| Box::pin(mirrors::list(visit))),
+    ("/mirror", View, |visit| Box::pin(mirrors::page(visit))),
     ("/topics", View, |visit| Box::pin(topics::list(visit))),
     ("/new-topic", Change, |visit| Box::pin(topic_changes::create(visit))),
     ("/topics/{topic}", View, |visit| Box::pin(browse::list(visit))),

@@ -12,8 +12,8 @@ use ottla_admin::units;
 use ottla_client::admin::{ConfigResourceType, OffsetSpec, Resource};
 use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
 
-use super::groups;
 use super::topics::{self, Usage};
+use super::{groups, mirrors};
 use crate::failure::Failure;
 use crate::health;
 use crate::history::{self, Subject};
@@ -62,9 +62,15 @@ impl Topic {
             .summary(topics::state(&reach, topic))
             .summary(Cell::text(units::plural(topic.partitions.len(), "partition")))
             .summary(Cell::text(format!("Replication factor {}", topics::replication_factor(topic))))
-            .button(Button::Danger, "Delete", self.url("/delete"))
-            .button(Button::Change, "Add partitions", self.url("/grow"))
-            .button(Button::Primary, "Produce", self.url("/produce"));
+            .button(Button::Danger, "Delete", self.url("/delete"));
+        let page = match mirrors::topic_notice(visit, &self.name).await {
+            Some(notice) => page.with(notice),
+            None => page.button(Button::Change, "Add partitions", self.url("/grow")).button(
+                Button::Primary,
+                "Produce",
+                self.url("/produce"),
+            ),
+        };
         let tabs =
             [("Records", ""), ("Partitions", "/partitions"), ("Groups", "/groups"), ("Configs", "/configs")];
         tabs.into_iter().fold(page, |page, (label, path)| page.tab(label, self.url(path), path == current))

@@ -35,11 +35,12 @@ pub const CLIENTS: Section = section("", "Clients", "/clients", "clients");
 pub const BROKERS: Section = section("Cluster", "Brokers", "/brokers", "brokers");
 pub const BALANCER: Section = section("", "Balancer", "/balancer", "balancer");
 pub const REASSIGNMENTS: Section = section("", "Reassignments", "/reassignments", "reassignments");
+pub const MIRRORS: Section = section("", "Mirrors", "/mirrors", "mirrors");
 pub const EVENTS: Section = section("", "Events", "/events", "events");
 pub const ACLS: Section = section("Security", "ACLs", "/acls", "lock");
 pub const USERS: Section = section("", "Users", "/users", "user");
 pub const QUOTAS: Section = section("", "Quotas", "/quotas", "quotas");
-const SECTIONS: [Section; 13] = [
+const SECTIONS: [Section; 14] = [
     OVERVIEW,
     TOPICS,
     SCHEMAS,
@@ -49,6 +50,7 @@ const SECTIONS: [Section; 13] = [
     BROKERS,
     BALANCER,
     REASSIGNMENTS,
+    MIRRORS,
     EVENTS,
     ACLS,
     USERS,
