@@ -152,3 +152,29 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The balancer on {{ $labels.instance }} makes no progress. `ottla balancer status` names the cause."
+      - alert: OttlaMirrorLag
+        expr: max without (partition) (ottla_mirror_lag_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }} is {{ $value | humanizeDuration }} behind the source of mirror {{ $labels.mirror }}."
+      - alert: OttlaMirrorLagUnknown
+        # Every partition that is not stopped has the counter, but only a known lag has a series.
+        expr: count without (partition, topic) (ottla_mirror_skipped_offsets_total unless ottla_mirror_lag_records) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of mirror {{ $labels.mirror }} are not being copied. `ottla mirrors describe` names the cause."
+      - alert: OttlaMirrorPartitionsFailed
+        expr: ottla_mirror_failed_partitions > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of mirror {{ $labels.mirror }} have failed. `ottla mirrors describe` names the cause."
+      - alert: OttlaMirrorSyncStale
+        # A broker that has never synced the mirror has no timestamp.
+        expr: ottla_mirror_sync_failing == 1 or time() - ottla_mirror_last_sync_timestamp_seconds > 600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} does not sync group offsets or new topics. `ottla mirrors describe` names the cause."

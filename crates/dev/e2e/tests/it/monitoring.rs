@@ -99,8 +99,10 @@ fn scrapes_and_alerts() -> Result<()> {
     ensure!(checked.status.success(), "{checked:?}");
     let mut test = process::bound("promtool");
     let testdata = artifacts::crate_dir().join("testdata");
-    test.args(["test", "rules"])
-        .args(["tier-alerts.yml", "balancer-alerts.yml", "lag-alerts.yml"].map(|name| testdata.join(name)));
+    test.args(["test", "rules"]).args(
+        ["tier-alerts.yml", "balancer-alerts.yml", "lag-alerts.yml", "mirror-alerts.yml"]
+            .map(|name| testdata.join(name)),
+    );
     let tested = process::output(test, TIMEOUT)?;
     ensure!(tested.status.success(), "{tested:?}");
     let rules = fs::read_to_string(packaged("alerts.yml"))?;
@@ -266,7 +268,9 @@ fn check_dashboard(prometheus: &Prometheus, nodes: &[Monitored]) -> Result<()> {
     }
     // A rule that reads a misspelled series would never fire.
     let rules = fs::read_to_string(packaged("alerts.yml"))?;
-    for name in Regex::new(r"\b(kafka|ottla)_\w+")?.find_iter(&rules) {
+    // The series of mirrors need a second cluster. The test of `ottla mirrors` checks their names.
+    let names = Regex::new(r"\b(kafka|ottla)_\w+")?;
+    for name in names.find_iter(&rules).filter(|name| !name.as_str().starts_with("ottla_mirror_")) {
         prometheus.await_result(name.as_str(), |all| !all.is_empty())?;
     }
     Ok(())
