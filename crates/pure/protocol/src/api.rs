@@ -50,6 +50,7 @@ pub mod end_txn;
 pub mod envelope;
 pub mod expire_delegation_token;
 pub mod fetch;
+pub mod fetch_references;
 pub mod fetch_snapshot;
 pub mod find_coordinator;
 pub mod get_telemetry_subscriptions;

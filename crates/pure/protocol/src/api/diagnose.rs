@@ -25,6 +25,8 @@ pub struct DiagnoseRequest {
     pub next_records: Vec<NextRecordQuery>,
     pub metrics: bool,
     pub certificates: bool,
+    #[field(tag = 0)]
+    pub remote_replication: bool,
 }
 
 #[derive(Message, Clone, Debug, PartialEq)]
@@ -59,6 +61,25 @@ pub struct DiagnoseResponse {
     /// The node's metrics in Prometheus's text format, as UTF-8.
     pub metrics: Bytes,
     pub certificates: Vec<CertificateExpiry>,
+    #[field(tag = 0)]
+    pub remote_replication: RemoteReplicationTotals,
+}
+
+/// The bytes that a broker has sent to followers for topics with `remote.replication.enable`.
+#[derive(Message, Clone, Debug, PartialEq)]
+pub struct RemoteReplicationTotals {
+    pub reference_bytes: i64,
+    /// Only the causes that have occurred.
+    pub direct: Vec<DirectBytes>,
+    /// Whether an upload has failed, and no probe has succeeded since.
+    pub is_store_unavailable: bool,
+}
+
+#[derive(Message, Clone, Debug, PartialEq)]
+pub struct DirectBytes {
+    /// Such as `store_unavailable`.
+    pub cause: Str,
+    pub bytes: i64,
 }
 
 /// The counters of one connection, or the sum over a client's closed connections.
