@@ -305,6 +305,14 @@ impl Leader {
         Ok(moved)
     }
 
+    /// Records that a follower had all records that were available to it at `time`. With remote replication those end
+    /// before the log does; see [`Releases::fetched`](crate::Releases::fetched).
+    pub fn caught_up(&mut self, replica: NodeId, time: Millis) {
+        if let Some(follower) = self.followers.iter_mut().find(|follower| follower.replica == replica) {
+            follower.last_caught_up = follower.last_caught_up.max(time);
+        }
+    }
+
     /// Re-evaluates the followers after brokers were fenced or re-registered. Outside the ISR, the high watermark stops
     /// waiting for followers that are no longer `eligible`.
     pub fn recheck_eligibility(

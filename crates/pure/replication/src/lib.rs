@@ -8,20 +8,25 @@
 //! high watermark never passes its log end offset, and decreases only when a mirror truncates the log; only a
 //! registration from the metadata log makes a replica leader or follower.
 //!
-//! In reading order: [`Registration`], [`Leader`], [`Purgatory`], [`FollowerState`].
+//! In reading order: [`Registration`], [`Leader`], [`Purgatory`], [`FollowerState`]. Remote replication adds
+//! [`Releases`] and [`Extent`].
 
+mod extent;
 mod follower;
 mod leader;
 mod purgatory;
+mod releases;
 
 use ottla_model::{LeaderEpoch, NodeId, Offset, PartitionEpoch};
 
+pub use extent::{Extent, ObjectName, ObjectRead};
 pub use follower::{EpochEnd, FetchOutcome, FollowerState, Phase, Step, truncation_offset};
 pub use leader::{
     AlterIsr, AlterOutcome, FetchRejected, FollowerFetch, FollowerProgress, Leader, LeaderActions,
     LeaderConfig,
 };
 pub use purgatory::Purgatory;
+pub use releases::{DirectCause, Offer, Releases, Route};
 
 /// The part of a partition's metadata that replication uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
