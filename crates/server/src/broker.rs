@@ -21,6 +21,7 @@ pub mod peers;
 mod producer;
 mod producer_ids;
 pub mod reconcile;
+pub mod remote_replication;
 mod replication;
 pub mod schemas;
 pub(crate) mod session;

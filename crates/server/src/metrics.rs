@@ -11,6 +11,7 @@ mod mirrors;
 mod partitions;
 mod quorum;
 mod recent;
+mod remote_replication;
 mod requests;
 mod telemetry;
 mod tiering;
@@ -123,6 +124,7 @@ impl Sources {
         if let Some(tiering) = &broker.tiering {
             tiering::write(page, limits, tiering, is_current);
         }
+        remote_replication::write(page, limits, broker);
         let summaries: Vec<_> = broker.transactions.coordinators.inspect(|it| it.summary()).collect();
         transactions::write(page, &summaries);
         limits.add_fullest("transactional_id_bytes", summaries.iter().map(|(_, it)| it.memory_usage));

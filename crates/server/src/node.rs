@@ -40,7 +40,7 @@ use crate::broker::lifecycle::{self, BrokerRole, Registration};
 use crate::broker::log_dirs::BrokerDir;
 use crate::broker::mirror::MirrorAccess;
 use crate::broker::schemas::SchemaValidator;
-use crate::broker::tiering::TierAccess;
+use crate::broker::tiering::StoreAccess;
 use crate::config::{Endpoint, ServerConfig, ServerConfigError};
 use crate::controller::{self, ControllerClient, registration};
 use crate::counters::Load;
@@ -141,7 +141,7 @@ impl RunningNode {
         let security = Security::new(&config, system_properties, &machine);
         loops::run_long_here(|| security.load())?;
         security.watch_outbound_stores();
-        let tier = open_tier(&config, store).map_err(ServerConfigError::one)?;
+        let tier = open_store(&config, store).map_err(ServerConfigError::one)?;
         let (budgets, mut descriptors) =
             (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
         let http_connections_max = descriptors.take_for_http(config.http_listeners().count());
@@ -370,7 +370,7 @@ fn new_broker(
     network: Arc<RpcNetwork>,
     metadata: &MetadataHandle,
     threads: Arc<Threads>,
-    (tier, schemas, mirror_access): (Option<TierAccess>, Option<Arc<dyn SchemaValidator>>, MirrorAccess),
+    (tier, schemas, mirror_access): (Option<StoreAccess>, Option<Arc<dyn SchemaValidator>>, MirrorAccess),
 ) -> Arc<Broker> {
     let data = directories.data.iter().filter(|_| config.roles.broker);
     let dirs = data.map(|directory| BrokerDir::new(directory.id, directory.log_dir.clone())).collect();
@@ -392,17 +392,20 @@ fn new_broker(
     )
 }
 
-/// Opens the object store of a broker that tiers, which takes no request to it.
-fn open_tier(
+/// Opens the object store of a broker, which takes no request to it.
+fn open_store(
     config: &ServerConfig,
     replacement: Option<Arc<dyn Store>>,
-) -> Result<Option<TierAccess>, String> {
-    let Some(location) = config.store.as_ref().filter(|_| config.tiering.is_some()) else { return Ok(None) };
+) -> Result<Option<StoreAccess>, String> {
+    let Some(location) = config.used_store() else { return Ok(None) };
     let store = replacement.map_or_else(|| location.open(), Ok)?;
-    info!("tiered storage in {location}");
-    TierAccess::new(store)
+    match config.tiering {
+        Some(_) => info!("tiered storage in {location}"),
+        None => info!("object store for remote replication in {location}; tiered storage is off"),
+    }
+    StoreAccess::new(store)
         .map(Some)
-        .map_err(|error| format!("cannot start the threads of tiered storage: {error}"))
+        .map_err(|error| format!("cannot start the threads of the object store: {error}"))
 }
 
 /// Starts the broker role and opens the client ports. Fails early if the quorum thread of this node exits.

@@ -360,8 +360,15 @@ fn masked(step: &Step, outcome: Outcome, side: &Side<'_>) -> StepOutput {
 
 /// Returns whether a text starts with the name of a config that Ottla describes, and Apache Kafka does not have.
 pub fn is_own_config(text: &str) -> bool {
-    let starts =
-        ["acks.durability", "balancer.", "confluent.key.", "confluent.value.", "schema.validation.payload"];
+    let starts = [
+        "acks.durability",
+        "balancer.",
+        "confluent.key.",
+        "confluent.value.",
+        "log.remote.replication.",
+        "remote.replication.",
+        "schema.validation.payload",
+    ];
     starts.iter().any(|start| text.starts_with(start))
 }
 

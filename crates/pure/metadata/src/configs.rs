@@ -102,9 +102,9 @@ mod tests {
     fn tables_are_sorted_complete_and_their_defaults_valid() {
         for (table, len) in [
             (&broker::BROKER[..], 382),
-            (&broker::OTTLA_BROKER[..], 41),
+            (&broker::OTTLA_BROKER[..], 47),
             (&topic::TOPIC[..], 38),
-            (&topic::OTTLA_TOPIC[..], 11),
+            (&topic::OTTLA_TOPIC[..], 12),
             (&group::GROUP[..], 27),
             (&client_metrics::CLIENT_METRICS[..], 3),
         ] {

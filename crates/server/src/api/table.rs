@@ -23,8 +23,8 @@
 //! |---|---|
 //! | `none` | The listener does not advertise the API, and closes a connection that uses it. |
 //! | `local(handler)` | This node handles it. The future is boxed, so that it does not enlarge every connection. |
-//! | `unboxed(handler)` | As `local`, without the allocation. |
 //! | `encoded(handler)` | As `local`, for a handler that encodes its response itself. |
+//! | `unboxed(handler)` | As `encoded`, without the allocation. |
 //! | `forward` | The active controller handles it, with the handler of the controller route. |
 //! | `pipelined` | Produce: the connection reads on while the response is pending. |
 //! | `envelope` | Envelope: the request inside passes the pipeline again. |
@@ -160,9 +160,13 @@ macro_rules! api_table {
     (@route pipelined) => { Some(Route::Pipelined) };
     (@route envelope) => { Some(Route::Envelope) };
     (@call local $handler:expr, $($argument:ident),+) => {
-        Box::pin(async move { api_table!(@call unboxed $handler, $($argument),+) }).await
+        Box::pin(async move { api_table!(@call replying $handler, $($argument),+) }).await
     };
     (@call unboxed $handler:expr, $listener:ident, $context:ident, $body:ident, $placement:ident) => {{
+        let request = stages::decode($listener, $context, $body, $placement)?;
+        $handler(Role::of($listener), $context, request).await.map_err(Unhandled::Rejected)
+    }};
+    (@call replying $handler:expr, $listener:ident, $context:ident, $body:ident, $placement:ident) => {{
         let request = stages::decode($listener, $context, $body, $placement)?;
         let reply = $handler(Role::of($listener), $context, request).await;
         stages::respond($context, reply.into_reply()).map_err(Unhandled::Rejected)

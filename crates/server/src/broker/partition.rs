@@ -12,6 +12,7 @@ mod read;
 mod read_gate;
 mod read_tier;
 mod registry;
+mod releases;
 mod replica;
 mod settings;
 mod shard;
@@ -29,6 +30,7 @@ pub use leadership::{Served, id_list};
 pub use log_wait::LogWait;
 pub use read::{Read, ReadBudget, Subscription};
 pub use registry::{Partitions, TopicRef};
+pub use releases::SharedReleases;
 #[cfg(test)]
 pub(crate) use replica::tests;
 pub use replica::{

@@ -21,13 +21,14 @@ use super::mirror::{MirrorAccess, Mirrors};
 use super::partition::{PartitionHandle, Partitions, ReadBudget};
 use super::producer_ids::ProducerIds;
 use super::reconcile::Reconciler;
+use super::remote_replication::{MissingStore, RemoteReplication};
 use super::replication::Replication;
 use super::schemas::SchemaValidator;
 use super::session::Session;
 use super::share_groups::{ShareGroups, StateClient};
 use super::share_leader::ShareLeader;
 use super::share_state::ShareState;
-use super::tiering::{TierAccess, Tiering};
+use super::tiering::{StoreAccess, Tiering};
 use super::transactions::Transactions;
 use super::verification::Verifier;
 use crate::metadata::MetadataHandle;
@@ -57,6 +58,8 @@ pub struct Broker {
     pub(crate) verifier: Arc<Verifier>,
     /// Set with `remote.log.storage.system.enable`.
     pub tiering: Option<Arc<Tiering>>,
+    /// Set on a broker with an object store.
+    pub remote_replication: Option<Arc<RemoteReplication>>,
     /// Set if the node can validate schemas.
     pub(crate) schemas: Option<Arc<dyn SchemaValidator>>,
     pub reconciler: Arc<Mutex<Reconciler>>,
@@ -75,7 +78,7 @@ impl Broker {
         network: Arc<RpcNetwork>,
         dirs: Vec<BrokerDir>,
         unopened_dirs: Vec<PathBuf>,
-        tier: Option<(TierAccess, MetadataHandle)>,
+        store: Option<(StoreAccess, MetadataHandle)>,
         schemas: Option<Arc<dyn SchemaValidator>>,
         mirror_access: MirrorAccess,
     ) -> Arc<Self> {
@@ -83,10 +86,12 @@ impl Broker {
         let seed = clock::now().0 as u64;
         let partitions = Partitions::new(context.node_id, context.shared_image());
         let auto_topics = AutoTopics::new(context.clone());
-        let tiering = tier.map(|it| {
+        let remote =
+            store.as_ref().map(|(access, _)| RemoteReplication::new(context.clone(), access.clone()));
+        let tiering = store.filter(|_| context.config.tiering.is_some()).map(|it| {
             Tiering::new(context.clone(), partitions.clone(), network.clone(), auto_topics.clone(), it)
         });
-        let replication = Replication::new(context.clone(), network.clone(), tiering.clone());
+        let replication = Replication::new(context.clone(), network.clone(), tiering.clone(), remote.clone());
         let mirrors = Mirrors::new(context.clone(), mirror_access);
         let groups = groups::runtime(&context);
         let producer_ids = ProducerIds::new(context.clone());
@@ -115,6 +120,10 @@ impl Broker {
         ]);
         // A follower's first fetch may need the tier.
         listeners.0.splice(..0, tiering.iter().map(|it| it.clone() as _));
+        listeners.0.push(match &remote {
+            Some(remote) => remote.clone(),
+            None => Arc::<MissingStore>::default(),
+        });
         let log_dirs =
             LogDirs::new(context.clone(), partitions.clone(), listeners.clone(), dirs, unopened_dirs);
         let log_dir_moves = LogDirMoves::new(context.clone(), partitions.clone(), log_dirs.clone());
@@ -143,6 +152,7 @@ impl Broker {
             share_leader,
             verifier,
             tiering,
+            remote_replication: remote,
             schemas,
             reconciler: Arc::new(Mutex::new(reconciler)),
             consumer_sessions: FetchSessions::new(slots_max, bytes_max, ids),

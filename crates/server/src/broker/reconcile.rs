@@ -608,10 +608,11 @@ impl Reconciler {
             let Some(known) = table.topic_by_id(topic.id) else { continue };
             for handle in known.partitions.iter().flatten() {
                 let (settings, was_tiered) = (settings.clone(), handle.view().is_tiered());
+                let is_switched = settings.is_replicated_remotely != handle.is_replicated_remotely();
                 handle.run_blocking(move |partition| partition.set_settings(settings, clock::steady()));
                 self.tiered_topics.check(handle);
                 // `num.replica.fetchers` or the tier's retention may have changed.
-                if (broker_changed || was_tiered || handle.view().is_tiered())
+                if (broker_changed || is_switched || was_tiered || handle.view().is_tiered())
                     && let Some(registration) = topic.partitions.get(&handle.name.partition)
                 {
                     self.notify_role(handle, registration);

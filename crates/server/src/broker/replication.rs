@@ -14,6 +14,7 @@ use std::sync::Arc;
 use ottla_rpc::RpcNetwork;
 
 use super::context::BrokerContext;
+use super::remote_replication::{RemoteReplication, RouteCounters};
 use super::tiering::Tiering;
 
 pub use fetchers::ReplicaFetchers;
@@ -27,13 +28,20 @@ pub struct Replication {
     pub fetchers: Arc<ReplicaFetchers>,
     /// The replication throttles of both sides.
     pub quotas: Arc<ReplicationQuotas>,
+    /// The bytes that were sent for topics with remote replication.
+    pub routes: RouteCounters,
 }
 
 impl Replication {
     /// Must be called inside a runtime.
-    pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, tiering: Option<Arc<Tiering>>) -> Self {
+    pub fn new(
+        broker: Arc<BrokerContext>,
+        network: Arc<RpcNetwork>,
+        tiering: Option<Arc<Tiering>>,
+        remote: Option<Arc<RemoteReplication>>,
+    ) -> Self {
         let quotas = Arc::<ReplicationQuotas>::default();
-        let fetchers = ReplicaFetchers::new(broker, Arc::clone(&quotas), network, tiering);
-        Self { fetchers, quotas }
+        let fetchers = ReplicaFetchers::new(broker, Arc::clone(&quotas), network, tiering, remote);
+        Self { fetchers, quotas, routes: RouteCounters::default() }
     }
 }

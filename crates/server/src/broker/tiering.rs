@@ -45,18 +45,19 @@ use crate::metadata::MetadataHandle;
 /// The interval of the periodic tasks, unless `remote.log.manager.task.interval.ms` is shorter.
 const TICK: Duration = Duration::from_secs(5);
 
-/// What tiering needs from the node.
-pub struct TierAccess {
-    store: Arc<dyn Store>,
-    workers: Workers,
+/// The object store of a broker and the threads that call it, which tiering and remote replication share.
+#[derive(Clone)]
+pub struct StoreAccess {
+    pub(super) store: Arc<dyn Store>,
+    pub(super) workers: Arc<Workers>,
 }
 
-impl TierAccess {
+impl StoreAccess {
     /// Starts the threads. Must be called inside a runtime.
     pub fn new(store: Arc<dyn Store>) -> io::Result<Self> {
         // TLS and checksums cost about a core per GiB/s.
         let threads = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 4).clamp(1, 8));
-        Ok(Self { store, workers: Workers::start("ottla-tiering", threads)? })
+        Ok(Self { store, workers: Arc::new(Workers::start("ottla-tiering", threads)?) })
     }
 }
 
@@ -76,9 +77,9 @@ impl Tiering {
         partitions: Arc<Partitions>,
         network: Arc<RpcNetwork>,
         auto_topics: AutoTopics,
-        (access, metadata): (TierAccess, MetadataHandle),
+        (access, metadata): (StoreAccess, MetadataHandle),
     ) -> Arc<Self> {
-        let TierAccess { store, workers } = access;
+        let StoreAccess { store, workers } = access;
         let shared = Shared::new(broker, partitions, network, auto_topics, (store, workers, metadata));
         Arc::new(Self { shared, replicas: Mutex::default() })
     }

@@ -245,6 +245,11 @@ pub struct ShareCoordinatorConfig {
 }
 
 impl ServerConfig {
+    /// Returns the store that the broker opens. Without tiering, the configs of a Java plug-in select none.
+    pub fn used_store(&self) -> Option<&StoreConfig> {
+        self.store.as_ref().filter(|store| self.tiering.is_some() || store.uses(tiering::URL))
+    }
+
     /// Returns the HTTP listeners that the node opens.
     pub fn http_listeners(&self) -> impl Iterator<Item = &HttpConfig> {
         let of_services = self.registry.listener.iter().chain(&self.registry.proxy_listener);

@@ -11,7 +11,8 @@ use super::properties::Properties;
 use super::values::Values;
 
 const ENABLE: &str = "remote.log.storage.system.enable";
-const URL: &str = "remote.storage.url";
+pub(super) const URL: &str = "remote.storage.url";
+const REPLICATION: &str = "log.remote.replication.enable";
 const BACKUP_INTERVAL: &str = "remote.backup.interval.ms";
 const STORAGE_CLASS: &str = "remote.log.storage.manager.class.name";
 const METADATA_CLASS: &str = "remote.log.metadata.manager.class.name";
@@ -55,6 +56,15 @@ pub(super) fn read(
                 "{}: tiered storage needs a store; set {URL}, such as s3://bucket/prefix or file:///directory, or \
                  keep the configs of Aiven's plug-in",
                 values.place(ENABLE)
+            ));
+            None
+        }
+        Ok(store)
+            if values.flag(REPLICATION) && !is_enabled && !store.as_ref().is_some_and(|it| it.uses(URL)) =>
+        {
+            problems.push(format!(
+                "{}: remote replication needs a store; set {URL}, such as s3://bucket/prefix",
+                values.place(REPLICATION)
             ));
             None
         }
@@ -148,7 +158,7 @@ pub(super) fn may_select_store(properties: &Properties, name: &str) -> bool {
 
 /// Returns the warnings of a broker that does not tier, although it has configs for that.
 pub(super) fn warnings_if_disabled(properties: &Properties) -> Vec<String> {
-    let set = [URL, STORAGE_CLASS, BACKUP_INTERVAL].into_iter().filter_map(|name| properties.get(name));
+    let set = [STORAGE_CLASS, BACKUP_INTERVAL].into_iter().filter_map(|name| properties.get(name));
     set.filter(|property| !["", "0"].contains(&property.value.trim()))
         .map(|it| {
             format!("{}: {} is set, but this broker does not tier without {ENABLE}=true", it.place, it.name)
@@ -221,9 +231,22 @@ mod tests {
     }
 
     #[test]
-    fn store_without_tiering_causes_a_warning() {
-        let (config, warnings) = loaded(&[DIRECTORY]).unwrap();
-        assert!(config.store.is_some() && config.tiering.is_none());
+    fn remote_replication_needs_a_store_but_no_tiering() {
+        let (config, warnings) = loaded(&[DIRECTORY, "log.remote.replication.enable=true"]).unwrap();
+        assert!(
+            config.used_store().is_some() && config.tiering.is_none() && warnings.is_empty(),
+            "{warnings:?}"
+        );
+        for store in ["", PLUGIN] {
+            let error = loaded(&[store, "log.remote.replication.enable=true"]).unwrap_err();
+            assert!(error.contains("remote replication needs a store; set remote.storage.url"), "{error}");
+        }
+    }
+
+    #[test]
+    fn plugin_without_tiering_causes_a_warning() {
+        let (config, warnings) = loaded(&[PLUGIN]).unwrap();
+        assert!(config.store.is_some() && config.used_store().is_none() && config.tiering.is_none());
         assert!(
             matches!(&warnings[..], [warning] if warning.contains("does not tier without")),
             "{warnings:?}"

@@ -15,7 +15,7 @@ pub fn check_security(environment: &Environment, config: &ServerConfig) -> Resul
 
 /// Returns why the node could not open its object store, or resolve the hosts of its listeners. Blocks.
 pub fn check_addresses(config: &ServerConfig) -> Vec<String> {
-    let store = config.store.as_ref().filter(|_| config.tiering.is_some());
+    let store = config.used_store();
     let kafka = config.listeners.iter().map(|endpoint| (endpoint.host.as_str(), endpoint.port));
     let http = config.http_listeners().map(|http| (http.address.host.as_str(), http.address.port));
     let unresolved = kafka.chain(http).filter(|(host, _)| !host.is_empty()).filter_map(|(host, port)| {

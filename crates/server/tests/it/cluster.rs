@@ -18,6 +18,7 @@ use ottla_protocol::api::vote::{VoteRequest, VoteRequestPartitionData, VoteReque
 use ottla_rpc::{NodeAddress, NodeClient, RpcNetwork};
 use ottla_runtime::random;
 use ottla_server::config::{Properties, ServerConfig};
+use ottla_server::environment::Environment;
 use ottla_server::node::RunningNode;
 use ottla_server::quorum::snapshot;
 use ottla_server::storage::{self, FormatOptions, Quorum};
@@ -45,6 +46,7 @@ pub struct Cluster {
     _held: Vec<TcpSocket>,
     quorum: Voters,
     extra: String,
+    environment: Environment,
     nodes: Vec<Option<RunningNode>>,
 }
 
@@ -71,8 +73,23 @@ impl Cluster {
         Self::start_with(count, quorum, FormatOptions::default(), extra).await
     }
 
-    /// Starts nodes that are formatted with `format`. In `extra`, `{client}` and `{controller}` are a node's ports.
+    /// Starts nodes that are formatted with `format`. In `extra`, `{client}` and `{controller}` are a node's ports,
+    /// and `{node}` is its id.
     pub async fn start_with(count: usize, quorum: Voters, format: FormatOptions, extra: &str) -> Self {
+        Self::start_all(count, (quorum, format), Environment::default(), extra).await
+    }
+
+    /// Starts nodes that share `environment`.
+    pub async fn start_in(count: usize, environment: Environment, extra: &str) -> Self {
+        Self::start_all(count, (Voters::Static, FormatOptions::default()), environment, extra).await
+    }
+
+    async fn start_all(
+        count: usize,
+        (quorum, format): (Voters, FormatOptions),
+        environment: Environment,
+        extra: &str,
+    ) -> Self {
         let held: Vec<_> = (0..2 * count).map(|_| hold_port()).collect();
         let port = |held: &TcpSocket| held.local_addr().unwrap().port();
         let ports = held.chunks(2).map(|pair| (port(&pair[0]), port(&pair[1]))).collect();
@@ -84,6 +101,7 @@ impl Cluster {
             _held: held,
             quorum,
             extra: extra.to_owned(),
+            environment,
             nodes,
         };
         for node in 1..=count {
@@ -95,7 +113,8 @@ impl Cluster {
 
     /// Starts all nodes at once.
     pub async fn launch_all(&mut self) {
-        let starts = (1..=self.nodes.len()).map(|node| RunningNode::start(self.config(node)));
+        let starts = (1..=self.nodes.len())
+            .map(|node| RunningNode::start_in(self.environment.clone(), self.config(node)));
         let starts: Vec<_> = starts.map(tokio::spawn).collect();
         for (node, start) in starts.into_iter().enumerate() {
             self.nodes[node] = Some(start.await.unwrap().unwrap());
@@ -123,6 +142,7 @@ impl Cluster {
              controller.listener.names=CONTROLLER\n{quorum}\nlog.dirs={}\n{SHORT_TIMEOUTS}{}",
             self.dir.path().join(node.to_string()).display(),
             self.extra
+                .replace("{node}", &node.to_string())
                 .replace("{client}", &client.to_string())
                 .replace("{controller}", &controller.to_string())
         );
@@ -165,7 +185,8 @@ impl Cluster {
     }
 
     pub async fn launch(&mut self, node: usize) {
-        self.nodes[node - 1] = Some(RunningNode::start(self.config(node)).await.unwrap());
+        self.nodes[node - 1] =
+            Some(RunningNode::start_in(self.environment.clone(), self.config(node)).await.unwrap());
     }
 
     /// Waits for the active controller.

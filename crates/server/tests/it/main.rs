@@ -34,6 +34,7 @@ mod quorum_recovery;
 mod quotas;
 mod read_committed;
 mod reconcile;
+mod remote_replication;
 mod replicas;
 mod replication;
 mod request_limits;

@@ -29,6 +29,7 @@ use crate::cluster::within;
 use crate::configs::resource;
 use crate::node::{Client, TestNode, frame_of};
 use crate::quorum::create;
+use crate::remote_replication::zones::{Zones, until};
 use crate::transaction_requests::error;
 use crate::{replication, tiering};
 
@@ -261,4 +262,31 @@ async fn records_that_are_only_in_the_tier_are_delivered_in_order() {
         }
     }
     node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_were_replicated_by_reference_are_delivered_in_order() {
+    let zones = Zones::start(CONFIGS, &[]).await;
+    let (leader, id) = (zones.cluster.node(1), zones.replica(1, 0).topic_id);
+    let mut topic = Topic { id, partitions: 1, client: connect(leader).await };
+    let find = FindCoordinatorRequest {
+        key_type: 2,
+        coordinator_keys: vec![format!("g:{id}:0").into()],
+        ..Default::default()
+    };
+    let mut coordinator = -1;
+    until(async || {
+        coordinator = topic.client.send(&find, 6).await.coordinators[0].node_id;
+        coordinator > 0
+    })
+    .await;
+    let first = zones.end(1, 0).0;
+    Topic { client: zones.client(coordinator as usize).await, ..topic }.initialize(1, first).await;
+    let (mut member, before) = (topic.member(leader, "a").await, zones.by_reference(1));
+    for first in (first..first + 9).step_by(3) {
+        topic.produce(first..first + 3).await;
+        assert_eq!(member.fetch().await, [(first, first + 2, 1)]);
+        member.will_acknowledge(0, (first, first + 2), &[ACCEPT]);
+    }
+    assert!(zones.by_reference(1) > before);
 }

@@ -54,6 +54,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "lag",
             "leadership",
             "tiering",
+            "remote_replication",
             "fetch_session",
             "replication",
             "mirror",

@@ -22,7 +22,24 @@ pub fn check_topic(before: &ConfigMap, settings: &ConfigMap, layers: &Layers) ->
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
         ));
     }
+    let is_enabled = |configs: &ConfigMap| {
+        layers.topic(configs, "remote.replication.enable").and_then(|value| value.as_bool()) == Some(true)
+    };
+    if is_enabled(settings) && !is_enabled(before) && is_broker_without_store(layers) {
+        return invalid(
+            "remote.replication.enable=true needs an object store. Set remote.storage.url on every broker."
+                .into(),
+        );
+    }
     tiered::check(before, settings, layers).or_else(invalid)
+}
+
+/// Returns whether this node is a broker and has no store. A node that is only a controller needs none.
+fn is_broker_without_store(layers: &Layers) -> bool {
+    let text = |name: &str| layers.static_broker.get(name).map_or("", |value| value.trim());
+    text("process.roles").contains("broker")
+        && text("remote.storage.url").is_empty()
+        && layers.broker("remote.log.storage.system.enable").and_then(|value| value.as_bool()) != Some(true)
 }
 
 /// Checks everything that is set on a group, also against the broker's limits. INVALID_CONFIG.

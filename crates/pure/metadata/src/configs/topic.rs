@@ -20,6 +20,7 @@ config_table! {
     String "mirror.source.topic.id" = none, Any, [] internal, Honoured, "The id of the topic in the mirror's source. The mirror sets it.";
     String "mirror.state" = none, OneOf(&["LOG_ALIGNMENT", "MIRRORING", "PAUSED", "STOPPING", "STOPPED"]), [] internal, Honoured, "What the mirror does with the topic. Only a `STOPPED` topic accepts writes. `ottla mirrors` changes it.";
     Boolean "mirror.unclean.leader.election.enable" = "false", Any, [] internal, Honoured, "Whether a mirror topic that has diverged from its source is truncated without an operator.";
+    Boolean "remote.replication.enable" = "false", Any, [same("log.remote.replication.enable")], Honoured, "Whether followers in other racks copy the records through the object store. It needs `remote.storage.url`, and treats `acks=1` as `acks=all`.";
     Boolean "schema.validation.payload" = "false", Any, [], Honoured, "Whether validation also decodes each record with its schema.";
 }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
-use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchableTopicResponse, PartitionData};
 use tokio::time::Instant;
@@ -71,6 +71,8 @@ pub struct SessionPartition {
     pub request: FetchPartition,
     /// The shard slot and the epoch of the leader that has recorded a follower's position in `request`.
     pub noted_by: Option<(Slot, LeaderEpoch)>,
+    /// The end of the extents that a follower has been sent since it last named the partition.
+    pub referenced: Offset,
     index: u32,
     hash: u64,
     /// The place in the reading order. A partition that returns records moves to the end, so that none starves.
@@ -245,7 +247,8 @@ impl Session {
                 }
                 if self.waiter.follower().is_some() {
                     // The follower may have discarded earlier responses, so the offsets must be sent again.
-                    (partition.noted_by, partition.sent) = (None, NOT_SENT);
+                    (partition.noted_by, partition.sent, partition.referenced) =
+                        (None, NOT_SENT, Offset::NONE);
                 }
                 let reread = named(partition, &self.waiter);
                 let reread = if is_new { Reread::InNextPass } else { reread };
@@ -263,6 +266,7 @@ impl Session {
             topic: topic.clone(),
             request: FetchPartition::default(),
             noted_by: None,
+            referenced: Offset::NONE,
             index,
             hash,
             rank: 0,

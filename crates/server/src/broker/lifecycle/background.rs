@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::broker::log_dirs::{self, Cleaner, Maintenance, TICK, Withdrawals};
 use crate::broker::parts::Broker;
+use crate::broker::remote_replication::RemoteReplicationTasks;
 use crate::broker::tiering::{Tiering, TieringTasks};
 
 /// The running threads. Dropping it stops them.
@@ -17,6 +18,7 @@ pub struct Background {
     /// The threads that must have ended before the logs are closed.
     joined: Vec<Loop>,
     tiering: Option<TieringTasks>,
+    remote_replication: Option<RemoteReplicationTasks>,
 }
 
 impl Background {
@@ -43,13 +45,17 @@ impl Background {
             "ottla-watch",
             log_dirs::watch(lag_ms_max, partitions.clone(), log_dirs.clone(), withdrawals, signal()),
         );
-        Self { stops, joined, tiering: broker.tiering.as_ref().map(Tiering::start) }
+        let remote_replication = broker.remote_replication.as_ref().map(|remote| remote.start());
+        Self { stops, joined, tiering: broker.tiering.as_ref().map(Tiering::start), remote_replication }
     }
 
     pub async fn stop(self) {
         drop(self.stops);
         if let Some(tiering) = self.tiering {
             tiering.stop().await;
+        }
+        if let Some(remote_replication) = self.remote_replication {
+            remote_replication.stop().await;
         }
         for running in self.joined {
             running.ended().await;

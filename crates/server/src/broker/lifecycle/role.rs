@@ -131,6 +131,7 @@ impl BrokerRole {
 
     /// Performs a controlled shutdown: moves leadership to other brokers while clients and followers are still served.
     pub async fn leave(&self) {
+        self.broker.remote_replication.iter().for_each(|remote| remote.begin_shutdown());
         // Group members wait for each other in requests that may take minutes.
         self.broker.groups.stop();
         self.broker.share_leader.stop();

@@ -24,7 +24,7 @@ use ottla_record::validate::ProduceRules;
 use ottla_remote_log::RemoteLog;
 use ottla_replication::{
     AlterIsr, FollowerFetch, FollowerProgress, Leader, LeaderActions, LeaderConfig, LogOffsets, Purgatory,
-    Registration,
+    Registration, Releases,
 };
 use ottla_runtime::clock;
 use parking_lot::Mutex;
@@ -82,6 +82,9 @@ pub struct PartitionHandle {
     durable: AtomicBool,
     /// Whether replication to out-of-sync replicas is throttled, indexed by [`Side`].
     throttled: [AtomicBool; 2],
+    /// `remote.replication.enable`
+    pub(super) is_replicated_remotely: AtomicBool,
+    pub(super) releases: ArcSwapOption<Mutex<Releases>>,
     leadership: AtomicI64,
     /// The start offset of the epoch in which this broker is the leader.
     epoch_start: AtomicI64,
@@ -272,6 +275,8 @@ pub struct Partition {
     pub handle: Arc<PartitionHandle>,
     pub log: Log,
     pub durability: Durability,
+    /// The meaning of `acks=1`. With remote replication, a leader change would lose a whole upload of such records.
+    leader_acks: Acks,
     role: Role,
     /// The state of a mirror topic that is not stopped. Only the mirror may then change the log.
     pub(super) read_only: Option<MirrorState>,
@@ -322,6 +327,8 @@ impl Partition {
             min_insync_replicas: AtomicUsize::new(1),
             durable: AtomicBool::default(),
             throttled: Default::default(),
+            is_replicated_remotely: AtomicBool::default(),
+            releases: ArcSwapOption::empty(),
             leadership: AtomicI64::new(LeadershipState::NONE.pack()),
             epoch_start: AtomicI64::new(Offset::NONE.0),
             is_high_watermark_confirmed: AtomicBool::default(),
@@ -335,6 +342,7 @@ impl Partition {
             handle,
             log,
             durability: Durability::PageCache,
+            leader_acks: Acks::Leader,
             role: Role::Follows,
             read_only: None,
             withdrawn: Vec::new(),
@@ -355,6 +363,8 @@ impl Partition {
         self.handle.rules.store(Arc::new(settings.rules));
         self.set_durability(settings.durability);
         self.handle.min_insync_replicas.store(settings.min_insync_replicas, Ordering::Relaxed);
+        self.handle.is_replicated_remotely.store(settings.is_replicated_remotely, Ordering::Relaxed);
+        self.leader_acks = if settings.is_replicated_remotely { Acks::All } else { Acks::Leader };
         let (partition, node_id) = (self.handle.name.partition, self.context.node_id);
         for (side, replicas) in
             [(Side::Leader, settings.throttled_leaders), (Side::Follower, settings.throttled_followers)]
@@ -546,6 +556,7 @@ impl Partition {
                 return false;
             }
         };
+        let acks = if acks == Acks::Leader { self.leader_acks } else { acks };
         if acks == Acks::All && !leader.has_enough_replicas() {
             completion.fail(AppendOutcome::failed(ErrorCode::NotEnoughReplicas));
             return false;
@@ -742,14 +753,6 @@ impl Partition {
         }
         self.handle.followers.notify(Change::Urgent);
         Ok(())
-    }
-
-    /// Returns the lowest log start offset of all replicas whose broker `is_alive`. Errors: NOT_LEADER_OR_FOLLOWER.
-    pub fn low_watermark(&self, is_alive: impl Fn(NodeId) -> bool) -> Result<Offset, ErrorCode> {
-        match &self.role {
-            Role::Leads(leader) => Ok(leader.low_watermark(is_alive)),
-            Role::Follows => Err(ErrorCode::NotLeaderOrFollower),
-        }
     }
 
     /// Returns whether this replica is a follower in `epoch`.

@@ -23,6 +23,8 @@ pub struct TopicSettings {
     pub durability: Durability,
     /// `min.insync.replicas`
     pub min_insync_replicas: usize,
+    /// `remote.replication.enable`
+    pub is_replicated_remotely: bool,
     /// `leader.replication.throttled.replicas`
     pub throttled_leaders: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`
@@ -123,7 +125,7 @@ impl TopicSettings {
                 .unwrap_or(default.transaction_verification),
             tiering,
         };
-        // Brokers and the registry write records without schemas to their own topics.
+        // The topics of brokers and of the registry have no schemas, and must not wait for an object store.
         let is_exempt = || {
             let registry = layers.broker("schema.registry.topic");
             is_internal(topic)
@@ -155,6 +157,7 @@ impl TopicSettings {
             rules,
             durability,
             min_insync_replicas: long("min.insync.replicas").max(1) as usize,
+            is_replicated_remotely: flag("remote.replication.enable") && !is_exempt(),
             throttled_leaders: ThrottledReplicas(list("leader.replication.throttled.replicas")),
             throttled_followers: ThrottledReplicas(list("follower.replication.throttled.replicas")),
             mirror,

@@ -80,6 +80,11 @@ impl Waiter {
         mem::take(&mut changes.is_urgent)
     }
 
+    /// Returns the size of the changes since the list was taken.
+    pub fn changed_bytes(&self) -> u64 {
+        self.changes.lock().bytes
+    }
+
     /// Waits until changes of `bytes_min` have arrived since the list was taken. Only one task may wait at a time.
     pub async fn changed(&self, bytes_min: u64) {
         while self.begin_wait(bytes_min) {

@@ -5,19 +5,22 @@
 //! request reports the written offsets to the leader. No batch is trusted before its checksum is verified, and a
 //! partition's error affects only that partition.
 
+mod references;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
-use ottla_protocol::Records;
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData, ReplicaState};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::{Records, Request};
 use ottla_record::{Batch, BatchError};
 use ottla_replication::{EpochEnd, FetchOutcome, Step};
 use smallvec::SmallVec;
 use tracing::{debug, info, warn};
 
+pub use self::references::Downloads;
 use super::fetcher_inbox::{Command, Inbox, PartitionKey};
 use super::fetcher_session::{FetchLimits, FetchSession};
 use super::quota::ReplicationQuotas;
@@ -101,11 +104,16 @@ impl Fetcher {
         }
     }
 
-    /// Fetches until the inbox is stopped. `number` distinguishes the fetchers of one leader.
-    pub async fn run(mut self, number: u32, network: Arc<RpcNetwork>) {
+    /// Fetches until the inbox is stopped. `number` distinguishes the fetchers of one leader. The one with
+    /// `downloads` accepts references.
+    pub async fn run(mut self, number: u32, network: Arc<RpcNetwork>, mut downloads: Option<Box<Downloads>>) {
         debug!(leader = self.leader.0, number, "starting a replica fetcher");
         while !self.inbox.is_stopped() {
-            match self.round(&network).await {
+            let round = match &mut downloads {
+                None => self.round(&network).await,
+                Some(downloads) => Box::pin(self.round_with_references(downloads, &network)).await,
+            };
+            match round {
                 Ok(Round::Idle) => self.rest().await,
                 Ok(Round::Fetched) => {
                     if std::mem::take(&mut self.failures) > 0 {
@@ -244,7 +252,7 @@ impl Fetcher {
         Some(request)
     }
 
-    async fn send(&mut self, network: &RpcNetwork, request: &FetchRequest) -> Result<(), RoundError> {
+    async fn send(&mut self, network: &RpcNetwork, request: &impl Request) -> Result<(), RoundError> {
         let has_moved = self.inbox.seat.take_move() || self.client.is_none();
         let client = match &mut self.client {
             Some(client) => client,

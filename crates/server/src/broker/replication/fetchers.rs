@@ -12,7 +12,7 @@ use ottla_runtime::threads::Placement;
 use parking_lot::Mutex;
 use tracing::debug;
 
-use super::fetcher::Fetcher;
+use super::fetcher::{Downloads, Fetcher};
 use super::fetcher_count::FetcherCount;
 use super::fetcher_inbox::{Command, Inbox, PartitionKey};
 use super::quota::ReplicationQuotas;
@@ -20,9 +20,13 @@ use super::tiered_topics::TieredTopics;
 use crate::broker::context::BrokerContext;
 use crate::broker::leadership::{LeadershipListener, ReplicaRole};
 use crate::broker::partition::PartitionHandle;
+use crate::broker::remote_replication::RemoteReplication;
 use crate::broker::tiering::Tiering;
 
 type FetcherKey = (NodeId, u32);
+
+/// The number of the fetcher for the partitions with remote replication, whose downloads must not delay other topics.
+const REMOTE_FETCHER: u32 = u32::MAX;
 
 /// All fetchers of a broker.
 pub struct ReplicaFetchers {
@@ -31,6 +35,7 @@ pub struct ReplicaFetchers {
     network: Arc<RpcNetwork>,
     pub tiered_topics: Arc<TieredTopics>,
     tiering: Option<Arc<Tiering>>,
+    remote: Option<Arc<RemoteReplication>>,
     state: Mutex<State>,
 }
 
@@ -49,17 +54,18 @@ impl ReplicaFetchers {
         quotas: Arc<ReplicationQuotas>,
         network: Arc<RpcNetwork>,
         tiering: Option<Arc<Tiering>>,
+        remote: Option<Arc<RemoteReplication>>,
     ) -> Arc<Self> {
         let tiered_topics = Arc::new(TieredTopics::new(tiering.is_some()));
-        Arc::new(Self { broker, quotas, network, tiered_topics, tiering, state: Mutex::default() })
+        Arc::new(Self { broker, quotas, network, tiered_topics, tiering, remote, state: Mutex::default() })
     }
 
     /// Starts to replicate a partition from `leader` in `epoch`. The partition must already be a follower. Must also be
-    /// called when `num.replica.fetchers` may have changed.
+    /// called when `num.replica.fetchers` or `remote.replication.enable` may have changed.
     fn follow(self: &Arc<Self>, partition: &Arc<PartitionHandle>, leader: NodeId, epoch: LeaderEpoch) {
         let (configured, mut state) = (self.configured_count(), self.state.lock());
         let count = configured.unwrap_or_else(|| state.counts.entry(leader).or_default().count);
-        self.assign(&mut state, partition, (leader, fetcher_number(partition, count)), epoch);
+        self.assign(&mut state, partition, (leader, self.number(partition, count)), epoch);
     }
 
     /// Adapts the number of fetchers to their load in the time `elapsed` since the previous call.
@@ -70,8 +76,11 @@ impl ReplicaFetchers {
         }
         let mut moved = Vec::new();
         for (&leader, fetchers) in &mut state.counts {
-            let busy =
-                state.fetchers.range((leader, 0)..=(leader, u32::MAX)).map(|(_, it)| it.seat.busy()).sum();
+            let busy = state
+                .fetchers
+                .range((leader, 0)..(leader, REMOTE_FETCHER))
+                .map(|(_, it)| it.seat.busy())
+                .sum();
             let (before, count_max) = (fetchers.count, threads.count() as u32);
             match threads.placement() {
                 Placement::Moving => fetchers.count = before % count_max + 1,
@@ -80,14 +89,21 @@ impl ReplicaFetchers {
             if fetchers.count != before {
                 debug!(leader = leader.0, "changing the number of replica fetchers to {}", fetchers.count);
                 let led = state.assigned.values().filter(|(fetcher, ..)| fetcher.0 == leader);
-                moved.extend(led.map(|(_, epoch, it)| {
-                    (it.clone(), (leader, fetcher_number(it, fetchers.count)), *epoch)
-                }));
+                moved.extend(
+                    led.map(|(_, epoch, it)| (it.clone(), (leader, self.number(it, fetchers.count)), *epoch)),
+                );
             }
         }
         moved
             .into_iter()
             .for_each(|(partition, fetcher, epoch)| self.assign(state, &partition, fetcher, epoch));
+    }
+
+    fn number(&self, partition: &PartitionHandle, count: u32) -> u32 {
+        match self.remote.is_some() && partition.is_replicated_remotely() {
+            true => REMOTE_FETCHER,
+            false => fetcher_number(partition, count),
+        }
     }
 
     fn configured_count(&self) -> Option<u32> {
@@ -146,7 +162,9 @@ impl ReplicaFetchers {
             let (broker, quotas) = (Arc::clone(&self.broker), Arc::clone(&self.quotas));
             let tiering = self.tiering.clone().ok_or_else(|| Arc::clone(&self.tiered_topics));
             let task = Fetcher::new(fetcher.0, broker, quotas, tiering, Arc::clone(&inbox));
-            let task = Box::pin(task.run(fetcher.1, Arc::clone(&self.network)));
+            let remote = self.remote.as_ref().filter(|_| fetcher.1 == REMOTE_FETCHER);
+            let downloads = remote.map(|remote| Box::new(Downloads::new(remote.shared.clone())));
+            let task = Box::pin(task.run(fetcher.1, Arc::clone(&self.network), downloads));
             self.broker.network_threads.threads.spawn(inbox.seat.clone(), task);
             inbox
         });

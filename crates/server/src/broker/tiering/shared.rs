@@ -34,7 +34,7 @@ pub struct Shared {
     pub peers: Arc<PeerClient>,
     pub storage: Arc<RemoteStorage>,
     pub metadata: MetadataTopic,
-    pub tasks: Workers,
+    pub tasks: Arc<Workers>,
     /// The uploads that may run at once.
     pub copies: Semaphore,
     /// The copies that leaders have given up, each with whether its objects are complete.
@@ -74,7 +74,7 @@ impl Shared {
         partitions: Arc<Partitions>,
         network: Arc<RpcNetwork>,
         auto_topics: AutoTopics,
-        (store, tasks, images): (Arc<dyn Store>, Workers, MetadataHandle),
+        (store, tasks, images): (Arc<dyn Store>, Arc<Workers>, MetadataHandle),
     ) -> Arc<Self> {
         let configs = broker.config.tiering.clone().zip(broker.config.store.as_ref());
         let (config, location) = configs.expect("invariant: a broker that tiers has a store");

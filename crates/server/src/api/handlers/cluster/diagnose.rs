@@ -9,6 +9,7 @@ mod events;
 mod lag;
 mod load;
 mod metrics;
+mod remote_replication;
 
 use ottla_model::Millis;
 use ottla_protocol::api::diagnose::{DiagnoseRequest, DiagnoseResponse};
@@ -35,6 +36,9 @@ pub async fn handle(
     }
     if request.load {
         response.load = load::counters(node.broker(), access);
+    }
+    if request.remote_replication {
+        response.remote_replication = remote_replication::totals(node.broker());
     }
     if request.history {
         response.history = counters.history(Millis(request.since_ms));

@@ -1,7 +1,7 @@
 //! Fetch (1): versions 4 to 18. Version 7 added sessions, and version 13 added topic ids.
 //!
 //! Consumers and followers share the loop in [`passes`]. They differ in what they may read, and in that a follower's
-//! fetch reports its progress.
+//! fetch reports its progress. A follower that sends the hash of its object store may get references to it.
 
 mod consumer;
 mod follower;
@@ -13,33 +13,59 @@ use std::sync::Arc;
 use ottla_auth::acl::Operation;
 use ottla_commit_log::ReadLimit;
 use ottla_model::ErrorCode;
-use ottla_protocol::api::fetch::{FetchRequest, FetchResponse};
+use ottla_protocol::api::fetch::FetchRequest;
+use ottla_protocol::api::fetch_references::TaggedFetchRequest;
 
+use self::follower::references;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::response::Reply;
+use crate::api::response::{EncodedResponse, Rejected, Reply};
 use crate::broker::Broker;
 use crate::broker::fetch_session::follower_of;
 
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 
-pub async fn handle(
+/// Not an `async fn`, whose future would hold the request in both of its forms.
+#[inline]
+pub fn handle<'a>(
+    broker: &'a Arc<Broker>,
+    context: &'a RequestContext,
+    request: TaggedFetchRequest,
+) -> impl Future<Output = Result<EncodedResponse, Rejected>> + 'a {
+    let (request, store_hash) = request.split();
+    serve(broker, context, request, store_hash)
+}
+
+async fn serve(
     broker: &Arc<Broker>,
     context: &RequestContext,
     request: FetchRequest,
-) -> Reply<FetchResponse> {
+    store_hash: i64,
+) -> Result<EncodedResponse, Rejected> {
     let isolation = match request.isolation_level {
         READ_UNCOMMITTED => ReadLimit::HighWatermark,
         READ_COMMITTED => ReadLimit::LastStableOffset,
-        _ => return responses::failed_request(request, context.api_version, ErrorCode::UnknownServerError),
+        _ => {
+            let reply =
+                responses::failed_request(request, context.api_version, ErrorCode::UnknownServerError);
+            return EncodedResponse::new(context, reply);
+        }
     };
     let Some(id) = follower_of(&request) else {
-        return consumer::fetch(broker, context, request, isolation).await.unwrap_or_else(responses::failed);
+        let reply = consumer::fetch(broker, context, request, isolation).await;
+        return EncodedResponse::new(context, reply.unwrap_or_else(responses::failed));
     };
     if !Access::new(broker, context).allows_cluster(Operation::ClusterAction) {
-        return responses::denied_to_follower(request);
+        return EncodedResponse::new(context, responses::denied_to_follower(request));
     }
-    let reply = follower::fetch(broker, context, request, id).await.unwrap_or_else(responses::failed);
-    Reply { is_for_replica: true, ..reply }
+    let fetched = if store_hash != 0 && references::direct_cause(broker, id, store_hash).is_none() {
+        match Box::pin(references::fetch(broker, context, request, (id, store_hash))).await {
+            Ok(reply) => return EncodedResponse::new(context, reply),
+            Err(error) => Err(error),
+        }
+    } else {
+        follower::fetch(broker, context, request, (id, store_hash)).await
+    };
+    EncodedResponse::new(context, Reply { is_for_replica: true, ..fetched.unwrap_or_else(responses::failed) })
 }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use ottla_model::{Millis, NodeId};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
 use ottla_replication::{AlterIsr, AlterOutcome, FollowerFetch};
 use tracing::info;
 
@@ -29,6 +29,23 @@ impl Partition {
     /// Returns whether this replica is in the ISR, as far as it knows.
     pub fn is_in_sync(&self) -> bool {
         self.handle.replicas.load().in_sync.contains(&self.context.node_id)
+    }
+
+    /// Records that a follower had all released records of `epoch` at `time`.
+    pub fn caught_up(&mut self, replica: NodeId, epoch: LeaderEpoch, time: Millis) {
+        if let Role::Leads(leader) = &mut self.role
+            && leader.leader_epoch() == epoch
+        {
+            leader.caught_up(replica, time);
+        }
+    }
+
+    /// Returns the lowest log start offset of all replicas whose broker `is_alive`. Errors: NOT_LEADER_OR_FOLLOWER.
+    pub fn low_watermark(&self, is_alive: impl Fn(NodeId) -> bool) -> Result<Offset, ErrorCode> {
+        match &self.role {
+            Role::Leads(leader) => Ok(leader.low_watermark(is_alive)),
+            Role::Follows => Err(ErrorCode::NotLeaderOrFollower),
+        }
     }
 
     /// Sets the replicas that have withdrawn because of a full disk. The high watermark stops waiting for them to catch

@@ -1,5 +1,7 @@
 //! A follower's fetch. It reads up to the log end, and its fetch offsets report its progress.
 
+pub mod references;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,12 +32,9 @@ pub async fn fetch(
     broker: &Broker,
     context: &RequestContext,
     request: FetchRequest,
-    id: NodeId,
+    (id, store_hash): (NodeId, i64),
 ) -> Result<Reply<FetchResponse>, ErrorCode> {
-    let epoch = BrokerEpoch(request.replica_state.replica_epoch);
-    let is_outdated = epoch != BrokerEpoch::NONE
-        && broker.image().cluster.broker(id).is_some_and(|known| !known.fenced && known.epoch > epoch);
-    let mut reader = Follower { broker, id, epoch, is_outdated, shards: ShardSet::default() };
+    let mut reader = Follower::new(broker, &request, id, store_hash);
     let budget = broker.read_budget(request.min_bytes, request.max_bytes, None);
     let wait = Wait::new(context.long_poll.as_deref(), request.max_wait_ms);
     let session =
@@ -67,6 +66,8 @@ struct Follower<'a> {
     epoch: BrokerEpoch,
     /// Whether a newer incarnation of the follower's broker is registered.
     is_outdated: bool,
+    /// The hash of its object store, or 0.
+    store_hash: i64,
     /// The shards in which its progress is queued.
     shards: ShardSet,
 }
@@ -78,7 +79,15 @@ enum Position {
     Diverged(EpochEndOffset),
 }
 
-impl Follower<'_> {
+impl<'a> Follower<'a> {
+    #[inline]
+    fn new(broker: &'a Broker, request: &FetchRequest, id: NodeId, store_hash: i64) -> Self {
+        let epoch = BrokerEpoch(request.replica_state.replica_epoch);
+        let is_outdated = epoch != BrokerEpoch::NONE
+            && broker.image().cluster.broker(id).is_some_and(|known| !known.fenced && known.epoch > epoch);
+        Self { broker, id, epoch, is_outdated, store_hash, shards: ShardSet::default() }
+    }
+
     /// Reports the progress in a partition that the request names. One that is caught up need not be read.
     fn note_progress(&mut self, partition: &mut SessionPartition, waiter: &Arc<Waiter>) -> Reread {
         let Ok((handle, request)) = partition.resolve(&self.broker.partitions, waiter) else {
@@ -178,6 +187,9 @@ impl Reader for Follower<'_> {
         };
         if let Some(quotas) = throttle.filter(|_| !is_held_back) {
             quotas.record(Side::Leader, read.records.size_bytes as u64, clock::steady());
+        }
+        if handle.is_replicated_remotely() {
+            references::sent_directly(self, handle, read.records.size_bytes);
         }
         let log_end = handle.view().log_end_offset();
         let reread = if !is_in_sync || read.records.size_bytes == 0 && offset < log_end {
