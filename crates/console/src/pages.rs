@@ -20,6 +20,7 @@ mod propagation;
 pub mod quotas;
 pub mod reassignments;
 pub mod record_deletion;
+mod remote_replication;
 pub mod schemas;
 mod selection;
 pub mod spread;

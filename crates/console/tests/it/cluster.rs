@@ -121,3 +121,33 @@ async fn overview_notes_unfinished_work_of_a_healthy_cluster() {
     ottla_admin::configs::alter(&world.admin, &broker, &throttle, &[]).await.unwrap();
     browser.get("/").await.shows(200, "The cluster is healthy").shows(200, "ottla reassign throttle none");
 }
+
+#[tokio::test]
+async fn list_of_brokers_shows_the_routes_of_remote_replication_once_it_is_used() {
+    let store = tempfile::tempdir().unwrap();
+    let cluster = TestCluster::of(3, |id, broker| {
+        broker
+            .property("broker.rack", if id == 2 { "far" } else { "near" })
+            .property("remote.storage.url", format!("file://{}", store.path().display()))
+            .property("remote.replication.interval.ms", 10)
+            .property("remote.replication.object.min.bytes", 1)
+    })
+    .await;
+    let client = ClientConfig::new(&cluster.bootstrap_servers());
+    let mut browser = Browser::of(&client, |_| {});
+    assert!(!browser.get("/brokers").await.shows(200, "Broker 3").text().contains("Remote replication"));
+    let topic = NewTopic {
+        name: "t".into(),
+        assignments: vec![vec![1, 2, 3]],
+        configs: [("remote.replication.enable".into(), "true".into())].into(),
+        ..Default::default()
+    };
+    Admin::new(&client).unwrap().create_topic(&topic).await.unwrap();
+    let producer = Producer::new(&client).unwrap();
+    for _ in 0..3 {
+        producer.send(Record::to("t").value("value")).await.unwrap().await.unwrap();
+    }
+    let page = browser.get("/brokers").await;
+    page.shows(200, "Remote replication").shows(200, "Broker 1 Direct The follower is in the same rack");
+    assert!(!page.shows(200, "Broker 1 By reference").text().contains("By reference 0 B"));
+}
