@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use ottla_sim::cluster::transactions::remote_replication;
 use ottla_sim::cluster::{balancing, groups, tiering, transactions};
 use ottla_sim::{Failure, PlantedBug, cluster, ensemble, run};
 
@@ -48,6 +49,8 @@ enum Kind {
     Groups,
     /// Whole nodes with tiered topics and an object store
     Tiering,
+    /// Whole nodes with transactions, whose followers copy through an object store
+    RemoteReplication,
     /// Whole nodes with the balancer's loop and producers
     Balancing,
     /// A ZooKeeper ensemble with its clients
@@ -68,6 +71,7 @@ struct Sum {
     transactions: transactions::Counts,
     groups: groups::Counts,
     tiering: tiering::Counts,
+    remote_replication: remote_replication::Counts,
     balancing: balancing::Counts,
     ensemble: [usize; 6],
 }
@@ -100,6 +104,12 @@ impl Sum {
         }
         if matches!(args.world, Kind::Tiering | Kind::All) && shows(&PlantedBug::OF_TIERING) {
             self.tiering.add(&tiering::run(seed, args.seconds as u64, args.planted_bug)?.counts);
+        }
+        if matches!(args.world, Kind::RemoteReplication | Kind::All)
+            && shows(&PlantedBug::OF_REMOTE_REPLICATION)
+        {
+            self.remote_replication
+                .add(remote_replication::run(seed, args.seconds as u64, args.planted_bug)?.counts);
         }
         if matches!(args.world, Kind::Balancing | Kind::All) && args.planted_bug.is_none() {
             self.balancing.add(&balancing::run(seed, args.seconds as u64)?.counts);
@@ -156,6 +166,7 @@ fn main() -> ExitCode {
     println!("transactions: {}", sum.transactions);
     println!("groups: {}", sum.groups);
     println!("tiering: {}", sum.tiering);
+    println!("remote replication: {}", sum.remote_replication);
     println!("balancing: {}", sum.balancing);
     let [writes, reads, events, resumed, expired, crashes] = sum.ensemble;
     println!(

@@ -85,6 +85,8 @@ pub enum PlantedBug {
     StartAtLocalStart,
     /// A mirror leaves the producer ids of its source unchanged, so a new local producer is taken for a mirrored one.
     KeepProducerIds,
+    /// A leader judges a follower that gets references by the log end, which that follower never reaches under load.
+    CompareWithLogEnd,
     /// A member of an ensemble forwards a write twice.
     RepeatForward,
     /// A member of an ensemble forwards two writes in the wrong order.
@@ -154,6 +156,9 @@ impl PlantedBug {
 
     /// Those that two clusters with a mirror show.
     pub const OF_MIRRORING: [Self; 1] = [Self::KeepProducerIds];
+
+    /// Those that the workload of remote replication shows.
+    pub const OF_REMOTE_REPLICATION: [Self; 1] = [Self::CompareWithLogEnd];
 
     pub const OF_ENSEMBLES: [Self; 5] =
         [Self::ForgetSync, Self::RepeatForward, Self::ReorderForwards, Self::DelayEvent, Self::DropEvent];

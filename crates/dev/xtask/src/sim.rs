@@ -29,6 +29,7 @@ pub fn run_fresh_seeds() -> Result<()> {
         "--world=transactions --seeds=6 --seconds=20",
         "--world=groups --seeds=1 --seconds=15",
         "--world=tiering --seeds=2 --seconds=20",
+        "--world=remote-replication --seeds=2 --seconds=15",
         "--world=balancing --seeds=2 --seconds=20",
     ];
     for selection in selections {

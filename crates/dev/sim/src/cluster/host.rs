@@ -28,6 +28,7 @@ use super::tamper::Tamper;
 use super::tiering::{DoubleCount, checkpoint_local_starts};
 use super::topics::OFFSETS_PARTITIONS;
 use super::transactions::TransactionTamper;
+use super::transactions::remote_replication::CompareWithLogEnd;
 use crate::node::{CLUSTER, CONTROLLER_PORT, directory_id, initial_controller};
 use crate::planted_bug::{self, PlantedBug};
 use crate::random::Random;
@@ -250,6 +251,8 @@ impl Host {
                 Arc::new(TransactionTamper::new(planted_bug, Arc::clone(&self.life)))
             } else if PlantedBug::OF_GROUPS.contains(&planted_bug) {
                 Arc::new(GroupTamper::new(planted_bug))
+            } else if planted_bug == PlantedBug::CompareWithLogEnd {
+                Arc::new(CompareWithLogEnd::new(Arc::clone(&self.life)))
             } else if planted_bug == PlantedBug::CountSegmentsTwice {
                 Arc::new(DoubleCount::new(Arc::clone(&self.life)))
             } else {

@@ -51,6 +51,8 @@ pub enum Workload {
     Groups,
     /// The clients of [`super::tiering`]. The brokers up to this id have `follower.fetch.last.tiered.offset.enable`.
     Tiering { skipping_brokers: i32 },
+    /// The clients of [`super::transactions::remote_replication`].
+    RemoteReplication,
     /// The loop and the clients of [`super::balancing`].
     Balancing,
 }
@@ -58,7 +60,7 @@ pub enum Workload {
 impl Workload {
     /// Returns whether the workload has its own clients, short timeouts and dense faults.
     pub fn has_sessions(self) -> bool {
-        matches!(self, Self::Transactions { .. } | Self::Groups | Self::Tiering { .. } | Self::Balancing)
+        !matches!(self, Self::Mixed | Self::Scenario(_))
     }
 
     /// Returns the factor by which timeouts and faults are shorter than those of the mixed workload.

@@ -64,6 +64,17 @@ fn of_tiering(id: i32, skipping_brokers: i32) -> String {
     )
 }
 
+/// Returns the lines that this workload adds to the properties of the node `id`.
+fn of_remote_replication(id: i32) -> String {
+    // An object holds a few batches, so that some intervals fill several.
+    format!(
+        "{}broker.rack=zone-{id}\nlog.remote.replication.enable=true\nremote.storage.url=file:///replaced\n\
+         remote.replication.interval.ms=50\nremote.replication.timeout.ms=600\nremote.replication.object.min.bytes=1\n\
+         remote.replication.object.max.bytes=600\nremote.replication.object.retention.ms=2000\n",
+        of_transactions()
+    )
+}
+
 impl Workload {
     /// Returns the lines that override the properties of the node `id`.
     pub(super) fn properties(self, id: i32) -> String {
@@ -71,6 +82,7 @@ impl Workload {
             Self::Mixed => String::new(),
             Self::Scenario(scenario) => scenario.properties().to_owned(),
             Self::Transactions { .. } => of_transactions(),
+            Self::RemoteReplication => of_remote_replication(id),
             Self::Groups => of_groups(),
             Self::Balancing => PROPERTIES.to_owned(),
             Self::Tiering { skipping_brokers } => of_tiering(id, skipping_brokers),

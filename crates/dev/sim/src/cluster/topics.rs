@@ -21,4 +21,6 @@ pub const TIMED_TOPIC: &str = "timed";
 pub const TRIMMED_TOPIC: &str = "trimmed";
 /// Has its tiering switched off and on.
 pub const SWITCHED_TOPIC: &str = "switched";
+/// Receives a steady load before the faults begin.
+pub const STEADY_TOPIC: &str = "steady";
 pub const TIER_METADATA_PARTITIONS: i32 = 2;

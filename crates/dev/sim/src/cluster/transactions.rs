@@ -17,6 +17,7 @@ mod counts;
 mod history;
 mod operator;
 mod producer;
+pub mod remote_replication;
 mod state;
 mod tamper;
 

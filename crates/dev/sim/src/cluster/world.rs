@@ -52,7 +52,7 @@ pub struct World {
     pub random: Random,
     pub net: Net,
     pub hosts: Vec<Host>,
-    /// The object store of all brokers that tier.
+    /// The object store of all brokers that have one.
     pub(super) store: Arc<MemoryStore>,
     pub(super) clients: Driven,
     pub(super) ledger: Shared,
@@ -128,7 +128,7 @@ impl World {
             // Dead-letter topics need the newest `share.version`.
             layout.release = None;
         }
-        if let Workload::Tiering { .. } = workload {
+        if let Workload::Tiering { .. } | Workload::RemoteReplication = workload {
             // The producer uses `transaction.version` 2.
             layout.release = None;
         }
