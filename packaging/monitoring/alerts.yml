@@ -146,6 +146,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Most reads of the tier on {{ $labels.instance }} miss its full cache. Raise remote.storage.cache.bytes."
+      - alert: OttlaRemoteReplicationFallback
+        expr: >
+          rate(ottla_remote_replication_direct_bytes_total{cause!~"same_rack|small_object|control_batches"}[5m])
+          > ignoring (cause) group_left 0.05 * rate(ottla_remote_replication_reference_bytes_total[5m])
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} replicates {{ $value | humanize1024 }}B/s between zones instead of through the object store, with the cause {{ $labels.cause }}."
       - alert: OttlaBalancerStalled
         expr: ottla_balancer_state{state="stalled"} == 1
         for: 5m

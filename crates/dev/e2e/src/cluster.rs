@@ -576,7 +576,7 @@ pub fn eventually_within<T>(limit: Duration, mut check: impl FnMut() -> Result<T
 }
 
 /// The batches of a log by base offset, without what is allocated ahead.
-fn batches(dir: &Path) -> Result<BTreeMap<i64, Vec<u8>>> {
+pub fn batches(dir: &Path) -> Result<BTreeMap<i64, Vec<u8>>> {
     let mut all = BTreeMap::new();
     for segment in crate::artifacts::sorted(dir, "log")? {
         let bytes = fs::read(&segment).with_context(|| format!("read {}", segment.display()))?;

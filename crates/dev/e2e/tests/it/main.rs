@@ -31,6 +31,7 @@ mod operations;
 mod packages;
 mod readme;
 mod registry_clients;
+mod remote_replication;
 mod rollback;
 mod scripts;
 mod sections;
@@ -77,6 +78,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("security", security::TESTS),
     ("object_stores", object_stores::TESTS),
     ("tiering", tiering::TESTS),
+    ("remote_replication", remote_replication::TESTS),
     ("old_brokers", old_brokers::TESTS),
     ("readme", readme::TESTS),
     ("packages", packages::TESTS),

@@ -2,7 +2,7 @@
 //!
 //! Its counters and lags must match a known load, and every query of the dashboard must return data. Killing one node
 //! and then a second must fire exactly the expected alerts, whose `for` the test shortens to one second.
-//! The alerts of tiered storage and the balancer take longer to develop, so `promtool` tests them on given series.
+//! The alerts of the object store and the balancer take longer to develop, so `promtool` tests them on given series.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -100,8 +100,14 @@ fn scrapes_and_alerts() -> Result<()> {
     let mut test = process::bound("promtool");
     let testdata = artifacts::crate_dir().join("testdata");
     test.args(["test", "rules"]).args(
-        ["tier-alerts.yml", "balancer-alerts.yml", "lag-alerts.yml", "mirror-alerts.yml"]
-            .map(|name| testdata.join(name)),
+        [
+            "tier-alerts.yml",
+            "balancer-alerts.yml",
+            "lag-alerts.yml",
+            "mirror-alerts.yml",
+            "remote-replication-alerts.yml",
+        ]
+        .map(|name| testdata.join(name)),
     );
     let tested = process::output(test, TIMEOUT)?;
     ensure!(tested.status.success(), "{tested:?}");

@@ -36,6 +36,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("console::*_apache", ApacheKafka),
     ("object_stores::*", ObjectStores),
     ("tiering::*", ObjectStores),
+    ("remote_replication::*", ObjectStores),
+    ("remote_replication::with_apache", ApacheKafka),
     ("registry_clients::*_apache", ApacheKafka),
     ("old_brokers::*", ApacheKafka),
     ("packages::*", Packages),
