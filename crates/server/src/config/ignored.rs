@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_metadata::configs;
 use ottla_metadata::{ConfigResource, ConfigsImage};
+use ottla_metadata::{configs, mirrors};
 use ottla_model::{ConfigResourceType, NodeId};
 
 use super::authorizer::POLICY_CONFIGS;
@@ -55,6 +55,9 @@ fn is_ignored(def: Option<&configs::ConfigDef>) -> bool {
 }
 
 fn is_ignored_on_broker(name: &str) -> bool {
+    if mirrors::split_config_name(name).is_some() {
+        return false;
+    }
     // A rejected config can still be in the metadata, if Apache Kafka stored it.
     let is_rejected = configs::broker(name).is_some_and(|def| !def.support.takes_effect());
     !has_effect(name) || is_rejected || READ_AT_START.contains(&name) || POLICY_CONFIGS.contains(&name)
