@@ -1,18 +1,23 @@
 //! Mirrors with their states, lags and errors. Only `ottla mirrors` changes them.
 
+use std::collections::BTreeMap;
+
 use ottla_admin::mirrors::configs::{BOOTSTRAP_SERVERS, SOURCE_CLUSTER_ID};
 use ottla_admin::mirrors::status::Finding;
 use ottla_admin::mirrors::{self, Mirror, MirrorState};
 use ottla_admin::units;
 
 use crate::failure::Failure;
-use crate::ui::blocks::{Empty, Figures, Notice};
+use crate::ui::blocks::{Empty, Figures, Notes, Notice};
 use crate::ui::cell::{Cell, Tone};
 use crate::ui::page::{MIRRORS, Page};
 use crate::ui::table::Column::{Id, Number, Text};
 use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Visit};
+
+/// The most different errors of partitions on a page.
+const ERRORS_MAX: usize = 10;
 
 fn url(name: &str) -> Url {
     Url::new("/mirror").with("name", name)
@@ -88,6 +93,27 @@ pub async fn list(visit: &Visit) -> Outcome {
     Ok(Page::of(MIRRORS).with(table).live().into())
 }
 
+/// Returns the errors of the partitions, each once, and the findings of the sync.
+fn problems(mirror: &Mirror) -> Option<Notice> {
+    let mut errors = BTreeMap::<_, Vec<_>>::new();
+    for partition in mirror.partitions() {
+        if let Some(error) = partition.error {
+            errors.entry((!partition.is_failed, error)).or_default().push(partition.of);
+        }
+    }
+    let more = errors.len().saturating_sub(ERRORS_MAX);
+    let errors = errors.into_iter().take(ERRORS_MAX);
+    let mut lines: Vec<_> =
+        errors.map(|((_, error), all)| format!("in {}: {error}", mirrors::some_of(all))).collect();
+    lines.extend(
+        (more > 0).then(|| format!("`ottla mirrors describe` shows {}", units::plural(more, "more error"))),
+    );
+    lines.extend(mirror.findings());
+    let is_bad = failed_count(mirror) > 0 || mirror.finding(Finding::Source).is_some();
+    let tone = if is_bad { Tone::Bad } else { Tone::Warn };
+    (!lines.is_empty()).then(|| Notice::new(tone, "Not everything is mirrored").sentences(lines))
+}
+
 pub async fn page(visit: &Visit) -> Outcome {
     visit.admin().metadata().await?;
     let mirror = match Mirror::fetch(visit.admin(), visit.params.required("name", "Mirror")?).await {
@@ -99,11 +125,6 @@ pub async fn page(visit: &Visit) -> Outcome {
     let mut page = Page::under(MIRRORS, &mirror.name).summary(states(&mirror));
     for (label, key) in [("From", BOOTSTRAP_SERVERS), ("Cluster", SOURCE_CLUSTER_ID)] {
         page = page.summary(Cell::text(format!("{label} {}", mirror.get(key).unwrap_or("unknown"))));
-    }
-    let findings = mirror.findings();
-    if !findings.is_empty() {
-        let tone = if mirror.finding(Finding::Source).is_some() { Tone::Bad } else { Tone::Warn };
-        page = page.with(Notice::new(tone, "Not everything is mirrored").sentences(findings));
     }
     let [records, time] = lags(&mirror);
     let figures = Figures::default()
@@ -122,7 +143,6 @@ pub async fn page(visit: &Visit) -> Outcome {
             Cell::count(it.destination_offset),
             lag(it.lag, is_active, units::count),
             lag(it.lag_ms, is_active, period),
-            Cell::text(it.error.unwrap_or_default()),
         ]
     });
     let columns = [
@@ -133,14 +153,18 @@ pub async fn page(visit: &Visit) -> Outcome {
         Number("Local offset"),
         Number("Lag"),
         Number("Behind by"),
-        Text("Error"),
     ];
     let empty = match shows_all {
         true => Empty::new("mirrors", "No topics", "Choose the topics to copy with ottla mirrors start."),
         false => Empty::new("check", "No failed partitions", "No partition waits for an operator."),
     };
     let list = List::new(visit, "partition", &columns).filters(visit, &[("", "All"), ("failed", "Failed")]);
-    Ok(page.with(figures).with(list.table(rows.collect(), empty)).live().into())
+    Ok(page
+        .with(Notes::of(problems(&mirror)))
+        .with(figures)
+        .with(list.table(rows.collect(), empty))
+        .live()
+        .into())
 }
 
 /// Returns the notice for a topic that only its mirror may write to.
