@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::changes::{change_state, list_edit, request_round, sync_after};
 use super::patterns::{self, Patterns, TOPICS_INCLUDE};
 use super::status::{Finding, HELD, Items};
-use super::view::{Mirror, Topic, describe, everything};
+use super::view::{Mirror, Partition, Topic, describe, everything};
 use super::{rejected, some_of};
 use crate::{Error, Result, selection};
 
@@ -239,8 +239,13 @@ impl StartPlan {
         let is_chosen = |topic: &str| chosen.matches(topic) || self.aligned.contains_key(topic);
         let is_new =
             |topic: &str| self.aligned.contains_key(topic) || !self.mirror.topics.contains_key(topic);
+        let has_begun = |it: Partition| {
+            it.lag.is_some() || it.error.is_some() || it.topic_state != MirrorState::Mirroring
+        };
         let is_pending = |(name, topic): &(&String, &Topic)| {
-            let is_ready = topic.state != MirrorState::LogAlignment && topic.is_reported();
+            let is_ready = topic.state != MirrorState::LogAlignment
+                && topic.is_reported()
+                && topic.rows(name).all(has_begun);
             is_chosen(name) && is_new(name) && !is_ready && !topic.has_failed()
         };
         let is_done = |mirror: &Mirror| {
@@ -285,6 +290,10 @@ impl StartPlan {
                 false => started.warnings.push(finding.about(topics)),
             }
         }
+        let mut rows = mirror.partitions().filter(|it| is_chosen(&it.of.topic) && !it.is_failed);
+        started
+            .warnings
+            .extend(rows.find_map(|it| Some(format!("{} is not being copied: {}", it.of, it.error?))));
         let pending: Vec<_> = mirror.topics.iter().filter(is_pending).map(|(name, _)| name).collect();
         if !pending.is_empty() {
             started.warnings.push(format!("these topics are not being copied yet: {}", some_of(pending)));

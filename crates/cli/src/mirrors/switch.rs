@@ -144,7 +144,14 @@ pub async fn stop(admin: &Admin, args: &StopArgs, format: Format) -> Result<()> 
         stopped = stop::stop(admin, name, topics) => stopped?,
         error = expiry() => return Err(with_hint(error, "a topic is STOPPED once all its partitions have a leader")),
     };
-    print_stopped(name, &stopped, format)
+    print_stopped(name, &stopped, format)?;
+    if args.force && !stopped.is_empty() {
+        warning!(
+            "the source may have records past the last known lag. A transaction may be committed in one partition, \
+             and aborted or missing in another; Kafka Streams applications must rebuild their state"
+        );
+    }
+    Ok(())
 }
 
 fn print_stopped(mirror: &str, stopped: &[Stopped], format: Format) -> Result<()> {
@@ -172,12 +179,6 @@ fn print_stopped(mirror: &str, stopped: &[Stopped], format: Format) -> Result<()
                 it.producer_id, it.first_offset
             );
         }
-    }
-    if stopped.iter().any(|it| !it.aborted.is_empty() || it.lag != Some(0)) {
-        warning!(
-            "a transaction may be committed in one partition, and aborted or missing in another; Kafka Streams \
-             applications must rebuild their state"
-        );
     }
     Ok(())
 }

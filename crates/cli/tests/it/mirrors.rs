@@ -116,6 +116,8 @@ fn mirror_follows_its_source_and_a_planned_stop_loses_nothing() {
     prints(from, "topics create t -p 1 --config retention.ms=123456789");
     produce(from, "produce t", "a\nb\nc\n");
     commit(from, "g", 2);
+    let t0 = TopicPartition::new("t", 0);
+    block_on(admin(from).alter_share_offsets("workers", &[(t0.clone(), Offset(1))].into())).unwrap();
     assert!(site.create("m", &format!("bootstrap.servers={from}\ntopics.include=t,new-.*")).status.success());
     assert_eq!(json(to, "mirrors describe m"), json!([]));
     assert_eq!(prints(to, "mirrors start m"), "started topic t\n");
@@ -124,6 +126,8 @@ fn mirror_follows_its_source_and_a_planned_stop_loses_nothing() {
     // The source's leader epoch would stall a Java consumer.
     let expected = Committed { offset: Offset(2), leader_epoch: LeaderEpoch::NONE, metadata: "note".into() };
     eventually(Some(expected), || committed(to, "g"));
+    let share_start = || block_on(admin(to).share_offsets("workers")).ok()?.remove(&t0)?.ok()?.start;
+    eventually(Some(Offset(1)), share_start);
     assert!(prints(to, "configs describe topic t").contains("123456789"));
     assert!(!run(to, "produce t --value x").status.success());
     remarks(to, "mirrors delete m --yes", 1, "not stopped: t");
@@ -232,6 +236,7 @@ fn recreated_source_keeps_the_local_records_until_an_operator_recovers() {
     site.await_rows("lag state", json!([[null, "FAILED"]]));
     prints(to, "mirrors set m groups.exclude=none");
     assert_eq!(json(to, "mirrors describe m --failed")[0]["state"], "FAILED");
+    assert!(site.page("/mirror?name=m").contains("In t-0: the topic was re-created"));
     assert_eq!(records(to), "a b c ");
 
     assert!(prints(to, "mirrors recover m --yes").ends_with("recovered topic t\n"));
@@ -297,6 +302,7 @@ fn create_checks_the_source_and_nothing_shows_a_credential() {
         &["mirrors list --output json", "configs describe broker default"].map(|it| prints(to, it)).concat();
     seen += &site.page("/mirror?name=m");
     site.node.stop(Signal::TERM);
+    assert!(!site.node.log.contains("is ignored"), "{}", site.node.log);
     assert!(!seen.contains("hunter2") && !site.node.log.contains("hunter2"), "{seen}{}", site.node.log);
 }
 
