@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_backup::{BackupKeys, GroupOffsets, ImageBackup, LogStarts, SchemaLog, Series, WithheldConfig};
+use ottla_controller::invalid_topic_name;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::Layers;
 use ottla_model::{Millis, NodeId, Uuid};
@@ -71,6 +72,11 @@ impl Contents {
         let (_, image_key) = image_key.ok_or_else(|| Error::NoBackup(BackupKeys::root(&source.prefix)))?;
         let (backup, written_at, key) = source.read_newest::<ImageBackup>(image_key).await?;
         let (image, withheld) = backup.replay().map_err(|error| Error::damaged(&key, error))?;
+        // A topic's name becomes part of a path in the log directories.
+        if let Some(topic) = image.topics.iter().find(|it| invalid_topic_name(&it.name).is_some()) {
+            let name = format!("{:.300}", topic.name);
+            return Err(Error::damaged(&key, format_args!("it has a topic with the invalid name {name:?}")));
+        }
 
         let (mut group_offsets, mut schemas) = (BTreeMap::new(), BTreeMap::new());
         for (series, key) in newest(&source.cluster_id) {

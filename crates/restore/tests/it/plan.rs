@@ -160,3 +160,14 @@ async fn damaged_object_is_an_error_that_names_it() {
         bucket.0.insert(&key, intact);
     }
 }
+
+#[tokio::test]
+async fn backup_is_rejected_if_a_topic_name_leads_out_of_the_log_directory() {
+    for name in ["../other/orders", "/tmp/orders"] {
+        let error = error_of(Bucket::new(topic(name)).plan_of(&|_| true, &[1]).await);
+        assert!(
+            error.contains(&format!("is damaged: it has a topic with the invalid name {name:?}")),
+            "{error}"
+        );
+    }
+}
