@@ -10,7 +10,7 @@ use super::status::HELD;
 pub const TOPICS_INCLUDE: &str = "topics.include";
 
 /// Topics that hold the state of one cluster. No expression selects them.
-const INTERNAL: [&str; 5] = [
+pub const INTERNAL: [&str; 5] = [
     "__cluster_metadata",
     "__consumer_offsets",
     "__remote_log_metadata",

@@ -1,7 +1,8 @@
 //! The ACLs that name a mirrored topic or group. They are added, and never removed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_admin::mirrors::patterns::INTERNAL;
 use ottla_admin::mirrors::status::Finding;
 use ottla_client::admin::{AclBinding, Operation, PatternType, PermissionType, ResourceType};
 
@@ -51,16 +52,30 @@ impl Planner<'_> {
             }
             _ => return,
         };
-        let lacking: Vec<_> = theirs.difference(ours).filter(is_selected).collect();
-        let wildcards: Vec<_> = lacking.iter().copied().filter(|acl| is_wildcard(acl)).collect();
-        for acl in &wildcards {
+        // A broker may create an internal topic later.
+        let others = self.destination.topics.iter().filter(|(_, topic)| topic.state_in(self.name).is_none());
+        let others: BTreeSet<&str> = others.map(|(name, _)| name.as_str()).chain(INTERNAL).collect();
+        let covers_others = |acl: &AclBinding| {
+            let prefix = &*acl.resource_name;
+            (acl.resource_type, acl.pattern_type) == (ResourceType::Topic, PatternType::Prefixed)
+                && others.range(prefix..).next().is_some_and(|it| it.starts_with(prefix))
+        };
+        let lacking =
+            theirs.difference(ours).filter(is_selected).filter(|acl| is_wildcard(acl) || is_named(acl));
+        let (wide, narrow): (Vec<_>, Vec<_>) =
+            lacking.partition(|acl| is_wildcard(acl) || covers_others(acl));
+        for acl in &wide {
             self.find(Finding::AclsSkipped, format!("{acl}, which would also apply to what is not mirrored"));
         }
-        for acl in lacking.into_iter().filter(is_named) {
+        for acl in narrow {
             if !acl.principal.starts_with("User:") {
                 self.find(Finding::AclsSkipped, format!("{acl}, whose principal type no login has here"));
-            } else if wildcards.iter().any(|wildcard| overrides(wildcard, acl)) {
-                self.find(Finding::AclsSkipped, format!("{acl}, which a DENY on * restricts in the source"));
+            } else if let Some(denial) = wide.iter().find(|wide| overrides(wide, acl)) {
+                let name = &denial.resource_name;
+                self.find(
+                    Finding::AclsSkipped,
+                    format!("{acl}, which a DENY on {name} restricts in the source"),
+                );
             } else {
                 self.plan.new_acls.push(acl.clone());
             }
@@ -80,12 +95,12 @@ fn is_wildcard(acl: &AclBinding) -> bool {
         && &*acl.resource_name == "*"
 }
 
-/// Returns whether `wildcard` denies a part of what `acl` allows.
-fn overrides(wildcard: &AclBinding, acl: &AclBinding) -> bool {
-    let (principals, operations) =
-        ([&*wildcard.principal, &*acl.principal], [wildcard.operation, acl.operation]);
-    (wildcard.permission_type, acl.permission_type) == (PermissionType::Deny, PermissionType::Allow)
-        && wildcard.resource_type == acl.resource_type
+/// Returns whether `wide`, which is on `*` or on a prefix, denies a part of what `acl` allows.
+fn overrides(wide: &AclBinding, acl: &AclBinding) -> bool {
+    let (principals, operations) = ([&*wide.principal, &*acl.principal], [wide.operation, acl.operation]);
+    (wide.permission_type, acl.permission_type) == (PermissionType::Deny, PermissionType::Allow)
+        && wide.resource_type == acl.resource_type
+        && (is_wildcard(wide) || acl.resource_name.starts_with(&*wide.resource_name))
         && (principals[0] == principals[1] || principals.contains(&"User:*"))
         && (operations[0] == operations[1] || operations.contains(&Operation::All))
 }

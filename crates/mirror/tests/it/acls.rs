@@ -65,6 +65,25 @@ fn foreign_principals_wildcards_and_grants_that_a_wildcard_restricts_are_reporte
 }
 
 #[test]
+fn prefix_that_also_covers_a_topic_of_the_destination_is_reported() {
+    let theirs = [
+        "ALLOW User:a TOPIC PREFIXED t",
+        "DENY User:b TOPIC PREFIXED t",
+        "ALLOW User:b TOPIC LITERAL t",
+        "ALLOW User:c TOPIC LITERAL t",
+        "ALLOW User:b TOPIC PREFIXED _x",
+        "ALLOW User:a TOPIC PREFIXED _",
+    ];
+    let mut world = with_acls(&theirs, &[]);
+    world.destination.topics.insert("tax".to_owned(), LocalTopic::default());
+    let new = SourceTopic { id: None, ..world.remote().clone() };
+    world.source().topics.insert("_x".to_owned(), new);
+    let plan = world.plan();
+    assert_eq!(BTreeSet::from_iter(plan.new_acls), [theirs[3], theirs[4]].map(acl).into());
+    assert_eq!(plan.findings[&Finding::AclsSkipped].len(), 4);
+}
+
+#[test]
 fn denied_describe_acls_revokes_nothing_and_is_reported() {
     let mut world = with_acls(&[], &["ALLOW User:a TOPIC LITERAL t"]);
     world.source().acls = Reading::Denied;
