@@ -9,8 +9,9 @@
 //! [`faults`] (injected faults), [`scenario`] (scripted faults), `full_disks` (availability with full disks) and
 //! [`tamper`] (planted bugs in a broker).
 //!
-//! The workloads [`transactions`], [`groups`], [`tiering`] and [`balancing`] have their own clients and checks. They
-//! share `run` (the phases of a run), `session` (routing and retries) and [`journal`] (what their clients report).
+//! The workloads [`transactions`], [`groups`], [`tiering`], [`balancing`] and [`mirroring`] have their own clients and
+//! checks. They share `run` (the phases of a run), `session` (routing and retries) and [`journal`] (what their clients
+//! report).
 //!
 //! The seed determines everything: the same seed gives the same trace.
 //!
@@ -33,6 +34,7 @@ pub mod journal;
 pub mod layout;
 pub mod ledger;
 pub mod life;
+pub mod mirroring;
 mod mixed;
 pub mod net;
 mod properties;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use ottla_sim::cluster::transactions::remote_replication;
-use ottla_sim::cluster::{balancing, groups, tiering, transactions};
+use ottla_sim::cluster::{balancing, groups, mirroring, tiering, transactions};
 use ottla_sim::{Failure, PlantedBug, cluster, ensemble, run};
 
 #[derive(Parser)]
@@ -53,6 +53,8 @@ enum Kind {
     RemoteReplication,
     /// Whole nodes with the balancer's loop and producers
     Balancing,
+    /// Two clusters that mirror each other's topics, with producers and failovers
+    Mirroring,
     /// A ZooKeeper ensemble with its clients
     Ensemble,
     /// Each seed as quorum and as cluster
@@ -73,6 +75,7 @@ struct Sum {
     tiering: tiering::Counts,
     remote_replication: remote_replication::Counts,
     balancing: balancing::Counts,
+    mirroring: mirroring::Counts,
     ensemble: [usize; 6],
 }
 
@@ -113,6 +116,9 @@ impl Sum {
         }
         if matches!(args.world, Kind::Balancing | Kind::All) && args.planted_bug.is_none() {
             self.balancing.add(&balancing::run(seed, args.seconds as u64)?.counts);
+        }
+        if matches!(args.world, Kind::Mirroring | Kind::All) && shows(&PlantedBug::OF_MIRRORING) {
+            self.mirroring.add(&mirroring::run(seed, args.seconds as u64, args.planted_bug)?.counts);
         }
         if matches!(args.world, Kind::Ensemble | Kind::All) && shows(&PlantedBug::OF_ENSEMBLES) {
             let ensemble::Report {
@@ -168,6 +174,7 @@ fn main() -> ExitCode {
     println!("tiering: {}", sum.tiering);
     println!("remote replication: {}", sum.remote_replication);
     println!("balancing: {}", sum.balancing);
+    println!("mirroring: {}", sum.mirroring);
     let [writes, reads, events, resumed, expired, crashes] = sum.ensemble;
     println!(
         "ensemble: {writes} writes, {reads} reads, {events} events, {resumed} resumed and {expired} expired sessions, \

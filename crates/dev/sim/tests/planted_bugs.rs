@@ -6,7 +6,7 @@ use ottla_sim::{Failure, PlantedBug, cluster, ensemble, run};
 
 /// A planted bug that needs more seeds than this counts as not found.
 const SEEDS_MAX: u64 = 5;
-/// The same limit for the workloads of transactions, groups and tiering, whose seeds are cheaper.
+/// The same limit for the workloads of transactions, groups, tiering and mirroring, whose seeds are cheaper.
 const SHORT_SEEDS_MAX: u64 = 30;
 /// The symptoms of lost acknowledged records: for producers, for consumers, for groups and in the logs.
 const LOST: &[&str] = &[
@@ -150,6 +150,16 @@ fn simulator_finds_every_planted_bug_of_tiering() {
         };
         let found = is_found(planted_bug, 0..SHORT_SEEDS_MAX, symptoms, |seed| {
             cluster::tiering::run(seed, 20, Some(planted_bug))
+        });
+        assert!(found, "the simulator does not find {planted_bug:?}");
+    }
+}
+
+#[test]
+fn simulator_finds_every_planted_bug_of_mirroring() {
+    for planted_bug in PlantedBug::OF_MIRRORING {
+        let found = is_found(planted_bug, 0..SHORT_SEEDS_MAX, &["which holds a mirrored record"], |seed| {
+            cluster::mirroring::run(seed, 10, Some(planted_bug))
         });
         assert!(found, "the simulator does not find {planted_bug:?}");
     }

@@ -31,6 +31,7 @@ pub fn run_fresh_seeds() -> Result<()> {
         "--world=tiering --seeds=2 --seconds=20",
         "--world=remote-replication --seeds=2 --seconds=15",
         "--world=balancing --seeds=2 --seconds=20",
+        "--world=mirroring --seeds=2 --seconds=15",
     ];
     for selection in selections {
         let arguments = format!("{selection} --from={first}");

@@ -181,7 +181,6 @@ fn format(disk: &SimDisk, config: &ServerConfig, options: FormatOptions, directo
     // The directory with the metadata log is formatted last; an initial controller's has its id from the quorum.
     let others = config.log_dirs.iter().skip(1).map(|_| second_directory_id(config.node_id.0));
     let mut ids = others.chain([directory]);
-    let options = FormatOptions { cluster_id: CLUSTER.into(), ..options };
     let next_id = || ids.next().expect("an id for each directory");
     storage::format(disk, config, &options, Millis(BEGIN_MS), next_id)
         .expect("a fresh disk can be formatted");
@@ -206,7 +205,9 @@ impl Host {
             _ => Vec::new(),
         };
         let release_version = layout.release.map(str::to_owned);
-        let options = FormatOptions { quorum, release_version, features, ..FormatOptions::default() };
+        let cluster_id = layout.workload.site().cluster_id().to_owned();
+        let options =
+            FormatOptions { cluster_id, quorum, release_version, features, ..FormatOptions::default() };
         format(&disk, &config, options, directory_id(id));
         Self {
             id,
@@ -233,7 +234,8 @@ impl Host {
     /// [`replaced_directory_id`].
     pub fn replace_disk(&mut self, times: u32) {
         self.disk = SimDisk::new();
-        let options = FormatOptions { quorum: Quorum::None, ..FormatOptions::default() };
+        let options =
+            FormatOptions { cluster_id: CLUSTER.into(), quorum: Quorum::None, ..FormatOptions::default() };
         format(&self.disk, &self.config, options, replaced_directory_id(self.id, times));
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
 use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
+use ottla_server::broker::partition::PartitionHandle;
 use ottla_server::node::Node;
 use ottla_tier::METADATA_TOPIC;
 
@@ -77,7 +78,7 @@ impl Invariants {
             return Ok(());
         }
         let committed = self.committed.entry((id, partition)).or_insert(Offset::ZERO);
-        *committed = handle.view().high_watermark().max(*committed);
+        *committed = committed_end(&handle).max(*committed);
         let known = self.leaders.entry((id, partition)).or_insert((epoch, node.id()));
         if known.0 < epoch {
             *known = (epoch, node.id());
@@ -135,7 +136,7 @@ fn check_in_sync(
     let Some(known) = known.filter(|known| known.leader_epoch == handle.leader_epoch()) else {
         return Ok(());
     };
-    let committed = handle.view().high_watermark();
+    let committed = committed_end(&handle);
     let in_sync = handle.replicas.load();
     for (follower, follows) in nodes {
         let id = follower.id();
@@ -159,6 +160,14 @@ fn check_in_sync(
         }
     }
     Ok(())
+}
+
+/// Returns the offset up to which the ISR must have a leader's log. A mirror's leader skips the offsets that its source
+/// has deleted without waiting for its followers, so the high watermark of its empty log commits nothing.
+fn committed_end(leader: &PartitionHandle) -> Offset {
+    let view = leader.view();
+    let has_skipped = leader.mirror().is_some() && view.high_watermark() == view.log_start_offset();
+    if has_skipped { Offset::ZERO } else { view.high_watermark() }
 }
 
 /// Since its last start.

@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use crate::node::CLUSTER;
+
 pub const CLIENT_PORT: u16 = 9092;
 
 /// What a cluster is made of.
@@ -55,12 +57,46 @@ pub enum Workload {
     RemoteReplication,
     /// The loop and the clients of [`super::balancing`].
     Balancing,
+    /// One of the two clusters of [`super::mirroring`].
+    Mirroring(Site),
+}
+
+/// The place of a cluster in the network. Only mirroring has a cluster in the west.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Site {
+    East,
+    West,
+}
+
+impl Site {
+    pub const ALL: [Self; 2] = [Self::East, Self::West];
+
+    pub fn other(self) -> Self {
+        Self::ALL[1 - self as usize]
+    }
+
+    pub fn name(self) -> &'static str {
+        ["east", "west"][self as usize]
+    }
+
+    pub fn cluster_id(self) -> &'static str {
+        [CLUSTER, "westClusterIdAAAAAAAAA"][self as usize]
+    }
+
+    /// Returns the address of a broker for the clients of any site.
+    pub fn address(self, broker: i32) -> String {
+        format!("node{broker}.{}:{CLIENT_PORT}", self.name())
+    }
 }
 
 impl Workload {
     /// Returns whether the workload has its own clients, short timeouts and dense faults.
     pub fn has_sessions(self) -> bool {
         !matches!(self, Self::Mixed | Self::Scenario(_))
+    }
+
+    pub fn site(self) -> Site {
+        if let Self::Mirroring(site) = self { site } else { Site::East }
     }
 
     /// Returns the factor by which timeouts and faults are shorter than those of the mixed workload.

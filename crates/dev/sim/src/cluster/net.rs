@@ -1,6 +1,8 @@
 //! The network: listeners and byte pipes between hosts. Bytes arrive in order on one connection, after a delay of its
 //! own for each write, and not while their direction is cut; a connection that is opened over a cut waits until it is
 //! healed.
+//!
+//! Each cluster is at a [`Site`]. The name `node1` is a host of the caller's own site, and `node1.west` is in the west.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -14,14 +16,25 @@ use std::task::{Context, Poll, Waker};
 use ottla_transport::{Acceptor, BoundPort, ListenError, ListenOptions, Network, Pending, Pipe, Stream};
 use tokio::io::ReadBuf;
 
+use super::layout::Site;
 use crate::random::Random;
 
 /// Bytes of a direction that were not read yet, above which no more are taken.
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// All connections. Cheap to clone.
+/// The host numbers that each site has. Connections and cuts name hosts by their number across all sites.
+const SITE_HOSTS: i32 = 256;
+
+/// All connections, as one site sees them. Cheap to clone.
 #[derive(Clone)]
-pub struct Net(Arc<Mutex<State>>);
+pub struct Net {
+    state: Arc<Mutex<State>>,
+    site: Site,
+}
+
+fn host_at(site: Site, host: i32) -> i32 {
+    site as i32 * SITE_HOSTS + host
+}
 
 struct State {
     now_ms: u64,
@@ -112,7 +125,7 @@ impl State {
 impl Net {
     pub fn new(seed: u64, delay_ms_max: i64) -> Self {
         let random = Random::new(seed);
-        Self(Arc::new(Mutex::new(State {
+        let state = Arc::new(Mutex::new(State {
             now_ms: 0,
             random,
             delay_ms_max,
@@ -121,24 +134,36 @@ impl Net {
             connections: BTreeMap::new(),
             next_id: 0,
             trace: DefaultHasher::new(),
-        })))
+        }));
+        Self { state, site: Site::East }
+    }
+
+    /// Returns the same network as another site sees it.
+    pub fn at(&self, site: Site) -> Self {
+        Self { site, ..self.clone() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
     /// The network as a host sees it.
     pub fn of(&self, host: i32) -> Arc<dyn Network> {
-        Arc::new(HostNet { net: self.clone(), host })
+        Arc::new(HostNet { net: self.clone(), host: host_at(self.site, host) })
     }
 
     pub fn cut(&self, from: i32, to: i32) {
-        self.state().cuts.insert((from, to));
+        self.state().cuts.insert((host_at(self.site, from), host_at(self.site, to)));
     }
 
+    /// Cuts the link from a host of this site to a host of the other site.
+    pub fn cut_between_sites(&self, from: i32, to: i32) {
+        self.state().cuts.insert((host_at(self.site, from), host_at(self.site.other(), to)));
+    }
+
+    /// Heals the links that start at this site.
     pub fn heal(&self) {
-        self.state().cuts.clear();
+        self.state().cuts.retain(|(from, _)| from / SITE_HOSTS != self.site as i32);
     }
 
     pub fn set_delay(&self, delay_ms_max: i64) {
@@ -193,7 +218,7 @@ impl Net {
     /// Simulates the exit of the host's process. Its listeners close, and peers see a connection reset or, if
     /// `sent_arrives`, the data in flight followed by the end of the stream.
     pub fn crash(&self, host: i32, sent_arrives: bool) {
-        let mut state = self.state();
+        let (mut state, host) = (self.state(), host_at(self.site, host));
         let State { listeners, connections, .. } = &mut *state;
         let gone = listeners.extract_if(.., |(of, _), _| *of == host);
         let not_accepted: BTreeSet<u64> = gone.flat_map(|(_, port)| port.waiting).map(|(id, _)| id).collect();
@@ -234,7 +259,7 @@ impl fmt::Debug for HostNet {
 }
 
 fn address(host: i32, port: u16) -> SocketAddr {
-    ([10, 0, 0, host as u8], port).into()
+    ([10, 0, (host / SITE_HOSTS) as u8, host as u8], port).into()
 }
 
 impl Network for HostNet {
@@ -247,7 +272,10 @@ impl Network for HostNet {
     }
 
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> Pending<'a, io::Result<Stream>> {
-        let to: i32 = host.trim_start_matches("node").parse().expect("hosts are named after their node");
+        let (host, domain) = host.split_once('.').unwrap_or((host, ""));
+        let site = Site::ALL.into_iter().find(|site| site.name() == domain).unwrap_or(self.net.site);
+        let to = host.trim_start_matches("node").parse().expect("hosts are named after their node");
+        let to = host_at(site, to);
         let id = {
             let mut state = self.net.state();
             let id = state.next_id;

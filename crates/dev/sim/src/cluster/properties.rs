@@ -1,6 +1,6 @@
 //! The node configs that each workload overrides.
 
-use super::layout::Workload;
+use super::layout::{BROKERS, Site, Workload};
 use super::topics::{SHARE_STATE_PARTITIONS, STATE_PARTITIONS, TIER_METADATA_PARTITIONS};
 
 /// The configs that make a cluster recover as fast as the faults come.
@@ -75,6 +75,12 @@ fn of_remote_replication(id: i32) -> String {
     )
 }
 
+/// Returns the lines that this workload adds to the properties of the node `id`.
+fn of_mirroring(id: i32, site: Site) -> String {
+    let listener = format!("advertised.listeners=PLAINTEXT://{}\n", site.address(id));
+    of_transactions() + if id <= BROKERS { &listener } else { "" }
+}
+
 impl Workload {
     /// Returns the lines that override the properties of the node `id`.
     pub(super) fn properties(self, id: i32) -> String {
@@ -85,6 +91,7 @@ impl Workload {
             Self::RemoteReplication => of_remote_replication(id),
             Self::Groups => of_groups(),
             Self::Balancing => PROPERTIES.to_owned(),
+            Self::Mirroring(site) => of_mirroring(id, site),
             Self::Tiering { skipping_brokers } => of_tiering(id, skipping_brokers),
         }
     }

@@ -12,12 +12,12 @@ use super::world::{CLIENTS, World};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// The initial network delay. It keeps many requests in flight when a fault strikes.
-const DELAY_MS_MAX: i64 = 10;
+pub const DELAY_MS_MAX: i64 = 10;
 /// How long a fault waits for its trigger.
 const FAULT_WAIT_MS_MAX: u64 = 200;
 /// How long a cluster without faults may take to reach each awaited state. It exceeds the 30 s after which
 /// a broker gives up on a marker.
-const WAIT_MS_MAX: u64 = 40_000;
+pub const WAIT_MS_MAX: u64 = 40_000;
 
 pub struct Run<'a, C> {
     pub world: &'a mut World,

@@ -56,7 +56,8 @@ pub struct World {
     pub(super) store: Arc<MemoryStore>,
     pub(super) clients: Driven,
     pub(super) ledger: Shared,
-    invariants: Invariants,
+    /// `None` once committed records may be truncated, as the alignment of a mirror does.
+    pub(super) invariants: Option<Invariants>,
     /// For each host: the last image that was checked.
     images: BTreeMap<i32, Offset>,
     pub(super) crashes: usize,
@@ -89,7 +90,7 @@ pub(super) fn simulate<R>(
     script: impl FnOnce(&mut World) -> Result<R, String>,
 ) -> Result<R, Failure> {
     random::set_for_thread(Some(seed));
-    let mut world = World::new(seed, planted_bug, workload);
+    let mut world = World::new(seed, planted_bug, workload, None);
     let outcome = script(&mut world);
     random::set_for_thread(None);
     ottla_runtime::clock::set_for_thread(None);
@@ -101,9 +102,15 @@ pub(super) fn simulate<R>(
 }
 
 impl World {
-    fn new(seed: u64, planted_bug: Option<PlantedBug>, workload: Workload) -> Self {
+    /// Builds a cluster, on the `shared` network of another one if that is given.
+    pub(super) fn new(
+        seed: u64,
+        planted_bug: Option<PlantedBug>,
+        workload: Workload,
+        shared: Option<&Net>,
+    ) -> Self {
         let mut random = Random::new(seed);
-        let net = Net::new(random.number(), 3);
+        let net = shared.map_or_else(|| Net::new(random.number(), 3), |net| net.at(workload.site()));
         // A separate random stream, so that the rest of the run does not depend on these choices.
         let mut apart = Random::new(!seed);
         let mut layout = Layout {
@@ -128,8 +135,8 @@ impl World {
             // Dead-letter topics need the newest `share.version`.
             layout.release = None;
         }
-        if let Workload::Tiering { .. } | Workload::RemoteReplication = workload {
-            // The producer uses `transaction.version` 2.
+        if let Workload::Tiering { .. } | Workload::RemoteReplication | Workload::Mirroring(_) = workload {
+            // The producers use `transaction.version` 2.
             layout.release = None;
         }
         if workload == Workload::Balancing {
@@ -171,7 +178,7 @@ impl World {
             store,
             clients,
             ledger,
-            invariants: Invariants::default(),
+            invariants: Some(Invariants::default()),
             images: BTreeMap::new(),
             crashes,
             stops,
@@ -302,8 +309,9 @@ impl World {
         if self.lost_power.is_some() && is_due && self.all_in_sync() {
             self.lost_power = None;
         }
-        if now.is_multiple_of(INVARIANTS_EVERY_MS) {
-            self.invariants.check(&self.hosts)?;
+        if let Some(invariants) = self.invariants.as_mut().filter(|_| now.is_multiple_of(INVARIANTS_EVERY_MS))
+        {
+            invariants.check(&self.hosts)?;
         }
         self.note_metadata();
         match lock(&self.ledger).broken() {
@@ -540,7 +548,7 @@ impl World {
     }
 
     /// Logs every host's view of the partitions, for debugging a failure.
-    fn describe(&mut self) {
+    pub(super) fn describe(&mut self) {
         let nodes: Vec<_> = self.hosts.iter().filter_map(|host| Some((host.id, host.node()?))).collect();
         for (id, node) in nodes {
             let image = node.image();
@@ -562,6 +570,11 @@ impl World {
 
     pub fn note(&mut self, line: String) {
         self.event_log.push(format!("{:>9.3} {line}", self.now_ms as f64 / 1000.0));
+    }
+
+    /// Moves the events of the cluster in the west to this cluster's event log.
+    pub(super) fn take_events(&mut self, west: &mut World) {
+        self.event_log.extend(west.event_log.drain(..).map(|line| format!("{line} (west)")));
     }
 }
 

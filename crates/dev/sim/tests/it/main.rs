@@ -4,6 +4,7 @@ mod balancing;
 mod cluster;
 mod ensemble;
 mod groups;
+mod mirroring;
 mod remote_replication;
 mod tiering;
 mod transactions;

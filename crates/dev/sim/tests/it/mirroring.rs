@@ -1,0 +1,25 @@
+//! Fixed seeds of two clusters with mirrors, switches and faults.
+
+use ottla_sim::cluster::mirroring::{Counts, Event, run};
+
+use crate::cluster::passed;
+
+/// A change of the server changes every run, and few events are certain in one seed.
+const SEEDS_MAX: u64 = 12;
+const EVENTS: [Event; 6] =
+    [Event::PlannedStop, Event::Failover, Event::Reversal, Event::Divergence, Event::Commit, Event::Crash];
+
+#[test]
+fn mirrors_lose_and_duplicate_nothing_in_seeds_that_have_every_event() {
+    let mut counts = Counts::default();
+    let has_all = (0..SEEDS_MAX).any(|seed| {
+        counts.add(&passed(run(seed, 8, None)).counts);
+        EVENTS.iter().all(|event| counts.get(*event) > 0)
+    });
+    assert!(has_all, "the runs have only {counts}");
+}
+
+#[test]
+fn the_same_seed_gives_the_same_trace_of_mirroring() {
+    assert_eq!(passed(run(2, 3, None)), passed(run(2, 3, None)));
+}
