@@ -20,8 +20,8 @@ use crate::subject::Implementation::{self, Baseline, Kafka, Limit, Ottla, Peer};
 use crate::subject::StartFailure;
 use crate::{
     Options, application, client, cold_reader, compaction, counts, disk, failover, foreign, groups, latency,
-    many_partitions, metrics, scale, security, startup, sync, throughput, topic_changes, transactions,
-    warm_up, zookeeper,
+    many_partitions, metrics, mirror, scale, security, startup, sync, throughput, topic_changes,
+    transactions, warm_up, zookeeper,
 };
 
 /// The subjects of each pass through the cells. Apache Kafka is first, because its rates pace the others.
@@ -50,6 +50,7 @@ fn timed() -> Vec<Cell> {
         metrics::cells(),
         groups::cells(),
         security::cells(),
+        mirror::cells(),
         // On three nodes.
         throughput::replicated_cells(),
         latency::cells(3),

@@ -15,7 +15,7 @@ use crate::subject::{Implementation, Subject, free_ports};
 pub const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAA";
 
 /// The JVM options of Apache's start scripts.
-const JVM: [&str; 9] = [
+pub const JVM: [&str; 9] = [
     "-Xmx1G",
     "-Xms1G",
     "-server",
@@ -46,7 +46,8 @@ pub fn single(bench: &Bench<'_>, configs: &str) -> Result<Subject> {
     single_on(bench, free_ports()?, configs, &[])
 }
 
-/// Formats a single node with this client and controller address. `format` are further options of the format command.
+/// Formats a single node with this client and controller address. `format` are further options of the format command,
+/// which may name another cluster id with `-t`.
 pub fn single_on(
     bench: &Bench<'_>,
     ports: [SocketAddr; 2],
@@ -120,7 +121,10 @@ fn node(
     fs::write(&file, properties).with_context(|| format!("write {file}"))?;
     if let Some((program, arguments)) = formatter.split_first() {
         let mut command = process::bound(program);
-        command.args(arguments).args(["format", "-t", CLUSTER_ID, "-c", &file]).args(format);
+        command.args(arguments).args(["format", "-c", &file]).args(format);
+        if !format.contains(&"-t") {
+            command.args(["-t", CLUSTER_ID]);
+        }
         let output = process::output(command, Duration::from_secs(60))?;
         let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         ensure!(output.status.success(), "format {data}: {stdout}{stderr}");

@@ -30,6 +30,7 @@ mod limit;
 mod load;
 mod many_partitions;
 mod metrics;
+mod mirror;
 mod options;
 mod payload;
 mod peer;

@@ -102,6 +102,11 @@ pub fn zookeeper_jars() -> Result<String> {
     maven_jars("apache/zookeeper/pom.xml", "zookeeper")
 }
 
+/// Returns a class path that runs MirrorMaker 2 of Apache Kafka 4.3.1.
+pub fn mirror_maker_jars() -> Result<String> {
+    maven_jars("apache/mirror-maker/pom.xml", "mirror-maker")
+}
+
 fn maven_jars(pom: &str, profile: &str) -> Result<String> {
     let pom = crate_dir().join(pom);
     let dir = made(profile, &[&pom], |dir| {
