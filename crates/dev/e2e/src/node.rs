@@ -58,7 +58,7 @@ impl Implementation {
     }
 }
 
-/// The cluster id of every directory the suites format.
+/// The cluster id of the suites' directories, unless a test needs two clusters.
 pub const CLUSTER_ID: &str = "e2eClusterIdAAAAAAAAAA";
 
 /// How long a node may take to respond after its start.
@@ -270,10 +270,15 @@ impl Node {
 
     /// Formats the directory as a member of the suites' cluster.
     pub fn format(&self, further: &[&str]) -> Result<()> {
+        self.format_as(CLUSTER_ID, further)
+    }
+
+    /// Formats the directory as a member of the cluster with this id.
+    pub fn format_as(&self, cluster_id: &str, further: &[&str]) -> Result<()> {
         let file = self.properties().display().to_string();
         let users: Vec<String> =
             self.installation.iter().flat_map(|it| it.security.format_arguments()).collect();
-        let mut arguments = [&["format", "-t", CLUSTER_ID, "-c", &file], further].concat();
+        let mut arguments = [&["format", "-t", cluster_id, "-c", &file], further].concat();
         arguments.extend(users.iter().map(String::as_str));
         match self.implementation {
             Implementation::Apache | Implementation::Apache43 => {

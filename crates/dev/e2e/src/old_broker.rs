@@ -1,4 +1,4 @@
-//! A single broker of an older Apache Kafka release, with node id 1, for testing the client.
+//! A single broker of an older Apache Kafka release, with node id 1, for testing the client and mirrors.
 //!
 //! Owns the broker's process and directory, and the ZooKeeper server of the releases that need one.
 
@@ -51,6 +51,11 @@ pub struct OldBroker {
 impl OldBroker {
     /// Starts a broker with an empty directory, and waits until it lists itself in its metadata.
     pub fn start(release: Release) -> Result<Self> {
+        Self::start_with(release, "")
+    }
+
+    /// Like [`Self::start`], with extra lines of server.properties. The last line for a config takes effect.
+    pub fn start_with(release: Release, extra: &str) -> Result<Self> {
         tier::require(Need::ApacheKafka)?;
         let jars = release.jars()?;
         let [address, quorum] = free_ports()?;
@@ -84,7 +89,8 @@ impl OldBroker {
                  offsets.topic.replication.factor=1\n\
                  transaction.state.log.num.partitions=1\n\
                  transaction.state.log.replication.factor=1\n\
-                 transaction.state.log.min.isr=1\n"
+                 transaction.state.log.min.isr=1\n\
+                 {extra}\n"
             ),
         )?;
         if release == Release::Kafka39 {

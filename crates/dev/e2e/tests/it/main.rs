@@ -22,6 +22,7 @@ mod hostile;
 mod intruders;
 mod leaders;
 mod lost_quorum;
+mod mirrors;
 mod mixed;
 mod monitoring;
 mod needs;
@@ -80,6 +81,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("tiering", tiering::TESTS),
     ("remote_replication", remote_replication::TESTS),
     ("old_brokers", old_brokers::TESTS),
+    ("mirrors", mirrors::TESTS),
     ("readme", readme::TESTS),
     ("packages", packages::TESTS),
     ("wrappers", wrappers::TESTS),
@@ -127,6 +129,8 @@ fn background_tests() -> &'static [&'static str] {
             "crashes::twenty_kills",
             "operations::cluster",
             "operations::security",
+            "mirrors::page_of_drill",
+            "mirrors::page_of_migration",
         ]
     }
 }

@@ -40,6 +40,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("remote_replication::with_apache", ApacheKafka),
     ("registry_clients::*_apache", ApacheKafka),
     ("old_brokers::*", ApacheKafka),
+    ("mirrors::kafka_*", ApacheKafka),
+    ("mirrors::ottla_*", Time),
     ("packages::*", Packages),
     ("packages::*", Root),
     ("zookeeper::*_apache", ApacheKafka),

@@ -42,7 +42,17 @@ pub const TESTS: &[Named] = &[
 /// Runs these pages of `docs` in order. `begun` is the implementation that serves the cluster until it is migrated.
 fn follow(begun: Implementation, pages: &[&str]) -> Result<()> {
     let home = tempfile::tempdir().context("create a directory for a cluster")?;
-    programs(home.path()).context("make the programs that the pages name")?;
+    follow_in(home.path(), &[], begun, pages).map(drop)
+}
+
+/// Like [`follow`], in a prepared directory and with these variables. Returns the output that no page shows.
+pub fn follow_in(
+    home: &Path,
+    variables: &[(&str, String)],
+    begun: Implementation,
+    pages: &[&str],
+) -> Result<String> {
+    programs(home).context("make the programs that the pages name")?;
     let mut script = String::from("set -eu\nexport PATH=$PWD/bin:$PATH\n");
     let mut expected_outputs = Vec::new();
     for page in pages {
@@ -67,28 +77,28 @@ fn follow(begun: Implementation, pages: &[&str]) -> Result<()> {
     }
     // Addresses of this machine that no other run uses.
     let (high, low) = ((std::process::id() >> 8) as u8, std::process::id() as u8);
-    fs::write(home.path().join("script"), script.replace("127.0.0.", &format!("127.{high}.{low}.")))
+    fs::write(home.join("script"), script.replace("127.0.0.", &format!("127.{high}.{low}.")))
         .context("write the script")?;
     let mut bash = process::bound("bash");
-    bash.arg("-x").arg("script").current_dir(home.path());
+    bash.arg("-x").arg("script").current_dir(home).envs(variables.iter().cloned());
     let output = process::output(bash, Duration::from_secs(900))
-        .map_err(|error| error.context((1..=5).map(|n| tail(home.path(), n)).collect::<String>()))?;
+        .map_err(|error| error.context((1..=5).map(|n| tail(home, n)).collect::<String>()))?;
     ensure!(
         output.status.success(),
         "{}\n{}\n{}",
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr),
-        (1..=5).map(|n| tail(home.path(), n)).collect::<String>()
+        (1..=5).map(|n| tail(home, n)).collect::<String>()
     );
     for (index, (commands, shown)) in expected_outputs.iter().enumerate() {
-        let printed = fs::read_to_string(home.path().join(format!("output{index}")))
-            .context("read a block's output")?;
+        let printed =
+            fs::read_to_string(home.join(format!("output{index}"))).context("read a block's output")?;
         ensure!(
             is_shown(&printed, shown),
             "{commands}\n--- printed:\n{printed}--- but the page shows:\n{shown}"
         );
     }
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Returns the commands of each `sh` block, with the `text` block that directly follows it, if there is one.
