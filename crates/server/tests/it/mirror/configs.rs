@@ -13,10 +13,12 @@ use tokio::net::TcpListener;
 
 use super::{ALIGNING, MIRRORING, Pair, Site, until};
 use crate::authorization::AUTHORIZER;
-use crate::cluster::{Cluster, Voters};
+use crate::cluster::{Cluster, Voters, within};
 use crate::node::TestNode;
 use crate::replication::Peer;
 use crate::transaction_requests::error;
+
+const DENIED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
 
 #[track_caller]
 fn assert_invalid<T: std::fmt::Debug>(result: Result<T, (ErrorCode, String)>, text: &str) {
@@ -128,12 +130,8 @@ async fn only_the_private_api_extends_a_mirror_topic_through_any_broker() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn changes_of_mirrors_need_alter_on_the_cluster() {
-    const DENIED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
-    let extra = format!("{AUTHORIZER}allow.everyone.if.no.acl.found=true\n");
-    let Pair { destination: site, nodes: _nodes, .. } = Pair::start(&extra).await;
-    // Everything on the cluster is allowed but ALTER.
+/// Allows everything on the cluster but ALTER, and waits until that is in force at `site`.
+async fn deny_alter(site: &Site) {
     let acl = |(operation, permission_type)| AclCreation {
         resource_type: 4,
         resource_name: "kafka-cluster".into(),
@@ -146,7 +144,26 @@ async fn changes_of_mirrors_need_alter_on_the_cluster() {
     let created = site.send(&CreateAclsRequest { creations: [(2, 3), (7, 2)].map(acl).into() }, 3).await;
     assert!(created.results.iter().all(|it| it.error_code == 0));
     until(async || (error(site.call(extension(2)).await.error_code) == DENIED).then_some(())).await;
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn broker_denies_a_change_of_a_mirror_without_relying_on_the_controller() {
+    let extra = format!("{AUTHORIZER}allow.everyone.if.no.acl.found=true\n");
+    let mut cluster = Cluster::start(2, Voters::Static, &extra).await;
+    let site = Site::of(cluster.node(1));
+    deny_alter(&site).await;
+    cluster.stop(2).await;
+    let mut leader = cluster.node(1).node.controller().leader().clone();
+    within(leader.wait_for(|leader| !leader.is_active)).await.unwrap();
+    let configs = [("bootstrap.servers", &*site.address.to_string())];
+    assert_eq!(site.configure_mirror(&configs).await.unwrap_err().0, DENIED);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_of_mirrors_need_alter_on_the_cluster() {
+    let extra = format!("{AUTHORIZER}allow.everyone.if.no.acl.found=true\n");
+    let Pair { destination: site, nodes: _nodes, .. } = Pair::start(&extra).await;
+    deny_alter(&site).await;
     assert_eq!(site.create(&MIRRORING).await.unwrap_err().0, DENIED);
     site.create(&[]).await.unwrap();
     site.configure(&[("retention.ms", "5")]).await.unwrap();

@@ -43,22 +43,24 @@ pub async fn decide<R: ConfigChanges>(
     listener: Listener,
     mut request: R,
 ) -> Result<HashMap<ResourceKey, ResourceResult>, ControllerError> {
-    if listener == Listener::Broker
-        && let Some(response) = forwarding::send(broker, context, &request, context.api_version).await?
-    {
-        return Ok(R::results(response).collect());
-    }
     let mut results = HashMap::new();
-    request.resources().retain(|resource| {
-        let (kind, name) = R::key(resource);
-        let access = Access::new(broker, context);
+    let mut is_allowed = |resource: &R::Resource| {
+        let ((kind, name), access) = (R::key(resource), Access::new(broker, context));
         let checked = check(access, Operation::AlterConfigs, kind, &name);
-        let Err(error) = checked.and_then(|()| check_mirror_configs(access, R::names(resource))) else {
-            return true;
-        };
-        results.insert((kind, name), denial(error));
-        false
-    });
+        let checked = checked.and_then(|()| check_mirror_configs(access, R::names(resource)));
+        checked.map_err(|error| results.insert((kind, name), denial(error))).is_ok()
+    };
+    if listener == Listener::Broker {
+        // A controller that knows no mirrors would store their configs for a sender with only ALTER_CONFIGS.
+        request.resources().retain(|it| !R::names(it).any(mirrors::is_config) || is_allowed(it));
+        if !request.resources().is_empty()
+            && let Some(response) = forwarding::send(broker, context, &request, context.api_version).await?
+        {
+            results.extend(R::results(response));
+            return Ok(results);
+        }
+    }
+    request.resources().retain(is_allowed);
     if !request.resources().is_empty() {
         let response = request.clone().apply(&broker.context.controller).await?;
         results.extend(R::results(response));
