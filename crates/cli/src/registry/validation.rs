@@ -1,8 +1,11 @@
 //! Schema validation in the broker: connects its produce path with the registry's topic and the pure checker.
 
+use std::time::{Duration, Instant};
+
 use ottla_model::{Millis, TopicPartition};
 use ottla_record::validate::{self, SchemaCheck, SchemaFailure, SubjectStrategy};
 use ottla_record::{Batch, Codec, Headers, ProduceRules, ValidBatch};
+use ottla_runtime::clock;
 use ottla_schemas::Part;
 use ottla_schemas::validation::{Checker, Effort, Rejection, Rule, Strategy};
 use ottla_server::broker::schemas::{Attempt, CatchUp, NotValid, SchemaValidator};
@@ -11,6 +14,9 @@ use super::node::NodeRegistry;
 
 /// The largest uncompressed batch whose payloads are checked on a network thread. That takes less than a millisecond.
 const INLINE_PAYLOAD_BYTES_MAX: usize = 64 << 10;
+/// The CPU time after which no further payload of a batch is checked. A producer may register a schema with which each
+/// takes a second, and other requests need the same threads.
+const PAYLOADS_CPU_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Validates with the schemas that one broker has read.
 #[derive(Debug)]
@@ -45,7 +51,8 @@ impl SchemaValidator for Validator {
             Some(Checker::new(&catalog, rule, effort))
         };
         let (key, value) = (checker(Part::Key, schemas.key), checker(Part::Value, schemas.value));
-        let (mut check, mut is_long) = (BatchCheck { key, value, attempt, failure: None }, false);
+        let limit = (effort == Effort::Full && schemas.checks_payloads).then(CpuLimit::start);
+        let (mut check, mut is_long) = (BatchCheck { key, value, attempt, limit, failure: None }, false);
         let run_long = |work: &mut dyn FnMut()| if effort == Effort::Quick { is_long = true } else { work() };
         let outcome = validate::produce_batch_checked(batch, rules, partition, now, run_long, &mut check);
         outcome.map_err(|mut invalid| {
@@ -73,6 +80,7 @@ struct BatchCheck<'a> {
     key: Option<Checker<'a>>,
     value: Option<Checker<'a>>,
     attempt: Attempt,
+    limit: Option<CpuLimit>,
     /// The last one. The pass ends when a record is postponed.
     failure: Option<Failure>,
 }
@@ -106,8 +114,18 @@ impl BatchCheck<'_> {
     ) -> Result<(), SchemaFailure> {
         let checker = if part == Part::Key { &mut self.key } else { &mut self.value };
         let (Some(checker), Some(bytes)) = (checker, bytes) else { return Ok(()) };
+        if self.limit.as_mut().is_some_and(CpuLimit::is_reached) {
+            return Err(self.fail_by_limit(part));
+        }
         let header = if headers.is_empty() { None } else { id_header(part, headers) };
         checker.check(bytes, header).map_err(|rejection| self.fail(part, rejection))
+    }
+
+    #[cold]
+    fn fail_by_limit(&mut self, part: Part) -> SchemaFailure {
+        let seconds = PAYLOADS_CPU_TIME_MAX.as_secs();
+        let cause = format!("the batch needs more than {seconds} s of CPU time; send smaller batches");
+        self.fail(part, Rejection::Invalid(cause))
     }
 
     #[cold]
@@ -122,6 +140,31 @@ impl BatchCheck<'_> {
                 SchemaFailure::Postponed
             }
         }
+    }
+}
+
+/// The end of [`PAYLOADS_CPU_TIME_MAX`] on the calling thread.
+struct CpuLimit {
+    cpu_time_end: Duration,
+    /// The earliest time at which it can be reached. Reading the CPU time takes a system call.
+    check_at: Instant,
+}
+
+impl CpuLimit {
+    fn start() -> Self {
+        let cpu_time_end = clock::thread_cpu_time() + PAYLOADS_CPU_TIME_MAX;
+        Self { cpu_time_end, check_at: Instant::now() + PAYLOADS_CPU_TIME_MAX }
+    }
+
+    #[inline(never)]
+    fn is_reached(&mut self) -> bool {
+        let now = Instant::now();
+        if now < self.check_at {
+            return false;
+        }
+        let left = self.cpu_time_end.saturating_sub(clock::thread_cpu_time());
+        self.check_at = now + left;
+        left.is_zero()
     }
 }
 

@@ -284,3 +284,17 @@ fn embedded_broker_rejects_writes_that_it_cannot_validate() {
     prints(&bootstrap, &format!("topics create t {VALUES}"));
     remarks(&bootstrap, "produce t --value plain", 1, "which an embedded broker cannot do");
 }
+
+#[test]
+fn batch_is_rejected_when_its_payloads_take_too_much_cpu_time() {
+    let home = Home::new();
+    let (node, mut producer) = start(&home, &[("t", "--config schema.validation.payload=true")]);
+    let bounds = Value::from_iter((0..10_000).map(|bound| json!({ "minimum": -bound })));
+    let text = json!({ "allOf": bounds }).to_string();
+    let value = framed(Registry::start(node.address()).register("t-value", "JSON", &text), b"1");
+    let response = producer.send("t", batch(&vec![&value[..]; 60_000]));
+    assert_eq!(response.error_code, ErrorCode::InvalidRecord.code());
+    let message = response.record_errors[0].batch_index_error_message.as_deref().unwrap();
+    assert!(message.contains("more than 3 s of CPU time"), "{message}");
+    assert_eq!(producer.send("t", batch(&[&value])).base_offset, 0);
+}
