@@ -196,6 +196,9 @@ impl Registry {
         self.0.gate.check_change(caller, &scope).await?;
         let target = scope.clone();
         let request = self.0.lookups.run(move || change.parse(target, &call, bytes_max)).await?;
+        if request.takes_reserved_id() {
+            self.0.gate.check_change(caller, &Subject::default()).await?;
+        }
         let (response, has_changed) = self.0.topic.change(move |catalog| request.decide(catalog)).await?;
         if has_changed {
             let scope = if scope.is_global() {

@@ -9,6 +9,10 @@ use super::registration;
 use crate::call::{Call, json_object};
 use crate::error::ApiError;
 
+/// The first id that only an administrator may import. New ids follow the highest one, even after its deletion, so a
+/// writer of one subject could otherwise use up the ids of all.
+const RESERVED_ID_MIN: i32 = 1 << 30;
+
 /// The kind of a change, as its method and path give it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Change {
@@ -76,6 +80,11 @@ impl Change {
 }
 
 impl Request {
+    /// Returns whether the change needs the right to change the whole registry, although its scope is a subject.
+    pub fn takes_reserved_id(&self) -> bool {
+        matches!(&self.action, Action::Register(request) if request.id >= Some(RESERVED_ID_MIN))
+    }
+
     pub fn decide(&self, catalog: &Catalog) -> Result<Outcome<Value>, StoreError> {
         fn with<T>(outcome: Outcome<T>, respond: impl FnOnce(T) -> Value) -> Outcome<Value> {
             Outcome { records: outcome.records, response: respond(outcome.response) }

@@ -82,6 +82,23 @@ async fn any_user_reads_and_a_change_needs_the_right_on_its_topic_or_the_cluster
 }
 
 #[tokio::test]
+async fn writer_of_one_subject_cannot_use_up_the_ids_by_an_import() {
+    let broker = TestBroker::builder().user("alice", "a").authorizer().start().await;
+    allow(&broker, "alice", Operation::Write, ResourceType::Topic, "orders").await;
+    let access =
+        AccessConfig { identity: Identity::Login(MECHANISMS.into()), ..local(client_config(&broker)) };
+    let (alice, line) = (as_user(&start_with(access), "alice:a"), "POST /subjects/orders-value/versions");
+    let with_id = |text: &str, id: i32| json!({ "schema": text, "id": id });
+    alice.ok("PUT /mode/orders-value", json!({ "mode": "IMPORT" })).await;
+    assert_eq!(alice.ok(line, with_id(r#""int""#, 500)).await["id"], 500);
+    let last = with_id(r#""long""#, i32::MAX);
+    assert!(alice.fails(40301, line, &last).await.contains("ALTER on the cluster"));
+    assert_eq!(alice.register("orders-key", schema("x")).await, 501);
+    allow(&broker, "alice", Operation::Alter, ResourceType::Cluster, "kafka-cluster").await;
+    assert_eq!(alice.ok(line, &last).await["id"], i32::MAX);
+}
+
+#[tokio::test]
 async fn bearer_token_is_a_login_until_it_expires() {
     let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
     let builder = TestBroker::builder()
