@@ -4,16 +4,20 @@
 //! one side has is therefore no evidence, and a different record at the same offset is.
 
 use ottla_model::Offset;
-use ottla_record::{Batch, BatchHeader, Record};
+use ottla_record::{Batch, BatchError, BatchHeader, Record};
 
 use super::ids::IdMask;
+
+/// The most bytes to which a batch is decompressed. Any producer of the source decides that size, and the comparison
+/// runs on a network thread, outside the memory budgets.
+const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
 /// The result of comparing two batches whose offsets overlap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Equal,
     Different,
-    /// They have no record in common.
+    /// They have no record in common, or were compacted and are too large to decompress.
     Unknown,
 }
 
@@ -43,29 +47,35 @@ pub fn batches(local: &Batch, source: &Batch, mask: IdMask) -> Verdict {
     } else if content(ours) == content(theirs) && local.payload() == source.payload() {
         Verdict::Equal
     } else {
-        records(local, source).unwrap_or(Verdict::Different)
+        // The cleaner rewrites a batch only to remove records, or to add a delete horizon.
+        let is_cleaned =
+            |it: &BatchHeader| it.record_count <= it.last_offset_delta || it.delete_horizon().is_some();
+        match records(local, source) {
+            Err(BatchError::TooLarge { .. }) if is_cleaned(ours) || is_cleaned(theirs) => Verdict::Unknown,
+            verdict => verdict.unwrap_or(Verdict::Different),
+        }
     }
 }
 
-/// Compares the records that both batches have. Returns `None` if a batch cannot be decoded.
-fn records(local: &Batch, source: &Batch) -> Option<Verdict> {
-    let (mut theirs, mut verdict) = (source.records().ok()?, Verdict::Unknown);
-    let mut next: Option<Record> = theirs.next().transpose().ok()?;
-    for ours in local.records().ok()? {
-        let ours = ours.ok()?;
+/// Compares the records that both batches have.
+fn records(local: &Batch, source: &Batch) -> Result<Verdict, BatchError> {
+    let (mut theirs, mut verdict) = (source.records_within(DECOMPRESSED_BYTES_MAX)?, Verdict::Unknown);
+    let mut next: Option<Record> = theirs.next().transpose()?;
+    for ours in local.records_within(DECOMPRESSED_BYTES_MAX)? {
+        let ours = ours?;
         while next.as_ref().is_some_and(|it| it.offset < ours.offset) {
-            next = theirs.next().transpose().ok()?;
+            next = theirs.next().transpose()?;
         }
         if let Some(other) = next.as_ref().filter(|it| it.offset == ours.offset) {
             let is_equal =
                 (ours.timestamp, &ours.key, &ours.value) == (other.timestamp, &other.key, &other.value);
             if !is_equal || !ours.headers.iter().eq(other.headers.iter()) {
-                return Some(Verdict::Different);
+                return Ok(Verdict::Different);
             }
             verdict = Verdict::Equal;
         }
     }
-    Some(verdict)
+    Ok(verdict)
 }
 
 /// Compares the local batches that begin below `end` with the source's. Both runs were read from the same offset.
@@ -99,7 +109,7 @@ pub fn has_gaps(batches: &[Batch], from: Offset) -> bool {
 #[cfg(test)]
 pub(super) mod tests {
     use ottla_model::{Millis, ProducerId};
-    use ottla_record::BatchBuilder;
+    use ottla_record::{BatchBuilder, Codec, Compression};
 
     use super::*;
 
@@ -131,6 +141,20 @@ pub(super) mod tests {
                 "{local} {source}"
             );
         }
+    }
+
+    #[test]
+    fn large_batch_is_not_decompressed_and_differs_only_if_it_was_not_compacted() {
+        let large = |letter| {
+            let mut builder = BatchBuilder::new(Compression::of(Codec::Zstd));
+            builder.append(Millis(1), None, Some(b"a"));
+            builder.append(Millis(1), None, Some(&vec![letter; DECOMPRESSED_BYTES_MAX]));
+            Batch::parse(&builder.build()).unwrap()
+        };
+        let source = large(b'x');
+        let verdicts =
+            [source.clone(), large(b'y'), batch(0, "a.")].map(|it| batches(&it, &source, IdMask::NONE));
+        assert_eq!(verdicts, [Verdict::Equal, Verdict::Different, Verdict::Unknown]);
     }
 
     #[test]
