@@ -10,7 +10,7 @@ use ottla_backup::{GroupOffset, WithheldConfig};
 use ottla_commit_log::producer_state::{SnapshotEntry, decode_snapshot};
 use ottla_commit_log::{EpochEntry, LocalStart};
 use ottla_metadata::configs::{self, UpdateMode};
-use ottla_metadata::{ConfigResource, MetadataDelta, MetadataImage, Provenance, TopicImage};
+use ottla_metadata::{ConfigResource, MetadataDelta, MetadataImage, Provenance, TopicImage, mirrors};
 use ottla_model::{ConfigResourceType, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::records::metadata::{
     ConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord, TopicRecord,
@@ -253,8 +253,13 @@ impl Planner<'_> {
     ) -> Result<(), Error> {
         let (contents, topic_id) = (self.contents, topic.id);
         self.delta.replay(&TopicRecord { name: (&*topic.name).into(), topic_id }.into())?;
-        for (name, value) in &contents.image.configs.topic(&topic.name) {
+        let configs = contents.image.configs.topic(&topic.name);
+        // Its mirror is not restored, so nothing could stop the topic or make it writable.
+        for (name, value) in configs.iter().filter(|(name, _)| !mirrors::is_topic_config(name)) {
             self.set_config(&topic.name, name, value)?;
+        }
+        if let Some(mirror) = configs.get(mirrors::NAME) {
+            self.warnings.push(format!("topic {} no longer belongs to mirror {mirror}", topic.name));
         }
         let factor = topic.partitions.values().next().map_or(METADATA_REPLICAS, |it| it.replicas.len());
         for index in 0..count as i32 {

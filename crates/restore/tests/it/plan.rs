@@ -132,6 +132,15 @@ async fn secret_configs_and_those_of_former_machines_and_automation_are_listed_i
 }
 
 #[tokio::test]
+async fn mirror_topic_is_restored_as_an_ordinary_topic() {
+    let configs = [("mirror.name", "east"), ("mirror.state", "MIRRORING"), ("retention.ms", "5")];
+    let configs = configs.map(|(name, value)| config(Topic, "copy", name, value));
+    let plan = Bucket::new(topic("copy").into_iter().chain(configs)).plan().await;
+    assert_eq!(plan.image.configs.topic("copy").keys().map(|it| &**it).collect::<Vec<_>>(), ["retention.ms"]);
+    assert_warns(&plan, "topic copy no longer belongs to mirror east");
+}
+
+#[tokio::test]
 async fn backup_without_the_records_of_the_registry_restores_its_topic_empty_with_a_warning() {
     let bucket = Bucket::new(topic("_schemas"));
     bucket.put(
