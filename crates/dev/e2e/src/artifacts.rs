@@ -14,6 +14,9 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::tier::{self, Need};
 
+/// The commit of the last release. The part `semver` of `cargo xtask ci` names it too.
+const LAST_RELEASE: &str = "4fcc79d";
+
 /// Builds the clients that compile librdkafka ahead of the tests that use them.
 /// If a build fails, those tests repeat it and report the error.
 pub fn prepare() {
@@ -65,6 +68,28 @@ pub fn gssapi_binary() -> Result<PathBuf> {
     let arguments = "build --locked -q --package ottla-cli --features gssapi --target-dir".split(' ');
     run(Command::new("cargo").current_dir(crate_dir()).args(arguments).arg(&build))?;
     Ok(build.join("debug/ottla"))
+}
+
+/// Returns `OTTLA_LAST_RELEASE_BIN`, or else builds the last release from the repository's history.
+pub fn last_release_binary() -> Result<PathBuf> {
+    tier::require(Need::LastRelease)?;
+    if let Some(path) = std::env::var_os("OTTLA_LAST_RELEASE_BIN").map(PathBuf::from) {
+        ensure!(path.is_file(), "OTTLA_LAST_RELEASE_BIN is {}, which is not a file", path.display());
+        return Ok(path.canonicalize()?);
+    }
+    let dir = made(&format!("ottla-{LAST_RELEASE}"), &[], |dir| {
+        let (source, archive) = (dir.join("source"), dir.join("source.tar"));
+        let mut git = Command::new("git");
+        git.current_dir(crate_dir().join("../../..")).args(["archive", "--prefix=source/", "--output"]);
+        run(git.arg(&archive).arg(LAST_RELEASE))
+            .context("export the last release; in a shallow clone, run `git fetch --unshallow`")?;
+        run(Command::new("tar").current_dir(dir).arg("-xf").arg(&archive))?;
+        let arguments = "build --locked -q --package ottla-cli --target-dir target".split(' ');
+        run(Command::new("cargo").current_dir(&source).args(arguments))?;
+        fs::rename(source.join("target/debug/ottla"), dir.join("ottla")).context("keep the binary")?;
+        fs::remove_file(archive).and_then(|()| fs::remove_dir_all(source)).context("remove the build")
+    })?;
+    Ok(dir.join("ottla"))
 }
 
 /// Returns `OTTLA_PACKAGES`, or else a directory that `cargo xtask dist` has filled during this run.

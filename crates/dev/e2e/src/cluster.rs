@@ -1,11 +1,13 @@
 //! A cluster of nodes of any implementations and roles, each on its own host of a [`Network`].
 //!
 //! Nodes have the ids 1, 2, …, which are also their host numbers. Brokers listen on port 9092, controllers on 9093.
+//! A cluster whose links are never cut can run on loopback instead, with free ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::SocketAddr;
-use std::path::Path;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -13,7 +15,7 @@ use anyhow::{Context, Result, ensure};
 use crate::disk::Disk;
 use crate::load::{Load, Login};
 use crate::network::{CLIENTS, Network, run};
-use crate::node::{Implementation, Node, Place, READY_LIMIT, Roles};
+use crate::node::{CLUSTER_ID, Implementation, Node, Place, READY_LIMIT, Roles};
 pub use crate::process::pause;
 use crate::security::{ADMIN, Security};
 use crate::wire::{Connection, Metadata, Quorum, Replicas};
@@ -27,6 +29,15 @@ pub enum Voters {
     Dynamic,
 }
 
+/// Where the nodes run.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Hosts {
+    /// On the hosts of a [`Network`], which needs root.
+    Namespaces,
+    /// On the tests' loopback interface, where they reach the tests' other servers.
+    Loopback,
+}
+
 /// What a cluster is made of.
 #[derive(Clone, Debug)]
 pub struct Shape {
@@ -38,6 +49,10 @@ pub struct Shape {
     pub extra: String,
     pub disk: Disk,
     pub security: Option<Security>,
+    pub hosts: Hosts,
+    pub cluster_id: &'static str,
+    /// A binary of Ottla that formats and starts the nodes instead of the one under test.
+    pub binary: Option<PathBuf>,
 }
 
 impl Shape {
@@ -53,6 +68,9 @@ impl Shape {
             extra: String::new(),
             disk: Disk::Plain,
             security: None,
+            hosts: Hosts::Namespaces,
+            cluster_id: CLUSTER_ID,
+            binary: None,
         }
     }
 
@@ -102,7 +120,8 @@ pub type Extent = Option<(i64, i64)>;
 pub struct Cluster {
     // Nodes first: their processes end before their network goes.
     nodes: Vec<Node>,
-    network: Network,
+    network: Option<Network>,
+    cluster_id: &'static str,
     paused: BTreeSet<i32>,
     /// The lines of server.properties that all nodes share.
     extra: String,
@@ -122,20 +141,18 @@ impl Cluster {
 
     /// Formats the nodes of a cluster without starting any.
     pub fn formatted(shape: &Shape) -> Result<Cluster> {
-        let network = Network::make(shape.members.len())?;
-        let place = |index: usize, roles| {
-            let ip = network.address(index + 1);
-            Place {
-                id: index as i32 + 1,
-                roles,
-                broker: SocketAddr::from((ip, 9092)),
-                controller: SocketAddr::from((ip, 9093)),
-                namespace: Some(network.namespace(index + 1)),
-                disk: shape.disk,
-            }
+        let network =
+            (shape.hosts == Hosts::Namespaces).then(|| Network::make(shape.members.len())).transpose()?;
+        let place = |host: usize, roles| {
+            let [broker, controller] = match &network {
+                Some(network) => [9092, 9093].map(|port| SocketAddr::from((network.address(host), port))),
+                None => loopback_host()?,
+            };
+            let namespace = network.as_ref().map(|network| network.namespace(host));
+            Ok(Place { id: host as i32, roles, broker, controller, namespace, disk: shape.disk })
         };
-        let places: Vec<Place> =
-            shape.members.iter().enumerate().map(|(index, (_, roles))| place(index, *roles)).collect();
+        let places = (1..).zip(&shape.members).map(|(host, (_, roles))| place(host, *roles));
+        let places: Vec<Place> = places.collect::<Result<_>>()?;
         let controllers = places.iter().filter(|place| place.roles.controller());
         let list = |entry: fn(&Place) -> String| controllers.clone().map(entry).collect::<Vec<_>>().join(",");
         let quorum = match shape.voters {
@@ -155,15 +172,24 @@ impl Cluster {
         let further: Vec<&str> = release.into_iter().flatten().collect();
         let mut nodes = Vec::new();
         for (place, (implementation, roles)) in places.iter().zip(&shape.members) {
-            let node = Node::create_with(*implementation, place.clone(), shape.security.as_ref(), &extra)?;
+            let mut node =
+                Node::create_with(*implementation, place.clone(), shape.security.as_ref(), &extra)?;
+            node.launcher.binary.clone_from(&shape.binary);
             let mut format = further.clone();
             if shape.voters == Voters::Dynamic && roles.controller() {
                 format.extend(["--initial-controllers", initial.as_str()]);
             }
-            node.format(&format)?;
+            node.format_as(shape.cluster_id, &format)?;
             nodes.push(node);
         }
-        Ok(Cluster { nodes, network, paused: BTreeSet::new(), extra, format: further })
+        Ok(Cluster {
+            nodes,
+            network,
+            cluster_id: shape.cluster_id,
+            paused: BTreeSet::new(),
+            extra,
+            format: further,
+        })
     }
 
     /// A node with the id of another, formatted with a directory of its own and not started: on the other's host, at
@@ -176,11 +202,11 @@ impl Cluster {
             roles: node.roles(),
             broker: SocketAddr::from((ip, 9192)),
             controller: SocketAddr::from((ip, 9193)),
-            namespace: Some(self.network.namespace(id as usize)),
+            namespace: Some(self.network().namespace(id as usize)),
             disk: Disk::Plain,
         };
         let twin = Node::create(node.implementation(), place, &self.extra)?;
-        twin.format(&["--no-initial-controllers"])?;
+        twin.format_as(self.cluster_id, &["--no-initial-controllers"])?;
         Ok(twin)
     }
 
@@ -198,7 +224,7 @@ impl Cluster {
     }
 
     pub fn network(&self) -> &Network {
-        &self.network
+        self.network.as_ref().expect("a cluster on loopback has no network")
     }
 
     /// Ids of all nodes with the broker role.
@@ -263,7 +289,7 @@ impl Cluster {
         let before = self.quorum()?.voters.remove(&id);
         let node = self.node(id);
         run(&format!("find {} -mindepth 1 -delete", node.data().display()))?;
-        node.format(&[&["--no-initial-controllers"], &self.format[..]].concat())?;
+        node.format_as(self.cluster_id, &[&["--no-initial-controllers"], &self.format[..]].concat())?;
         self.launch(&[id])?;
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -294,7 +320,7 @@ impl Cluster {
     pub fn cut(&self, from: &[i32], to: &[i32]) -> Result<()> {
         for (from, to) in from.iter().flat_map(|from| to.iter().map(move |to| (*from, *to))) {
             if from != to {
-                self.network.cut(from as usize, to as usize)?;
+                self.network().cut(from as usize, to as usize)?;
             }
         }
         Ok(())
@@ -302,8 +328,8 @@ impl Cluster {
 
     /// Cuts clients off from a node, in both directions.
     pub fn cut_clients(&self, id: i32) -> Result<()> {
-        self.network.cut(id as usize, CLIENTS)?;
-        self.network.cut(CLIENTS, id as usize)
+        self.network().cut(id as usize, CLIENTS)?;
+        self.network().cut(CLIENTS, id as usize)
     }
 
     /// Every other node.
@@ -557,6 +583,16 @@ impl Cluster {
         let batches = batches(&self.node(id).log_of(dir))?;
         Ok(batches.values().map(|batch| batch.len() as u64).sum())
     }
+}
+
+/// Returns two free ports of a new loopback address. Outgoing connections use 127.0.0.1, so none of them takes a port
+/// while its node is down.
+fn loopback_host() -> Result<[SocketAddr; 2]> {
+    static NEXT: AtomicU8 = AtomicU8::new(1);
+    let ip = Ipv4Addr::new(127, 0, 1, NEXT.fetch_add(1, Ordering::Relaxed));
+    let bind = || TcpListener::bind((ip, 0)).context("find a free port");
+    let (one, other) = (bind()?, bind()?);
+    Ok([one.local_addr()?, other.local_addr()?])
 }
 
 /// The directory id that a controller is formatted with: voters name each other by it.

@@ -26,6 +26,7 @@ pub mod old_broker;
 pub mod process;
 pub mod prometheus;
 pub mod recording;
+pub mod registry;
 pub mod relay;
 pub mod scenario;
 pub mod scripts;

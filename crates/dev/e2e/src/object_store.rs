@@ -6,6 +6,7 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
@@ -48,8 +49,13 @@ impl ObjectStore {
     /// Starts a server with an empty [`BUCKET`].
     pub fn start(api: Api) -> Result<Self> {
         tier::require(Need::ObjectStores)?;
+        Self::start_in(api, &std::env::temp_dir())
+    }
+
+    /// Like [`Self::start`], with the data below `parent`, for a program that belongs to no tier.
+    pub fn start_in(api: Api, parent: &Path) -> Result<Self> {
         let [address] = free_ports()?;
-        let mut store = Self { api, address, child: None, home: tempfile::tempdir()? };
+        let mut store = Self { api, address, child: None, home: tempfile::tempdir_in(parent)? };
         store.restart()?;
         Ok(store)
     }

@@ -34,6 +34,19 @@ pub fn get(address: SocketAddr, path: &str) -> Result<(u16, String)> {
     Ok((head.split(' ').nth(1).context("the response has no status")?.parse()?, body.to_owned()))
 }
 
+/// Scrapes a node, and returns the sum of the series that start with each prefix, such as `name{label="value"`.
+pub fn sums<const N: usize>(address: SocketAddr, prefixes: [&str; N]) -> Result<[f64; N]> {
+    let (status, page) = get(address, "/metrics")?;
+    ensure!(status == 200, "a scrape of {address} has status {status}: {page}");
+    let mut sums = [0.0; N];
+    for (sum, prefix) in sums.iter_mut().zip(prefixes) {
+        for (_, value) in page.lines().filter_map(|line| line.strip_prefix(prefix)?.rsplit_once(' ')) {
+            *sum += value.parse::<f64>().with_context(|| format!("parse a value of {prefix}"))?;
+        }
+    }
+    Ok(sums)
+}
+
 /// A running server. It is killed on drop.
 pub struct Prometheus {
     child: Child,

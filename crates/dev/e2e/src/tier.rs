@@ -30,6 +30,8 @@ pub enum Need {
     Chromium,
     /// MinIO and Azurite.
     ObjectStores,
+    /// A build of the last release, from the repository's history.
+    LastRelease,
     /// More time than the standard tier can spare. No code requires it.
     Time,
 }
@@ -47,6 +49,7 @@ impl fmt::Display for Need {
             Need::Packages => "the packages",
             Need::Chromium => "Chromium",
             Need::ObjectStores => "MinIO and Azurite",
+            Need::LastRelease => "a build of the last release",
             Need::Time => "more time",
         })
     }

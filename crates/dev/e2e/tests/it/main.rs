@@ -45,6 +45,7 @@ mod telemetry;
 mod tiering;
 mod tools;
 mod transactions;
+mod upgrade;
 mod wrappers;
 mod zookeeper;
 mod zookeeper_differential;
@@ -101,6 +102,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("consumer_groups", consumer_groups::TESTS),
     ("group_migration", group_migration::TESTS),
     ("soak", soak::TESTS),
+    ("upgrade", upgrade::TESTS),
     ("disk_changes", disk_changes::TESTS),
     ("intruders", intruders::TESTS),
     ("operations", operations::TESTS),

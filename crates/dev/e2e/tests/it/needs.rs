@@ -1,8 +1,8 @@
 //! The tests that only the full tier runs, and why. Every other test runs in both tiers.
 
 use ottla_e2e::tier::Need::{
-    self, ApacheKafka, Chromium, Frameworks, Kerberos, LibrdkafkaBuild, ObjectStores, Packages, Prometheus,
-    ReleaseBuild, Root, Time,
+    self, ApacheKafka, Chromium, Frameworks, Kerberos, LastRelease, LibrdkafkaBuild, ObjectStores, Packages,
+    Prometheus, ReleaseBuild, Root, Time,
 };
 
 /// Test names, in which one `*` matches any text, with a need. A test has the needs of all rows that match it.
@@ -79,6 +79,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("group_migration::*", Frameworks),
     ("group_migration::mixed_cluster", Root),
     ("soak::three_nodes", Root),
+    ("soak::three_nodes", ObjectStores),
+    ("upgrade::*", LastRelease),
     ("disk_changes::*", ApacheKafka),
     ("disk_changes::*", Root),
     ("intruders::*", Root),

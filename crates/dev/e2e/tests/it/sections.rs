@@ -11,8 +11,12 @@ const FAULT_SUITES: [&str; 9] =
 /// Returns the section of the test with this name.
 pub fn of(test: &str) -> &'static str {
     let needs = needs::of(test);
-    let is_installed =
-        |need: &Need| matches!(need, Need::Packages | Need::Kerberos | Need::Prometheus | Need::Chromium);
+    let is_installed = |need: &Need| {
+        matches!(
+            need,
+            Need::Packages | Need::Kerberos | Need::Prometheus | Need::Chromium | Need::LastRelease
+        )
+    };
     if needs.iter().any(is_installed) {
         "packages"
     } else if test.split_once("::").is_some_and(|(suite, _)| FAULT_SUITES.contains(&suite)) {

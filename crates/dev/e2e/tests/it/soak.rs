@@ -1,54 +1,50 @@
-//! The soak: three nodes with mutual TLS run every workload at once, while one of two nodes is killed each minute.
+//! The soak: three nodes with mutual TLS run every workload and feature at once, and three more mirror their topics,
+//! while nodes are killed, disks run full and the object store fails.
 //!
-//! `E2E_SOAK_MINUTES` sets the duration, as `cargo xtask soak` does.
+//! `E2E_SOAK_MINUTES` sets the duration, as `cargo xtask soak` does. [`workloads`] and [`features`] describe the load
+//! and its checks for lost and duplicated records. With `E2E_CANDIDATE=apache`, only the workloads and the kills run.
 //!
-//! One node is never killed. The other two take turns to get `kill -9`, and restart at once or after 10 seconds. The
-//! load is paced, except just before a kill. All workloads use Ottla's client. There are three groups of each type, one
-//! for each coordinator, and the second member of each is replaced every 25 seconds.
+//! | Minute | Fault |
+//! |---|---|
+//! | Each | In each cluster, one of two nodes gets `kill -9`, and restarts at once or after 10 seconds. |
+//! | Odd | The disk of one node of the first cluster is full for 12 seconds. |
+//! | Even | The store is stopped or frozen, from before the first kill until after the restart. |
 //!
-//! Records are numbered in each partition, so the checks for loss and duplication need no history:
-//!
-//! - Idempotent producer: every acknowledged record is read, and the replicas are equal at the end. Each record's
-//!   number is its offset.
-//! - Classic, consumer and streams groups: no record is skipped, and the final commits reach the log end. No record is
-//!   read after its commit was confirmed. A rebalance may repeat uncommitted records.
-//! - Share groups: every record is accepted. None is delivered after its acceptance was confirmed, unless a client had
-//!   already buffered it. One whose acknowledgement failed may return.
-//! - Transactions, which copy records and commit offsets, and of which a quarter abort: a `read_committed` consumer
-//!   sees a copy of every record, once and in order, and no aborted record.
-//! - Compaction, and a retention of 20 seconds: scans find the latest record of every key, and every younger record.
-//!   Each record's number is its offset.
-//!
-//! Each workload must advance in every partition at least every 150 seconds. In a run of at least 30 minutes, the
-//! surviving node's peak resident memory and descriptors in the last ten minutes must be at most 1.5 times those of
-//! minutes 10 to 20. A shorter run says that it does not check them.
+//! Each workload must advance in every partition at least every 150 seconds. In a run of at least 30 minutes, the peak
+//! resident memory and descriptors of each cluster's third node in the last ten minutes must be at most 1.5 times
+//! those of minutes 10 to 20. A shorter run says that it does not check them.
 
+mod balancing;
+mod bucket;
 mod checker_tests;
 mod checkers;
 mod cleanup;
+mod features;
 mod feeder;
 mod groups;
+mod mirror;
+pub mod reader;
 mod resources;
-mod run;
+pub mod run;
 mod shares;
+mod site;
 mod streams;
+mod tiering;
 mod transactions;
+mod validation;
+pub mod workloads;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use ottla_client::ClientConfig;
-use ottla_client::admin::{ConfigChange, ConfigResourceType, NewTopic, Resource};
-use ottla_client::blocking::Admin;
-use ottla_e2e::cluster::{Cluster, Shape, TIMEOUT, eventually_within};
+use ottla_e2e::cluster::{Shape, TIMEOUT};
+use ottla_e2e::disk::Disk;
 use ottla_e2e::node::Implementation;
-use ottla_e2e::security::{ADMIN, Protocol, Security};
-use ottla_e2e::wire;
+use ottla_e2e::object_store::{Api, ObjectStore};
 
-use self::feeder::EVENTS;
-use self::resources::Resources;
-use self::run::{PARTITIONS, Phase, Run, STALL_MAX, Workload};
+use self::run::{Phase, Run};
+use self::site::{Site, Work};
 use crate::Named;
 
 pub const TESTS: &[Named] = &[
@@ -58,183 +54,179 @@ pub const TESTS: &[Named] = &[
     ("share_ledger_detects_loss_and_duplicate", checker_tests::share_ledger),
     ("scan_detects_loss_and_duplicate", checker_tests::scan),
     ("progress_detects_stall_and_missing_records", checker_tests::progress),
+    ("bucket_check_detects_leaked_and_missing_objects", checker_tests::bucket),
     ("resource_check_detects_growth", checker_tests::resources),
 ];
 
-/// The duration in the full tier, which is enough for each victim to be killed with and without a downtime.
+/// The duration in the full tier, which is enough for each kind of fault.
 const MINUTES_DEFAULT: u32 = 4;
+const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 /// How long the workloads run unpaced before a kill, so that it interrupts requests.
 const RUSH: Duration = Duration::from_millis(300);
 /// How long a victim stays down after half of the kills, which outlasts its session. Otherwise it restarts at once.
 const DOWNTIME: Duration = Duration::from_secs(10);
+/// How long a disk stays full after its node has reported that.
+const FULL_TIME: Duration = Duration::from_secs(12);
+/// How long the store is down before the kill, and again after the restart. It outlasts the timeout of an upload.
+const OUTAGE_MARGIN: Duration = Duration::from_secs(5);
 
-/// Timeouts that suit a busy machine. Restarted nodes soon lead again, and the internal topics are cleaned too.
-const PROPERTIES: &str = "broker.session.timeout.ms=6000
-replica.lag.time.max.ms=10000
-replica.fetch.wait.max.ms=500
-replica.socket.timeout.ms=10000
-controller.quorum.request.timeout.ms=2000
-leader.imbalance.check.interval.seconds=5
-log.retention.check.interval.ms=5000
-log.cleaner.backoff.ms=5000
-log.segment.delete.delay.ms=1000
-offsets.topic.segment.bytes=1048576
-transaction.state.log.num.partitions=3
-transaction.state.log.segment.bytes=1048576
-share.coordinator.state.topic.num.partitions=3
-share.coordinator.state.topic.segment.bytes=1048576
-share.coordinator.state.topic.prune.interval.ms=60000
-";
+/// The indexes of the clusters in [`Soak::sites`].
+const SOURCE: usize = 0;
+const DESTINATION: usize = 1;
 
 fn soak() -> Result<()> {
     let minutes = match std::env::var("E2E_SOAK_MINUTES") {
         Ok(text) => text.parse().context("parse E2E_SOAK_MINUTES")?,
         Err(_) => MINUTES_DEFAULT,
     };
-    let security = Security::new(Protocol::Ssl)?;
-    let config = ClientConfig::from_pairs(security.client_configs(ADMIN)?)?;
-    let mut cluster = Cluster::start(&Shape {
-        extra: PROPERTIES.into(),
-        security: Some(security),
-        ..Shape::of(&[Implementation::under_test(); 3])
-    })?;
-    let run = Run::new(config.with("bootstrap.servers", cluster.bootstrap())?);
-    let outcome = Soak::start(&mut cluster, &run, minutes).and_then(Soak::run);
-    run.enter(Phase::Stopped);
-    if outcome.is_err() {
-        cluster.brokers().into_iter().for_each(|id| cluster.node_mut(id).keep());
+    let mut soak = Soak::start(minutes)?;
+    let mut outcome = soak.run();
+    soak.run.enter(Phase::Stopped);
+    for site in &mut soak.sites {
+        outcome = site.explained(outcome);
     }
-    cluster.explained(outcome)
+    outcome
 }
 
-/// The cluster under load, and the schedule of its kills.
-struct Soak<'a> {
-    cluster: &'a mut Cluster,
-    run: &'a Run,
+/// The clusters under load, and the schedule of their faults.
+struct Soak {
+    sites: Vec<Site>,
+    /// `None` for Apache Kafka, which runs neither the features nor a second cluster.
+    store: Option<ObjectStore>,
+    run: Arc<Run>,
     minutes: u32,
     begun: Instant,
-    /// The node that is never killed.
-    survivor: i32,
-    /// The node that is down on purpose.
-    victim: Option<i32>,
-    resources: Resources,
 }
 
-impl<'a> Soak<'a> {
-    fn start(cluster: &'a mut Cluster, run: &'a Arc<Run>, minutes: u32) -> Result<Soak<'a>> {
-        cluster.await_in_sync()?;
-        prepare(&Admin::new(run.config())?)?;
-        wire::await_applied_as(cluster.node(1).access(), &cluster.bootstrap())?;
-        cluster.await_in_sync()?;
-        // The first active controller is a victim, so the quorum fails over at least once.
-        let survivor = cluster.active_controller()? % 3 + 1;
-        eprintln!("soak: {minutes} minutes; node {survivor} is never killed");
-        feeder::start(run);
-        groups::start(run);
-        shares::start(run);
-        transactions::start(run);
-        cleanup::start(run);
-        let resources = Resources::new(minutes * MINUTE);
-        Ok(Soak { cluster, run, minutes, begun: Instant::now(), survivor, victim: None, resources })
+impl Soak {
+    fn start(minutes: u32) -> Result<Soak> {
+        let (implementation, duration) = (Implementation::under_test(), minutes * MINUTE);
+        let store =
+            (implementation == Implementation::Ottla).then(|| ObjectStore::start(Api::S3)).transpose()?;
+        let shape = Shape { disk: Disk::Loop(512), ..workloads::shape(implementation)? };
+        let mut sites = vec![Site::start("source", &shape, store.as_ref(), duration)?];
+        if store.is_some() {
+            let shape = Shape { cluster_id: mirror::CLUSTER_ID, security: None, disk: Disk::Plain, ..shape };
+            sites.push(Site::start("destination", &shape, store.as_ref(), duration)?);
+        }
+        let run = Run::new(sites[SOURCE].config.clone());
+        Ok(Soak { sites, store, run, minutes, begun: Instant::now() })
     }
 
-    fn run(mut self) -> Result<()> {
+    fn run(&mut self) -> Result<()> {
+        workloads::prepare(&mut self.sites[SOURCE].cluster, &self.run)?;
+        if let [source, destination] = &mut self.sites[..] {
+            features::start(source, destination, &self.run)?;
+        }
+        workloads::start(&self.run);
+        self.begun = Instant::now();
         for minute in 1..=self.minutes {
             self.run_minute(minute).with_context(|| format!("in minute {minute}"))?;
         }
-        self.drain().context("after the last minute")?;
+        workloads::drain(&mut self.sites[SOURCE].cluster, &self.run).context("after the last minute")?;
         eprintln!("{}", self.run.progress().summary());
-        eprintln!("soak: node {}: {}", self.survivor, self.resources);
-        self.resources.check()?;
-        eprintln!("soak: passed: {0} minutes, {0} kills, nothing lost or duplicated", self.minutes);
+        if let ([source, destination], Some(store)) = (&mut self.sites[..], &self.store) {
+            features::check(source, destination, store, &self.run).context("after the last minute")?;
+            if self.minutes >= 2 {
+                source.check_work(&[Work::BytesDirectInOutage])?;
+            }
+        }
+        for site in &mut self.sites {
+            site.check_alive()?;
+            eprintln!("soak: node {} of the {}: {}", site.survivor, site.name, site.resources);
+            site.resources.check().with_context(|| format!("in the {}", site.name))?;
+        }
+        let kills = self.minutes as usize * self.sites.len();
+        eprintln!("soak: passed: {} minutes, {kills} kills, nothing lost or duplicated", self.minutes);
         Ok(())
     }
 
     fn run_minute(&mut self, minute: u32) -> Result<()> {
-        let end = self.begun + minute * MINUTE;
-        self.watch_until(end - MINUTE / 2)?;
-        self.cluster.await_in_sync().context("wait for all replicas to rejoin the ISR")?;
-        let victim = self.cluster.others(self.survivor)[minute as usize % 2];
-        self.run.enter(Phase::Rushing);
-        self.run.wait(RUSH);
-        self.cluster.kill(&[victim])?;
-        self.run.enter(Phase::Paced);
-        self.victim = Some(victim);
-        let downtime = if minute % 4 < 2 { DOWNTIME } else { Duration::ZERO };
-        self.watch_until(Instant::now() + downtime)?;
-        self.cluster.launch(&[victim])?;
-        self.victim = None;
-        self.watch_until(end)?;
+        let (start, mut faults) = (self.begun + (minute - 1) * MINUTE, Vec::new());
+        self.watch_until(start + 5 * SECOND)?;
+        if self.store.is_some() && minute % 2 == 1 {
+            faults.push(self.fill_disk(minute as i32 / 2 % 3 + 1)?);
+        }
+        self.watch_until(start + 25 * SECOND)?;
+        self.sites[SOURCE].await_in_sync()?;
+        let is_frozen = minute.is_multiple_of(4);
+        if let Some(store) = self.store.as_mut().filter(|_| minute.is_multiple_of(2)) {
+            if is_frozen { store.pause() } else { store.stop() }?;
+            faults.push(format!("{} the store", if is_frozen { "froze" } else { "stopped" }));
+        }
+        self.watch_for(OUTAGE_MARGIN)?;
+        faults.push(self.kill(SOURCE, minute)?);
+        self.watch_for(OUTAGE_MARGIN)?;
+        if let Some(store) = self.store.as_mut().filter(|_| minute.is_multiple_of(2)) {
+            if is_frozen { store.resume() } else { store.restart() }?;
+        }
+        if self.store.is_some() {
+            self.watch_until(start + 45 * SECOND)?;
+            self.sites[DESTINATION].await_in_sync()?;
+            // The offset makes this victim stay down when the source's does not.
+            faults.push(self.kill(DESTINATION, minute + 2)?);
+        }
+        self.watch_until(start + MINUTE)?;
+        let usage = self.sites.iter().map(|it| format!("the {} has {}", it.name, it.resources.latest()));
         eprintln!(
-            "soak: minute {minute}: killed node {victim} for {} s; node {} has {}; {}",
-            downtime.as_secs(),
-            self.survivor,
-            self.resources.latest(),
+            "soak: minute {minute}: {}; {}; {}",
+            faults.join(", "),
+            usage.collect::<Vec<_>>().join(", "),
             self.run.progress().totals()
         );
         Ok(())
     }
 
-    /// Checks the nodes and the workloads, and samples the survivor's resources, once per second.
+    /// Kills and restarts a node. `turn` selects the victim and its downtime. Returns a description.
+    fn kill(&mut self, index: usize, turn: u32) -> Result<String> {
+        let site = &mut self.sites[index];
+        let (name, victim) = (site.name, site.cluster.others(site.survivor)[turn as usize % 2]);
+        site.count_work(victim)?;
+        self.run.enter(Phase::Rushing);
+        self.run.wait(RUSH);
+        site.kill(victim)?;
+        self.run.enter(Phase::Paced);
+        let downtime = if turn % 4 < 2 { DOWNTIME } else { Duration::ZERO };
+        self.watch_for(downtime)?;
+        self.sites[index].restart()?;
+        Ok(format!("killed node {victim} of the {name} for {} s", downtime.as_secs()))
+    }
+
+    /// Keeps the disk of one of the source's nodes full for a while. Returns a description.
+    fn fill_disk(&mut self, id: i32) -> Result<String> {
+        self.sites[SOURCE].await_in_sync()?;
+        let reports = |soak: &Self| soak.sites[SOURCE].cluster.node(id).logged().matches("is full").count();
+        let (before, deadline, mut reported) = (reports(self), Instant::now() + TIMEOUT, None);
+        while reported.is_none_or(|time: Instant| time.elapsed() < FULL_TIME) {
+            // Retention keeps freeing space.
+            self.sites[SOURCE].cluster.node(id).disk()?.fill()?;
+            self.watch_for(SECOND)?;
+            reported = reported.or_else(|| (reports(self) > before).then(Instant::now));
+            ensure!(
+                reported.is_some() || Instant::now() < deadline,
+                "node {id} does not report its full disk"
+            );
+        }
+        self.sites[SOURCE].cluster.node(id).disk()?.free()?;
+        Ok(format!("filled the disk of node {id}"))
+    }
+
+    fn watch_for(&mut self, time: Duration) -> Result<()> {
+        self.watch_until(Instant::now() + time)
+    }
+
+    /// Checks the nodes and the workloads, and samples the survivors' resources, once per second.
     fn watch_until(&mut self, end: Instant) -> Result<()> {
         loop {
-            for id in self.cluster.brokers() {
-                ensure!(self.victim == Some(id) || self.cluster.node_mut(id).runs(), "node {id} has exited");
+            for site in &mut self.sites {
+                site.check_alive()?;
+                site.resources
+                    .add(self.begun.elapsed(), resources::sample(site.cluster.node(site.survivor))?);
             }
             self.run.check()?;
-            self.resources.add(self.begun.elapsed(), resources::sample(self.cluster.node(self.survivor))?);
             let Some(left) = end.checked_duration_since(Instant::now()) else { return Ok(()) };
-            self.run.wait(left.min(Duration::from_secs(1)));
+            self.run.wait(left.min(SECOND));
         }
     }
-
-    /// Stops the feeder, waits until every workload has all its records, and compares the replicas.
-    fn drain(&mut self) -> Result<()> {
-        self.run.enter(Phase::Draining);
-        let deadline = Instant::now() + STALL_MAX;
-        loop {
-            self.run.check_failure()?;
-            let complete = self.run.progress().check_complete();
-            if complete.is_ok() || Instant::now() > deadline {
-                break complete?;
-            }
-            self.run.wait(Duration::from_secs(1));
-        }
-        self.run.finish()?;
-        self.cluster.await_in_sync()?;
-        for partition in 0..PARTITIONS {
-            let (log, brokers) = (format!("{EVENTS}-{partition}"), self.cluster.brokers());
-            // Retention may delete a segment while it is read.
-            let (bytes, _) = eventually_within(TIMEOUT, || self.cluster.compare_logs(&log, &brokers))?;
-            ensure!(bytes > 0, "the replicas of {log} have no batch in common");
-        }
-        Ok(())
-    }
-}
-
-/// Creates the topics, and configures the share groups.
-fn prepare(admin: &Admin) -> Result<()> {
-    let create = |name: &str, configs: &[(&str, &str)]| {
-        admin.create_topic(&NewTopic {
-            name: name.into(),
-            // Each node is the preferred leader of one partition.
-            assignments: vec![vec![1, 2, 3], vec![2, 3, 1], vec![3, 1, 2]],
-            configs: configs.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
-            ..NewTopic::default()
-        })
-    };
-    // Bounds the disk use of a long run, and is far longer than any stall that the soak allows.
-    let ten_minutes = [("retention.ms", "600000"), ("segment.ms", "60000")];
-    create(EVENTS, &ten_minutes)?;
-    create(cleanup::COMPACTED, cleanup::COMPACTED_CONFIGS)?;
-    let retention_ms = cleanup::RETENTION.as_millis().to_string();
-    create(cleanup::EXPIRING, &[("retention.ms", &retention_ms), ("segment.ms", "5000")])?;
-    Workload::Transactions.groups().try_for_each(|group| create(&group.to_string(), &ten_minutes))?;
-    let changes = shares::GROUP_CONFIGS.map(|(name, value)| (name.into(), ConfigChange::Set(value.into())));
-    for group in Workload::Share.groups() {
-        let group = Resource { kind: ConfigResourceType::Group, name: group.to_string() };
-        admin.alter_configs(&group, &changes)?;
-    }
-    Ok(())
 }

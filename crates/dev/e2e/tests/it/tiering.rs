@@ -122,10 +122,11 @@ fn check_only_active_segments(node: &Node) -> Result<()> {
     Ok(())
 }
 
-struct Bucket(Arc<dyn Store>, tokio::runtime::Runtime);
+/// A client of the store that some broker properties name.
+pub struct Bucket(Arc<dyn Store>, tokio::runtime::Runtime);
 
 impl Bucket {
-    fn open(properties: &str) -> Result<Self> {
+    pub fn open(properties: &str) -> Result<Self> {
         let config = StoreConfig::from_properties(properties.lines().filter_map(|line| line.split_once('=')));
         let store = config
             .map_err(Error::msg)?
@@ -135,8 +136,13 @@ impl Bucket {
         Ok(Self(store, tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?))
     }
 
+    /// Returns the keys that start with `prefix`.
+    pub fn keys(&self, prefix: &str) -> Result<Vec<String>> {
+        Ok(self.1.block_on(self.0.list(prefix))?.into_iter().map(|(key, _)| key).collect())
+    }
+
     /// Returns the number of the topic's objects.
     fn count(&self) -> Result<usize> {
-        Ok(self.1.block_on(self.0.list("tier/t-"))?.len())
+        Ok(self.keys("tier/t-")?.len())
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 use super::MINUTE;
+use super::bucket;
 use super::checkers::{GroupLedger, Sequence, ShareLedger};
 use super::cleanup::superseded_by;
 use super::resources::{Resources, Usage};
@@ -75,13 +76,25 @@ pub fn progress() -> Result<()> {
     advance(&mut progress, reader, 9, start + MINUTE);
     advance(&mut progress, feeder, 10, start + MINUTE);
     progress.is_fed = true;
+    fails_with(progress.check_advanced_since(start), "share-0 has stayed at 9")?;
     progress.check_stalls(start + STALL_MAX)?;
     fails_with(progress.check_stalls(start + STALL_MAX + SECOND), "share-0 has stayed at 9")?;
     fails_with(progress.check_complete(), "share-0 has 9 of the 10")?;
     advance(&mut progress, reader, 10, start + MINUTE);
+    progress.check_advanced_since(start)?;
     progress.check_complete()?;
     progress.register(Workload::Compacted.alone(), start);
     fails_with(progress.check_complete(), "compacted-0 has made no progress")
+}
+
+pub fn bucket() -> Result<()> {
+    let check = |found: &[&str]| {
+        let found = found.iter().map(|key| (*key).to_owned()).collect();
+        bucket::compare(&found, &["a.log".to_owned(), "a.indexes".to_owned()].into())
+    };
+    check(&["a.indexes", "a.log"])?;
+    fails_with(check(&["a.indexes", "a.log", "_wal/b"]), "should be gone, such as [\"_wal/b\"]")?;
+    fails_with(check(&["a.log"]), "are missing, such as [\"a.indexes\"]")
 }
 
 pub fn resources() -> Result<()> {

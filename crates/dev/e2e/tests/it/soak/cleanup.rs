@@ -32,17 +32,21 @@ pub fn start(run: &Arc<Run>) {
         }
         Ok(())
     });
-    let group = Workload::Expired.alone();
+    start_expiring(run, Workload::Expired.alone(), EXPIRING, RETENTION);
+}
+
+/// Writes to and scans a topic with this `retention.ms`.
+pub fn start_expiring(run: &Arc<Run>, group: Group, topic: &'static str, retention: Duration) {
     run.spawn(group, move |run| {
-        let (mut feeder, mut scanner) = (Feeder::new(run, EXPIRING)?, Scanner::new(run, group, EXPIRING)?);
+        let (mut feeder, mut scanner) = (Feeder::new(run, topic)?, Scanner::new(run, group, topic)?);
         // The rounds that retention must not delete yet. None of their records is older than the time.
         let mut recent = VecDeque::new();
         while run.pace() {
             let (begun, numbers) = (Instant::now(), feeder.write_round(|_| None)?);
-            recent.retain(|(begun, _): &(Instant, _)| begun.elapsed() < RETENTION);
+            recent.retain(|(begun, _): &(Instant, _)| begun.elapsed() < retention);
             recent.push_back((begun, numbers.start));
             scanner.scan_if_due(numbers.end, |number| {
-                let oldest = recent.iter().find(|(begun, _)| begun.elapsed() < RETENTION);
+                let oldest = recent.iter().find(|(begun, _)| begun.elapsed() < retention);
                 oldest.is_none_or(|(_, first)| number < *first)
             })?;
         }

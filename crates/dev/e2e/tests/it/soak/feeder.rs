@@ -1,7 +1,7 @@
 //! Numbered records, and the idempotent producer that writes those which all groups read.
 //!
 //! A record's number is its position in the producer's sequence for the partition. Without loss or duplication, that is
-//! also its offset.
+//! also its offset. Every value has the id of [`SCHEMA`] and fits it, whether its topic validates that or not.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,6 +14,10 @@ use ottla_client::{Record, RecordRef};
 use super::run::{PARTITIONS, Phase, Run, Workload};
 
 pub const EVENTS: &str = "events";
+/// The Avro schema of a value's digits.
+pub const SCHEMA: &str = r#"{"type":"fixed","name":"Number","size":200}"#;
+/// The start of a value: the magic byte, and the id of the first schema in a registry.
+pub const SCHEMA_ID: &str = "\0\0\0\0\x01";
 /// The records that a producer writes to each partition in one round.
 const ROUND_RECORDS: i64 = 10;
 
@@ -22,8 +26,7 @@ pub fn start(run: &Arc<Run>) {
     run.spawn(group, move |run| {
         let mut feeder = Feeder::new(run, EVENTS)?;
         while run.pace() && run.phase() != Phase::Draining {
-            let end = feeder.write_round(|_| None)?.end;
-            (0..PARTITIONS).for_each(|partition| run.report(group, partition, end));
+            run.report_all(group, feeder.write_round(|_| None)?.end);
         }
         run.progress().is_fed = true;
         Ok(())
@@ -33,15 +36,15 @@ pub fn start(run: &Arc<Run>) {
 /// The only producer of a topic.
 pub struct Feeder {
     producer: Producer,
-    topic: &'static str,
+    topic: String,
     next: i64,
 }
 
 impl Feeder {
-    pub fn new(run: &Run, topic: &'static str) -> Result<Feeder> {
+    pub fn new(run: &Run, topic: &str) -> Result<Feeder> {
         // A record fails only after the soak has failed for the stall.
         let producer = Producer::new(&run.config_with(&[("delivery.timeout.ms", "180000")])?)?;
-        Ok(Feeder { producer, topic, next: 0 })
+        Ok(Feeder { producer, topic: topic.into(), next: 0 })
     }
 
     /// Writes the next numbers to every partition, and returns them when all are acknowledged.
@@ -51,7 +54,7 @@ impl Feeder {
         for number in numbers.clone() {
             let (key, value) = (key(number), value(number));
             for partition in 0..PARTITIONS {
-                let record = Record::to(self.topic).partition(partition).value(&value);
+                let record = Record::to(&self.topic).partition(partition).value(&value);
                 let record = Record { key: key.as_deref().map(str::as_bytes), ..record };
                 receipts.push((number, self.producer.send(record)?));
             }
@@ -69,13 +72,14 @@ impl Feeder {
 }
 
 fn value(number: i64) -> String {
-    format!("{number:0200}")
+    format!("{SCHEMA_ID}{number:0200}")
 }
 
 /// Returns the number in a record's value.
 pub fn parse(record: &RecordRef<'_>) -> Result<i64> {
     let value = String::from_utf8_lossy(record.value().unwrap_or_default());
-    value.parse().with_context(|| format!("{} has the value {value:?}", position(record)))
+    let number = value.strip_prefix(SCHEMA_ID).and_then(|digits| digits.parse().ok());
+    number.with_context(|| format!("{} has the value {value:?}", position(record)))
 }
 
 /// Returns the number of a record that a [`Feeder`] has written, and checks that it equals the offset.

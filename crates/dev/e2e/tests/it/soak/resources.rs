@@ -1,4 +1,4 @@
-//! The resident memory and the descriptors of the node that is never killed.
+//! The resident memory and the descriptors of a node that is never killed.
 
 use std::ops::Range;
 use std::time::Duration;

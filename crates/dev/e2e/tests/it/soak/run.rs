@@ -19,7 +19,7 @@ const TICK: Duration = Duration::from_secs(1);
 /// How long the second member of each group stays before another one replaces it.
 const VISIT: Duration = Duration::from_secs(25);
 
-/// A kind of load. Its progress is a number of records.
+/// A kind of load. Its progress is a number of records, unless it says otherwise.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Workload {
     /// Records of the feeder that were acknowledged.
@@ -40,6 +40,18 @@ pub enum Workload {
     Compacted,
     /// Records that retention has deleted.
     Expired,
+    /// Records of a tiered topic that retention has deleted.
+    Tiered,
+    /// Records that a consumer has read long after they were written.
+    Reread,
+    /// Records that a consumer has read from the mirror's destination.
+    Mirrored,
+    /// Invalid records that schema validation has rejected.
+    Rejected,
+    /// Uneven assignments that the balancer has corrected.
+    Balanced,
+    /// Topics that were deleted after some of their segments were tiered.
+    Deleted,
 }
 
 impl Workload {
@@ -54,7 +66,8 @@ impl Workload {
     }
 
     fn reads_every_event(self) -> bool {
-        matches!(self, Self::Classic | Self::Consumer | Self::Streams | Self::Share | Self::Transactions)
+        use Workload::*;
+        matches!(self, Classic | Consumer | Streams | Share | Transactions | Reread | Mirrored)
     }
 }
 
@@ -172,6 +185,11 @@ impl Run {
         self.progress().advance(group, partition, records, Instant::now());
     }
 
+    /// Reports a count that applies to all partitions.
+    pub fn report_all(&self, group: Group, count: i64) {
+        (0..PARTITIONS).for_each(|partition| self.report(group, partition, count));
+    }
+
     /// Counts an error that a kill or a rebalance can cause, and returns `None` for it. Any other error is returned.
     pub fn tolerate<T>(&self, result: ottla_client::Result<T>) -> Result<Option<T>> {
         match result {
@@ -255,11 +273,24 @@ impl Progress {
         Ok(())
     }
 
+    /// Fails unless every workload has advanced in every partition after `time`.
+    pub fn check_advanced_since(&self, time: Instant) -> Result<()> {
+        for ((group, partition), Counter { records, advanced, .. }) in &self.counters {
+            ensure!(*advanced > time, "{group} has stayed at {records} records in partition {partition}");
+        }
+        Ok(())
+    }
+
+    /// Returns the number of the feeder's acknowledged records in a partition.
+    pub fn produced(&self, partition: i32) -> i64 {
+        self.counters[&(Workload::Produced.alone(), partition)].records
+    }
+
     /// Fails unless every workload has made progress, and those that read the feeder's records have handled all.
     pub fn check_complete(&self) -> Result<()> {
         ensure!(self.is_fed, "the feeder still waits for acknowledgements");
         for ((group, partition), Counter { records, .. }) in &self.counters {
-            let produced = self.counters[&(Workload::Produced.alone(), *partition)].records;
+            let produced = self.produced(*partition);
             ensure!(*records > 0, "{group} has made no progress in partition {partition}");
             ensure!(
                 *records == produced || !group.workload.reads_every_event(),

@@ -6,22 +6,22 @@ use anyhow::{Context, Result};
 use ottla_client::Record;
 use ottla_client::blocking::{Consumer, Producer};
 use ottla_client::consumer::Records;
-use ottla_client::model::TopicPartition;
 
-use super::checkers::Sequence;
-use super::feeder::{self, EVENTS};
-use super::groups::{self, Ledgers, Offsets, POLL};
+use super::feeder::EVENTS;
+use super::groups::{self, Ledgers, Offsets};
+use super::reader::{self, Delay};
 use super::run::{Group, PARTITIONS, Phase, Run, Workload};
 
 /// One in so many transactions is aborted on purpose, after its records and offsets are written.
 const ABORT_INTERVAL: u32 = 4;
-/// The value of the records in those transactions. It is no number, so it fails the consumer that reads it.
-const ABORTED: &[u8] = b"aborted";
+/// The value of the records in those transactions. It has a schema id but no number, so it fails the consumer that
+/// reads it.
+const ABORTED: &[u8] = b"\0\0\0\0\x01aborted";
 
 pub fn start(run: &Arc<Run>) {
     for (group, aborts) in Workload::Transactions.groups().zip(Workload::Aborted.groups()) {
         run.spawn(aborts, move |run| copy(run, group, aborts).with_context(|| format!("copy for {group}")));
-        run.spawn(group, move |run| verify(run, group));
+        reader::start(run, group, run.config(), &group.to_string(), Delay::None);
     }
 }
 
@@ -91,25 +91,4 @@ fn repeat(run: &Run, call: impl Fn() -> ottla_client::Result<()>) -> ottla_clien
             result => return result,
         }
     }
-}
-
-/// Checks that a `read_committed` consumer of the copies sees every number once and in order.
-fn verify(run: &Run, group: Group) -> Result<()> {
-    let mut consumer = Consumer::new(&run.config_with(&[
-        ("isolation.level", "read_committed"),
-        ("auto.offset.reset", "earliest"),
-        ("max.poll.records", "10000"),
-    ])?)?;
-    consumer.assign((0..PARTITIONS).map(|partition| TopicPartition::new(group.to_string(), partition)))?;
-    let mut sequences: [Sequence; PARTITIONS as usize] = Default::default();
-    while run.pace() {
-        while let Some(records) = run.tolerate(consumer.poll(POLL))?.filter(|records| !records.is_empty()) {
-            for record in &records {
-                let sequence = &mut sequences[record.partition() as usize];
-                sequence.add(feeder::parse(&record)?).with_context(|| feeder::position(&record))?;
-                run.report(group, record.partition(), sequence.next);
-            }
-        }
-    }
-    Ok(())
 }

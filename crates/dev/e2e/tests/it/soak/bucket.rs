@@ -1,0 +1,110 @@
+//! The final check of the bucket. It must have exactly the objects of the finished copies that belong to an existing
+//! topic, and that neither the log start offset nor the retention has passed.
+//!
+//! That excludes deleted topics, expired segments, abandoned copies, probes and the objects of remote replication.
+
+use std::collections::BTreeSet;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use ottla_client::admin::OffsetSpec;
+use ottla_client::blocking::{Admin, Consumer};
+use ottla_client::model::{Offset, TopicPartition};
+use ottla_e2e::cluster::{TIMEOUT, eventually_within};
+use ottla_e2e::object_store::ObjectStore;
+use ottla_tier::SegmentObject::{Indexes, Log, Manifest};
+use ottla_tier::{Catalog, METADATA_TOPIC, ObjectKeys, SegmentState, TierRecord};
+
+use super::groups::POLL;
+use super::run::PARTITIONS;
+use super::site::Site;
+use super::tiering::{RETENTION, TIERED};
+use crate::tiering::Bucket;
+
+/// Waits until the bucket has no other objects than those that these clusters need.
+pub fn check(store: &ObjectStore, sites: &[&Site]) -> Result<()> {
+    let bucket = Bucket::open(&store.properties("soak"))?;
+    let expired_ms = (SystemTime::now() - RETENTION).duration_since(UNIX_EPOCH)?.as_millis() as i64;
+    let mut tiers = sites.iter().map(|site| Tier::open(site)).collect::<Result<Vec<_>>>()?;
+    let count = eventually_within(TIMEOUT, || {
+        let mut needed = BTreeSet::new();
+        for tier in &mut tiers {
+            needed.extend(tier.needed_keys(expired_ms)?);
+        }
+        compare(&bucket.keys("")?.into_iter().collect(), &needed).map(|()| needed.len())
+    })?;
+    ensure!(count > 0, "the bucket is empty, although topics are tiered");
+    eprintln!("soak: the bucket has exactly the {count} objects of the live segments");
+    Ok(())
+}
+
+pub fn compare(found: &BTreeSet<String>, needed: &BTreeSet<String>) -> Result<()> {
+    for (one, other, problem) in [(found, needed, "should be gone"), (needed, found, "are missing")] {
+        let keys: Vec<_> = one.difference(other).collect();
+        ensure!(
+            keys.is_empty(),
+            "{} objects {problem}, such as {:?}",
+            keys.len(),
+            &keys[..keys.len().min(12)]
+        );
+    }
+    Ok(())
+}
+
+/// The segments that one cluster's `__remote_log_metadata` lists.
+struct Tier {
+    prefix: String,
+    admin: Admin,
+    consumer: Consumer,
+    catalog: Catalog,
+}
+
+impl Tier {
+    fn open(site: &Site) -> Result<Tier> {
+        let mut consumer = Consumer::new(&site.config.clone().with("auto.offset.reset", "earliest")?)?;
+        consumer.assign((0..PARTITIONS).map(|partition| TopicPartition::new(METADATA_TOPIC, partition)))?;
+        let (prefix, admin) = (format!("{}/", site.name), Admin::new(&site.config)?);
+        Ok(Tier { prefix, admin, consumer, catalog: Catalog::default() })
+    }
+
+    /// Returns the keys that must exist. The tiered topic's segments expire if they have no record after `expired_ms`.
+    fn needed_keys(&mut self, expired_ms: i64) -> Result<Vec<String>> {
+        self.read_to_end()?;
+        let (metadata, mut keys) = (self.admin.metadata()?, Vec::new());
+        for (id, topic) in
+            self.catalog.partitions().filter(|(id, _)| metadata.topic_by_id(id.topic_id).is_some())
+        {
+            let start = self.offset(TopicPartition::new(&**topic, id.index), OffsetSpec::Earliest)?;
+            for entry in self.catalog.segments(id).filter(|it| it.state == SegmentState::CopyFinished) {
+                let is_expired = &**topic == TIERED && entry.segment.max_timestamp.0 < expired_ms;
+                if entry.segment.end > start && !is_expired {
+                    let objects = ObjectKeys::new(&self.prefix, &entry.segment);
+                    keys.extend([Log, Indexes, Manifest].map(|object| objects.of(object)));
+                }
+            }
+        }
+        Ok(keys)
+    }
+
+    fn read_to_end(&mut self) -> Result<()> {
+        for partition in (0..PARTITIONS).map(|partition| TopicPartition::new(METADATA_TOPIC, partition)) {
+            let end = self.offset(partition.clone(), OffsetSpec::Latest)?;
+            eventually_within(TIMEOUT, || {
+                for record in &self.consumer.poll(POLL)? {
+                    let value = Bytes::copy_from_slice(record.value().unwrap_or_default());
+                    TierRecord::decode(value)?.into_iter().for_each(|record| self.catalog.replay(record));
+                }
+                let position = self.consumer.positions().get(&partition).map_or(Offset(0), |it| it.offset);
+                ensure!(position >= end, "{partition} is read up to {position} of {end}");
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn offset(&self, of: TopicPartition, spec: OffsetSpec) -> Result<Offset> {
+        let found = self.admin.list_offsets(std::slice::from_ref(&of), spec).remove(&of).transpose()?;
+        Ok(found.flatten().with_context(|| format!("find the offset {spec:?} of {of}"))?.offset)
+    }
+}
