@@ -47,6 +47,8 @@ fn timed() -> Vec<Cell> {
         scale::cells(),
         // On nodes with other configs.
         vec![compaction::cell(), topic_changes::cell()],
+        crate::tiering::cells(),
+        crate::schemas::cells(),
         metrics::cells(),
         groups::cells(),
         security::cells(),
@@ -55,6 +57,7 @@ fn timed() -> Vec<Cell> {
         throughput::replicated_cells(),
         latency::cells(3),
         vec![application::REPLICATED.cell(), many_partitions::cell(), failover::cell()],
+        vec![crate::remote_replication::cell()],
         zookeeper::cells(),
     ];
     lists.into_iter().flatten().collect()

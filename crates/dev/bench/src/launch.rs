@@ -61,7 +61,12 @@ pub fn single_on(
 
 /// Formats the combined nodes of a cluster, whose ids start at 1.
 pub fn cluster(bench: &Bench<'_>, nodes: usize) -> Result<Vec<Subject>> {
-    let ports = (0..nodes).map(|_| free_ports()).collect::<Result<Vec<_>>>()?;
+    cluster_with(bench, &vec![String::new(); nodes])
+}
+
+/// Like [`cluster`], with further configs for each node.
+pub fn cluster_with(bench: &Bench<'_>, configs: &[String]) -> Result<Vec<Subject>> {
+    let ports = configs.iter().map(|_| free_ports()).collect::<Result<Vec<_>>>()?;
     let controllers: Vec<String> = ports.iter().map(|[_, controller]| controller.to_string()).collect();
     let voter = |(id, controller)| format!("{id}@{controller}:{}", Uuid::from_u128(id << 64 | 1u128 << 63));
     let voters = (1u128..).zip(&controllers).map(voter).collect::<Vec<_>>().join(",");
@@ -69,8 +74,8 @@ pub fn cluster(bench: &Bench<'_>, nodes: usize) -> Result<Vec<Subject>> {
         format!("controller.quorum.bootstrap.servers={}\nmin.insync.replicas=2\n", controllers.join(","));
     let format = ["--initial-controllers", &voters];
     (1..)
-        .zip(ports)
-        .map(|(id, ports)| node(bench, ports, &format!("node.id={id}\n{shared}"), &format))
+        .zip(ports.into_iter().zip(configs))
+        .map(|(id, (ports, own))| node(bench, ports, &format!("node.id={id}\n{shared}{own}"), &format))
         .collect()
 }
 
