@@ -34,15 +34,19 @@ pub fn start(run: &Arc<Run>, group: Group, config: &ClientConfig, topic: &str, d
 fn read(run: &Run, group: Group, config: ClientConfig, topic: &str, delay: Delay) -> Result<()> {
     let config = config.with("isolation.level", "read_committed")?.with("auto.offset.reset", "earliest")?;
     let mut consumer = Consumer::new(&config.with("max.poll.records", "10000")?)?;
-    consumer.assign((0..PARTITIONS).map(|partition| TopicPartition::new(topic, partition)))?;
+    let partitions: Vec<_> = (0..PARTITIONS).map(|partition| TopicPartition::new(topic, partition)).collect();
+    consumer.assign(partitions.clone())?;
     // Only the feeder's topic has no markers, so that its numbers are offsets.
     let number = if topic == EVENTS { feeder::number } else { feeder::parse };
     let (mut sequences, begun) = (<[Sequence; PARTITIONS as usize]>::default(), Instant::now());
     while run.pace() {
         let is_paused = delay != Delay::None && begun.elapsed().as_secs() % PERIOD_SECONDS < PAUSE_SECONDS;
         if is_paused && run.phase() == Phase::Paced {
+            // Otherwise the consumer would keep fetching in the background, from the local segments.
+            partitions.iter().try_for_each(|partition| consumer.pause(partition))?;
             continue;
         }
+        partitions.iter().try_for_each(|partition| consumer.resume(partition))?;
         while let Some(records) = run.tolerate(consumer.poll(POLL))?.filter(|records| !records.is_empty()) {
             for record in &records {
                 let sequence = &mut sequences[record.partition() as usize];
