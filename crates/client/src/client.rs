@@ -290,7 +290,8 @@ impl Client {
     async fn route(&self, target: Target, lane: Lane) -> Result<Node> {
         match target {
             Target::Coordinator(key) => self.inner.node(self.coordinator(&key).await?, lane),
-            Target::Node(id) => self.inner.node(id, lane),
+            // The broker may have joined after the metadata was fetched.
+            Target::Node(id) => self.inner.node(id, lane).inspect_err(|_| self.poll_for_missing_metadata()),
             Target::Any => Ok(self.inner.any_node(lane)),
             Target::Controller => {
                 if self.metadata().controller.is_none() {

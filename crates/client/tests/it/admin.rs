@@ -187,6 +187,20 @@ fn groups_are_listed_without_a_broker_that_has_left() {
 }
 
 #[test]
+fn broker_that_joined_after_the_last_metadata_request_is_found() {
+    let mut cluster = block_on(TestCluster::start());
+    block_on(cluster.broker(3).stop());
+    let admin = Admin::new(&ClientConfig::new(&cluster.bootstrap_servers())).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while block_on(admin.metadata()).unwrap().broker(NodeId(3)).is_some() {
+        assert!(Instant::now() < deadline, "broker 3 is still in the metadata");
+    }
+    block_on(cluster.broker(3).restart());
+    let broker = Resource { kind: ConfigResourceType::Broker, name: "3".into() };
+    assert!(!block_on(admin.describe_configs(&broker)).unwrap().is_empty());
+}
+
+#[test]
 fn admin_client_rediscovers_a_coordinator_that_has_moved() {
     let node = start("");
     let admin = Admin::new(&node.config()).unwrap();
