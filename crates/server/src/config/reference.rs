@@ -164,7 +164,9 @@ fn every_honoured_config_is_named_by_the_code_of_a_node() {
     for directory in [
         "src",
         "../admin/src/balancer",
+        "../cli/src/mirrors/node.rs",
         "../pure/balancer/src",
+        "../pure/metadata/src/mirrors.rs",
         "../pure/controller/src",
         "../pure/coordinator/src",
         "../engines/providers/src",

@@ -26,6 +26,7 @@ use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 
+use crate::node::QuorumGuard;
 use crate::quorum::{create, id};
 
 /// A generous timeout that only a hang reaches.
@@ -48,6 +49,12 @@ pub struct Cluster {
     extra: String,
     environment: Environment,
     nodes: Vec<Option<RunningNode>>,
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.nodes.iter().flatten().map(QuorumGuard::of).for_each(drop);
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]

@@ -2,10 +2,12 @@
 //! requests.
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use ottla_model::Millis;
 use ottla_protocol::{Request, Segment, decode_response, encode_request};
 use ottla_runtime::random;
 use ottla_server::config::{Properties, ServerConfig};
+use ottla_server::controller::ControllerHandle;
 use ottla_server::environment::Environment;
 use ottla_server::node::RunningNode;
 use ottla_server::storage::{self, FormatOptions, Quorum};
@@ -20,6 +22,24 @@ pub struct TestNode {
     pub running: RunningNode,
     dir: TempDir,
     config: String,
+    _quorum: QuorumGuard,
+}
+
+/// Stops a node's quorum thread when it is dropped. The thread outlives a test's runtime, and would keep the node's
+/// files open until the process runs out of descriptors.
+pub struct QuorumGuard(ControllerHandle);
+
+impl QuorumGuard {
+    pub fn of(running: &RunningNode) -> Self {
+        Self(running.node.controller().clone())
+    }
+}
+
+impl Drop for QuorumGuard {
+    fn drop(&mut self) {
+        // The first poll sends the request.
+        self.0.stop().now_or_never();
+    }
 }
 
 fn config_of(text: &str) -> ServerConfig {
@@ -67,7 +87,8 @@ impl TestNode {
         };
         storage::format(&*environment.disk, &config, &options, Millis(1_795_364_503_039), random::uuid)
             .unwrap();
-        Self { running: RunningNode::start_in(environment, config).await.unwrap(), dir, config: text }
+        let running = RunningNode::start_in(environment, config).await.unwrap();
+        Self { _quorum: QuorumGuard::of(&running), running, dir, config: text }
     }
 
     /// Restarts the node and calls `while_stopped` in between, when its directories are not in use.
@@ -77,8 +98,10 @@ impl TestNode {
 
     pub async fn restart_in(self, environment: Environment, while_stopped: impl FnOnce()) -> Self {
         self.running.stop().await;
+        drop(self._quorum);
         while_stopped();
-        Self { running: RunningNode::start_in(environment, config_of(&self.config)).await.unwrap(), ..self }
+        let running = RunningNode::start_in(environment, config_of(&self.config)).await.unwrap();
+        Self { _quorum: QuorumGuard::of(&running), running, ..self }
     }
 
     /// Restarts the node with the additional configs in `extra`.
