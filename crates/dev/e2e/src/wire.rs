@@ -224,13 +224,17 @@ impl Connection {
         Ok(frame[4..].to_vec())
     }
 
-    /// The versions of each key that ApiVersions offers.
+    /// The versions of each key that ApiVersions offers, apart from Ottla's Diagnose, which Apache Kafka lacks.
     pub fn offered(&mut self) -> Result<BTreeMap<i16, (i16, i16)>> {
+        const DIAGNOSE: i16 = 20001;
         let response = self.query(&api_versions_request())?;
         let mut cursor = Cursor(&response);
         let error = cursor.i16()?;
         ensure!(error == 0, "ApiVersions: error {error}");
-        (0..cursor.i32()?).map(|_| Ok((cursor.i16()?, (cursor.i16()?, cursor.i16()?)))).collect()
+        let apis = (0..cursor.i32()?).map(|_| Ok((cursor.i16()?, (cursor.i16()?, cursor.i16()?))));
+        let mut apis: BTreeMap<_, _> = apis.collect::<Result<_>>()?;
+        apis.remove(&DIAGNOSE);
+        Ok(apis)
     }
 
     /// What Metadata (version 1, all topics) says.
