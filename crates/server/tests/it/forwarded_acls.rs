@@ -94,3 +94,20 @@ async fn remote_controller_authorizes_the_client_of_a_broker() {
     cluster.stop(broker).await;
     cluster.stop(broker % 2 + 1).await;
 }
+
+/// A controller of Apache Kafka or of an older Ottla would store the config.
+#[tokio::test]
+async fn broker_denies_a_change_of_a_mirror_without_relying_on_the_controller() {
+    let mut cluster = Cluster::start(2, Voters::Static, &format!("{AUTHORIZER}{CONFIGS}")).await;
+    let controller = cluster.active().await;
+    let mut alice = connect(&cluster, controller % 2 + 1).await;
+    let mut bob = Client::connect(alice.stream().peer_addr().unwrap()).await.unwrap();
+    assert_eq!(log_in(&mut bob, "bob").await.error_code, 0);
+    let acl = allow(Operation::AlterConfigs, ResourceType::Cluster, "kafka-cluster");
+    grant(&mut alice, vec![AclCreation { principal: "User:bob".into(), ..acl }]).await;
+    assert_eq!(set(&mut bob, 4, "", "log.retention.ms", "5").await.0, 0);
+
+    cluster.stop(controller).await;
+    let (code, _) = set(&mut bob, 4, "", "mirrors.m.bootstrap.servers", "127.0.0.1:1").await;
+    assert_eq!(error(code), ErrorCode::ClusterAuthorizationFailed);
+}

@@ -169,7 +169,8 @@ async fn throttled_request_is_counted_under_its_quota() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mounted_handler_gets_every_path_but_those_of_the_node() {
-    let node = TestNode::start(CONFIGS).await.running;
+    let started = TestNode::start(CONFIGS).await;
+    let node = started.running;
     for (line, status) in
         [("GET /", 200), ("GET /x", 404), ("POST /metrics", 405), ("GET /health/live?a", 200)]
     {
@@ -269,7 +270,8 @@ async fn https_listener_needs_a_key_store_and_serves_no_plaintext() {
     let (listener, path) = (&overrides[0], store.path().display());
     let configs =
         format!("{listener}\nssl.keystore.type=PEM\nlistener.name.http.ssl.keystore.location={path}\n");
-    let node = TestNode::start(&configs).await.running;
+    let started = TestNode::start(&configs).await;
+    let node = started.running;
     assert!(node.http.as_ref().unwrap().url().starts_with("https://127.0.0.1:"));
     let mut stream = TcpStream::connect(address(&node)).await.unwrap();
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();

@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 
 use super::{ALIGNING, MIRRORING, Pair, Site, until};
 use crate::authorization::AUTHORIZER;
-use crate::cluster::{Cluster, Voters, within};
+use crate::cluster::{Cluster, Voters};
 use crate::node::TestNode;
 use crate::replication::Peer;
 use crate::transaction_requests::error;
@@ -144,19 +144,6 @@ async fn deny_alter(site: &Site) {
     let created = site.send(&CreateAclsRequest { creations: [(2, 3), (7, 2)].map(acl).into() }, 3).await;
     assert!(created.results.iter().all(|it| it.error_code == 0));
     until(async || (error(site.call(extension(2)).await.error_code) == DENIED).then_some(())).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn broker_denies_a_change_of_a_mirror_without_relying_on_the_controller() {
-    let extra = format!("{AUTHORIZER}allow.everyone.if.no.acl.found=true\n");
-    let mut cluster = Cluster::start(2, Voters::Static, &extra).await;
-    let site = Site::of(cluster.node(1));
-    deny_alter(&site).await;
-    cluster.stop(2).await;
-    let mut leader = cluster.node(1).node.controller().leader().clone();
-    within(leader.wait_for(|leader| !leader.is_active)).await.unwrap();
-    let configs = [("bootstrap.servers", &*site.address.to_string())];
-    assert_eq!(site.configure_mirror(&configs).await.unwrap_err().0, DENIED);
 }
 
 #[tokio::test(flavor = "multi_thread")]
