@@ -1,8 +1,8 @@
 //! The sync loop of cluster mirroring. It copies everything but the records, which the partition leaders fetch.
 //!
 //! A round reads the source and then the destination into [snapshots](snapshot), compares them in the pure function
-//! [`plan`], and applies the changes as a client. Every change is safe to repeat, because two brokers can briefly both
-//! run the loop.
+//! [`plan()`], and applies the changes as a client. Every change is safe to repeat, because two brokers can briefly
+//! both run the loop.
 
 #![warn(missing_docs)]
 
