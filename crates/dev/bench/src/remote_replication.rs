@@ -22,9 +22,10 @@ use crate::{first_record, launch, wait};
 
 const NODES: usize = 3;
 const STORE_DELAY: Duration = Duration::from_millis(300);
-const BATCH_BYTES: usize = 64 << 10;
+/// Smaller batches would queue in the client, because a broker reads at most 128 produce requests ahead.
+const BATCH_BYTES: usize = 256 << 10;
 /// The batches per second, which give each leader 8 MiB/s.
-const RATE: f64 = 128.0 * NODES as f64;
+const RATE: f64 = 32.0 * NODES as f64;
 const SECONDS: f64 = 15.0;
 /// The length of the warm-up and of the shortest run. It spans several uploads.
 const DURATION_MIN: Duration = Duration::from_secs(2);
