@@ -74,7 +74,7 @@ impl ExpiryPlan {
         Self { log_start, deleted }
     }
 
-    /// Adds the segments of an earlier log that `log` has replaced, as when a mirror's partition is copied anew.
+    /// Adds the segments of an earlier log that `log` has replaced, as when a mirror's partition is copied again.
     pub fn add_replaced(&mut self, catalog: &[CatalogEntry], log: &LocalLog) {
         let Some((first, _)) = log.epochs.first().filter(|(_, start)| *start <= log.log_start) else {
             return;

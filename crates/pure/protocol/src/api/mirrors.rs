@@ -100,7 +100,7 @@ pub struct MirrorPartition {
     pub open_transactions: Vec<MirrorTransaction>,
     /// The transactions that were aborted when the topic was stopped.
     pub aborted_transactions: Vec<MirrorTransaction>,
-    /// In a preview: the end of the common prefix, or the log start offset if the partition would be copied anew.
+    /// In a preview: the end of the common prefix, or the log start offset if the partition would be copied again.
     #[field(default = -1)]
     pub alignment_offset: i64,
 }

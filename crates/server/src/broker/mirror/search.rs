@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn log_is_copied_anew_unless_its_prefix_can_be_kept() {
+    fn log_is_copied_again_unless_its_prefix_can_be_kept() {
         let plain = Alignment {
             local: Offset(0)..Offset(10),
             source: Offset(2)..Offset(20),
@@ -147,13 +147,13 @@ mod tests {
             is_stale: false,
         };
         let whole = Alignment { equal_end: Some(Offset(10)), is_compacted: true, ..plain.clone() };
-        let (anew, kept) = (Cut::Restart(Offset(2)), Cut::At(Offset(10)));
+        let (restart, kept) = (Cut::Restart(Offset(2)), Cut::At(Offset(10)));
         assert_eq!(plain.cut(), Cut::At(Offset(6)));
-        assert_eq!(Alignment { equal_end: None, ..plain.clone() }.cut(), anew);
-        assert_eq!(Alignment { tiered_end: Offset(7), ..plain.clone() }.cut(), anew);
-        assert_eq!(Alignment { is_compacted: true, ..plain }.cut(), anew);
+        assert_eq!(Alignment { equal_end: None, ..plain.clone() }.cut(), restart);
+        assert_eq!(Alignment { tiered_end: Offset(7), ..plain.clone() }.cut(), restart);
+        assert_eq!(Alignment { is_compacted: true, ..plain }.cut(), restart);
         assert_eq!(whole.cut(), kept);
-        assert_eq!(Alignment { is_stale: true, ..whole.clone() }.cut(), anew);
+        assert_eq!(Alignment { is_stale: true, ..whole.clone() }.cut(), restart);
         assert_eq!(Alignment { is_stale: true, source: Offset(2)..Offset(10), ..whole }.cut(), kept);
     }
 }

@@ -90,7 +90,7 @@ impl Partition {
         if is_full { Err(FollowError::DiskFull(self.follower_log())) } else { Ok(self.follower_log()) }
     }
 
-    /// Returns whether this log is empty and starts after the leader's, which may have been copied anew from an earlier
+    /// Returns whether this log is empty and starts after the leader's, which may have been recopied from an earlier
     /// offset. An empty log has no leader epoch that would show the divergence. An alignment waits for the ISR.
     fn starts_too_late(&self, leader_start: Offset) -> bool {
         let start = self.log.log_start_offset();

@@ -102,7 +102,7 @@ async fn compacted_source_is_copied_with_its_gaps_and_matches_a_batch_that_has_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mirror_that_has_missed_a_tombstone_fails_and_is_copied_anew() {
+async fn mirror_that_has_missed_a_tombstone_fails_and_is_copied_again() {
     let Pair { source, destination, nodes: _nodes } = Pair::start(CLEANER).await;
     let (now, brief) = (clock::now().0.to_string(), [("delete.retention.ms", "1")]);
     source.create(&[&COMPACTED[..], &brief].concat()).await.unwrap();
