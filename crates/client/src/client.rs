@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hashbrown::HashMap;
-use ottla_model::{Address, ErrorCode, NodeId, Uuid};
+use ottla_model::{Address, Backoff, ErrorCode, NodeId, Uuid};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::{ApiKey, PrivateRequest, Request, Str};
 pub(crate) use ottla_rpc::api_versions_request as probe;
@@ -45,7 +45,6 @@ use self::timers::Timers;
 pub use self::waits::{Wait, Waiting};
 use crate::config::{ClientConfig, ConfigError};
 use crate::error::{Error, Result};
-use crate::state::backoff::Backoff;
 use crate::state::metadata::{Broker, LeaderHint, Metadata};
 
 /// Unused receive buffers to keep: enough for the response that the application is reading and for the next one.

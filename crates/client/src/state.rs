@@ -4,7 +4,6 @@
 pub mod accumulator;
 pub mod assignors;
 pub mod availability;
-pub mod backoff;
 pub mod buffers;
 pub mod delivery;
 pub mod fetch_session;

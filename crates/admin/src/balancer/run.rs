@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_balancer::{BalancerConfig, Mode, State, Status};
 use ottla_client::Admin;
-use ottla_model::TopicPartition;
+use ottla_model::{Backoff, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::TIMEOUT;
@@ -23,8 +23,8 @@ const CONFIG_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a loop that ends by itself waits for a move. The balancer holds back a partition for five seconds after a
 /// change, and a restarted broker needs a moment to rejoin the ISRs.
 const WAITING_MAX: Duration = Duration::from_secs(6);
-/// The longest pause after failed rounds.
-const BACKOFF_MAX: Duration = Duration::from_secs(16);
+/// The pauses after failed rounds.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(16));
 
 /// Where the loop gets its configs. A change starts a round.
 pub enum ConfigSource {
@@ -71,7 +71,7 @@ async fn rounds(
     until: Until,
     sink: &mut impl FnMut(Event),
 ) -> Result<Status> {
-    let (mut driver, mut backoff, mut last) = (Driver::new(admin), POLL_INTERVAL, Status::default());
+    let (mut driver, mut pauses, mut last) = (Driver::new(admin), BACKOFF.pauses(), Status::default());
     let mut ending = Ending::default();
     loop {
         let attempt = async {
@@ -81,7 +81,8 @@ async fn rounds(
         };
         match attempt.await {
             Ok((values, mut round)) => {
-                (backoff, last) = (POLL_INTERVAL, round.status.clone());
+                pauses.reset();
+                last = round.status.clone();
                 sink(Event::Status(last.clone()));
                 let has_ended = match until {
                     Until::Stopped => false,
@@ -98,8 +99,7 @@ async fn rounds(
                 (last.state, last.reason) = (State::Waiting, format!("the last round failed: {error}"));
                 driver.warn([format!("a round failed: {error}")].into(), sink);
                 sink(Event::Status(last.clone()));
-                backoff = BACKOFF_MAX.min(backoff * 2);
-                sleep(backoff).await;
+                sleep(pauses.after_failure()).await;
             }
         }
     }

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use ottla_model::Backoff;
 use ottla_protocol::api::api_versions::ApiVersionsResponse;
 use ottla_protocol::{ApiKey, Str};
 use ottla_rpc::{NodeAddress, RpcError, RpcNetwork, SetupTimeout};
@@ -23,7 +24,6 @@ use super::refresh::Refresh;
 use super::request::{Outgoing, unencodable};
 use super::waits::{Wait, Waits};
 use crate::error::{Error, Result};
-use crate::state::backoff::Backoff;
 
 /// The resources and configs shared by all connections of a client.
 pub(crate) struct Shared {

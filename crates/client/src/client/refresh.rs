@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hashbrown::{HashMap, HashSet};
-use ottla_model::{ErrorCode, Uuid};
+use ottla_model::{Backoff, ErrorCode, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{Inner, Peers, random};
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
-use crate::state::backoff::Backoff;
 use crate::state::metadata::Metadata;
 
 /// The state that the refresh task shares with the users of a client.

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_model::{ErrorCode, NodeId, ProducerEpoch, ProducerId};
+use ottla_model::{Backoff, ErrorCode, NodeId, ProducerEpoch, ProducerId};
 use ottla_protocol::Str;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -16,7 +16,6 @@ use tokio::sync::Notify;
 use super::Shared;
 use crate::client::{CallOptions, Client, CoordinatorKey, Portable, Target, probe, random};
 use crate::error::{Error, Result};
-use crate::state::backoff::Backoff;
 use crate::state::transaction::{ProducerIdAndEpoch, Protocol, Request, Transactions};
 
 /// The first delay after CONCURRENT_TRANSACTIONS. The error usually lasts only until the markers of the previous

@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use ottla_client::admin::{ConfigResourceType, NewTopic, Resource};
 use ottla_client::{Admin, CallOptions, Error, Target};
-use ottla_model::{ErrorCode, Millis, ProducerEpoch};
+use ottla_model::{Backoff, ErrorCode, Millis, ProducerEpoch};
 use ottla_protocol::Records;
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_record::{BatchBuilder, Compression};
@@ -34,9 +34,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRMED_FOR: Duration = Duration::from_secs(2);
 /// The time after which a change is given up. It is shorter than a request's, so that the error has the cause.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
-/// The longest pause before a change's second barrier. It doubles up to [`BACKOFF_MAX`].
-const BACKOFF_FIRST: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// The longest pauses before the further barriers of a change.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 /// The time for which the topic's layout counts as checked.
 const LAYOUT_CHECKED_FOR: Duration = Duration::from_secs(1);
 /// The last version of Produce that names a topic.
@@ -63,7 +62,8 @@ impl SchemaTopic {
         decide: impl Fn(&Catalog) -> Result<Outcome<T>, StoreError> + Send + Sync + 'static,
     ) -> Result<(T, bool), ApiError> {
         let (decide, mut writer) = (Arc::new(decide), self.0.writer.lock().await);
-        let (admin, deadline, mut backoff) = (self.admin()?, Instant::now() + CHANGE_TIMEOUT, Duration::ZERO);
+        let (admin, deadline) = (self.admin()?, Instant::now() + CHANGE_TIMEOUT);
+        let (mut pauses, mut pause) = (BACKOFF.pauses(), Duration::ZERO);
         let (mut decision, mut is_sent) = (None::<Decision<T>>, false);
         let mut last_failure = Error::invalid("other instances keep writing first");
         while Instant::now() < deadline {
@@ -91,8 +91,8 @@ impl SchemaTopic {
             let settled = view.barrier.and_then(|it| it.id_changed).map(|at| at + WRITE_TIMEOUT);
             let attempt = match writer.next.filter(|_| is_writer) {
                 None => {
-                    sleep(backoff.mul_f64(jitter())).await;
-                    backoff = (backoff * 2).clamp(BACKOFF_FIRST, BACKOFF_MAX);
+                    sleep(pause.mul_f64(jitter())).await;
+                    pause = pauses.after_failure();
                     self.append_barrier(admin, &mut writer).await
                 }
                 Some(_) if settled.is_some_and(|settled| began < settled) => {

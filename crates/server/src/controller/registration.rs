@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ottla_metadata::features::SUPPORTED;
-use ottla_model::{NodeId, Uuid};
+use ottla_model::{Backoff, NodeId, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::controller_registration::{ControllerRegistrationRequest, Feature, Listener};
 use ottla_raft::Endpoint;
@@ -14,9 +14,8 @@ use crate::metadata::MetadataHandle;
 
 /// The backoff after a rejected registration.
 const BACKOFF: Duration = Duration::from_secs(1);
-/// The initial and maximum backoff before this node reclaims its id from another process. It doubles each time.
-const CONTESTED_BACKOFF: Duration = Duration::from_secs(2);
-const CONTESTED_BACKOFF_MAX: Duration = Duration::from_secs(300);
+/// The pauses before this node reclaims its id from another process.
+const CONTESTED_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(300));
 
 /// Builds the registration request. `endpoints` are the advertised controller listeners.
 pub fn request(
@@ -53,7 +52,7 @@ pub async fn keep(
 ) {
     let own = Some(request.incarnation_id);
     let mut was_known = false;
-    let mut pause = CONTESTED_BACKOFF;
+    let mut pauses = CONTESTED_BACKOFF.pauses();
     loop {
         let (known, is_supported) = {
             let image = metadata.peek();
@@ -78,8 +77,7 @@ pub async fn keep(
                         "another process is registering with this controller's node.id; make the ids unique"
                     );
                 }
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(CONTESTED_BACKOFF_MAX);
+                tokio::time::sleep(pauses.after_failure()).await;
             }
             Ok(response) => {
                 let message = response.error_message.unwrap_or_default();

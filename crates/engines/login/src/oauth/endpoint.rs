@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ottla_auth::{LoginModule, Secret, quote};
-use ottla_model::text;
+use ottla_model::{Backoff, text};
 use serde_json::Value;
 use ureq::http::{Response, Uri};
 use ureq::{Agent, Body};
@@ -168,17 +168,17 @@ impl Retries {
     }
 
     pub fn run<T>(self, request: impl Fn() -> Result<T, LoginError>) -> Result<T, LoginError> {
-        let (start, mut backoff) = (Instant::now(), self.backoff);
+        let (start, mut pauses) = (Instant::now(), Backoff::new(self.backoff, Duration::MAX).pauses());
         loop {
+            let pause = pauses.after_failure();
             match request() {
-                Err(error) if error.is_retriable() && start.elapsed() + backoff <= self.total => {
+                Err(error) if error.is_retriable() && start.elapsed() + pause <= self.total => {
                     tracing::debug!(%error, "retrying the request to the identity provider");
                 }
                 result => return result,
             }
             // tidy: thread::sleep, because nothing signals that an identity provider has recovered.
-            thread::sleep(backoff);
-            backoff *= 2;
+            thread::sleep(pause);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_metadata::mirrors::{MirrorState, TopicMirror};
-use ottla_model::{LeaderEpoch, Millis, Offset, ProducerId, Uuid};
+use ottla_model::{Backoff, LeaderEpoch, Millis, Offset, ProducerId, Uuid};
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorTransaction};
 use ottla_runtime::clock;
 use parking_lot::{Mutex, MutexGuard};
@@ -17,9 +17,7 @@ use crate::broker::partition::PartitionHandle;
 
 /// The age at which the source's end offset counts as unknown, although no request has failed yet.
 const RESPONSE_AGE_MAX: Duration = Duration::from_secs(5);
-/// The delay after a first error. It doubles with each further one.
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 /// The number of consecutive errors at which they are logged. An election in the source causes fewer.
 const LOGGED_AT_ERRORS: u32 = 8;
 
@@ -194,7 +192,7 @@ impl LedPartition {
                 status.error = Some(error);
             }
         }
-        (BACKOFF_MIN * (1 << (status.errors - 1).min(16))).min(BACKOFF_MAX)
+        BACKOFF.pause(status.errors - 1)
     }
 
     /// Records that the log is a prefix of the source's, which ends at `source_end`. `hindrance` is why it cannot grow.

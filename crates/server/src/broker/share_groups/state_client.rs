@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_coordinator::group::{GroupError, StartOffsets, StateChangeKind};
-use ottla_model::{ErrorCode, NodeId, Uuid};
+use ottla_model::{Backoff, ErrorCode, NodeId, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::delete_share_group_state::{self as delete, DeleteShareGroupStateRequest};
 use ottla_protocol::api::initialize_share_group_state::{
@@ -26,8 +26,7 @@ use crate::broker::share_state::ShareState;
 /// The time for a call with all its retries. It is well below the default `group.share.initialize.retry.interval.ms`,
 /// after which the group coordinator may begin another change.
 const TIMEOUT: Duration = Duration::from_secs(15);
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// The most partitions of a call that are in flight at a time.
 const PARTITIONS_IN_FLIGHT_MAX: usize = 1_000;
 
@@ -78,15 +77,14 @@ impl StateClient {
         let mut outcomes = BTreeMap::new();
         let deadline = Instant::now() + TIMEOUT;
         for entries in entries.chunks(PARTITIONS_IN_FLIGHT_MAX) {
-            let (mut pending, mut backoff) = (entries.to_vec(), BACKOFF_MIN);
+            let (mut pending, mut pauses) = (entries.to_vec(), BACKOFF.pauses());
             while Instant::now() < deadline && !self.local.coordinators.is_stopped() {
                 outcomes.extend(self.attempt(group_id, call, &pending, deadline).await);
                 pending.retain(|(partition, _)| !outcomes.contains_key(partition));
                 if pending.is_empty() {
                     break;
                 }
-                sleep(backoff).await;
-                backoff = BACKOFF_MAX.min(backoff * 2);
+                sleep(pauses.after_failure()).await;
             }
         }
         let unavailable = || Err(ErrorCode::CoordinatorNotAvailable.into());

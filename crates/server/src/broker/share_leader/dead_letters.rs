@@ -13,7 +13,7 @@ use bytes::Bytes;
 use ottla_commit_log::{ReadError, ReadLimit};
 use ottla_delivery::{Cause, DeadLetters};
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, Offset};
+use ottla_model::{Backoff, ErrorCode, Offset};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_record::{Batch, BatchBuilder, HEADER_BYTES, Headers, Record, RecordIter};
 use ottla_rpc::RpcNetwork;
@@ -28,8 +28,8 @@ use crate::broker::peers::{DEAD_LETTERS, PeerClient};
 use crate::broker::producer::Destination;
 
 const TOPIC_ENABLE: &str = "errors.deadletterqueue.group.enable";
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), PAUSE_MAX);
 /// The size at which a batch of dead letters is complete, if the topic allows more.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The largest decompressed batch whose records are copied.
@@ -76,7 +76,7 @@ impl DeadLetterWriter {
             unwritten
                 .extend((offsets.start.0..offsets.end.0).map(|at| (Offset(at), *delivery_count, *cause)));
         }
-        let mut backoff = BACKOFF_MIN;
+        let mut pauses = BACKOFF.pauses();
         // The configs are read for each attempt, so an administrator can end the retries by changing them.
         while let Some(&(offset, ..)) = unwritten.front()
             && let Some(topic) = &group.config().dead_letter_topic
@@ -85,14 +85,14 @@ impl DeadLetterWriter {
             match self.write_batch(group, topic, source, &unwritten).await {
                 Ok(written) => drop(unwritten.drain(..written)),
                 Err(Failure::Code(error)) if error.is_retriable() => {
-                    if backoff == BACKOFF_MAX {
+                    let pause = pauses.after_failure();
+                    if pause == PAUSE_MAX {
                         warn!(
                             group = group_id.as_str(), %partition, topic, %error,
                             "cannot write dead letters; retrying"
                         );
                     }
-                    sleep(backoff).await;
-                    backoff = (2 * backoff).min(BACKOFF_MAX);
+                    sleep(pause).await;
                 }
                 Err(reason) => {
                     return warn!(

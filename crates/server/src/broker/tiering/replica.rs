@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ottla_commit_log::{EpochEntry, LogConfig, LogStatus, Tiering};
 use ottla_metadata::mirrors::MirrorState;
-use ottla_model::{ErrorCode, LeaderEpoch, Offset};
+use ottla_model::{Backoff, ErrorCode, LeaderEpoch, Offset};
 use ottla_remote_log::RemoteLog;
 use ottla_runtime::clock;
 use ottla_tier::{CatalogEntry, CopyLag, ExpiryPlan, LocalLog, Retention, Tier, complete_epochs};
@@ -86,14 +86,17 @@ impl TieredReplica {
     pub async fn run(&self, shared: &Shared, forget: impl Fn() -> bool) {
         let (config, partition) = (&shared.config, &self.handle.name);
         let (mut copier, mut since) = (Copier::default(), Instant::now());
-        let (mut backoff, mut report_at) = (config.backoff.min(PAUSE), None);
+        let pause_max = config.backoff_max.min(config.task_interval.max(config.backoff));
+        let backoff = Backoff::new((2 * config.backoff.min(PAUSE)).min(pause_max), pause_max);
+        let (mut pauses, mut report_at) = (backoff.pauses(), None);
         loop {
             let result =
                 if self.is_removed() { Ok(false) } else { self.round(shared, &mut copier, since).await };
             let wait = match result {
                 Ok(false) if forget() => return copier.abandon(shared),
                 Ok(_) => {
-                    (backoff, report_at, *self.problem.lock()) = (config.backoff.min(PAUSE), None, None);
+                    pauses.reset();
+                    (report_at, *self.problem.lock()) = (None, None);
                     config.task_interval
                 }
                 Err(error) => {
@@ -108,9 +111,7 @@ impl TieredReplica {
                         }
                         *self.problem.lock() = Some(error.to_string());
                     }
-                    backoff =
-                        (2 * backoff).min(config.backoff_max).min(config.task_interval.max(config.backoff));
-                    backoff
+                    pauses.after_failure()
                 }
             };
             let slept = Instant::now();
