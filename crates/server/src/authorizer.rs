@@ -5,19 +5,19 @@
 
 pub mod commit_budget;
 mod denial_budget;
-mod denied_nodes;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use ottla_auth::acl::{AclIndex, Policy};
 use ottla_controller::acl_binding;
 use ottla_metadata::{AclsImage, MetadataChanges, MetadataImage};
+use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::watch;
 
 use self::denial_budget::DenialBudget;
-use self::denied_nodes::DeniedNodes;
 use crate::controller::ControllerHandle;
 use crate::metadata::Publisher;
 
@@ -30,7 +30,8 @@ pub struct Authorizer {
     policy: Policy,
     /// Limits the denials that the audit log records.
     pub denials: DenialBudget,
-    pub denied_nodes: DeniedNodes,
+    /// Limits the warnings about denied requests that only nodes send, by principal. Such a node retries at once.
+    pub denied_nodes: LogLimit<String>,
 }
 
 impl Authorizer {
@@ -43,7 +44,7 @@ impl Authorizer {
             is_loaded: AtomicBool::new(false),
             policy: policy.clone(),
             denials: DenialBudget::default(),
-            denied_nodes: DeniedNodes::default(),
+            denied_nodes: LogLimit::with_keys_max(Duration::from_secs(10), 32),
         })
     }
 

@@ -12,7 +12,6 @@ mod layout;
 mod loads;
 mod log;
 mod monitor;
-mod pacer;
 mod storage;
 
 pub use cache::CacheUsage;

@@ -9,6 +9,7 @@ use ottla_commit_log::producer_state::decode_snapshot;
 use ottla_commit_log::{AbortedTxn, ExportedSegment, LocalStart};
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset, Uuid};
 use ottla_runtime::loops;
+use ottla_runtime::pacer::Pacer;
 use ottla_store::{BoxFuture, Store, StoreError, StoreErrorKind};
 use ottla_tier::{IndexRanges, Manifest, ObjectKeys, PartitionId, RemoteSegment, SegmentObject};
 use thiserror::Error;
@@ -19,7 +20,6 @@ use crate::block::Block;
 use crate::cache::{Cache, CacheUsage, Cached};
 use crate::layout::Layout;
 use crate::monitor::Monitor;
-use crate::pacer::Pacer;
 
 /// The limit on a segment's indexes. Kafka's defaults keep them below a tenth of it.
 const INDEXES_BYTES_MAX: u64 = 256 << 20;
@@ -93,8 +93,8 @@ impl RemoteStorage {
             aborted: Cache::new(sixteenth, changed.clone(), runtime.clone()),
             config,
             changed,
-            fetches: Pacer::unlimited(),
-            copies: Pacer::unlimited(),
+            fetches: Pacer::default(),
+            copies: Pacer::default(),
         })
     }
 
@@ -108,8 +108,8 @@ impl RemoteStorage {
 
     /// Sets the limits on uploads and on downloads, in bytes per second.
     pub fn set_rates(&self, copy: u64, fetch: u64) {
-        self.copies.set_rate(copy);
-        self.fetches.set_rate(fetch);
+        self.copies.set_rate(Some(copy));
+        self.fetches.set_rate(Some(fetch));
     }
 
     /// Returns the memory of all caches, and the hits and misses of blocks.

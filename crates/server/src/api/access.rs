@@ -136,7 +136,7 @@ impl<'a> Access<'a> {
     /// principal.
     pub fn warn_of_denied_node(self) {
         let principal = audit::principal_of(self.context);
-        let Some(authorizer) = self.authorizer.filter(|it| it.denied_nodes.is_due(&principal)) else {
+        let Some(authorizer) = self.authorizer.filter(|it| it.denied_nodes.is_due(principal.clone())) else {
             return;
         };
         let cause = match authorizer.is_loaded() {

@@ -4,16 +4,15 @@
 //! A request is measured in bytes and in entries; see [`Decoder::entries`]. The time and memory that a handler needs
 //! are proportional to the entries, apart from the state that it returns.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::ErrorCode;
 use ottla_protocol::error_response::top_level_error_of;
 use ottla_protocol::{ApiKey, DecodeErrorKind, Decoder, RequestHeader, RequestKey};
-use ottla_runtime::clock;
-use parking_lot::Mutex;
+use ottla_runtime::log_limit::LogLimit;
 
 use super::context::RequestContext;
 use super::response::{EncodedResponse, OverLimit, Rejected};
@@ -26,10 +25,7 @@ pub const INLINE_BYTES_MAX: usize = 1 << 20;
 pub const HEADER_ENTRIES_MAX: usize = 1_000;
 
 /// The minimum interval between the warnings for one API. Rejected clients retry.
-const WARNING_INTERVAL_MS: i64 = 10_000;
-
-/// The time of the last warning of one kind, by API.
-type Warned = Mutex<BTreeMap<Option<RequestKey>, Millis>>;
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 static REACHED: AtomicU64 = AtomicU64::new(0);
 
@@ -87,9 +83,9 @@ pub fn warn_of(context: &RequestContext, reason: &dyn Display) {
 
 /// As [`warn_of`], for a client whose request may be unknown.
 pub fn warn(key: Option<RequestKey>, peer: SocketAddr, client_id: Option<&str>, reason: &dyn Display) {
-    static WARNED: Warned = Mutex::new(BTreeMap::new());
+    static WARNINGS: LogLimit<Option<RequestKey>> = LogLimit::new(WARNING_INTERVAL);
     REACHED.fetch_add(1, Ordering::Relaxed);
-    if is_due(&WARNED, key) {
+    if WARNINGS.is_due(key) {
         let (client_id, api) = (client_id.map(shortened), key.map(RequestKey::name));
         tracing::warn!(%peer, client_id, api, "a client reached a limit: {reason}");
     }
@@ -107,20 +103,11 @@ pub fn warn_of_unsupported(
     client_id: Option<&str>,
     reason: &dyn Display,
 ) {
-    static WARNED: Warned = Mutex::new(BTreeMap::new());
-    if is_due(&WARNED, key) {
+    static WARNINGS: LogLimit<Option<RequestKey>> = LogLimit::new(WARNING_INTERVAL);
+    if WARNINGS.is_due(key) {
         let client_id = client_id.map(shortened);
         tracing::warn!(%peer, client_id, "rejecting an unsupported request: {reason}");
     }
-}
-
-fn is_due(warned: &Warned, key: Option<RequestKey>) -> bool {
-    let (mut warned, now) = (warned.lock(), clock::steady());
-    let is_due = warned.get(&key).is_none_or(|last| !(0..WARNING_INTERVAL_MS).contains(&(now - *last)));
-    if is_due {
-        warned.insert(key, now);
-    }
-    is_due
 }
 
 fn shortened(client_id: &str) -> &str {

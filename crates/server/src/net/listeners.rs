@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::threads::Seat;
 use ottla_transport::{
     Acceptor, BoundPort, Budget, Connection, ConnectionLimits, FirstMessage, Holder, LISTEN_BACKLOG,
@@ -189,7 +190,7 @@ impl Network {
         stopping: Arc<Stopping>,
         rejected: Arc<Counter>,
     ) {
-        let mut warned: Option<Instant> = None;
+        let warnings = LogLimit::new(REJECTION_WARNING_INTERVAL);
         let threads = &context.node.broker().context.network_threads;
         let threads = if peers == Peers::Quorum { threads.for_quorum() } else { threads.clone() };
         loop {
@@ -227,8 +228,7 @@ impl Network {
                         Err((scope, limit)) => {
                             rejected.add(1);
                             // Rate-limit the warning, because rejected clients retry.
-                            if warned.is_none_or(|last| last.elapsed() > REJECTION_WARNING_INTERVAL) {
-                                warned = Some(Instant::now());
+                            if warnings.is_due(()) {
                                 warn!(%peer, listener = %context.name, limit, "closing new connections: reached {scope}");
                             }
                             continue;

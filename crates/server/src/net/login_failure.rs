@@ -1,22 +1,20 @@
 //! The reasons why a connection is closed before it is authenticated, and their warnings.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use ottla_model::Millis;
-use ottla_runtime::clock;
+use ottla_runtime::log_limit::LogLimit;
 use ottla_tls::Side;
 use ottla_transport::HandshakeError;
-use parking_lot::Mutex;
 use tracing::{debug, warn};
 
 use crate::api::EncodedResponse;
 use crate::counters::Counter;
 
 /// The minimum interval between a listener's warnings of one [`Cause`]. Rejected clients retry.
-const WARNING_INTERVAL_MS: i64 = 10_000;
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The kind of a failure. Each kind has its own rate limit, so that a frequent one does not hide the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,10 +90,15 @@ impl From<HandshakeError> for Failure {
 }
 
 /// The rate-limited warnings of one listener, and its count of failures.
-#[derive(Default)]
 pub struct FailureLog {
-    warned: Mutex<BTreeMap<Cause, Millis>>,
+    warnings: LogLimit<Cause>,
     counts: [Counter; CAUSE_NAMES.len()],
+}
+
+impl Default for FailureLog {
+    fn default() -> Self {
+        Self { warnings: LogLimit::new(WARNING_INTERVAL), counts: Default::default() }
+    }
 }
 
 impl FailureLog {
@@ -103,7 +106,7 @@ impl FailureLog {
     pub fn record(&self, listener: &str, peer: SocketAddr, failure: &Failure) {
         let Failure { cause, detail, .. } = failure;
         self.counts[*cause as usize].add(1);
-        match *cause != Cause::Probe && self.is_due(*cause) {
+        match *cause != Cause::Probe && self.warnings.is_due(*cause) {
             true => warn!(%peer, %listener, "authentication failed: {detail}"),
             false => debug!(%peer, %listener, "closing an unauthenticated connection: {detail}"),
         }
@@ -112,14 +115,5 @@ impl FailureLog {
     /// Returns the name of each cause with its number of failures.
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         CAUSE_NAMES.into_iter().zip(self.counts.iter().map(Counter::get))
-    }
-
-    fn is_due(&self, cause: Cause) -> bool {
-        let (mut warned, now) = (self.warned.lock(), clock::steady());
-        let is_due = warned.get(&cause).is_none_or(|last| !(0..WARNING_INTERVAL_MS).contains(&(now - *last)));
-        if is_due {
-            warned.insert(cause, now);
-        }
-        is_due
     }
 }

@@ -1,16 +1,15 @@
 //! How a node authenticates to other nodes, and the warning when it is rejected.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_login::ClientLogin;
 use ottla_metadata::configs::Layers;
 use ottla_rpc::{ConfigNames, NodeAddress, NodeClient, RpcError, RpcNetwork};
+use ottla_runtime::log_limit::LogLimit;
 use ottla_tls::{ClientTls, ListenerUse};
 use ottla_transport::Network;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use tracing::error;
 
 use super::listener::text;
@@ -122,19 +121,11 @@ pub async fn connect(
     if let Err(error) = &connected
         && error.is_authentication()
     {
-        if is_log_due(address) {
+        static ERRORS: LogLimit<String> = LogLimit::new(LOG_INTERVAL);
+        if ERRORS.is_due(address.to_string()) {
             error!(%address, "cannot authenticate to another node: {error}");
         }
         tokio::time::sleep(REJECTED_PAUSE).await;
     }
     connected
-}
-
-fn is_log_due(address: &NodeAddress) -> bool {
-    static LOGGED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
-    let mut logged = LOGGED.lock();
-    logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
-    let known = logged.len();
-    logged.entry(address.to_string()).or_insert_with(Instant::now);
-    logged.len() > known
 }

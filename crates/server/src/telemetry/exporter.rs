@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use ottla_runtime::log_limit::LogLimit;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -41,6 +42,7 @@ struct Shared {
     collector: Collector,
     queue: Mutex<Queue>,
     changed: Condvar,
+    warnings: LogLimit,
 }
 
 #[derive(Default)]
@@ -50,13 +52,14 @@ struct Queue {
     is_closed: bool,
     /// The number of pushes by [`Fate`].
     totals: [u64; 3],
-    warned_at: Option<Instant>,
 }
 
 impl Exporter {
     pub(super) fn start(collector: Collector) -> Result<Self, String> {
         info!("forwarding client metrics to the OTLP collector at {}", collector.address());
-        let shared = Arc::new(Shared { collector, queue: Mutex::default(), changed: Condvar::new() });
+        let warnings = LogLimit::new(WARNING_INTERVAL);
+        let shared =
+            Arc::new(Shared { collector, queue: Mutex::default(), changed: Condvar::new(), warnings });
         let ((alive, running), of_thread) = (watch::channel(()), Arc::clone(&shared));
         let thread = std::thread::Builder::new().name("telemetry".into()).spawn(move || {
             while let Some(pushes) = of_thread.next_pushes() {
@@ -165,10 +168,9 @@ impl Shared {
     fn count_drops(&self, fate: Fate, count: u64, cause: &str) {
         let mut queue = self.queue.lock();
         queue.totals[fate as usize] += count;
-        if queue.warned_at.is_some_and(|last| last.elapsed() < WARNING_INTERVAL) {
+        if !self.warnings.is_due(()) {
             return;
         }
-        queue.warned_at = Some(Instant::now());
         let dropped = queue.totals[Fate::QueueFull as usize] + queue.totals[Fate::ExportFailed as usize];
         drop(queue);
         let address = self.collector.address();

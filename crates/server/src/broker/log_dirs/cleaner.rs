@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use ottla_commit_log::{CleanJob, CleanerLimits, LogDir, StorageError};
 use ottla_model::Uuid;
+use ottla_runtime::pacer::Pacer;
+use ottla_runtime::{clock, loops};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::Instant;
@@ -21,8 +23,6 @@ use super::states::LogDirs;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::PartitionHandle;
 use crate::broker::partition::Partitions;
-use ottla_runtime::clock;
-use ottla_runtime::loops;
 
 /// The minimum interval between two scans of all logs, regardless of `log.cleaner.backoff.ms`.
 const BACKOFF_MS_MIN: i64 = 10;
@@ -46,7 +46,8 @@ pub struct Cleaner {
 struct Shared {
     /// Logs to skip, because a thread is cleaning them or has failed to clean them.
     busy: HashSet<LogKey>,
-    throttle: Throttle,
+    /// Limits the combined I/O.
+    pacer: Pacer,
 }
 
 /// A topic id and a partition index. The id ensures that a topic recreated under the same name is not skipped.
@@ -139,15 +140,22 @@ impl Cleaner {
             return false;
         }
         let Some(candidate) = self.claim_dirtiest() else { return false };
+        let rate = (settings.bytes_per_second > 0.0).then_some(settings.bytes_per_second as u64);
+        self.shared.lock().pacer.set_rate(rate);
+        let mut began = Instant::now();
         let mut pace = |bytes| {
-            let ahead = self.shared.lock().throttle.used(bytes, settings.bytes_per_second);
-            if ahead > AHEAD_MAX {
-                // If the node is stopping, the remaining work runs unthrottled.
-                let until = Instant::now() + ahead;
-                while Instant::now() < until && !is_stopped(stop) {
-                    std::thread::park_timeout(ahead.min(STOP_CHECK_INTERVAL));
-                }
+            let shared = self.shared.lock();
+            shared.pacer.charge(bytes, began);
+            let until = shared.pacer.busy_until(Instant::now() + AHEAD_MAX);
+            drop(shared);
+            // If the node is stopping, the remaining work runs unthrottled.
+            while let Some(left) = until.and_then(|until| until.checked_duration_since(Instant::now()))
+                && !left.is_zero()
+                && !is_stopped(stop)
+            {
+                std::thread::park_timeout(left.min(STOP_CHECK_INTERVAL));
             }
+            began = Instant::now();
         };
         let cleaned = clean(&candidate, settings.limits, &mut pace);
         let key = key(&candidate.handle);
@@ -244,42 +252,4 @@ fn job(candidate: &Candidate, limits: CleanerLimits) -> Result<Option<CleanJob>,
         Ok(due.map(|cleanable| log.clean_job(cleanable, limits, now)))
     });
     job.unwrap_or(Ok(None))
-}
-
-/// A rate limiter for the combined I/O of all cleaner threads.
-struct Throttle {
-    since: Instant,
-    bytes: f64,
-}
-
-impl Default for Throttle {
-    fn default() -> Self {
-        Self { since: Instant::now(), bytes: 0.0 }
-    }
-}
-
-impl Throttle {
-    /// Records `bytes` and returns how far the total is ahead of the rate. Idle time does not accumulate as credit.
-    fn used(&mut self, bytes: u64, per_second: f64) -> Duration {
-        let elapsed = self.since.elapsed().as_secs_f64();
-        if elapsed > 1.0 && self.bytes / per_second < elapsed - 1.0 {
-            *self = Self::default();
-        }
-        self.bytes += bytes as f64;
-        let ahead = self.bytes / per_second - self.since.elapsed().as_secs_f64();
-        Duration::try_from_secs_f64(ahead).unwrap_or_default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn throttle_reports_time_ahead_of_the_rate() {
-        let mut throttle = Throttle::default();
-        let ahead = throttle.used(500, 1000.0) + throttle.used(1500, 1000.0);
-        assert!(ahead > Duration::from_millis(1900) && ahead < Duration::from_millis(2501), "{ahead:?}");
-        assert_eq!(throttle.used(1 << 30, f64::MAX), Duration::ZERO);
-    }
 }

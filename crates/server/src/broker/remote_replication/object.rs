@@ -14,6 +14,7 @@ use ottla_commit_log::{BatchRun, ReadPart, ReadPlan};
 use ottla_model::Offset;
 use ottla_record::crc::crc32c;
 use ottla_replication::{DirectCause, Extent, ObjectName, Route};
+use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::{clock, loops, random};
 use ottla_store::Store;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -134,13 +135,13 @@ async fn put(shared: &Shared, bytes: Bytes) -> Option<ObjectName> {
 
 /// Logs the outages, and ends each when the store takes an object of the minimum size as fast as an upload needs it.
 pub async fn probe_during_outages(shared: Arc<Shared>, led: Arc<LedPartitions>) {
-    let mut logged_at: Option<Instant> = None;
+    let warnings = LogLimit::new(LOG_INTERVAL);
     while shared.bypassed().await == DirectCause::StoreUnavailable {
         let mut is_logged = false;
         while led.count() > 0 && !shared.is_store_available() {
             let settings = shared.settings();
-            if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-                (logged_at, is_logged) = (Some(Instant::now()), true);
+            if warnings.is_due(()) {
+                is_logged = true;
                 warn!(
                     timeout_ms = settings.timeout.as_millis() as u64,
                     "remote replication sends all records directly, because an upload to the object store failed or \

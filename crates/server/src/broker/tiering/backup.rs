@@ -16,6 +16,7 @@ use ottla_backup::{
 use ottla_metadata::MetadataImage;
 use ottla_model::{LeaderEpoch, Offset, TopicPartition, Uuid};
 use ottla_protocol::EncodeError;
+use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::{clock, loops};
 use ottla_store::{Store, StoreError};
 use tokio::time::{Instant, sleep, timeout};
@@ -134,7 +135,7 @@ impl Writer {
 
     /// Runs a round with every beat. One in each `interval` writes all changes, and is repeated if it fails.
     async fn run(mut self, interval: Duration) {
-        let (mut completed_at, mut warned_at) = (None::<Instant>, None::<Instant>);
+        let (mut completed_at, warnings) = (None::<Instant>, LogLimit::new(LOG_INTERVAL));
         loop {
             let began = Instant::now();
             let scope =
@@ -148,14 +149,11 @@ impl Writer {
                 self.write_schemas(scope).await,
             ];
             match results.into_iter().find_map(Result::err) {
-                Some(error) if warned_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) => {
-                    warned_at = Some(began);
-                    warn!(%error, "cannot write the backup; retrying");
-                }
+                Some(error) if warnings.is_due(()) => warn!(%error, "cannot write the backup; retrying"),
                 Some(error) => debug!(%error, "cannot write the backup"),
                 None if scope == Scope::All => {
                     completed_at = Some(began);
-                    if warned_at.take().is_some() {
+                    if warnings.forget(&()) {
                         info!("the backup is up to date again");
                     }
                 }

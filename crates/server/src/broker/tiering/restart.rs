@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_commit_log::LocalStart;
 use ottla_model::{LeaderEpoch, NodeId};
+use ottla_runtime::log_limit::LogLimit;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
@@ -38,13 +39,18 @@ pub enum Restart {
 #[derive(Default)]
 pub struct Restarts(Arc<Mutex<State>>);
 
-#[derive(Default)]
 struct State {
     /// The leader epoch of the search, and its outcome.
     search: Option<(LeaderEpoch, Restart)>,
     /// When the follower last restarted.
     restarted_at: Option<Instant>,
-    warned_at: Option<Instant>,
+    warnings: LogLimit,
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self { search: None, restarted_at: None, warnings: LogLimit::new(LOG_INTERVAL) }
+    }
 }
 
 impl Restarts {
@@ -75,9 +81,8 @@ impl Restarts {
             let mut state = state.lock();
             if let Err(error) = &found
                 && !matches!(error, TierError::Partition(_))
-                && state.warned_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL)
+                && state.warnings.is_due(())
             {
-                state.warned_at = Some(Instant::now());
                 warn!(partition = %handle.name, %error, "cannot start the replica from the tier");
             }
             state.search =
