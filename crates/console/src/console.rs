@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_http::Unsent;
+use ottla_http::{Blocking, Unsent};
 use tokio::sync::Semaphore;
 
 use crate::config::ConsoleConfig;
@@ -24,7 +24,7 @@ pub struct Console {
     pub tails: Arc<Semaphore>,
     /// Sessions take their samples one after the other.
     pub sampling: Semaphore,
-    offloading: Arc<Semaphore>,
+    offloading: Blocking,
     unsent: Unsent,
 }
 
@@ -41,7 +41,7 @@ impl Console {
             streams: Arc::new(Semaphore::new(limits.streams_max)),
             tails: Arc::new(Semaphore::new(limits.tails_max)),
             sampling: Semaphore::new(1),
-            offloading: Arc::new(Semaphore::new(1)),
+            offloading: Blocking::new(1),
             unsent: Unsent::new(limits.unsent_bytes_max),
             config,
         }
@@ -53,13 +53,8 @@ impl Console {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> ottla_client::Result<T> {
-        let permit = self.offloading.clone().acquire_owned().await;
-        let running = tokio::task::spawn_blocking(move || {
-            let _held = permit;
-            work()
-        });
         // The runtime is shutting down.
-        running.await.map_err(|_| ottla_client::Error::Closed)
+        self.offloading.run(work).await.map_err(|_| ottla_client::Error::Closed)
     }
 
     /// Counts the body of a response until it has been sent. One that exceeds the limit by itself is sent alone.

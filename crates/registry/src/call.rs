@@ -1,17 +1,15 @@
 //! A request to either API after parsing, and its response.
 
 use std::str::FromStr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use ottla_http::header::{HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use ottla_http::origin::header_text;
-use ottla_http::{Method, Request, Response, StatusCode, Unsent};
+use ottla_http::{Blocking, Method, Request, Response, StatusCode, Unsent};
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
-use tokio::sync::Semaphore;
 
 use crate::error::{ApiError, TIMED_OUT, UNAVAILABLE};
 
@@ -179,23 +177,18 @@ pub async fn within<T>(
 }
 
 /// A kind of work that runs on other threads, because the services share theirs with the health checks.
-pub struct Offload(Arc<Semaphore>);
+pub struct Offload(Blocking);
 
 impl Offload {
     /// Returns a kind of which this many pieces run at once, even if their requests are cancelled.
     pub fn new(threads: usize) -> Self {
-        Self(Arc::new(Semaphore::new(threads)))
+        Self(Blocking::new(threads))
     }
 
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
-        let permit = self.0.clone().acquire_owned().await;
-        let running = tokio::task::spawn_blocking(move || {
-            let _held = permit;
-            work()
-        });
-        running.await.map_err(|_| ApiError::new(UNAVAILABLE, "The request was interrupted"))?
+        self.0.run(work).await.map_err(|_| ApiError::new(UNAVAILABLE, "The request was interrupted"))?
     }
 }

@@ -18,5 +18,5 @@ pub use handler::{Body, Handler, Peer, Request, Response, response, text};
 pub use hyper::{Method, StatusCode, header};
 pub use limits::{Limits, Usage};
 pub use listener::HttpListener;
-pub use ottla_transport::ListenError;
+pub use ottla_transport::{Blocking, ListenError};
 pub use unsent::Unsent;

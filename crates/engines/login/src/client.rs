@@ -8,8 +8,8 @@ use std::{fmt, mem};
 
 use ottla_auth::sasl::{oauthbearer, plain, scram};
 use ottla_auth::{ScramMechanism, quote};
+use ottla_transport::Blocking;
 
-use crate::blocking::Blocking;
 use crate::configs::{Configs, Lookup};
 use crate::jaas::check_login_classes;
 use crate::mechanism::Mechanism;

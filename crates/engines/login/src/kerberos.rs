@@ -6,10 +6,10 @@ mod environment;
 mod library;
 
 use ottla_auth::sasl::Rejection;
+use ottla_transport::Blocking;
 use parking_lot::Mutex;
 use tokio::task::JoinError;
 
-use crate::blocking::Blocking;
 use crate::{ClientStep, LoginError, ServerStep};
 
 #[cfg(feature = "gssapi")]

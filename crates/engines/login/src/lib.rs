@@ -3,7 +3,6 @@
 //! A [`ServerLogin`] or [`ClientLogin`] is built once from configs, and starts one exchange for each login. Exchanges
 //! know nothing of Kafka's framing. Their steps never block: PBKDF2, HTTP, files and Kerberos use other threads.
 
-mod blocking;
 mod client;
 mod configs;
 mod error;

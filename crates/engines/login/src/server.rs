@@ -9,8 +9,8 @@ use std::{fmt, mem};
 use ottla_auth::sasl::{Rejection, plain};
 use ottla_auth::{CredentialStore, ScramMechanism};
 use ottla_model::Millis;
+use ottla_transport::Blocking;
 
-use crate::blocking::Blocking;
 use crate::configs::{Configs, Lookup, elements, standard_class};
 use crate::jaas::{Jaas, PLAIN_MODULE, check_login_classes};
 use crate::mechanism::Mechanism;

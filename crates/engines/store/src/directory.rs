@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::Semaphore;
+use ottla_transport::Blocking;
 
 use self::files::{Root, Staged};
 use crate::call::{Call, part_ranges, parts_of};
@@ -27,14 +27,14 @@ const STEPS_IN_FLIGHT_MAX: usize = 32;
 #[derive(Debug)]
 pub(crate) struct DirectoryStore {
     root: Arc<Root>,
-    threads: Arc<Semaphore>,
+    threads: Blocking,
 }
 
 impl DirectoryStore {
     /// Opens the store, and creates its root if that is missing.
     pub fn open(root: &Path) -> Result<Self, String> {
         let root = Root::create(root).map_err(|error| error.to_string())?;
-        Ok(Self { root: Arc::new(root), threads: Arc::new(Semaphore::new(STEPS_IN_FLIGHT_MAX)) })
+        Ok(Self { root: Arc::new(root), threads: Blocking::new(STEPS_IN_FLIGHT_MAX) })
     }
 
     /// Runs `work` with the root and the call's key on a blocking thread.
@@ -44,14 +44,7 @@ impl DirectoryStore {
         work: impl FnOnce(&Root, &str) -> io::Result<T> + Send + 'static,
     ) -> Result<T, StoreError> {
         let (root, key) = (Arc::clone(&self.root), call.key.to_owned());
-        let run = async {
-            let permit = Arc::clone(&self.threads).acquire_owned().await.map_err(io::Error::other)?;
-            let job = move || {
-                let _permit = permit;
-                work(&root, &key)
-            };
-            tokio::task::spawn_blocking(job).await.map_err(io::Error::other)?
-        };
+        let run = async { self.threads.run(move || work(&root, &key)).await.map_err(io::Error::other)? };
         match tokio::time::timeout(DEADLINE, run).await {
             Ok(outcome) => outcome.map_err(|error| call.unavailable(error)),
             Err(_) => {

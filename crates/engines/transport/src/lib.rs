@@ -1,4 +1,5 @@
-//! Sockets, TLS, framing, byte budgets and zero-copy sends. This crate does not interpret frames.
+//! Sockets, TLS, framing, zero-copy sends, and the budgets of bytes, places and threads that peers share.
+//! This crate does not interpret frames.
 //!
 //! A [`Connection`] turns a socket into complete frames, and a send queue into as few system calls as possible. One
 //! receive may yield many frames, and one send carries all responses that are ready. On Linux, file ranges go from the
@@ -9,6 +10,7 @@
 //! [`Budget`].
 
 mod admission;
+mod blocking;
 mod budget;
 mod buffer;
 mod connection;
@@ -23,6 +25,7 @@ mod stalls;
 mod tls;
 
 pub use admission::{Admission, Admitted, Holder, WhenFull};
+pub use blocking::Blocking;
 pub use budget::{Budget, Charge};
 pub use buffer::BufferPool;
 pub use connection::{Connection, ConnectionLimits, FrameError, Received};

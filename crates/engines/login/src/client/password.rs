@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use ottla_auth::sasl::scram::{Account, Challenge};
 use ottla_auth::{ScramMechanism, Secret};
+use ottla_transport::Blocking;
 use tokio::sync::Mutex;
 use zeroize::Zeroizing;
 
-use crate::blocking::Blocking;
 use crate::configs::Configs;
 use crate::jaas::{Jaas, PLAIN_MODULE, SCRAM_MODULE};
 use crate::{ConfigError, LoginError};

@@ -8,9 +8,9 @@ use ottla_auth::{
     CredentialStore, Identity, ScramCredential, ScramMechanism, Secret, delegation_token_credential,
 };
 use ottla_model::Millis;
+use ottla_transport::Blocking;
 use parking_lot::Mutex;
 
-use crate::blocking::Blocking;
 use crate::{ServerStep, random_bytes};
 
 /// The number of tokens whose credentials are cached. A full cache is emptied.
