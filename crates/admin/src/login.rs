@@ -4,10 +4,11 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ottla_auth::ScramMechanism;
+use ottla_auth::{ScramMechanism, Secret};
 use ottla_client::config::{COMMON, OAuthToken};
 use ottla_client::{ClientConfig, Error};
 use serde_json::Value;
+use tracing::info;
 
 /// The mechanism whose credential is a token.
 pub const OAUTHBEARER: &str = "OAUTHBEARER";
@@ -15,6 +16,7 @@ pub const OAUTHBEARER: &str = "OAUTHBEARER";
 pub const MECHANISMS: [&str; 4] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", OAUTHBEARER];
 /// The most bytes of a user name, password or token.
 pub const CREDENTIAL_BYTES_MAX: usize = 16 << 10;
+const API_TIMEOUT: &str = "default.api.timeout.ms";
 
 /// The principal as which a service sends its users' requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,40 +27,130 @@ pub enum Identity {
     Shared,
 }
 
-/// Returns whether credentials are complete. With a blank name and password, a client would fall back to the JAAS file
-/// of this process.
-pub fn is_complete(mechanism: &str, user: &str, secret: &str) -> bool {
-    let has_name = mechanism == OAUTHBEARER || !(user.trim().is_empty() || user.contains(char::is_control));
-    has_name && !secret.is_empty()
+/// What a person has entered.
+pub struct Credentials {
+    /// The user name, or the subject of the token. It is true only once the brokers have accepted the secret.
+    user: String,
+    secret: Secret,
+    is_token: bool,
 }
 
-/// Returns a service's client config with a person's credentials in the place of all its SASL configs. The client uses
-/// a token for at most `lifetime`; the brokers check its real expiry.
-pub fn client_config(
-    service: &ClientConfig,
-    mechanism: &str,
-    (user, secret): (&str, &str),
-    lifetime: Duration,
-) -> Result<ClientConfig, Error> {
-    if !service.security_protocol().is_sasl() {
-        return Err(Error::invalid("a login needs security.protocol SASL_SSL or SASL_PLAINTEXT"));
-    }
-    let kept =
-        COMMON.iter().map(|row| row.name).filter(|name| service.is_set(name) && !name.contains("sasl."));
-    let builder = kept.fold(ClientConfig::builder(""), |builder, name| builder.set(name, service.text(name)));
-    let builder = match ScramMechanism::from_name(mechanism) {
-        Some(scram) => builder.sasl_scram(scram, user, secret),
-        None if mechanism == OAUTHBEARER => {
-            let token = OAuthToken::new(secret.trim(), SystemTime::now() + lifetime);
-            builder.token_provider(move || Ok(token.clone()))
+/// The reason why a login has failed. It has no detail: the cause may name brokers and files, which a person without a
+/// login must not learn. The log has the cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoginFailure {
+    /// The brokers do not accept the credentials.
+    Rejected,
+    /// The cluster does not respond now.
+    Unavailable,
+    /// The service cannot connect, for example because it does not trust the brokers.
+    Misconfigured,
+}
+
+/// The reason why credentials are not sent to the brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InvalidCredentials {
+    /// With a blank name and password, a client would fall back to the JAAS file of this process.
+    Incomplete,
+    /// A part has more than [`CREDENTIAL_BYTES_MAX`].
+    TooLong,
+}
+
+impl Credentials {
+    /// Returns the credentials for PLAIN and SCRAM.
+    pub fn password(user: &str, password: &str) -> Result<Self, InvalidCredentials> {
+        check_part(user).and(check_part(password))?;
+        if user.trim().is_empty() || user.contains(char::is_control) {
+            return Err(InvalidCredentials::Incomplete);
         }
-        None => builder.sasl_plain(user, secret),
-    };
-    Ok(builder.build()?)
+        Ok(Self { user: user.to_owned(), secret: Secret::from(password), is_token: false })
+    }
+
+    /// Returns the credentials for OAUTHBEARER.
+    pub fn token(token: &str) -> Result<Self, InvalidCredentials> {
+        check_part(token)?;
+        Ok(Self { user: token_subject(token), secret: Secret::from(token.trim()), is_token: true })
+    }
+
+    /// Returns the name for pages and logs.
+    pub fn user(&self) -> &str {
+        &self.user
+    }
+
+    /// Returns whether `mechanism` takes credentials of this kind.
+    pub fn suits(&self, mechanism: &str) -> bool {
+        self.is_token == (mechanism == OAUTHBEARER)
+    }
+
+    /// Returns a service's client config with these credentials in the place of all its SASL configs. The client uses a
+    /// token for at most `lifetime`; the brokers check its real expiry.
+    pub fn client_config(
+        &self,
+        service: &ClientConfig,
+        mechanism: &str,
+        lifetime: Duration,
+    ) -> Result<ClientConfig, Error> {
+        if !service.security_protocol().is_sasl() {
+            return Err(Error::invalid("a login needs security.protocol SASL_SSL or SASL_PLAINTEXT"));
+        }
+        let kept =
+            COMMON.iter().map(|row| row.name).filter(|name| service.is_set(name) && !name.contains("sasl."));
+        let builder =
+            kept.fold(ClientConfig::builder(""), |builder, name| builder.set(name, service.text(name)));
+        let builder = match ScramMechanism::from_name(mechanism) {
+            Some(scram) => builder.sasl_scram(scram, &self.user, self.secret.expose()),
+            None if mechanism == OAUTHBEARER => {
+                let token = OAuthToken::new(self.secret.expose(), SystemTime::now() + lifetime);
+                builder.token_provider(move || Ok(token.clone()))
+            }
+            None => builder.sasl_plain(&self.user, self.secret.expose()),
+        };
+        Ok(builder.build()?)
+    }
+
+    /// Logs the error of a client with these credentials, and returns what their owner may learn of it.
+    pub fn failure(&self, service: &str, error: &Error) -> LoginFailure {
+        info!("the {service} login of {} failed: {error}", ottla_auth::quote(&self.user));
+        match error {
+            _ if error.is_authentication() => LoginFailure::Rejected,
+            _ if error.is_retriable() => LoginFailure::Unavailable,
+            _ => LoginFailure::Misconfigured,
+        }
+    }
 }
 
-/// Returns the subject of a JWT, for display. It is used only if the brokers then accept the token.
-pub fn token_subject(token: &str) -> String {
+/// Returns the config of a service's client, with defaults for a person who is waiting where the operator has set none.
+pub fn with_defaults(config: &ClientConfig, client_id: &str) -> ClientConfig {
+    let mut config = config.clone();
+    let api_timeout =
+        if config.is_set(API_TIMEOUT) { config.text(API_TIMEOUT).to_owned() } else { "10000".to_owned() };
+    let defaults = [
+        ("client.id", client_id),
+        (API_TIMEOUT, &api_timeout),
+        ("request.timeout.ms", &api_timeout),
+        ("socket.connection.setup.timeout.ms", "5000"),
+        // The client spaces metadata updates by this backoff, and a request may need several.
+        ("retry.backoff.ms", "20"),
+        ("metadata.recovery.rebootstrap.trigger.ms", "30000"),
+    ];
+    for (name, value) in defaults {
+        if !config.is_set(name) {
+            config.set(name, value).expect("invariant: the defaults are valid");
+        }
+    }
+    config
+}
+
+fn check_part(part: &str) -> Result<(), InvalidCredentials> {
+    match part.len() {
+        0 => Err(InvalidCredentials::Incomplete),
+        1..=CREDENTIAL_BYTES_MAX => Ok(()),
+        _ => Err(InvalidCredentials::TooLong),
+    }
+}
+
+/// Returns the subject of a JWT, for display.
+fn token_subject(token: &str) -> String {
     let claims = token.trim().split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
     let claims = claims.and_then(|claims| serde_json::from_slice::<Value>(&claims).ok()).unwrap_or_default();
     claims["sub"].as_str().unwrap_or("token holder").to_owned()

@@ -4,7 +4,7 @@
 use askama::Template;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect};
-use ottla_admin::login::{CREDENTIAL_BYTES_MAX, OAUTHBEARER, client_config, is_complete, token_subject};
+use ottla_admin::login::{Credentials, InvalidCredentials, LoginFailure, OAUTHBEARER};
 use ottla_auth::Secret;
 use tracing::info;
 
@@ -66,40 +66,40 @@ pub async fn log_in(visit: &Visit) -> Outcome {
 async fn open_session(visit: &Visit, mechanism: Option<&str>) -> Result<Secret, Failure> {
     let console = &visit.console;
     let mechanism = mechanism.ok_or_else(|| Failure::invalid("Choose one of the offered mechanisms."))?;
-    let (user, secret) = (visit.params.get("user").trim(), visit.params.get("password"));
-    if user.len().max(secret.len()) > CREDENTIAL_BYTES_MAX {
-        return Err(Failure::invalid("The credentials are longer than 16 KiB."));
-    }
-    if !is_complete(mechanism, user, secret) {
-        return Err(Failure::invalid("Enter a user name and a password, or a token."));
-    }
-    let _permit = console.logins.acquire().await;
-    let user = if mechanism == OAUTHBEARER { token_subject(secret) } else { user.to_owned() };
+    let credentials = match (visit.params.get("user").trim(), visit.params.get("password")) {
+        (_, token) if mechanism == OAUTHBEARER => Credentials::token(token),
+        (user, password) => Credentials::password(user, password),
+    };
+    let credentials = credentials.map_err(|invalid| match invalid {
+        InvalidCredentials::Incomplete => Failure::invalid("Enter a user name and a password, or a token."),
+        InvalidCredentials::TooLong => Failure::invalid("The credentials are longer than 16 KiB."),
+    })?;
+    let (_permit, user) = (console.logins.acquire().await, credentials.user());
     let verify = async {
         let lifetime = console.config.limits.session_lifetime;
-        let config = client_config(&console.config.client, mechanism, (&user, secret), lifetime)?;
-        let session = Session::new(Some(user.clone()), &config)?;
+        let config = credentials.client_config(&console.config.client, mechanism, lifetime)?;
+        let session = Session::new(Some(user.to_owned()), &config)?;
         session.admin.metadata().await.map(|_| session)
     };
-    let session = verify.await.map_err(|error| {
-        info!("the console login of {} failed: {error}", ottla_auth::quote(&user));
-        without_cause(&error)
-    })?;
+    let session = verify.await.map_err(|error| describe(credentials.failure("console", &error)))?;
     let id = Cookies::new_id();
     console.sessions.end(&visit.token);
     console.sessions.add(&console.sessions.token(&id), session)?;
-    info!("{} logged in to the console", ottla_auth::quote(&user));
+    info!("{} logged in to the console", ottla_auth::quote(user));
     Ok(id)
 }
 
-/// Reports a failed login. Its cause may name brokers and files, which a visitor without a session must not learn.
-fn without_cause(error: &ottla_client::Error) -> Failure {
-    let (status, message) = if error.is_authentication() {
-        (StatusCode::FORBIDDEN, "The login failed. Check the credentials and the mechanism.")
-    } else if error.is_retriable() {
-        (StatusCode::GATEWAY_TIMEOUT, "The cluster does not respond. The console's log has the cause.")
-    } else {
-        (StatusCode::BAD_GATEWAY, "The console cannot connect to the cluster. Its log has the cause.")
+fn describe(failure: LoginFailure) -> Failure {
+    let (status, message) = match failure {
+        LoginFailure::Rejected => {
+            (StatusCode::FORBIDDEN, "The login failed. Check the credentials and the mechanism.")
+        }
+        LoginFailure::Unavailable => {
+            (StatusCode::GATEWAY_TIMEOUT, "The cluster does not respond. The console's log has the cause.")
+        }
+        LoginFailure::Misconfigured => {
+            (StatusCode::BAD_GATEWAY, "The console cannot connect to the cluster. Its log has the cause.")
+        }
     };
     Failure::new(status, "Login failed", message)
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_admin::login::with_defaults;
 use ottla_auth::Secret;
 use ottla_client::{Admin, ClientConfig};
 use parking_lot::Mutex;
@@ -25,16 +26,6 @@ use crate::load::Load;
 
 /// The key of the shared session. No token is empty.
 const SHARED: &str = "";
-
-/// The client configs that differ from the defaults, unless the operator has set them.
-const DEFAULTS: [(&str, &str); 5] = [
-    ("client.id", "ottla-console"),
-    ("default.api.timeout.ms", "10000"),
-    ("socket.connection.setup.timeout.ms", "5000"),
-    // The client spaces metadata updates by this backoff, and a page may need several.
-    ("retry.backoff.ms", "20"),
-    ("metadata.recovery.rebootstrap.trigger.ms", "30000"),
-];
 
 type Table = Mutex<HashMap<String, Arc<Session>>>;
 
@@ -53,16 +44,7 @@ pub struct Session {
 impl Session {
     /// Creates the client of a session, without connecting.
     pub fn new(user: Option<String>, config: &ClientConfig) -> Result<Self, ottla_client::Error> {
-        let mut config = config.clone();
-        for (name, value) in DEFAULTS {
-            if !config.is_set(name) {
-                config.set(name, value)?;
-            }
-        }
-        if !config.is_set("request.timeout.ms") {
-            config.set("request.timeout.ms", config.int("default.api.timeout.ms"))?;
-        }
-        let (admin, now) = (Admin::new(&config)?, Instant::now());
+        let (admin, now) = (Admin::new(&with_defaults(config, "ottla-console"))?, Instant::now());
         let history = watch::Sender::new(History::default());
         Ok(Self {
             user,

@@ -65,7 +65,7 @@ impl Caller {
 
 impl Gate {
     pub fn new(config: AccessConfig) -> Self {
-        Self { logins: Logins::new(config.client.clone()), config }
+        Self { logins: Logins::new(&config.client), config }
     }
 
     /// Checks where a request comes from, and its credentials.

@@ -9,14 +9,12 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_admin::login::{CREDENTIAL_BYTES_MAX, OAUTHBEARER, client_config, is_complete, token_subject};
-use ottla_auth::Secret;
+use ottla_admin::login::{CREDENTIAL_BYTES_MAX, Credentials, LoginFailure, with_defaults};
 use ottla_client::{Client, ClientConfig, Error, Producer};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
-use tracing::info;
 
 use crate::error::{ApiError, UNAUTHENTICATED, UNAVAILABLE};
 
@@ -32,14 +30,6 @@ const SESSIONS_MAX: usize = 64;
 const SESSION_IDLE: Duration = Duration::from_secs(60);
 /// The time after which a client is replaced even if it is in use.
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
-
-/// The client configs that differ from the defaults, unless the operator has set them.
-const DEFAULTS: [(&str, &str); 4] = [
-    ("client.id", "ottla-http"),
-    ("default.api.timeout.ms", "10000"),
-    ("request.timeout.ms", "10000"),
-    ("retry.backoff.ms", "20"),
-];
 
 type HeaderDigest = [u8; 32];
 /// The sessions with the time of their last use. The anonymous one has no digest.
@@ -59,8 +49,7 @@ pub struct Logins {
 pub struct Login {
     digest: HeaderDigest,
     mechanism: &'static str,
-    user: String,
-    secret: Secret,
+    credentials: Credentials,
 }
 
 /// The client of one user. It closes when its last request has finished.
@@ -73,37 +62,26 @@ pub struct Session {
 
 impl Login {
     pub fn user(&self) -> &str {
-        &self.user
+        self.credentials.user()
     }
 
     fn parse(header: &str) -> Option<Self> {
-        let (scheme, credentials) =
-            header.split_once(' ').filter(|_| header.len() <= CREDENTIAL_BYTES_MAX)?;
-        let (mechanism, user, secret) = if scheme.eq_ignore_ascii_case("bearer") {
-            (OAUTHBEARER, token_subject(credentials), credentials.to_owned())
+        let (scheme, encoded) = header.split_once(' ').filter(|_| header.len() <= CREDENTIAL_BYTES_MAX)?;
+        let credentials = if scheme.eq_ignore_ascii_case("bearer") {
+            Credentials::token(encoded)
         } else {
             let decoded =
-                STANDARD.decode(credentials.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+                STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
             let (user, password) = str::from_utf8(&decoded).ok()?.split_once(':')?;
-            ("", user.to_owned(), password.to_owned())
+            Credentials::password(user, password)
         };
-        let digest = Sha256::digest(header).into();
-        is_complete(mechanism, &user, &secret).then(|| Self {
-            digest,
-            mechanism,
-            user,
-            secret: Secret::from(&*secret),
-        })
+        Some(Self { digest: Sha256::digest(header).into(), mechanism: "", credentials: credentials.ok()? })
     }
 }
 
 impl Logins {
-    pub fn new(mut client: ClientConfig) -> Self {
-        for (name, value) in DEFAULTS {
-            if !client.is_set(name) {
-                client.set(name, value).expect("invariant: the defaults are valid");
-            }
-        }
+    pub fn new(client: &ClientConfig) -> Self {
+        let client = with_defaults(client, "ottla-http");
         let [first_logins, repeated_logins] = [LOGINS_MAX; 2].map(Semaphore::new);
         Self { client, verified: Mutex::default(), first_logins, repeated_logins, sessions: Arc::default() }
     }
@@ -121,24 +99,25 @@ impl Logins {
         if let Some((mechanism, _)) = remembered(login.digest).filter(is_fresh) {
             return Ok(Login { mechanism, ..login });
         }
-        let is_token = login.mechanism == OAUTHBEARER;
         let mut mechanisms: Vec<_> =
-            offered.iter().copied().filter(|it| (*it == OAUTHBEARER) == is_token).collect();
+            offered.iter().copied().filter(|it| login.credentials.suits(it)).collect();
         mechanisms.sort_by_key(|it| Some(*it) != known.map(|(mechanism, _)| mechanism));
+        let mut last_error = None;
         for mechanism in mechanisms {
             login.mechanism = mechanism;
             match async { self.connect(Some(&login))?.updated_metadata().await }.await {
                 Ok(_) => return Ok(self.remember(login)),
-                Err(error) if error.is_authentication() => {}
-                // The cause may name brokers and files, which a caller without a login must not learn.
-                Err(error) => {
-                    info!("cannot verify the HTTP login of {}: {error}", ottla_auth::quote(&login.user));
-                    let message = "The cluster does not verify logins now. The server's log has the cause";
-                    return Err(ApiError::new(UNAVAILABLE, message));
-                }
+                Err(error) => last_error = Some(error),
+            }
+            if last_error.as_ref().is_some_and(|error| !error.is_authentication()) {
+                break;
             }
         }
-        info!("the HTTP login of {} failed", ottla_auth::quote(&login.user));
+        if last_error.is_some_and(|error| login.credentials.failure("HTTP", &error) != LoginFailure::Rejected)
+        {
+            let message = "The cluster does not verify logins now. The server's log has the cause";
+            return Err(ApiError::new(UNAVAILABLE, message));
+        }
         self.verified.lock().remove(&login.digest);
         Err(ApiError::new(UNAUTHENTICATED, "The login failed. Check the credentials"))
     }
@@ -155,8 +134,8 @@ impl Logins {
     }
 
     fn connect(&self, login: Option<&Login>) -> Result<Client, Error> {
-        let Some(Login { mechanism, user, secret, .. }) = login else { return Client::new(&self.client) };
-        Client::new(&client_config(&self.client, mechanism, (user, secret.expose()), SESSION_LIFETIME * 2)?)
+        let Some(Login { mechanism, credentials, .. }) = login else { return Client::new(&self.client) };
+        Client::new(&credentials.client_config(&self.client, mechanism, SESSION_LIFETIME * 2)?)
     }
 
     /// Returns the client of a login, or that of all anonymous callers.
