@@ -34,14 +34,7 @@ pub fn service() -> Service {
             });
         }
         let work = move |cluster| run(cluster, client.clone(), Arc::clone(&published));
-        let (work, stop) = (context.cluster.run_on_one_broker(has_work, work), context.stop);
-        Ok(async move {
-            tokio::select! {
-                biased;
-                () = stop.received() => (),
-                () = work => (),
-            }
-        })
+        Ok(context.cluster.run_on_one_broker(context.stop, has_work, work))
     })
 }
 

@@ -22,14 +22,7 @@ pub fn service() -> Service {
         let work =
             move |cluster| ottla_mirror::run(Host { cluster, access: access.clone() }, statuses.clone());
         let has_work = |cluster: &ClusterWatch| ottla_mirror::has_mirrors(&cluster.configs());
-        let (work, stop) = (context.cluster.run_on_one_broker(has_work, work), context.stop);
-        Ok(async move {
-            tokio::select! {
-                biased;
-                () = stop.received() => (),
-                () = work => (),
-            }
-        })
+        Ok(context.cluster.run_on_one_broker(context.stop, has_work, work))
     })
 }
 

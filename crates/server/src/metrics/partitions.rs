@@ -65,7 +65,7 @@ impl Row {
 /// them over.
 pub fn write(page: &mut Page, broker: &Broker, image: &MetadataImage, is_current: bool) {
     let (node_id, table) = (broker.context.node_id, broker.partitions.table());
-    let is_chosen = is_current && image.cluster.alive_brokers().map(|known| known.id).min() == Some(node_id);
+    let is_chosen = is_current && broker.context.is_designated();
     let mut rows = Vec::new();
     for topic in image.topics.iter() {
         let (labels, here) = (Labels::of("topic", &*topic.name), table.topic_by_id(topic.id));

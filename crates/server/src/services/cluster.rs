@@ -11,6 +11,7 @@ use ottla_model::NodeId;
 use ottla_runtime::watch;
 use tokio::time::{Instant, timeout};
 
+use super::StopSignal;
 use super::access::NodeAccess;
 use crate::broker::Broker;
 use crate::broker::context::BrokerContext;
@@ -79,12 +80,25 @@ impl ClusterWatch {
         }
     }
 
-    /// Starts `work` whenever this broker is designated and `is_wanted`, which must depend only on this view. Never
-    /// returns.
+    /// Starts `work` whenever this broker is designated and `is_wanted`, which must depend only on this view.
+    /// Cancels it and returns at the `stop` signal.
     ///
     /// The work is cancelled when the designation ends. Otherwise it ends itself, so that it can clean up first, and
     /// starts again after a later change. Two brokers can briefly both run it, so each step must be safe to repeat.
     pub async fn run_on_one_broker<F: Future<Output = ()>>(
+        self,
+        stop: StopSignal,
+        is_wanted: impl Fn(&Self) -> bool,
+        work: impl FnMut(Self) -> F,
+    ) {
+        tokio::select! {
+            biased;
+            () = stop.received() => (),
+            () = self.run_while_designated(is_wanted, work) => (),
+        }
+    }
+
+    async fn run_while_designated<F: Future<Output = ()>>(
         mut self,
         is_wanted: impl Fn(&Self) -> bool,
         mut work: impl FnMut(Self) -> F,

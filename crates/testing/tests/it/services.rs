@@ -74,7 +74,7 @@ async fn work_runs_on_the_lowest_unfenced_broker_while_the_configs_want_it() {
         let is_wanted = |cluster: &ClusterWatch| {
             cluster.layers().broker("balancer.max.moves.per.broker").and_then(|it| it.as_i64()) == Some(2)
         };
-        let work = cluster.run_on_one_broker(is_wanted, move |mut cluster| {
+        Ok(cluster.run_on_one_broker(stop, is_wanted, move |mut cluster| {
             report.send((id, "started")).unwrap();
             let working = Working(id, report.clone());
             async move {
@@ -83,13 +83,7 @@ async fn work_runs_on_the_lowest_unfenced_broker_while_the_configs_want_it() {
                     cluster.changed().await;
                 }
             }
-        });
-        Ok(async move {
-            tokio::select! {
-                () = work => (),
-                () = stop.received() => (),
-            }
-        })
+        }))
     });
     let mut cluster = TestCluster::of(3, |_, broker| broker.service(service.clone())).await;
     let set = |cluster: &mut TestCluster, value: &str| {
