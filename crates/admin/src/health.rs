@@ -13,7 +13,6 @@ use ottla_client::admin::ConfigResourceType;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Client, Error, Lane, Peers, Result, Target};
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
-use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
@@ -339,15 +338,9 @@ impl Probe<'_> {
 
     /// Checks that a node responds. The first to do so are asked about the rest of the cluster.
     async fn contact(&self, id: NodeId) {
-        let request = ApiVersionsRequest {
-            client_software_name: "ottla".into(),
-            client_software_version: env!("CARGO_PKG_VERSION").into(),
-            ..Default::default()
-        };
-        let response = self.call(id, Lane::Main, request).await;
-        let [has_tiering, has_diagnose] = [PrivateKey::DescribeTiering, PrivateKey::Diagnose].map(|key| {
-            response.as_ref().is_ok_and(|it| it.api_keys.iter().any(|api| api.api_key == key as i16))
-        });
+        let response = self.call(id, Lane::Main, crate::survey::api_versions_request()).await;
+        let [has_tiering, has_diagnose] = [PrivateKey::DescribeTiering, PrivateKey::Diagnose]
+            .map(|key| response.as_ref().is_ok_and(|it| key.is_listed_in(&it.api_keys)));
         let state = match response {
             Ok(_) => NodeState::Up,
             Err(Error::Disconnected { reason, .. }) => NodeState::Unreachable(reason.to_string()),

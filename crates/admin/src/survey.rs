@@ -14,6 +14,7 @@ use ottla_client::admin::{GroupListing, GroupType, LogDir, OffsetSpec};
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Client, Error, Result, Target};
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
+use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::describe_log_dirs::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -47,6 +48,12 @@ pub(crate) fn within<T>(
     };
     let retried = Box::pin(client.retry(timeout, what, attempt));
     async { retried.await? }
+}
+
+/// Returns the request whose response also lists the APIs that a node advertises only to Ottla's client.
+pub(crate) fn api_versions_request() -> ApiVersionsRequest {
+    let (client_software_name, client_software_version) = ("ottla".into(), env!("CARGO_PKG_VERSION").into());
+    ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() }
 }
 
 /// Returns the earliest or latest offset of every partition of these topics.

@@ -8,7 +8,6 @@ use ottla_client::admin::{ConfigChange, ConfigResourceType, Resource};
 use ottla_client::{Admin, Target};
 use ottla_metadata::mirrors::{self, MirrorState, NAME_BYTES_MAX};
 use ottla_protocol::PrivateKey;
-use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use tokio::time::{Instant, sleep};
 
 use super::configs::{BOOTSTRAP_SERVERS, Checked, SOURCE_CLUSTER_ID};
@@ -146,12 +145,11 @@ pub async fn create(admin: &Admin, name: &str, Checked { mut configs, .. }: Chec
 
 /// Fails if a broker is Apache Kafka, which would accept writes to a mirror topic.
 async fn require_ottla(admin: &Admin) -> Result<()> {
-    let (client_software_name, client_software_version) = ("ottla".into(), env!("CARGO_PKG_VERSION").into());
-    let request = ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
+    let request = crate::survey::api_versions_request();
     for id in admin.metadata().await?.brokers.keys() {
         // The controller rejects what an unreachable broker could not do.
         let Ok(response) = admin.client().call(Target::Node(*id), request.clone()).await else { continue };
-        if !response.api_keys.iter().any(|api| api.api_key == PrivateKey::Diagnose as i16) {
+        if !PrivateKey::OF_EVERY_NODE.is_listed_in(&response.api_keys) {
             return rejected(format!(
                 "every node of a mirror's destination must be Ottla, but broker {id} is not"
             ));

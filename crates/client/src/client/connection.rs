@@ -99,7 +99,7 @@ impl Connection {
         let is_unlisted = || {
             let lists = |key: RequestKey| self.rpc.version_of(key, Versions::ALL).is_some();
             key == RequestKey::Private(PrivateKey::Mirrors)
-                && lists(PrivateKey::Diagnose.into())
+                && lists(PrivateKey::OF_EVERY_NODE.into())
                 && lists(ApiKey::Produce.into())
         };
         self.rpc.version_of(key, ours).or_else(|| is_unlisted().then_some(ours.min))

@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use crate::api::api_versions::ApiVersion;
 use crate::schema::MessageSchema;
 use crate::{ApiKey, Message, Versions};
 
@@ -55,6 +56,16 @@ private_keys! {
     Mirrors = 20000: mirrors::{MirrorsRequest, MirrorsResponse};
     Diagnose = 20001: diagnose::{DiagnoseRequest, DiagnoseResponse};
     DescribeTiering = 20002: describe_tiering::{DescribeTieringRequest, DescribeTieringResponse};
+}
+
+impl PrivateKey {
+    /// The API that every Ottla node advertises, and that distinguishes it from Apache Kafka.
+    pub const OF_EVERY_NODE: Self = Self::Diagnose;
+
+    /// Returns whether a node with these `api_keys` advertises the API.
+    pub fn is_listed_in(self, api_keys: &[ApiVersion]) -> bool {
+        api_keys.iter().any(|api| api.api_key == self as i16)
+    }
 }
 
 /// The key in the header of any request. `Debug` and `Display` give the API's name.

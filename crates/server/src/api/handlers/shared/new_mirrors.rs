@@ -9,7 +9,7 @@ use ottla_auth::acl::Operation;
 use ottla_metadata::{BrokerRegistration, ConfigResource, mirrors};
 use ottla_model::NodeId;
 use ottla_protocol::PrivateKey;
-use ottla_rpc::{NodeAddress, NodeClient, range_of};
+use ottla_rpc::{NodeAddress, NodeClient};
 
 use super::groups;
 use crate::api::access::Access;
@@ -46,5 +46,5 @@ async fn if_foreign(node: &Node, broker: &BrokerRegistration) -> Option<NodeId> 
     let client_id = format!("broker-{}-mirrors", node.id());
     let client =
         NodeClient::connect(&node.security().to_brokers(), &address, &client_id, TIMEOUT).await.ok()?;
-    range_of(&client.peer().api_keys, PrivateKey::Diagnose).is_empty().then_some(broker.id)
+    (!PrivateKey::OF_EVERY_NODE.is_listed_in(&client.peer().api_keys)).then_some(broker.id)
 }
