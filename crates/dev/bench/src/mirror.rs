@@ -4,17 +4,15 @@
 //! The CPU time is that of the destination, plus that of MirrorMaker. A copy is complete when the destination has as
 //! many records as the source.
 
-mod proxy;
-
 use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use ottla_e2e::relay::Relay;
 use ottla_e2e::{artifacts, process};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_record::Codec;
 
-use self::proxy::Proxy;
 use crate::bench::Bench;
 use crate::cell::{Cell, KAFKA_AND_OTTLA};
 use crate::cluster::Cluster;
@@ -66,9 +64,9 @@ fn cost(bench: &Bench<'_>) -> Result<()> {
 /// Measures how fast a copy catches up with a source that it reaches through a delay.
 fn rate(bench: &Bench<'_>) -> Result<()> {
     let [address, controller] = free_ports()?;
-    let proxy = Proxy::start(address, ROUND_TRIP / 2)?;
+    let relay = Relay::start(address, ROUND_TRIP)?;
     let advertised =
-        format!("advertised.listeners=PLAINTEXT://{},CONTROLLER://{controller}\n", proxy.address);
+        format!("advertised.listeners=PLAINTEXT://{},CONTROLLER://{controller}\n", relay.address());
     let mut source = Cluster::of(vec![launch::single_on(bench, [address, controller], &advertised, &[])?])?;
     let destination = start_destination(bench)?;
     let (run, topic) = Load::new(Size::Usual, PARTITIONS, Codec::None, bench.options).fill(&mut source)?;
