@@ -59,7 +59,12 @@ impl<'a> Session<'a> {
         let admission = pipeline::admit(self.listener, &context, &body)?;
         match pipeline::start(self.listener, admission, context, body, &self.pending.completed, &self.meter)?
         {
-            Started::Pending(produce) => self.pipeline(produce, arrival).await,
+            Started::Pending(mut produce) => {
+                if self.turn.has_used_time(produce.began()) || produce.has_deferred() {
+                    self.end_turn(&mut produce).await;
+                }
+                self.pipeline(produce, arrival);
+            }
             Started::Alone(mut context, body) => {
                 self.serve_alone(admission, &mut context, body, arrival).await?
             }
@@ -71,16 +76,19 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Adds a produce request to those that wait for their acknowledgements.
-    async fn pipeline(&mut self, mut produce: PendingProduce<'a>, (bytes, read_at): Arrival) {
-        if self.turn.has_used_time(produce.began()) || produce.has_deferred() {
-            self.pending.enter_shards();
-            self.turn.reset_time();
-            match produce.has_deferred() {
-                true => Box::pin(pipeline::continue_produce(self.listener, &mut produce)).await,
-                false => tokio::task::yield_now().await,
-            }
+    /// Writes the earlier requests, and lets other tasks run before `produce` joins them.
+    async fn end_turn(&mut self, produce: &mut PendingProduce<'a>) {
+        self.pending.enter_shards();
+        self.turn.reset_time();
+        match produce.has_deferred() {
+            true => Box::pin(pipeline::continue_produce(self.listener, produce)).await,
+            false => tokio::task::yield_now().await,
         }
+    }
+
+    /// Adds a produce request to those that wait for their acknowledgements. As a future, it would copy the request
+    /// twice more.
+    fn pipeline(&mut self, mut produce: PendingProduce<'a>, (bytes, read_at): Arrival) {
         produce.throttle_time_ms = self.throttle.produce(produce.context().client(), bytes);
         self.meter.received(bytes);
         self.pending.push(produce, read_at);
