@@ -180,9 +180,10 @@ impl Layers {
         }
     }
 
-    /// Returns whether a URL of the store may contain credentials. A broker rejects that, but a controller ignores it.
+    /// Returns whether the URL of the store or of the collector may contain credentials. A broker rejects those of a
+    /// store, but a controller ignores them.
     fn is_url_with_credentials(&self, name: &str) -> bool {
-        ["remote.storage.url", "remote.storage.endpoint"].contains(&name)
+        ["remote.storage.url", "remote.storage.endpoint", "telemetry.otlp.endpoint"].contains(&name)
             && self
                 .layers()
                 .iter()
@@ -455,12 +456,13 @@ mod tests {
     }
 
     #[test]
-    fn description_hides_the_secrets_of_the_store() {
+    fn description_hides_the_secrets_of_the_store_and_the_collector() {
         let static_broker = map(&[
             ("remote.storage.endpoint", "https://host?sig=hunter1"),
             ("remote.storage.option.aws_secret_access_key", "hunter2"),
             ("remote.storage.url", "s3://bucket/prefix"),
             ("rsm.config.storage.aws.secret.access.key", "hunter3"),
+            ("telemetry.otlp.endpoint", "https://host/?token=hunter4"),
         ]);
         let described = format!("{:?}", Layers { static_broker, ..Layers::default() }.describe_node());
         assert!(described.contains("s3://bucket/prefix") && !described.contains("hunter"));
