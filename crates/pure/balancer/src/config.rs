@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use ottla_model::NodeId;
-use regex::{Regex, RegexBuilder};
+use regex::{RegexSet, RegexSetBuilder};
 
-/// The most memory for one compiled pattern of `balancer.exclude.topics`.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
+/// The most memory for all compiled patterns of `balancer.exclude.topics`. The controller accepts half as much, which
+/// leaves room for the anchors.
+const PATTERNS_BYTES_MAX: usize = 4 << 20;
 
 /// Which goals the loop pursues. It retires brokers in every mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,7 +51,7 @@ pub struct BalancerConfig {
     /// How long a broker is fenced before it counts as dead; `None` means never.
     pub dead_broker_timeout_ms: Option<i64>,
     /// Patterns that match the whole name of a topic. Only a retirement moves such a topic.
-    pub exclude_topics: Vec<Regex>,
+    pub exclude_topics: RegexSet,
     /// The brokers that give up all their replicas.
     pub retiring_brokers: BTreeSet<NodeId>,
     /// The brokers in maintenance.
@@ -67,7 +68,7 @@ impl Default for BalancerConfig {
             tolerance_percent: 10,
             disk_max_percent: 80,
             dead_broker_timeout_ms: Some(1_800_000),
-            exclude_topics: Vec::new(),
+            exclude_topics: RegexSet::empty(),
             retiring_brokers: BTreeSet::new(),
             maintenance_brokers: BTreeSet::new(),
         }
@@ -142,8 +143,7 @@ impl BalancerConfig {
                 self.dead_broker_timeout_ms = Some(number(-1..=i64::MAX)?).filter(|ms| *ms >= 0);
             }
             "exclude.topics" => {
-                let patterns = items().map(whole_name_pattern).collect::<Result<_, _>>();
-                self.exclude_topics = patterns.map_err(|error| {
+                self.exclude_topics = whole_name_patterns(items()).map_err(|error| {
                     let error = error.to_string();
                     let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
                     invalid(format!("regular expressions, separated by commas ({cause})"))
@@ -158,13 +158,14 @@ impl BalancerConfig {
 
     /// Returns whether `balancer.exclude.topics` matches a topic.
     pub fn excludes(&self, topic: &str) -> bool {
-        self.exclude_topics.iter().any(|pattern| pattern.is_match(topic))
+        !self.exclude_topics.is_empty() && self.exclude_topics.is_match(topic)
     }
 }
 
-fn whole_name_pattern(pattern: &str) -> Result<Regex, regex::Error> {
-    let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
-    // On its own first, so that an unmatched parenthesis cannot close the group.
-    compile(pattern)?;
-    compile(&format!("^(?:{pattern})$"))
+fn whole_name_patterns<'a>(patterns: impl Iterator<Item = &'a str>) -> Result<RegexSet, regex::Error> {
+    let compile = |patterns: &[String]| RegexSetBuilder::new(patterns).size_limit(PATTERNS_BYTES_MAX).build();
+    let patterns: Vec<String> = patterns.map(str::to_owned).collect();
+    // On their own first, so that an unmatched parenthesis cannot close the group.
+    compile(&patterns)?;
+    compile(&patterns.iter().map(|pattern| format!("^(?:{pattern})$")).collect::<Vec<_>>())
 }

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use ottla_metadata::configs::{self, ConfigError, ConfigMap};
 use ottla_metadata::{ConfigResource, ConfigsImage};
 use ottla_model::NodeId;
-use regex::RegexBuilder;
+use regex::{RegexBuilder, RegexSetBuilder};
 
 const PREFIX: &str = "balancer.";
 const EXCLUDE_TOPICS: &str = "balancer.exclude.topics";
-/// The most memory that the balancer grants one compiled regular expression.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
+/// The most memory for all compiled regular expressions.
+const PATTERNS_BYTES_MAX: usize = 2 << 20;
 
 /// A config that lists brokers by id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,15 +63,24 @@ pub fn check_balancer_list(name: &str, list: &str) -> Result<(), String> {
     {
         return Err(format!("'{entry}' is not a broker id"));
     }
-    for entry in entries.filter(|_| name == EXCLUDE_TOPICS) {
-        if let Err(error) = RegexBuilder::new(entry).size_limit(PATTERN_BYTES_MAX).build() {
+    if name == EXCLUDE_TOPICS { check_patterns(&entries.collect::<Vec<_>>()) } else { Ok(()) }
+}
+
+fn check_patterns(patterns: &[&str]) -> Result<(), String> {
+    // Without memory, a pattern is only parsed.
+    let syntax_error = |pattern: &&str| match RegexBuilder::new(pattern).size_limit(0).build() {
+        Err(regex::Error::Syntax(error)) => {
             // The lines before the last one repeat the expression.
-            let error = error.to_string();
             let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            return Err(format!("'{entry}' is not a regular expression: {cause}"));
+            Some(format!("'{pattern}' is not a regular expression: {cause}"))
         }
-    }
-    Ok(())
+        _ => None,
+    };
+    RegexSetBuilder::new(patterns).size_limit(PATTERNS_BYTES_MAX).build().map(drop).map_err(|_| {
+        let too_large =
+            || format!("the compiled expressions need more than {} MiB", PATTERNS_BYTES_MAX >> 20);
+        patterns.iter().find_map(syntax_error).unwrap_or_else(too_large)
+    })
 }
 
 /// Checks that a balancer config may be set to `value` for the broker `resource`, which is empty for all brokers.
