@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use ottla_ensemble::{EnsembleConfig, Environment, Server, StartError};
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 use tokio::runtime::{Builder, Runtime};
 
 /// The longest wait for anything that must happen.
@@ -17,13 +18,23 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Servers {
     running: BTreeMap<usize, (Server, Runtime)>,
     directory: TempDir,
-    ports: Vec<u16>,
+    ports: Vec<Port>,
 }
 
-/// Returns free ports on the loopback address.
-pub fn free_ports(count: usize) -> Vec<u16> {
-    let listeners: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    listeners.iter().map(|listener| listener.local_addr().unwrap().port()).collect()
+/// A port on the loopback address. The system assigns it to no other socket, also while its server is stopped.
+pub struct Port(TcpSocket);
+
+impl Port {
+    pub fn hold() -> Self {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        Self(socket)
+    }
+
+    pub fn number(&self) -> u16 {
+        self.0.local_addr().unwrap().port()
+    }
 }
 
 /// Polls a state that servers announce in no other way (tidy: thread::sleep).
@@ -44,13 +55,13 @@ impl Servers {
         let servers = Self {
             running: BTreeMap::new(),
             directory: TempDir::new().unwrap(),
-            ports: free_ports(2 * count),
+            ports: (0..2 * count).map(|_| Port::hold()).collect(),
         };
         let line = |id: usize| {
             let role = if id > count - observers { ":observer" } else { "" };
             format!(
                 "server.{id}=127.0.0.1:{}:3888{role};127.0.0.1:{}\n",
-                servers.ports[count + id - 1],
+                servers.quorum_port(id),
                 servers.port(id)
             )
         };
@@ -102,11 +113,11 @@ impl Servers {
     }
 
     pub fn port(&self, id: usize) -> u16 {
-        self.ports[id - 1]
+        self.ports[id - 1].number()
     }
 
     pub fn quorum_port(&self, id: usize) -> u16 {
-        self.ports[self.ports.len() / 2 + id - 1]
+        self.ports[self.ports.len() / 2 + id - 1].number()
     }
 
     pub fn data(&self, id: usize) -> PathBuf {

@@ -3,7 +3,7 @@
 use ottla_zk_protocol::{Acl, Request, flags};
 
 use crate::client::{Client, Session, create, get, set, tcp};
-use crate::servers::{Servers, exchange, free_ports};
+use crate::servers::{Port, Servers, exchange};
 
 #[test]
 fn pipelined_reads_see_earlier_writes_but_not_later_ones() {
@@ -94,7 +94,8 @@ fn leader_deletes_emptied_containers_and_expired_ttl_nodes() {
 
 #[test]
 fn four_letter_words_and_metrics_describe_the_server() {
-    let port = free_ports(1)[0];
+    let held = Port::hold();
+    let port = held.number();
     let servers = Servers::start(
         1,
         0,

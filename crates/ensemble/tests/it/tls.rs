@@ -7,7 +7,7 @@ use ottla_tls::rustls::StreamOwned;
 use ottla_tls::{CertificateAuthority, ClientTls, TlsSettings};
 
 use crate::client::{Client, Session, create, tcp};
-use crate::servers::{Servers, free_ports};
+use crate::servers::{Port, Servers};
 
 /// Writes a key store for `host` and a trust store. Returns the configs that name them.
 fn stores(authority: &CertificateAuthority, directory: &Path, prefix: &str, host: &str) -> String {
@@ -25,7 +25,8 @@ fn stores(authority: &CertificateAuthority, directory: &Path, prefix: &str, host
 fn secure_port_serves_only_clients_with_a_trusted_certificate() {
     let (authority, directory) =
         (CertificateAuthority::generate("ca").unwrap(), tempfile::tempdir().unwrap());
-    let (port, stores) = (free_ports(1)[0], stores(&authority, directory.path(), "ssl.", "127.0.0.1"));
+    let held = Port::hold();
+    let (port, stores) = (held.number(), stores(&authority, directory.path(), "ssl.", "127.0.0.1"));
     let _servers = Servers::start(
         1,
         0,
