@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use ottla_server::storage::{self, InitialController, Quorum};
 use socket2::{Domain, Socket, Type};
 
@@ -69,16 +70,13 @@ impl TestCluster {
                     .unwrap_or_else(|error| panic!("failed to start broker {id}: {error}"))
             })
             .collect();
-        let mut brokers = Vec::with_capacity(size);
-        for (broker, started) in starting {
-            brokers.push(
-                started
-                    .finish(broker)
-                    .await
-                    .unwrap_or_else(|error| panic!("failed to start a broker of the cluster: {error}")),
-            );
+        // Without the broker that has failed, the others could only time out.
+        let brokers =
+            try_join_all(starting.into_iter().map(|(broker, started)| started.finish(broker))).await;
+        Self {
+            brokers: brokers
+                .unwrap_or_else(|error| panic!("failed to start a broker of the cluster: {error}")),
         }
-        Self { brokers }
     }
 
     /// Returns the value for a client's `bootstrap.servers`, listing all brokers.

@@ -153,7 +153,19 @@ async fn three_brokers_start_at_once() {
 
 #[tokio::test]
 async fn a_broker_of_a_cluster_listens_on_the_port_that_it_is_given() {
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    // Bound but not listening, so that the system assigns the port to no other socket.
+    let held = tokio::net::TcpSocket::new_v4().unwrap();
+    held.set_reuseaddr(true).unwrap();
+    held.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let port = held.local_addr().unwrap().port();
     let mut cluster = TestCluster::of(2, |id, broker| if id == 2 { broker.port(port) } else { broker }).await;
     assert_eq!(cluster.broker(2).address().port(), port);
+}
+
+#[tokio::test]
+#[should_panic(expected = "in use")]
+async fn cluster_reports_the_broker_that_fails_instead_of_one_that_waits_for_it() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port();
+    TestCluster::of(2, |id, broker| if id == 2 { broker.port(port) } else { broker }).await;
 }
