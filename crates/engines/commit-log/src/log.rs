@@ -11,6 +11,7 @@
 
 mod append;
 mod epochs;
+mod epochs_file;
 mod export;
 mod full_disk;
 mod gaps;
@@ -111,6 +112,7 @@ pub struct Log {
     lost_tail: Option<Offset>,
     /// Whether the epoch checkpoint file is out of date.
     epochs_dirty: bool,
+    epochs_file: epochs_file::EpochsFile,
     /// Changes to the file names in the log's directory.
     names: NameChanges,
     /// Changes to the name of the log's directory within its log directory.

@@ -223,6 +223,7 @@ impl Loader {
             config: self.config,
             segments: self.segments,
             epochs_dirty: self.epochs_on_disk.as_ref() != Some(&self.epochs),
+            epochs_file: Default::default(),
             epochs: self.epochs,
             leader_epoch: None,
             producers: ProducerStates::default(),

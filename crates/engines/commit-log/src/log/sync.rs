@@ -8,8 +8,8 @@ use bytes::Bytes;
 use ottla_model::{Millis, Offset};
 
 use super::Log;
+use super::epochs_file::PendingEpochs;
 use super::roll_marker::RollMarker;
-use crate::checkpoint::format_epochs;
 use crate::disk::{Disk, OpenMode};
 use crate::error::{IoContext, StorageError};
 use crate::file_cache::FileCache;
@@ -78,7 +78,7 @@ pub struct SyncJob {
     /// The last one is active.
     segments: Vec<Arc<Segment>>,
     files: Arc<FileCache>,
-    epochs: Option<(PathBuf, String)>,
+    epochs: Option<PendingEpochs>,
     /// Whether the leader epochs had changed, but the disk had no space for them.
     skipped_epochs: bool,
     snapshot: Option<(PathBuf, Bytes)>,
@@ -208,9 +208,9 @@ impl SyncJob {
         }
         self.kind = SyncKind::Commit;
         self.skipped_epochs = self.epochs.is_some();
-        let epochs = self.epochs.take().map(|(path, _)| temporary(&path));
-        let mut partial = epochs.into_iter().chain(self.snapshot.take().map(|(path, _)| path));
-        partial.try_for_each(|path| remove_if_there(self.files.disk(), &path))
+        let disk = self.files.disk();
+        self.epochs.take().map_or(Ok(()), |epochs| epochs.abandon(disk))?;
+        self.snapshot.take().map_or(Ok(()), |(path, _)| remove_if_there(disk, &path))
     }
 
     /// Writes what is only in memory.
@@ -220,15 +220,12 @@ impl SyncJob {
                 segment.flush_indexes()?;
             }
         }
-        let write = |path: &Path, bytes: &[u8]| {
-            let file = self.files.disk().open(path, OpenMode::CreateEmpty);
-            file.and_then(|file| file.write_all_at(bytes, 0)).during("write", || path.to_owned())
-        };
-        if let Some((path, text)) = &self.epochs {
-            write(&temporary(path), text.as_bytes())?;
+        if let Some(epochs) = &self.epochs {
+            epochs.write(self.files.disk())?;
         }
         if let Some((path, bytes)) = &self.snapshot {
-            write(path, bytes)?;
+            let file = self.files.disk().open(path, OpenMode::CreateEmpty);
+            file.and_then(|file| file.write_all_at(bytes, 0)).during("write", || path.clone())?;
         }
         Ok(())
     }
@@ -251,8 +248,8 @@ impl SyncJob {
                 SyncKind::Checkpoint => segment.sync_indexes()?,
             }
         }
-        if let Some((path, _)) = &self.epochs {
-            self.sync_file(&temporary(path))?;
+        if let Some(epochs) = &self.epochs {
+            self.sync_file(&epochs.temporary())?;
         }
         for path in &self.snapshots_written {
             self.sync_file(path)?;
@@ -274,8 +271,8 @@ impl SyncJob {
     /// Puts synced files in place.
     fn install(&self) -> Result<(), StorageError> {
         let disk = self.files.disk();
-        if let Some((path, _)) = &self.epochs {
-            disk.rename(&temporary(path), path).during("rename", || path.clone())?;
+        if let Some(epochs) = &self.epochs {
+            epochs.install(disk)?;
         }
         for path in self.snapshots_replaced.iter().chain(self.roll_markers.iter().map(|(_, path)| path)) {
             remove_if_there(disk, path)?;
@@ -295,10 +292,6 @@ impl SyncJob {
     fn sync_dirs(&self) -> Result<(), StorageError> {
         self.dirs.iter().try_for_each(|dir| self.files.disk().sync_dir(dir).during("sync", || dir.clone()))
     }
-}
-
-fn temporary(path: &Path) -> PathBuf {
-    path.with_extension("tmp")
 }
 
 impl Log {
@@ -355,8 +348,7 @@ impl Log {
         }
         if kind == SyncKind::Checkpoint {
             if std::mem::take(&mut self.epochs_dirty) {
-                let path = self.path.join(names::LEADER_EPOCH_CHECKPOINT);
-                job.epochs = Some((path, format_epochs(self.epochs.entries())));
+                job.epochs = Some(self.epochs_file.pending(&self.path, self.epochs.entries()));
                 job.name_changed(&self.path);
             }
             self.checkpoint_snapshot(&mut job, from);

@@ -10,7 +10,7 @@ use ottla_model::{Millis, Offset};
 
 use super::Log;
 use super::export::SnapshotSource;
-use crate::checkpoint::{EpochEntry, format_epochs};
+use crate::checkpoint::EpochEntry;
 use crate::config::Tiering;
 use crate::disk::{read_file, write_file_atomically};
 use crate::epoch_cache::EpochCache;
@@ -69,14 +69,11 @@ impl Log {
             self.epochs = EpochCache::new(start.epochs.clone());
             self.epochs.truncate_from_end(start.offset);
             self.epochs.truncate_from_start(log_start);
-            let (disk, epochs) = (self.dir.context.files.disk(), format_epochs(self.epochs.entries()));
-            let epochs_path = self.path.join(names::LEADER_EPOCH_CHECKPOINT);
+            let disk = self.dir.context.files.disk();
             disk.sync_dir(&self.path).during("sync", || self.path.clone())?;
-            for (path, bytes) in
-                [(&epochs_path, epochs.as_bytes()), (&snapshot_path, &start.producer_snapshot)]
-            {
-                write_file_atomically(disk, path, bytes).during("write", || path.clone())?;
-            }
+            self.epochs_file.replace(disk, &self.path, self.epochs.entries())?;
+            write_file_atomically(disk, &snapshot_path, &start.producer_snapshot)
+                .during("write", || snapshot_path.clone())?;
             self.snapshots.push(start.offset);
             self.producers =
                 ProducerStates::from_snapshot(&producers, now, self.config.producer_id_expiration_ms);

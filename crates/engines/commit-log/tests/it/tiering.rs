@@ -1,7 +1,9 @@
 //! A tiered log has two starts, and keeps both through retention, restarts and truncation.
 
 use ottla_commit_log::producer_state::decode_snapshot;
-use ottla_commit_log::{Disk, FirstBatch, Log, LogConfig, LogDir, ReadError, SimDisk, StorageError, Tiering};
+use ottla_commit_log::{
+    Disk, FirstBatch, Log, LogConfig, LogDir, ReadError, SimDisk, StorageError, SyncKind, Tiering,
+};
 use ottla_model::{LeaderEpoch, Offset, ProducerId};
 
 use crate::support::*;
@@ -130,6 +132,19 @@ fn replica_that_starts_after_the_tier_has_its_epochs_and_producers_after_a_crash
         assert_eq!(log.epochs(), leader.epochs());
         assert_eq!(log.producers().get(ProducerId(1)).unwrap().last_sequence(), 29);
     }
+}
+
+#[test]
+fn checkpoint_from_before_a_start_after_the_tier_leaves_the_new_epochs() {
+    let config = tiered(-1, 1);
+    let (_, _, mut leader) = filled(&config);
+    retain(&mut leader, 30);
+    let (disk, _dir, mut follower) = new_log(&config);
+    append(&mut follower, batch(1, 1, 1));
+    let job = follower.sync_job(SyncKind::Checkpoint).unwrap();
+    follower.restart_after_tier(&leader.local_start(NOW).unwrap(), NOW).unwrap();
+    follower.complete_sync(job.run()).unwrap();
+    assert_eq!(restart(&disk, &config).2.epochs(), leader.epochs());
 }
 
 #[test]
