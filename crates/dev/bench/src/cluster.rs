@@ -5,8 +5,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use ottla_model::ErrorCode;
+use anyhow::{Context, Result};
 use ottla_protocol::api::metadata::MetadataResponsePartition;
 
 use crate::bench::Bench;
@@ -153,14 +152,7 @@ impl Cluster {
             self.discard();
             return Ok(());
         }
-        // A broker repeats the request if the active controller changes, and the first attempt may have been
-        // committed. The wait for the files below checks the deletion in both cases.
-        let error = self.connect()?.request_deletion(topic)?;
-        ensure!(
-            error == 0 || error == ErrorCode::UnknownTopicOrPartition.code(),
-            "delete {}: {error}",
-            topic.name
-        );
+        self.connect()?.delete_topic(topic)?;
         let is_peer = self.nodes[0].implementation == Implementation::Peer;
         let timeout = if is_peer { PEER_DELETION_TIMEOUT } else { TOPIC_TIMEOUT };
         let event = format!("the files of {} are deleted", topic.name);

@@ -282,18 +282,13 @@ impl Connection {
     }
 
     pub fn delete_topic(&mut self, topic: &Topic) -> Result<()> {
-        let error = self.request_deletion(topic)?;
-        ensure!(error == 0, "delete {}: {error}", topic.name);
-        Ok(())
-    }
-
-    /// Asks for a topic to be deleted, and returns the topic's error code.
-    pub fn request_deletion(&mut self, topic: &Topic) -> Result<i16> {
         let topic_names = vec![topic.name.as_str().into()];
         let request =
             DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..DeleteTopicsRequest::default() };
         let response = self.call_up_to(&request, 5)?;
-        Ok(response.responses.first().context("the response lacks the topic")?.error_code)
+        let error = response.responses.first().context("the response lacks the topic")?.error_code;
+        ensure!(error == 0, "delete {}: {error}", topic.name);
+        Ok(())
     }
 
     /// Appends a batch; the error code is the partition's.
