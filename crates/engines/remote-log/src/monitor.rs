@@ -103,7 +103,7 @@ impl Monitor {
         counters.bytes += result.unwrap_or(0);
         match result.map_err(|error| (error.kind, error)) {
             Err((StoreErrorKind::Source, _)) => {}
-            Err((StoreErrorKind::Unavailable, error)) => {
+            Err((StoreErrorKind::Unavailable | StoreErrorKind::Denied, error)) => {
                 let logged = outages.get(action).map(|(_, at)| *at).filter(|at| at.elapsed() < LOG_INTERVAL);
                 if logged.is_none() {
                     warn!("the object store is unavailable: {error}");

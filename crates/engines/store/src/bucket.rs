@@ -293,13 +293,14 @@ async fn request_until<T>(
     let outcome =
         outcome.map_err(|_| call.unavailable(format_args!("the request timed out after {DEADLINE:?}")))?;
     outcome.map_err(|error| {
-        let Cause { status, code, text, .. } = Cause::of(&error);
-        match (call.action, status, code.as_deref()) {
+        let cause = Cause::of(&error);
+        match (call.action, cause.status, cause.code.as_deref()) {
             ("read" | "delete", Some(404), Some("NoSuchKey" | "BlobNotFound")) => call.no_object(),
             ("read", Some(416), _) => {
                 call.error(StoreErrorKind::Missing, "the object ends before the range starts")
             }
-            _ => call.unavailable(text),
+            _ if cause.is_denial() => call.error(StoreErrorKind::Denied, cause.text),
+            _ => call.unavailable(cause.text),
         }
     })
 }

@@ -10,6 +10,30 @@ use object_store::client::{HttpError, HttpErrorKind};
 
 const CODE_BYTES_MAX: usize = 64;
 
+/// The codes that come with a status of 4xx, although a repetition of the request may succeed.
+const TRANSIENT_CODES: [&str; 16] = [
+    // The request was damaged or delayed on its way.
+    "BadDigest",
+    "Crc64Mismatch",
+    "IncompleteBody",
+    "Md5Mismatch",
+    "RequestTimeTooSkewed",
+    "RequestTimeout",
+    "XAmzContentChecksumMismatch",
+    "XAmzContentSHA256Mismatch",
+    // The client renews temporary credentials.
+    "ExpiredToken",
+    "TokenRefreshRequired",
+    // Another request for the same object is in progress.
+    "ConditionalRequestConflict",
+    "OperationAborted",
+    // S3's key service and some compatible servers throttle with these.
+    "KMS.ThrottlingException",
+    "SlowDown",
+    "Throttling",
+    "ThrottlingException",
+];
+
 /// The parts of a failed request that are safe to show.
 pub(crate) struct Cause {
     pub status: Option<u16>,
@@ -55,6 +79,13 @@ impl Cause {
             code: code.map(str::to_owned),
             text,
         }
+    }
+
+    /// Returns whether the store has rejected the request for a reason that a repetition will not cure.
+    pub fn is_denial(&self) -> bool {
+        self.status
+            .is_some_and(|status| (400..500).contains(&status) && ![404, 408, 416, 429].contains(&status))
+            && !self.code.as_deref().is_some_and(|code| TRANSIENT_CODES.contains(&code))
     }
 }
 

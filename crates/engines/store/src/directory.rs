@@ -17,7 +17,7 @@ use ottla_transport::Blocking;
 use self::files::{Root, Staged};
 use crate::call::{Call, part_ranges, parts_of};
 use crate::location::{check_prefix, parse_key};
-use crate::store::{BoxFuture, Parts, Store, StoreError};
+use crate::store::{BoxFuture, Parts, Store, StoreError, StoreErrorKind};
 
 /// The time for one step, such as a read or the write of one part.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -46,7 +46,10 @@ impl DirectoryStore {
         let (root, key) = (Arc::clone(&self.root), call.key.to_owned());
         let run = async { self.threads.run(move || work(&root, &key)).await.map_err(io::Error::other)? };
         match tokio::time::timeout(DEADLINE, run).await {
-            Ok(outcome) => outcome.map_err(|error| call.unavailable(error)),
+            Ok(outcome) => outcome.map_err(|error| match error.kind() {
+                io::ErrorKind::PermissionDenied => call.error(StoreErrorKind::Denied, error),
+                _ => call.unavailable(error),
+            }),
             Err(_) => {
                 Err(call.unavailable(format_args!("the file system did not respond within {DEADLINE:?}")))
             }

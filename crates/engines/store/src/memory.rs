@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::call::{Call, part_ranges};
-use crate::store::{BoxFuture, Parts, Store, StoreError};
+use crate::store::{BoxFuture, Parts, Store, StoreError, StoreErrorKind};
 
 /// Objects in a map. The methods outside [`Store`] take effect at once, meet no fault and do not count as calls.
 #[derive(Default)]
@@ -37,7 +37,7 @@ pub struct Fault {
     pub outcome: Outcome,
 }
 
-/// How a call ends. An injected failure is [`Unavailable`](crate::StoreErrorKind::Unavailable).
+/// How a call ends. An injected failure is [`StoreErrorKind::Unavailable`], unless it is a denial.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Outcome {
     #[default]
@@ -46,6 +46,8 @@ pub enum Outcome {
     Fail,
     /// The call takes effect and then fails, as when the response is lost.
     FailAfterEffect,
+    /// The call fails as [`StoreErrorKind::Denied`] and changes nothing.
+    Deny,
 }
 
 impl MemoryStore {
@@ -102,6 +104,7 @@ impl MemoryStore {
         match fault.outcome {
             Outcome::Succeed => effect.await,
             Outcome::Fail => Err(call.unavailable("injected fault")),
+            Outcome::Deny => Err(call.error(StoreErrorKind::Denied, "injected denial")),
             Outcome::FailAfterEffect => {
                 let _ = effect.await;
                 Err(call.unavailable("injected fault after the effect"))

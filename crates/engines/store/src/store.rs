@@ -57,8 +57,11 @@ pub struct StoreError {
 pub enum StoreErrorKind {
     /// The store works, but the object does not exist, or ends before the requested range does.
     Missing,
-    /// The store is down, too slow or rejects the credentials, or the bucket does not exist.
+    /// The store is down, overloaded or too slow, or the bucket or the directory does not exist.
     Unavailable,
+    /// The store has rejected this request for a reason that a repetition will not cure, such as wrong credentials, a
+    /// policy or an archived object. Requests for other keys may still succeed.
+    Denied,
     /// The [`Parts`] of an upload could not be read.
     Source,
 }

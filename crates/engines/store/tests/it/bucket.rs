@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_store::{BoxFuture, PART_BYTES, Store, StoreConfig, StoreErrorKind};
 use tokio::time::Instant;
 
-use crate::contract::{check_unavailable, pattern};
+use crate::contract::{check_failing, check_unavailable, pattern};
 
 const SCHEMES: [&str; 3] = ["s3", "gs", "az"];
 
@@ -112,16 +112,19 @@ async fn call_to_a_hanging_store_ends_at_the_deadline() {
 
 #[tokio::test]
 async fn error_has_the_status_and_the_code_but_nothing_else_of_the_response() {
-    for (status, code, cause) in [
-        (403, "<Code>InvalidAccessKeyId</Code>", "status 403 Forbidden, InvalidAccessKeyId"),
-        (404, "<Code>NoSuchBucket</Code>", "status 404 Not Found, NoSuchBucket"),
-        (404, "", "status 404 Not Found"),
-        (400, "<Code>sig=hunter4</Code>", "status 400 Bad Request"),
+    use StoreErrorKind::{Denied, Unavailable};
+    for (status, code, kind, cause) in [
+        (403, "<Code>InvalidAccessKeyId</Code>", Denied, "status 403 Forbidden, InvalidAccessKeyId"),
+        (403, "<Code>InvalidObjectState</Code>", Denied, "status 403 Forbidden, InvalidObjectState"),
+        (404, "<Code>NoSuchBucket</Code>", Unavailable, "status 404 Not Found, NoSuchBucket"),
+        (404, "", Unavailable, "status 404 Not Found"),
+        (400, "<Code>sig=hunter4</Code>", Denied, "status 400 Bad Request"),
+        (400, "<Code>RequestTimeout</Code>", Unavailable, "status 400 Bad Request, RequestTimeout"),
     ] {
         let (address, _) =
             serve(move |head| (status, format!("<Error>{code}<Message>{head}</Message></Error>")));
         for scheme in SCHEMES {
-            for error in check_unavailable(&*open(scheme, address)).await {
+            for error in check_failing(&*open(scheme, address), kind).await {
                 assert_eq!(error.cause, cause, "{scheme}: {error}");
             }
         }

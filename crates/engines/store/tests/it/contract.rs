@@ -20,6 +20,11 @@ pub async fn check(store: &dyn Store) {
 
 /// Checks that each kind of call fails as unavailable, and returns the errors.
 pub async fn check_unavailable(store: &dyn Store) -> Vec<StoreError> {
+    check_failing(store, StoreErrorKind::Unavailable).await
+}
+
+/// Checks that each kind of call fails with an error of `kind`, and returns the errors.
+pub async fn check_failing(store: &dyn Store, kind: StoreErrorKind) -> Vec<StoreError> {
     let errors = vec![
         store.get("a/b", None).await.unwrap_err(),
         store.get("a/b", Some(0..1)).await.unwrap_err(),
@@ -29,7 +34,7 @@ pub async fn check_unavailable(store: &dyn Store) -> Vec<StoreError> {
         store.list("a/").await.unwrap_err(),
     ];
     for error in &errors {
-        assert_eq!(error.kind, StoreErrorKind::Unavailable, "{error}");
+        assert_eq!(error.kind, kind, "{error}");
     }
     errors
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_store::{Fault, MemoryStore, Outcome, Store};
+use ottla_store::{Fault, MemoryStore, Outcome, Store, StoreErrorKind};
 use tokio::time::Instant;
 
 use crate::contract;
@@ -22,4 +22,12 @@ async fn fault_delays_a_call_and_fails_it_before_or_after_its_effect() {
     contract::check_unavailable(&*store).await;
     store.put("lost", "x".into()).await.unwrap_err();
     assert_eq!((store.keys(), store.calls(), started.elapsed()), (vec!["lost".to_owned()], 7, delay));
+}
+
+#[tokio::test]
+async fn denied_call_changes_nothing() {
+    let store = MemoryStore::new();
+    store.set_faults(|_, _| Fault { outcome: Outcome::Deny, ..Fault::default() });
+    contract::check_failing(&*store, StoreErrorKind::Denied).await;
+    assert!(store.keys().is_empty());
 }
