@@ -86,8 +86,8 @@ impl StoreConfig {
         self.used.contains(name)
     }
 
-    /// Prepares the store, or creates its directory. Needs no runtime and sends no request, so wrong credentials and a
-    /// missing bucket show only in the first call.
+    /// Prepares the store. Needs no runtime, sends no request and creates nothing, so wrong credentials and a missing
+    /// bucket or directory show only in the first call.
     ///
     /// The variables `AWS_*`, `GOOGLE_*` or `AZURE_*` supply what the properties leave open. Without any credentials,
     /// calls use the machine's identity, which they request from the cloud's metadata service.
@@ -103,13 +103,9 @@ impl StoreConfig {
         store.map_err(|cause| format!("cannot open the store {self}: {cause}"))
     }
 
-    /// Returns the error that [`Self::open`] would, as far as that is known without creating a directory.
+    /// Returns the error that [`Self::open`] would.
     pub fn check(&self) -> Result<(), String> {
-        let Location::Directory(root) = &self.location else { return self.open().map(drop) };
-        match root.ancestors().find(|path| path.exists()).filter(|path| !path.is_dir()) {
-            Some(file) => Err(format!("cannot open the store {self}: {} is not a directory", file.display())),
-            None => Ok(()),
-        }
+        self.open().map(drop)
     }
 }
 

@@ -31,10 +31,12 @@ pub(crate) struct DirectoryStore {
 }
 
 impl DirectoryStore {
-    /// Opens the store, and creates its root if that is missing.
+    /// Opens the store. Its root may be missing, but neither the root nor one of its ancestors may be a file.
     pub fn open(root: &Path) -> Result<Self, String> {
-        let root = Root::create(root).map_err(|error| error.to_string())?;
-        Ok(Self { root: Arc::new(root), threads: Blocking::new(STEPS_IN_FLIGHT_MAX) })
+        if let Some(file) = root.ancestors().find(|path| path.exists()).filter(|path| !path.is_dir()) {
+            return Err(format!("{} is not a directory", file.display()));
+        }
+        Ok(Self { root: Arc::new(Root::new(root)), threads: Blocking::new(STEPS_IN_FLIGHT_MAX) })
     }
 
     /// Runs `work` with the root and the call's key on a blocking thread.
@@ -86,6 +88,13 @@ fn append(root: &Root, mut staged: Staged, part: &[u8], is_last: bool) -> io::Re
 }
 
 impl Store for DirectoryStore {
+    fn create(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let name = self.root.path().display().to_string();
+            self.step(Call::write(&name), |root, _| root.create()).await
+        })
+    }
+
     fn get<'a>(
         &'a self,
         key: &'a str,

@@ -20,6 +20,14 @@ pub type Parts<'a> = dyn Fn(Range<u64>) -> BoxFuture<'static, Result<Bytes, Stri
 /// Every call ends within a deadline, and is safe to repeat. An object becomes visible completely or not at all, and
 /// is durable when its call returns.
 pub trait Store: Debug + Send + Sync {
+    /// Creates the root of a directory store, and its parents. Does nothing if the root exists, or for another store.
+    ///
+    /// No other call creates the root, because a missing root may be a missing mount. Call this only for a store that
+    /// is known to be new. A store that wraps another one must forward it.
+    fn create(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Returns an object, or exactly the bytes of `range`, which must not be empty.
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>)
     -> BoxFuture<'a, Result<Bytes, StoreError>>;

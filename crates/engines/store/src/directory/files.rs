@@ -2,7 +2,7 @@
 //!
 //! An object is the file at its key. It is written as `name#N`, synced and renamed. Several brokers share the tree. A
 //! writer locks its staging file, which tells it from one that a crash left, and starts again if a deletion removes the
-//! file or its directory first. The root is never created again, because a missing root usually means a missing mount.
+//! file or its directory first. Only [`Root::create`] creates the root, because a missing root may be a missing mount.
 
 use std::fs::{self, File, TryLockError};
 use std::hash::{BuildHasher, RandomState};
@@ -31,11 +31,19 @@ pub(super) struct Listing {
 }
 
 impl Root {
-    pub fn create(path: &Path) -> io::Result<Self> {
-        let missing = path.ancestors().take_while(|directory| !directory.exists()).count();
-        fs::create_dir_all(path)?;
-        path.ancestors().skip(1).take(missing).try_for_each(sync_directory)?;
-        Ok(Self(path.to_owned()))
+    pub fn new(path: &Path) -> Self {
+        Self(path.to_owned())
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Creates the root and its parents, durably.
+    pub fn create(&self) -> io::Result<()> {
+        let missing = self.0.ancestors().take_while(|directory| !directory.exists()).count();
+        fs::create_dir_all(&self.0)?;
+        self.0.ancestors().skip(1).take(missing).try_for_each(sync_directory)
     }
 
     /// Returns the size of an object and its bytes in `range`, or no bytes if it does not contain the whole range.
@@ -171,7 +179,10 @@ impl Root {
     fn check(&self) -> io::Result<()> {
         match self.0.is_dir() {
             true => Ok(()),
-            false => Err(io::Error::other(format!("the directory {} no longer exists", self.0.display()))),
+            false => Err(io::Error::other(format!(
+                "the directory {} does not exist; is its file system mounted?",
+                self.0.display()
+            ))),
         }
     }
 }

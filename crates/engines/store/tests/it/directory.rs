@@ -21,28 +21,33 @@ fn is_empty(directory: &Path) -> bool {
 async fn directory_store_keeps_the_contract_and_leaves_nothing_behind() {
     let home = tempfile::tempdir().unwrap();
     let root = home.path().join("new/root");
-    contract::check(&*open(&root).unwrap()).await;
+    let store = open(&root).unwrap();
+    store.create().await.unwrap();
+    contract::check(&*store).await;
     assert!(is_empty(&root));
 }
 
 #[tokio::test]
-async fn root_that_disappears_is_unavailable_and_is_not_created_again() {
+async fn missing_root_is_unavailable_and_is_not_created_by_open_or_by_a_call() {
     let home = tempfile::tempdir().unwrap();
     let root = home.path().join("root");
     let store = open(&root).unwrap();
-    fs::remove_dir(&root).unwrap();
     for error in contract::check_unavailable(&*store).await {
-        assert!(error.cause.ends_with("no longer exists"), "{error}");
+        assert!(error.cause.ends_with("does not exist; is its file system mounted?"), "{error}");
     }
     assert!(is_empty(home.path()));
     fs::create_dir(&root).unwrap();
     store.put("a/b", "x".into()).await.unwrap();
+    store.create().await.unwrap();
+    assert_eq!(store.get("a/b", None).await.unwrap(), "x");
 }
 
 #[test]
-fn root_that_is_a_file_cannot_be_opened() {
+fn root_that_is_a_file_or_below_one_cannot_be_opened() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    assert!(open(file.path()).unwrap_err().starts_with("cannot open the store file://"));
+    for root in [file.path(), &file.path().join("below")] {
+        assert!(open(root).unwrap_err().starts_with("cannot open the store file://"));
+    }
 }
 
 #[tokio::test]
@@ -84,6 +89,7 @@ async fn put_succeeds_while_its_key_and_its_directories_are_deleted() {
 async fn key_cannot_leave_the_root_or_name_a_staging_file() {
     let home = tempfile::tempdir().unwrap();
     let store = open(&home.path().join("root")).unwrap();
+    store.create().await.unwrap();
     let absolute = home.path().join("outside").display().to_string();
     for key in ["../outside", &absolute, "a//b", "a/", "", "a#1"] {
         store.put(key, "x".into()).await.unwrap_err();
