@@ -134,9 +134,9 @@ impl BucketStore {
         size: u64,
         parts: &Parts<'_>,
     ) -> Result<(), StoreError> {
-        let uploads = stream::iter(part_ranges(size).enumerate()).map(|(index, range)| async move {
-            let part = call.read_part(parts, range).await?;
-            request(call, self.client.put_part(path, upload, index, part.into())).await
+        let reads = stream::iter(part_ranges(size)).then(|range| call.read_part(parts, range)).boxed();
+        let uploads = reads.enumerate().map(|(index, part): (usize, Result<Bytes, StoreError>)| async move {
+            request(call, self.client.put_part(path, upload, index, part?.into())).await
         });
         let ids = uploads.buffered(PARTS_IN_FLIGHT).try_collect().await?;
         request(call, self.client.complete_multipart(path, upload, ids)).await.map(drop)

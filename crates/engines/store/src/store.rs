@@ -36,6 +36,10 @@ pub trait Store: Debug + Send + Sync {
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>>;
 
     /// Creates or replaces an object of `size` bytes, and holds at most two parts of it in memory.
+    ///
+    /// Requests each part exactly once and in order, and the next one only after the previous read has returned, so
+    /// `parts` can verify the bytes in the same pass. A part that must be sent again is kept in memory. The object
+    /// becomes visible only after all reads have succeeded.
     fn put_parts<'a>(
         &'a self,
         key: &'a str,

@@ -1,6 +1,8 @@
 //! The behaviour that every store must have. The black-box tests include this file too.
 
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use ottla_store::{BoxFuture, PART_BYTES, Store, StoreError, StoreErrorKind};
@@ -11,6 +13,7 @@ pub async fn check(store: &dyn Store) {
     missing_objects_and_ranges_are_missing(store).await;
     lists_match_any_prefix_in_order(store).await;
     uploads_in_parts_are_complete(store).await;
+    parts_are_read_once_and_one_after_the_other(store).await;
     failed_upload_changes_nothing(store).await;
     for (key, _) in store.list("").await.unwrap() {
         store.delete(&key).await.unwrap();
@@ -102,6 +105,24 @@ async fn uploads_in_parts_are_complete(store: &dyn Store) {
     let (large, across) = (pattern(0..part + 2).await.unwrap(), part - 2..part + 2);
     store.put("parts", large).await.unwrap();
     assert_eq!(store.get("parts", Some(across.clone())).await.unwrap(), pattern(across).await.unwrap());
+}
+
+/// Returns the parts of [`pattern`], and panics unless each starts where the last completed read has ended.
+pub fn sequential_pattern() -> impl Fn(Range<u64>) -> BoxFuture<'static, Result<Bytes, String>> {
+    let position = Arc::new(AtomicU64::new(0));
+    move |range| {
+        assert_eq!(range.start, position.load(Ordering::SeqCst));
+        let position = Arc::clone(&position);
+        Box::pin(async move {
+            tokio::task::yield_now().await;
+            position.store(range.end, Ordering::SeqCst);
+            pattern(range).await
+        })
+    }
+}
+
+async fn parts_are_read_once_and_one_after_the_other(store: &dyn Store) {
+    store.put_parts("parts", 2 * PART_BYTES as u64 + 1, &sequential_pattern()).await.unwrap();
 }
 
 async fn failed_upload_changes_nothing(store: &dyn Store) {
