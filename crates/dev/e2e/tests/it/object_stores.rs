@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Error, Result, ensure};
 use ottla_e2e::object_store::{Api, BUCKET, ObjectStore, SECRET, USER};
+use ottla_store::StoreErrorKind::{self, Denied, Unavailable};
 use ottla_store::{Store, StoreConfig};
 
 use crate::Named;
@@ -25,8 +26,9 @@ fn check(api: Api, wrong_key: &str, no_bucket: &str) -> Result<()> {
     let store = open(&properties)?;
     tokio::runtime::Runtime::new()?.block_on(async {
         contract::check(&*store).await;
-        fails_with(&properties.replace(SECRET, "d3Jvbmcta2V5"), wrong_key).await?;
-        fails_with(&properties.replace(&format!("://{BUCKET}/"), "://absent/"), no_bucket).await?;
+        fails_with(&properties.replace(SECRET, "d3Jvbmcta2V5"), Denied, wrong_key).await?;
+        fails_with(&properties.replace(&format!("://{BUCKET}/"), "://absent/"), Unavailable, no_bucket)
+            .await?;
 
         store.put("kept", "x".into()).await?;
         server.pause()?;
@@ -34,7 +36,7 @@ fn check(api: Api, wrong_key: &str, no_bucket: &str) -> Result<()> {
         ensure!(read.is_err(), "a paused server responded");
         server.resume()?;
         server.stop()?;
-        fails_with(&properties, "Connection refused").await?;
+        fails_with(&properties, Unavailable, "Connection refused").await?;
         server.restart()?;
         ensure!(store.get("kept", None).await? == "x", "the object changed during the restart");
         Ok(())
@@ -46,8 +48,8 @@ fn open(properties: &str) -> Result<Arc<dyn Store>> {
     config.map_err(Error::msg)?.context("the properties name no store")?.open().map_err(Error::msg)
 }
 
-async fn fails_with(properties: &str, cause: &str) -> Result<()> {
-    for error in contract::check_unavailable(&*open(properties)?).await {
+async fn fails_with(properties: &str, kind: StoreErrorKind, cause: &str) -> Result<()> {
+    for error in contract::check_failing(&*open(properties)?, kind).await {
         ensure!(error.cause.contains(cause), "expected {cause}: {error}");
         ensure!(!error.cause.contains(USER) && error.cause.len() < 100, "the error shows too much: {error}");
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_store::{BoxFuture, PART_BYTES, Store, StoreConfig, StoreErrorKind};
 use tokio::time::Instant;
 
-use crate::contract::{check_failing, check_unavailable, pattern};
+use crate::contract::{check_failing, pattern};
 
 const SCHEMES: [&str; 3] = ["s3", "gs", "az"];
 
@@ -104,7 +104,7 @@ async fn call_to_a_hanging_store_ends_at_the_deadline() {
         let options = [("timeout", "1h"), ("connect_timeout", "1h")];
         let store = try_open(scheme, listener.local_addr().unwrap(), &options).unwrap();
         let started = Instant::now();
-        let errors = check_unavailable(&*store).await;
+        let errors = check_failing(&*store, StoreErrorKind::Unavailable).await;
         assert_eq!(started.elapsed().as_secs(), 30 * errors.len() as u64, "{scheme}");
         assert!(errors.iter().all(|error| error.cause.contains("timed out")), "{errors:?}");
     }

@@ -21,11 +21,6 @@ pub async fn check(store: &dyn Store) {
     assert_eq!(store.list("").await.unwrap(), []);
 }
 
-/// Checks that each kind of call fails as unavailable, and returns the errors.
-pub async fn check_unavailable(store: &dyn Store) -> Vec<StoreError> {
-    check_failing(store, StoreErrorKind::Unavailable).await
-}
-
 /// Checks that each kind of call fails with an error of `kind`, and returns the errors.
 pub async fn check_failing(store: &dyn Store, kind: StoreErrorKind) -> Vec<StoreError> {
     let errors = vec![

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_store::{Store, StoreConfig};
+use ottla_store::{Store, StoreConfig, StoreErrorKind};
 
 use crate::contract;
 
@@ -32,7 +32,7 @@ async fn missing_root_is_unavailable_and_is_not_created_by_open_or_by_a_call() {
     let home = tempfile::tempdir().unwrap();
     let root = home.path().join("root");
     let store = open(&root).unwrap();
-    for error in contract::check_unavailable(&*store).await {
+    for error in contract::check_failing(&*store, StoreErrorKind::Unavailable).await {
         assert!(error.cause.ends_with("does not exist; is its file system mounted?"), "{error}");
     }
     assert!(is_empty(home.path()));

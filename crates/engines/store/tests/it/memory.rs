@@ -19,7 +19,7 @@ async fn fault_delays_a_call_and_fails_it_before_or_after_its_effect() {
         ("write", "lost") => Fault { delay, outcome: Outcome::FailAfterEffect },
         _ => Fault { outcome: Outcome::Fail, ..Fault::default() },
     });
-    contract::check_unavailable(&*store).await;
+    contract::check_failing(&*store, StoreErrorKind::Unavailable).await;
     store.put("lost", "x".into()).await.unwrap_err();
     assert_eq!((store.keys(), store.calls(), started.elapsed()), (vec!["lost".to_owned()], 7, delay));
 }
