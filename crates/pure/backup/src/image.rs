@@ -12,13 +12,17 @@ use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionR
 use ottla_protocol::{Decoder, EncodeError};
 
 use crate::object::{Content, ObjectError, read_bytes, read_list, write_bytes};
+use crate::origin::Origin;
 
 /// The backup of a metadata image.
+#[derive(PartialEq, Eq)]
 pub struct ImageBackup {
     /// The brokers that are registered or have replicas, ascending.
     pub brokers: Vec<NodeId>,
     /// Encoded metadata records. A config without a value has been withheld.
     values: Vec<Bytes>,
+    /// `None` in a backup of version 0.3.0.
+    pub origin: Option<Origin>,
 }
 
 /// A dynamic config that an operator must set again.
@@ -29,6 +33,7 @@ pub struct WithheldConfig {
 }
 
 impl ImageBackup {
+    /// Returns the backup of `image`, without an origin.
     pub fn of(image: &MetadataImage) -> Result<Self, EncodeError> {
         let version = image.metadata_version();
         let mut brokers: BTreeSet<NodeId> = image.cluster.brokers().map(|broker| broker.id).collect();
@@ -40,6 +45,7 @@ impl ImageBackup {
                     brokers.extend(partition.replicas.iter().copied().map(NodeId));
                     partition.into()
                 }
+                MetadataRecord::Config(config) if configs::ownership::is_hidden(&config.name) => continue,
                 MetadataRecord::Config(config) if may_be_secret(&config) => {
                     ConfigRecord { value: None, ..config }.into()
                 }
@@ -54,7 +60,7 @@ impl ImageBackup {
             };
             values.push(record.encode(version.record_version(&record))?);
         }
-        Ok(Self { brokers: brokers.into_iter().collect(), values })
+        Ok(Self { brokers: brokers.into_iter().collect(), values, origin: None })
     }
 
     /// Returns the image, and the configs whose values it lacks.
@@ -85,10 +91,12 @@ impl Content for ImageBackup {
         self.brokers.iter().for_each(|broker| out.put_i32(broker.0));
         out.put_u32(self.values.len() as u32);
         self.values.iter().for_each(|value| write_bytes(out, value));
+        self.origin.iter().for_each(|origin| origin.write(out));
     }
 
     fn read(d: &mut Decoder) -> Result<Self, ObjectError> {
-        Ok(Self { brokers: read_list(d, |d| Ok(NodeId(d.i32()?)))?, values: read_list(d, read_bytes)? })
+        let (brokers, values) = (read_list(d, |d| Ok(NodeId(d.i32()?)))?, read_list(d, read_bytes)?);
+        Ok(Self { brokers, values, origin: (d.remaining() > 0).then(|| Origin::read(d)).transpose()? })
     }
 }
 

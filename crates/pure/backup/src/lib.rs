@@ -14,6 +14,7 @@ mod image;
 mod keys;
 mod log_starts;
 mod object;
+mod origin;
 mod schema_log;
 
 pub use batches::LogError;
@@ -23,6 +24,7 @@ pub use image::{ImageBackup, WithheldConfig, has_administrative_change};
 pub use keys::{BackupKeys, Listing, Series, Version};
 pub use log_starts::{LogStart, LogStarts};
 pub use object::{Content, Object, ObjectError};
+pub use origin::{Authorship, Origin, authorship};
 pub use schema_log::SchemaLog;
 
 /// The file that a node's directories contain while `ottla restore` writes to them.

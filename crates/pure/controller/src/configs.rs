@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_metadata::configs::{self, AlterOperation, ConfigDef, ConfigMap, ConfigType, Described};
+use ottla_metadata::configs::{self, AlterOperation, ConfigDef, ConfigMap, ConfigType, Described, ownership};
 use ottla_metadata::mirrors;
 use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::Str;
@@ -85,7 +85,7 @@ impl ConfigControl<'_> {
         Outcome::new(records, IncrementalAlterConfigsResponse { responses, ..Default::default() })
     }
 
-    /// The old request: what is not named is deleted, except for the configs of mirrors.
+    /// The old request: what is not named is deleted, except for the configs of mirrors and the store's owner.
     pub fn alter_all(&self, request: &AlterConfigsRequest) -> Outcome<AlterConfigsResponse> {
         let change = |name: &Str, operation: AlterOperation, value: Option<Str>| AlterableConfig {
             name: name.clone(),
@@ -95,7 +95,8 @@ impl ConfigControl<'_> {
         let resource = |resource: &alter_configs::AlterConfigsResource| {
             let named: BTreeSet<&str> = resource.configs.iter().map(|config| &*config.name).collect();
             let known = self.state.configs(resource.resource_type, &resource.resource_name);
-            let others = known.keys().filter(|name| !named.contains(&***name) && !mirrors::is_config(name));
+            let is_kept = |name: &str| mirrors::is_config(name) || ownership::is_hidden(name);
+            let others = known.keys().filter(|name| !named.contains(&***name) && !is_kept(name));
             let others = others.map(|name| Str::from(&**name));
             let set = resource.configs.iter().map(|c| change(&c.name, AlterOperation::Set, c.value.clone()));
             AlterConfigsResource {
@@ -180,6 +181,10 @@ impl ConfigControl<'_> {
             {
                 check_balancer_config(name, &change.name, value)
                     .map_err(|error| Rejection::new(ErrorCode::InvalidConfig, error.0))?;
+            }
+            if resource_type == BROKER {
+                ownership::check_change(&change.name, before.map(|value| &**value), value.as_deref())
+                    .map_err(|message| Rejection::new(ErrorCode::InvalidConfig, message))?;
             }
             match &value {
                 Some(value) => after.insert(Arc::from(change.name.as_str()), Arc::from(value.as_str())),

@@ -11,6 +11,7 @@ mod def;
 mod dynamic;
 mod effective;
 mod group;
+pub mod ownership;
 mod tiered;
 mod topic;
 mod value;

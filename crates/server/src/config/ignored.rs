@@ -55,7 +55,7 @@ fn is_ignored(def: Option<&configs::ConfigDef>) -> bool {
 }
 
 fn is_ignored_on_broker(name: &str) -> bool {
-    if mirrors::split_config_name(name).is_some() {
+    if mirrors::split_config_name(name).is_some() || configs::ownership::is_hidden(name) {
         return false;
     }
     // A rejected config can still be in the metadata, if Apache Kafka stored it.

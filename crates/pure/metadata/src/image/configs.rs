@@ -69,9 +69,13 @@ impl ConfigsImage {
     /// Returns a broker's config layers: its static config, and the valid dynamic configs for it and for all brokers.
     pub fn layers(&self, broker: NodeId, static_broker: ConfigMap) -> Layers {
         let applied = |target, resource| configs::without_ignored(target, self.of(&resource));
+        let mut dynamic_default = applied(BrokerTarget::AllBrokers, ConfigResource::default_broker());
+        for name in configs::ownership::ALL {
+            dynamic_default.remove(name);
+        }
         Layers {
             dynamic_broker: applied(BrokerTarget::ThisBroker, ConfigResource::broker(broker)),
-            dynamic_default: applied(BrokerTarget::AllBrokers, ConfigResource::default_broker()),
+            dynamic_default,
             static_broker,
         }
     }

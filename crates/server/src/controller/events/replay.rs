@@ -136,6 +136,7 @@ impl Replay {
                 self.topics.entry(it.topic_id).or_default().partitions.insert(it.partition_id, partition);
             }
             MetadataRecord::PartitionChange(it) => self.partition_changed(it, summary),
+            MetadataRecord::Config(it) if ottla_metadata::configs::ownership::is_hidden(&it.name) => {}
             MetadataRecord::Config(it) => {
                 let (kind, name) = (it.resource_type, it.resource_name.as_str());
                 if kind != ConfigResourceType::Topic as i8 || !summary.created.contains(name) {

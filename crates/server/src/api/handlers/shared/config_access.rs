@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use ottla_auth::acl::{CLUSTER_NAME, Operation, ResourceType};
-use ottla_metadata::configs::{self, AlterOperation};
+use ottla_metadata::configs::{self, AlterOperation, ownership};
 use ottla_metadata::mirrors;
 use ottla_model::{ConfigResourceType, ErrorCode};
-use ottla_protocol::{Listener, Request, Str};
+use ottla_protocol::{ApiKey, Listener, Request, Str};
 
 use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
@@ -46,6 +46,9 @@ pub async fn decide<R: ConfigChanges>(
     let mut results = HashMap::new();
     let mut is_allowed = |resource: &R::Resource| {
         let ((kind, name), access) = (R::key(resource), Access::new(broker, context));
+        if listener == Listener::Controller && is_claim_of_broker::<R>(resource, access) {
+            return true;
+        }
         let checked = check(access, Operation::AlterConfigs, kind, &name);
         let checked = checked.and_then(|()| check_mirror_configs(access, R::names(resource)));
         checked.map_err(|error| results.insert((kind, name), denial(error))).is_ok()
@@ -67,6 +70,16 @@ pub async fn decide<R: ConfigChanges>(
     }
     request.audit(context, |resource| matches!(results.get(&R::key(resource)), Some((0, _))));
     Ok(results)
+}
+
+/// Returns whether a broker records the owner of the object store, for which CLUSTER_ACTION is enough. AlterConfigs
+/// would delete the other configs.
+fn is_claim_of_broker<R: ConfigChanges>(resource: &R::Resource, access: Access<'_>) -> bool {
+    R::KEY == ApiKey::IncrementalAlterConfigs
+        && R::key(resource) == (ConfigResourceType::Broker as i8, Str::default())
+        && R::names(resource).next().is_some()
+        && R::names(resource).all(ownership::is_hidden)
+        && access.quiet().allows_cluster(Operation::ClusterAction)
 }
 
 /// Returns the result of a resource that the sender may not alter.
