@@ -4,14 +4,15 @@
 //! therefore built only from the status, the store's error code and the innermost error of the connection.
 
 use std::error::Error;
+use std::time::Duration;
 
 use object_store::RetryError;
 use object_store::client::{HttpError, HttpErrorKind};
 
 const CODE_BYTES_MAX: usize = 64;
 
-/// The codes that come with a status of 4xx, although a repetition of the request may succeed.
-const TRANSIENT_CODES: [&str; 16] = [
+/// The codes after which a repetition of the request may succeed, whatever their status.
+const TRANSIENT_CODES: [&str; 18] = [
     // The request was damaged or delayed on its way.
     "BadDigest",
     "Crc64Mismatch",
@@ -32,6 +33,9 @@ const TRANSIENT_CODES: [&str; 16] = [
     "SlowDown",
     "Throttling",
     "ThrottlingException",
+    // S3 reports a failure to complete an upload with the status 200.
+    "InternalError",
+    "ServiceUnavailable",
 ];
 
 /// The parts of a failed request that are safe to show.
@@ -42,6 +46,9 @@ pub(crate) struct Cause {
     pub text: String,
     /// False if the client itself raised the error, such as for a response that does not match its request.
     pub is_of_request: bool,
+    pub is_timeout: bool,
+    /// Whether a connection could not be opened, or has failed or stalled.
+    is_of_connection: bool,
 }
 
 impl Cause {
@@ -75,17 +82,32 @@ impl Cause {
         let is_of_request = response.is_some() || http.is_some();
         Self {
             is_of_request,
+            is_timeout: http.is_some_and(|http| http.kind() == HttpErrorKind::Timeout),
+            is_of_connection: http.is_some_and(|http| http.kind() != HttpErrorKind::InvalidRequest),
             status: status.map(|status| status.as_u16()),
             code: code.map(str::to_owned),
             text,
         }
     }
 
+    /// Returns the cause of a request that has made no progress for `timeout`.
+    pub fn of_stall(timeout: Duration) -> Self {
+        let text = format!("the request timed out after {timeout:?} without progress");
+        Self { status: None, code: None, text, is_of_request: true, is_timeout: true, is_of_connection: true }
+    }
+
+    /// Returns whether the same request may succeed later without an operator's help.
+    pub fn is_transient(&self) -> bool {
+        self.is_of_connection
+            || matches!(self.status, Some(408 | 429 | 500 | 502..=599))
+            || self.code.as_deref().is_some_and(|code| TRANSIENT_CODES.contains(&code))
+    }
+
     /// Returns whether the store has rejected the request for a reason that a repetition will not cure.
     pub fn is_denial(&self) -> bool {
-        self.status
-            .is_some_and(|status| (400..500).contains(&status) && ![404, 408, 416, 429].contains(&status))
-            && !self.code.as_deref().is_some_and(|code| TRANSIENT_CODES.contains(&code))
+        matches!(self.status, Some(400..=499))
+            && !matches!(self.status, Some(404 | 416))
+            && !self.is_transient()
     }
 }
 

@@ -3,7 +3,7 @@
 //! Owns the [`Store`] trait, its implementations for S3, Google Cloud Storage, Azure, a directory and memory, and the
 //! configs that select one ([`StoreConfig`]). Must not know what the objects contain.
 //!
-//! Invariants: every call ends within a deadline; an object is visible completely or not at all; only a store that
+//! Invariants: a call that makes no progress ends; an object is visible completely or not at all; only a store that
 //! works reports an object as missing; no error and no `Debug` output contains a secret.
 
 mod bucket;

@@ -17,8 +17,8 @@ pub type Parts<'a> = dyn Fn(Range<u64>) -> BoxFuture<'static, Result<Bytes, Stri
 
 /// A bucket, a container or a directory. Keys are complete: they include the configured prefix.
 ///
-/// Every call ends within a deadline, and is safe to repeat. An object becomes visible completely or not at all, and
-/// is durable when its call returns.
+/// Every call is safe to repeat, and times out if it makes no progress. An object becomes visible completely or not at
+/// all, and is durable when its call returns.
 pub trait Store: Debug + Send + Sync {
     /// Creates the root of a directory store, and its parents. Does nothing if the root exists, or for another store.
     ///
@@ -40,6 +40,9 @@ pub trait Store: Debug + Send + Sync {
     /// Requests each part exactly once and in order, and the next one only after the previous read has returned, so
     /// `parts` can verify the bytes in the same pass. A part that must be sent again is kept in memory. The object
     /// becomes visible only after all reads have succeeded.
+    ///
+    /// This is for long uploads that are not urgent. A bucket limits their parts in flight, and repeats a failed part
+    /// for two minutes. No other call waits for them.
     fn put_parts<'a>(
         &'a self,
         key: &'a str,

@@ -14,7 +14,11 @@ use crate::contract::{check_failing, pattern};
 
 const SCHEMES: [&str; 3] = ["s3", "gs", "az"];
 
-fn try_open(scheme: &str, address: SocketAddr, options: &[(&str, &str)]) -> Result<Arc<dyn Store>, String> {
+pub fn try_open(
+    scheme: &str,
+    address: SocketAddr,
+    options: &[(&str, &str)],
+) -> Result<Arc<dyn Store>, String> {
     let credentials: &[_] = match scheme {
         "s3" => &[("access_key_id", "hunter1"), ("secret_access_key", "hunter2")],
         "gs" => &[("bearer_token", "hunter3")],
@@ -29,7 +33,7 @@ fn try_open(scheme: &str, address: SocketAddr, options: &[(&str, &str)]) -> Resu
         .open()
 }
 
-fn open(scheme: &str, address: SocketAddr) -> Arc<dyn Store> {
+pub fn open(scheme: &str, address: SocketAddr) -> Arc<dyn Store> {
     try_open(scheme, address, &[]).unwrap()
 }
 
@@ -69,6 +73,8 @@ fn invalid_option_fails_the_open_without_showing_its_value() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     for (scheme, key, value, cause) in [
         ("s3", "timeout", "hunter", "the option timeout has an invalid value"),
+        ("gs", "connect_timeout", "hunter", "the option connect_timeout has an invalid value"),
+        ("az", "http1_only", "hunter", "the option http1_only has an invalid value"),
         ("s3", "server_side_encryption", "hunter", "Invalid encryption type"),
         ("gs", "service_account_key", r#"{"private_key": ["hunter"]}"#, "Unable to decode service account"),
         ("az", "account_key", "hunter!", "Access Key"),
@@ -97,15 +103,15 @@ async fn refused_connection_fails_within_two_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn call_to_a_hanging_store_ends_at_the_deadline() {
+async fn call_to_a_hanging_store_ends_after_the_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    for scheme in SCHEMES {
-        // Without the client's own timeouts, only the store's deadline ends a call.
-        let options = [("timeout", "1h"), ("connect_timeout", "1h")];
-        let store = try_open(scheme, listener.local_addr().unwrap(), &options).unwrap();
+    for (scheme, timeout, seconds) in [("s3", None, 30), ("gs", Some("2m"), 120), ("az", Some("5s"), 5)] {
+        // The paused clock would jump to the timeout of the connection.
+        let options = [("connect_timeout", "1h")].into_iter().chain(timeout.map(|it| ("timeout", it)));
+        let store = try_open(scheme, listener.local_addr().unwrap(), &Vec::from_iter(options)).unwrap();
         let started = Instant::now();
         let errors = check_failing(&*store, StoreErrorKind::Unavailable).await;
-        assert_eq!(started.elapsed().as_secs(), 30 * errors.len() as u64, "{scheme}");
+        assert_eq!(started.elapsed().as_secs(), seconds * errors.len() as u64, "{scheme}");
         assert!(errors.iter().all(|error| error.cause.contains("timed out")), "{errors:?}");
     }
 }
@@ -191,5 +197,24 @@ async fn list_follows_all_pages() {
             open(scheme, address).list("p").await.unwrap(),
             [("pa".to_owned(), 1), ("pb".to_owned(), 1)]
         );
+    }
+}
+
+#[tokio::test]
+async fn plain_http_is_rejected_if_the_options_forbid_it() {
+    let (address, heads) = serve(|_| (200, String::new()));
+    let store = try_open("s3", address, &[("allow_http", "false")]).unwrap();
+    assert!(store.put("a", "x".into()).await.unwrap_err().cause.starts_with("the request is invalid"));
+    assert_eq!(heads.try_iter().count(), 0);
+}
+
+#[tokio::test]
+async fn requests_go_through_the_proxy_unless_their_host_is_excluded() {
+    let [(address, direct), (proxy, proxied)] = [(); 2].map(|()| serve(|_| (200, String::new())));
+    let proxy = format!("http://{proxy}");
+    for (excludes, expected) in [("other", (0, 1)), ("127.0.0.1", (1, 0))] {
+        let store = try_open("s3", address, &[("proxy_url", &proxy), ("proxy_excludes", excludes)]).unwrap();
+        store.put("a", "x".into()).await.unwrap();
+        assert_eq!((direct.try_iter().count(), proxied.try_iter().count()), expected);
     }
 }

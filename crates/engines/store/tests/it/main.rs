@@ -4,4 +4,6 @@
 mod bucket;
 mod contract;
 mod directory;
+mod imitation;
 mod memory;
+mod transfers;
