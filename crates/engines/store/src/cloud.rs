@@ -42,6 +42,9 @@ impl Cloud {
     /// Returns the canonical name of an option, or `None` if this cloud has no such option.
     pub fn option_key(self, name: &str) -> Option<String> {
         let name = name.to_ascii_lowercase();
+        if name == "checksum_algorithm" {
+            return Some(self.checksum_key().to_owned());
+        }
         let key = match self {
             Self::S3 => name.parse::<AmazonS3ConfigKey>().ok()?.as_ref().to_owned(),
             Self::Gcs => name.parse::<GoogleConfigKey>().ok()?.as_ref().to_owned(),
@@ -75,6 +78,23 @@ impl Cloud {
             Self::S3 => "aws_endpoint",
             Self::Gcs => "google_base_url",
             Self::Azure => "azure_storage_endpoint",
+        }
+    }
+
+    /// Returns the option that selects the checksum of uploads. `object_store` has it only for S3.
+    pub fn checksum_key(self) -> &'static str {
+        match self {
+            Self::S3 => "aws_checksum_algorithm",
+            Self::Gcs | Self::Azure => "checksum_algorithm",
+        }
+    }
+
+    /// Returns the values of that option besides `none`. The first is the default.
+    pub fn checksum_algorithms(self) -> &'static [&'static str] {
+        match self {
+            Self::S3 => &["crc64nvme", "sha256"],
+            Self::Gcs => &["crc32c"],
+            Self::Azure => &["crc64nvme"],
         }
     }
 
@@ -116,7 +136,7 @@ impl Cloud {
     /// Returns the options that apply unless the configs or the environment set them.
     pub fn defaults(self) -> &'static [(&'static str, &'static str)] {
         match self {
-            // Signing a payload hashes every byte, although TLS and the batches' CRCs already protect it. Objects are
+            // Signing a payload hashes every byte, although TLS and the checksum already protect it. Objects are
             // deleted one at a time, and not every compatible server has the bulk request.
             Self::S3 => &[("aws_unsigned_payload", "true"), ("aws_disable_bulk_delete", "true")],
             Self::Gcs => &[("google_disable_bulk_delete", "true")],

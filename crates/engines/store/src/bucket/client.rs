@@ -16,6 +16,7 @@ use object_store::list::PaginatedListStore;
 use object_store::multipart::MultipartStore;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
+use super::checksum::Checksum;
 use super::http::Connector;
 use super::http_options;
 use super::progress::Progress;
@@ -43,15 +44,18 @@ pub(super) struct Client {
     pub api: Arc<dyn Api>,
     /// The longest time for which a request may make no progress.
     pub timeout: Duration,
+    has_s3_checksum: bool,
 }
 
 impl Client {
     /// Builds the client from options with canonical keys.
-    pub fn new(cloud: Cloud, options: BTreeMap<String, String>) -> Result<Self, String> {
+    pub fn new(cloud: Cloud, mut options: BTreeMap<String, String>) -> Result<Self, String> {
+        let checksum = Arc::new(Checksum::take(cloud, &mut options)?);
+        let has_s3_checksum = matches!(*checksum, Checksum::S3 { .. });
         let describe = |error| cause::of_options(&error, &options);
         let timeout = http_options::timeout(options.get("timeout").map(String::as_str)).map_err(describe)?;
-        let api = build(cloud, &options, Connector).map_err(describe)?;
-        Ok(Self { cloud, api, timeout })
+        let api = build(cloud, &options, Connector { checksum }).map_err(describe)?;
+        Ok(Self { cloud, api, timeout, has_s3_checksum })
     }
 
     /// Runs one request of `call`.
@@ -73,7 +77,14 @@ impl Client {
     }
 
     /// Returns the error of a call that has failed for `cause`.
-    pub fn error(&self, call: Call<'_>, cause: Cause) -> StoreError {
+    pub fn error(&self, call: Call<'_>, mut cause: Cause) -> StoreError {
+        // Compatible servers reject a header that they do not know with these codes.
+        let is_unsupported =
+            matches!(cause.code.as_deref(), Some("InvalidArgument" | "InvalidRequest" | "NotImplemented"));
+        if is_unsupported && self.has_s3_checksum && call.action == "write" {
+            cause.text += "; if the server does not support the checksum, set the option checksum_algorithm to \
+                           another algorithm or to none";
+        }
         match (call.action, cause.status, cause.code.as_deref()) {
             ("read" | "delete", Some(404), Some("NoSuchKey" | "BlobNotFound")) => call.no_object(),
             ("read", Some(416), _) => {

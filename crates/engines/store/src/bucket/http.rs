@@ -1,18 +1,21 @@
-//! The HTTP transport below `object_store`. Unlike that crate's own, it reports the [`Progress`] of each request.
+//! The HTTP transport below `object_store`. Unlike that crate's own, it reports the [`Progress`] of each request,
+//! and adds the [`Checksum`] of an upload.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::BodyExt;
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,
-    HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
+    HttpResponseBody, HttpService,
 };
-use reqwest::{Body, Url};
+use reqwest::{Body, Method, Url};
 use tokio::time::Instant;
 
+use super::checksum::Checksum;
 use super::http_options;
 use super::progress::Progress;
 use crate::store::BoxFuture;
@@ -22,17 +25,23 @@ const PIECE_BYTES: usize = 128 << 10;
 
 /// Creates the transports of one store: that of its bucket, and those of its sources of credentials.
 #[derive(Debug)]
-pub(super) struct Connector;
+pub(super) struct Connector {
+    pub checksum: Arc<Checksum>,
+}
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Transport { client: http_options::client(options)? }))
+        Ok(HttpClient::new(Transport {
+            client: http_options::client(options)?,
+            checksum: Arc::clone(&self.checksum),
+        }))
     }
 }
 
 #[derive(Debug)]
 struct Transport {
     client: reqwest::Client,
+    checksum: Arc<Checksum>,
 }
 
 impl HttpService for Transport {
@@ -45,21 +54,33 @@ impl HttpService for Transport {
 }
 
 impl Transport {
-    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (progress, (head, body)) = (Progress::current(), request.into_parts());
-        let url = Url::parse(&head.uri.to_string())
-            .map_err(|error| HttpError::new(HttpErrorKind::InvalidRequest, error))?;
-        let mut request = reqwest::Request::new(head.method, url);
-        *request.headers_mut() = head.headers;
-        *request.body_mut() = Some(match body.as_bytes() {
-            Some(document) => document.clone().into(),
-            // The payload of an upload is one buffer, so this copies nothing.
-            None => in_pieces(body.collect().await?.to_bytes(), progress.clone()),
-        });
+    async fn exchange(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let progress = Progress::current();
+        let body = std::mem::replace(request.body_mut(), HttpRequestBody::empty());
+        let document = body.as_bytes().cloned();
+        let is_upload = document.is_none() && request.method() == Method::PUT;
+        let body = match document {
+            Some(document) => document.into(),
+            None => {
+                // The payload of an upload is one buffer, so this copies nothing.
+                let payload = body.collect().await?.to_bytes();
+                if is_upload {
+                    self.checksum.add(&mut request, &payload).map_err(invalid)?;
+                }
+                in_pieces(payload, progress.clone())
+            }
+        };
+        let (head, _) = request.into_parts();
+        let mut request =
+            reqwest::Request::new(head.method, Url::parse(&head.uri.to_string()).map_err(invalid)?);
+        (*request.headers_mut(), *request.body_mut()) = (head.headers, Some(body));
 
         let mut received = self.client.execute(request).await.map_err(classify)?;
         progress.advance();
         let (status, headers) = (received.status(), std::mem::take(received.headers_mut()));
+        if is_upload && status.is_success() {
+            self.checksum.check_response(&headers);
+        }
         let body = Body::from(received).map_err(classify).map_frame(move |frame| {
             progress.advance();
             frame
@@ -84,6 +105,10 @@ fn in_pieces(mut payload: Bytes, progress: Progress) -> Body {
         }
         Some(Ok::<_, Infallible>(piece))
     })))
+}
+
+fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> HttpError {
+    HttpError::new(HttpErrorKind::InvalidRequest, error)
 }
 
 /// Converts an error of the connection, without its URL, which may contain a token.

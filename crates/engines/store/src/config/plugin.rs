@@ -113,13 +113,9 @@ impl<'a> Plugin<'a> {
                 if is_virtual { url.replacen("://", &format!("://{}.", bucket.name), 1) } else { url.into() };
             bucket.set(&self.name(endpoint), "aws_endpoint", &url)?;
         }
-        for (config, trigger, key, value) in [
-            ("storage.aws.certificate.check.enabled", false, "allow_invalid_certificates", "true"),
-            ("storage.aws.checksum.check.enabled", true, "aws_checksum_algorithm", "sha256"),
-        ] {
-            if self.flag(config)? == Some(trigger) {
-                bucket.set(&self.name(config), key, value)?;
-            }
+        let certificates = "storage.aws.certificate.check.enabled";
+        if self.flag(certificates)? == Some(false) {
+            bucket.set(&self.name(certificates), "allow_invalid_certificates", "true")?;
         }
 
         if self.get("storage.aws.credentials.file").is_some() {
@@ -176,7 +172,7 @@ impl<'a> Plugin<'a> {
         Ok(Location::Bucket(bucket))
     }
 
-    /// Reads the bucket's name, and the configs that translate directly to options.
+    /// Reads the bucket's name, the configs that translate directly to options, and the checksum.
     fn bucket(&self, cloud: Cloud, name: &str, options: &[(&str, &str)]) -> Result<Bucket, String> {
         let mut bucket =
             Bucket::new(cloud, self.required(name)?).map_err(|cause| self.error(name, &cause))?;
@@ -189,6 +185,19 @@ impl<'a> Plugin<'a> {
                 }
                 None => (),
             }
+        }
+        // The plug-in has this config only for S3. Without it, uploads get the default checksum.
+        let (config, enabled) = match cloud {
+            Cloud::S3 => ("storage.aws.checksum.check.enabled", "sha256"),
+            Cloud::Gcs => ("storage.gcs.checksum.check.enabled", cloud.checksum_algorithms()[0]),
+            Cloud::Azure => ("storage.azure.checksum.check.enabled", cloud.checksum_algorithms()[0]),
+        };
+        if let Some(is_enabled) = self.flag(config)? {
+            bucket.set(
+                &self.name(config),
+                cloud.checksum_key(),
+                if is_enabled { enabled } else { "none" },
+            )?;
         }
         Ok(bucket)
     }

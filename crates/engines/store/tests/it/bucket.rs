@@ -75,6 +75,7 @@ fn invalid_option_fails_the_open_without_showing_its_value() {
         ("s3", "timeout", "hunter", "the option timeout has an invalid value"),
         ("gs", "connect_timeout", "hunter", "the option connect_timeout has an invalid value"),
         ("az", "http1_only", "hunter", "the option http1_only has an invalid value"),
+        ("gs", "checksum_algorithm", "hunter", "the option checksum_algorithm must be crc32c or none"),
         ("s3", "server_side_encryption", "hunter", "Invalid encryption type"),
         ("gs", "service_account_key", r#"{"private_key": ["hunter"]}"#, "Unable to decode service account"),
         ("az", "account_key", "hunter!", "Access Key"),

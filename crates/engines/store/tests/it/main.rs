@@ -2,6 +2,7 @@
 //! servers.
 
 mod bucket;
+mod checksums;
 mod contract;
 mod directory;
 mod imitation;
