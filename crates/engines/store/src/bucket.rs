@@ -7,6 +7,7 @@ mod checksum;
 mod client;
 mod http;
 mod http_options;
+mod listing;
 mod part_limit;
 mod progress;
 mod upload;
@@ -22,6 +23,7 @@ use object_store::path::Path;
 use object_store::{Attribute, Attributes, GetOptions, ObjectStoreExt};
 
 use self::client::Client;
+use self::listing::Listing;
 use self::part_limit::PartLimit;
 use self::upload::Upload;
 use crate::call::{Call, parts_of};
@@ -121,7 +123,8 @@ impl BucketStore {
         let prefix = Some(prefix).filter(|prefix| !prefix.is_empty());
         let (mut objects, mut page_token) = (Vec::new(), None);
         loop {
-            let options = PaginatedListOptions { page_token: page_token.clone(), ..Default::default() };
+            let mut options = PaginatedListOptions { page_token: page_token.clone(), ..Default::default() };
+            options.extensions.insert(Listing(self.client.cloud));
             let page = self.client.request(call, self.client.api.list_paginated(prefix, options)).await?;
             objects.extend(page.result.objects.into_iter().map(|it| (String::from(it.location), it.size)));
             match page.page_token.filter(|token| !token.is_empty()) {

@@ -141,7 +141,7 @@ impl Store for DirectoryStore {
             let mut objects = Vec::new();
             while let Some(directory) = pending.pop() {
                 let listing = self.step(call, move |root, prefix| root.list(&directory, prefix)).await?;
-                objects.extend(listing.objects);
+                objects.extend(listing.objects.into_iter().filter(|(key, _)| parse_key(key).is_ok()));
                 pending.extend(listing.directories);
             }
             objects.sort_unstable();

@@ -54,6 +54,8 @@ pub trait Store: Debug + Send + Sync {
     fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
 
     /// Returns the keys that start with `prefix` and their sizes, in the order of the keys.
+    ///
+    /// Skips the objects of other programs whose keys no call accepts, such as `a//b`.
     fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, StoreError>>;
 }
 

@@ -1,5 +1,5 @@
 //! The HTTP transport below `object_store`. Unlike that crate's own, it reports the [`Progress`] of each request,
-//! and adds the [`Checksum`] of an upload.
+//! adds the [`Checksum`] of an upload, and filters a [`Listing`].
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::checksum::Checksum;
 use super::http_options;
+use super::listing::Listing;
 use super::progress::Progress;
 use crate::store::BoxFuture;
 
@@ -85,7 +86,10 @@ impl Transport {
             progress.advance();
             frame
         });
-        let mut response = HttpResponse::new(HttpResponseBody::new(body));
+        let mut response = HttpResponse::new(match head.extensions.get::<Listing>() {
+            Some(listing) => listing.without_foreign_keys(body.collect().await?.to_bytes()).into(),
+            None => HttpResponseBody::new(body),
+        });
         (*response.status_mut(), *response.headers_mut()) = (status, headers);
         Ok(response)
     }

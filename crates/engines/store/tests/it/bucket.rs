@@ -219,3 +219,39 @@ async fn requests_go_through_the_proxy_unless_their_host_is_excluded() {
         assert_eq!((direct.try_iter().count(), proxied.try_iter().count()), expected);
     }
 }
+
+#[tokio::test]
+async fn list_skips_foreign_keys_and_keeps_the_rest_of_their_page() {
+    const KEYS: [&str; 9] = [
+        "p/a",
+        "p/notes//readme.txt",
+        "p/../x",
+        "p/b&amp;#1;",
+        "p/&#x1;",
+        "p/&#13;",
+        "p/\t",
+        "p/folder/",
+        "p/&#233;",
+    ];
+    let (address, _) = serve(|head| {
+        let entries = KEYS.map(|key| match head.contains("comp=list") {
+            true => format!(
+                "<Blob><Name>{key}</Name><Properties><Last-Modified>Thu, 01 Jan 2026 00:00:00 GMT</Last-Modified>\
+                 <Content-Length>1</Content-Length><Content-Type>t</Content-Type></Properties></Blob>"
+            ),
+            false => format!(
+                "<Contents><Key>{key}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+            ),
+        });
+        match head.contains("comp=list") {
+            true => {
+                (200, format!("<EnumerationResults><Blobs>{}</Blobs></EnumerationResults>", entries.concat()))
+            }
+            false => (200, format!("<ListBucketResult>{}</ListBucketResult>", entries.concat())),
+        }
+    });
+    for scheme in SCHEMES {
+        let expected = ["p/a", "p/b&#1;", "p/é"].map(|key| (key.to_owned(), 1));
+        assert_eq!(open(scheme, address).list("p/").await.unwrap(), expected, "{scheme}");
+    }
+}

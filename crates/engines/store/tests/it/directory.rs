@@ -98,3 +98,12 @@ async fn key_cannot_leave_the_root_or_name_a_staging_file() {
     store.list("../").await.unwrap_err();
     assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1);
 }
+
+#[tokio::test]
+async fn list_skips_a_file_whose_name_is_no_valid_key() {
+    let root = tempfile::tempdir().unwrap();
+    for name in ["a", "Icon\r"] {
+        fs::write(root.path().join(name), "x").unwrap();
+    }
+    assert_eq!(open(root.path()).unwrap().list("").await.unwrap(), [("a".to_owned(), 1)]);
+}
