@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 
 /// How often a writer tries to create its staging file. Only a concurrent deletion makes it try again.
 const STAGING_ATTEMPTS_MAX: u32 = 1000;
+/// How many entries of its directory the deletion of an existing object searches for staging files.
+const SEARCHED_ENTRIES_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Root(PathBuf);
@@ -113,11 +115,15 @@ impl Root {
     }
 
     /// Removes an object, its abandoned staging files, and the directories that this leaves empty.
+    ///
+    /// An upload that a crash has interrupted leaves no object, so only then is the whole directory searched. A key
+    /// that is written repeatedly, such as that of a heartbeat, may have both, but its directory is small.
     pub fn delete(&self, key: &str) -> io::Result<()> {
         let path = self.0.join(key);
         let name = key.rsplit('/').next();
         let directory = path.parent().unwrap_or(&self.0);
-        for entry in self.if_present(fs::read_dir(directory))?.into_iter().flatten() {
+        let searched = if path.is_file() { SEARCHED_ENTRIES_MAX } else { usize::MAX };
+        for entry in self.if_present(fs::read_dir(directory))?.into_iter().flatten().take(searched) {
             let Some(entry) = self.if_present(entry)? else { break };
             if entry.file_name().to_str().and_then(staged_object) == name
                 && let Some(file) = self.if_present(File::options().write(true).open(entry.path()))?

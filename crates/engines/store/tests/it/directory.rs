@@ -107,3 +107,15 @@ async fn list_skips_a_file_whose_name_is_no_valid_key() {
     }
     assert_eq!(open(root.path()).unwrap().list("").await.unwrap(), [("a".to_owned(), 1)]);
 }
+
+#[tokio::test]
+async fn staging_files_of_an_interrupted_upload_are_deleted_from_a_large_directory() {
+    let root = tempfile::tempdir().unwrap();
+    for index in 0..100 {
+        for name in [format!("interrupted#{index}"), format!("other-{index}")] {
+            fs::write(root.path().join(name), "x").unwrap();
+        }
+    }
+    open(root.path()).unwrap().delete("interrupted").await.unwrap();
+    assert_eq!(fs::read_dir(root.path()).unwrap().count(), 100);
+}
