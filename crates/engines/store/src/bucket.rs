@@ -5,6 +5,7 @@
 
 mod checksum;
 mod client;
+mod google;
 mod http;
 mod http_options;
 mod listing;

@@ -18,8 +18,8 @@ use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
 use super::checksum::Checksum;
 use super::http::Connector;
-use super::http_options;
 use super::progress::Progress;
+use super::{google, http_options};
 use crate::call::Call;
 use crate::cause::{self, Cause};
 use crate::cloud::Cloud;
@@ -54,7 +54,10 @@ impl Client {
         let has_s3_checksum = matches!(*checksum, Checksum::S3 { .. });
         let describe = |error| cause::of_options(&error, &options);
         let timeout = http_options::timeout(options.get("timeout").map(String::as_str)).map_err(describe)?;
-        let api = build(cloud, &options, Connector { checksum }).map_err(describe)?;
+        let api = build(cloud, &options, Connector { checksum }).map_err(|error| {
+            let unsupported = (cloud == Cloud::Gcs).then(|| google::unsupported_credentials(&options));
+            unsupported.flatten().unwrap_or_else(|| describe(error))
+        })?;
         Ok(Self { cloud, api, timeout, has_s3_checksum })
     }
 

@@ -255,3 +255,23 @@ async fn list_skips_foreign_keys_and_keeps_the_rest_of_their_page() {
         assert_eq!(open(scheme, address).list("p/").await.unwrap(), expected, "{scheme}");
     }
 }
+
+#[test]
+fn google_credentials_of_a_federated_identity_fail_the_open_with_the_remedy() {
+    let (listener, file) =
+        (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let json = r#"{"audience": "hunter", "type": "external_account"}"#;
+    std::fs::write(&file, json).unwrap();
+    let (path, endpoint) =
+        (file.path().to_str().unwrap(), format!("http://{}", listener.local_addr().unwrap()));
+    for (option, value) in
+        [("application_credentials", path), ("service_account", path), ("service_account_key", json)]
+    {
+        let option = format!("remote.storage.option.{option}");
+        let properties =
+            [("remote.storage.url", "gs://bucket"), ("remote.storage.endpoint", &endpoint), (&option, value)];
+        let error = StoreConfig::from_properties(properties).unwrap().unwrap().open().unwrap_err();
+        assert!(error.contains("external_account (workload identity federation)"), "{error}");
+        assert!(error.contains("use the key of a service account") && !error.contains("hunter"), "{error}");
+    }
+}
