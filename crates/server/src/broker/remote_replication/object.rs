@@ -76,7 +76,9 @@ impl Object {
             Ok(uploaded) => uploaded,
             Err(cause) => return self.send_directly(cause),
         };
-        for ((led, offsets), Part { position, length, crc }) in self.runs.into_iter().zip(parts) {
+        // A partition may have several runs. In reverse, its first run releases them all at once. Otherwise a follower
+        // could fetch in between, and would read the object twice.
+        for ((led, offsets), Part { position, length, crc }) in self.runs.into_iter().zip(parts).rev() {
             let base = offsets.start;
             led.handle.resolve(
                 &led.releases,
