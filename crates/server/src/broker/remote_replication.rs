@@ -12,6 +12,7 @@ mod counters;
 mod download;
 mod led;
 mod object;
+mod probe;
 mod settings;
 mod shared;
 mod uploader;
@@ -55,7 +56,7 @@ impl RemoteReplication {
         let workers = &self.shared.workers;
         workers.resume();
         workers.spawn(uploader::run(self.shared.clone(), self.led.clone()));
-        workers.spawn(object::probe_during_outages(self.shared.clone(), self.led.clone()));
+        workers.spawn(probe::run(self.shared.clone(), self.led.clone()));
         // Even if no topic has the config: the last one may have been deleted.
         workers.spawn(collector::run(self.shared.clone()));
         RemoteReplicationTasks(workers.clone())

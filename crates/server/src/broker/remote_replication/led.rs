@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_replication::{DirectCause, Releases, Route};
@@ -21,6 +22,7 @@ pub struct LedPartitions {
     /// Receives the appends, as the session of a follower does.
     pub waiter: Arc<Waiter>,
     table: Mutex<Table>,
+    appended_bytes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -47,11 +49,20 @@ impl Led {
 
 impl LedPartitions {
     pub fn new(node: NodeId) -> Self {
-        Self { waiter: Waiter::new(Some(node)), table: Mutex::default() }
+        Self {
+            waiter: Waiter::new(Some(node)),
+            table: Mutex::default(),
+            appended_bytes: AtomicU64::default(),
+        }
     }
 
     pub fn count(&self) -> usize {
         self.table.lock().partitions.len()
+    }
+
+    /// Returns about how many bytes have been appended to the partitions since the broker started.
+    pub fn appended_bytes(&self) -> u64 {
+        self.appended_bytes.load(Ordering::Relaxed)
     }
 
     /// Covers a partition from its log end on, unless it is covered in this epoch already.
@@ -93,6 +104,7 @@ impl LedPartitions {
     pub fn take_changes(&self, changed: &mut BTreeMap<u32, Led>) -> usize {
         let (bytes, mut listed) = (self.waiter.changed_bytes(), Vec::new());
         self.waiter.take(|indexes| listed.extend_from_slice(indexes));
+        self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
         let table = self.table.lock();
         for index in listed {
             if let Some((led, _)) =

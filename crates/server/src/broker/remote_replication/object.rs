@@ -1,4 +1,4 @@
-//! The upload of one object, and the probes that end an outage of the store.
+//! The upload of one object.
 //!
 //! An object is the runs of its partitions, one after the other. It has no index and is never overwritten. The first
 //! upload that fails or times out begins an outage, in which all records are released at once.
@@ -7,27 +7,19 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_commit_log::{BatchRun, ReadPart, ReadPlan};
 use ottla_model::Offset;
 use ottla_record::crc::crc32c;
 use ottla_replication::{DirectCause, Extent, ObjectName, Route};
-use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::{clock, loops, random};
 use ottla_store::Store;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tracing::{debug, info, warn};
+use tokio::time::{Instant, timeout_at};
+use tracing::debug;
 
-use super::led::{Led, LedPartitions};
+use super::led::Led;
 use super::shared::Shared;
-
-/// The pause before each probe, and the longest wait for one. Together they are at most 10 s.
-const PROBE_PAUSE: Duration = Duration::from_secs(1);
-const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(9);
-/// How often outages are logged.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The claimed runs of an object that has not been read yet.
 #[derive(Default)]
@@ -89,10 +81,7 @@ impl Object {
     }
 
     async fn write(&mut self, shared: &Shared) -> Result<(ObjectName, Vec<Part>), DirectCause> {
-        // The semaphores are never closed. A single batch may exceed the limit, and then takes all of it.
-        let _slot = shared.upload_slots.acquire().await;
-        let _memory =
-            shared.upload_memory.acquire_many(self.bytes.min(shared.settings().memory_bytes) as u32).await;
+        let _permits = shared.admit_upload(self.bytes).await;
         let (plans, bytes) = (std::mem::take(&mut self.plans), self.bytes);
         let read =
             loops::run_long(move || read(&plans, bytes)).await.unwrap_or_else(|error| Err(error.into()));
@@ -129,38 +118,8 @@ fn read(plans: &[ReadPlan], size: usize) -> io::Result<(Bytes, Vec<Part>)> {
 }
 
 /// Writes a new object. Returns `None` after an error, which the store's monitor has logged.
-async fn put(shared: &Shared, bytes: Bytes) -> Option<ObjectName> {
+pub async fn put(shared: &Shared, bytes: Bytes) -> Option<ObjectName> {
     let object = ObjectName { time: clock::now(), id: random::u64() };
     shared.has_written.store(true, Ordering::Relaxed);
     shared.store.put(&shared.key(shared.broker.node_id, object), bytes).await.ok().map(|()| object)
-}
-
-/// Logs the outages, and ends each when the store takes an object of the minimum size as fast as an upload needs it.
-pub async fn probe_during_outages(shared: Arc<Shared>, led: Arc<LedPartitions>) {
-    let warnings = LogLimit::new(LOG_INTERVAL);
-    while shared.bypassed().await == DirectCause::StoreUnavailable {
-        let mut is_logged = false;
-        while led.count() > 0 && !shared.is_store_available() {
-            let settings = shared.settings();
-            if warnings.is_due(()) {
-                is_logged = true;
-                warn!(
-                    timeout_ms = settings.timeout.as_millis() as u64,
-                    "remote replication sends all records directly, because an upload to the object store failed or \
-                     took longer than remote.replication.timeout.ms"
-                );
-            }
-            sleep(PROBE_PAUSE).await;
-            let probe = put(&shared, vec![0; settings.object_bytes_min.clamp(1, 1 << 20)].into());
-            if let Ok(Some(_)) =
-                timeout(settings.upload_timeout(settings.interval).min(PROBE_TIMEOUT_MAX), probe).await
-            {
-                if is_logged {
-                    info!("remote replication uploads to the object store again");
-                }
-                break;
-            }
-        }
-        shared.set_bypass(None);
-    }
 }

@@ -21,7 +21,7 @@ use crate::broker::tiering::StoreAccess;
 use crate::counters::Usage;
 
 /// The most uploads of a broker in flight. Stores throttle a client that sends too many requests.
-const UPLOADS_MAX: usize = 32;
+pub(super) const UPLOADS_MAX: usize = 32;
 /// The most reads of a broker in flight.
 const READS_MAX: usize = 128;
 
@@ -41,9 +41,9 @@ pub struct Shared {
     bypass_changed: Notify,
     /// Whether this process may have written an object.
     pub(super) has_written: AtomicBool,
-    pub(super) upload_slots: Semaphore,
+    upload_slots: Semaphore,
     /// One permit for each byte.
-    pub(super) upload_memory: Semaphore,
+    upload_memory: Semaphore,
     pub(super) read_slots: Semaphore,
     /// The bytes of the downloads that have not been appended yet.
     pub(super) download_bytes: AtomicUsize,
@@ -91,7 +91,14 @@ impl Shared {
         format!("{}{broker}/{object}", self.prefix)
     }
 
-    /// Returns whether the last upload or probe, if any, has succeeded in time.
+    /// Waits until an upload of `bytes` fits into the limits, and returns its permits.
+    pub(super) async fn admit_upload(&self, bytes: usize) -> impl Sized + '_ {
+        // The semaphores are never closed. A single batch may exceed the limit, and then takes all of it.
+        let slot = self.upload_slots.acquire().await;
+        (slot, self.upload_memory.acquire_many(bytes.min(self.settings().memory_bytes) as u32).await)
+    }
+
+    /// Returns false from an upload that has failed or timed out until the store has passed a trial.
     pub fn is_store_available(&self) -> bool {
         self.bypass() != Some(DirectCause::StoreUnavailable)
     }

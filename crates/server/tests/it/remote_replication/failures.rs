@@ -42,6 +42,28 @@ async fn records_are_released_at_the_timeout_and_then_at_once_while_the_store_is
     survive_outage(Behaviour::Hang).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_sent_directly_while_the_store_takes_a_small_object_but_not_the_load() {
+    let zones = Zones::start("", &[]).await;
+    let (writes, references) = (&zones.store.writes, zones.by_reference(1));
+    zones.set_timeout(300).await;
+    writes.set(Behaviour::Hang);
+    zones.write(1, 0, 1).await;
+    // From now on, a producer that waits for a hanging upload would outlast the test.
+    zones.set_timeout(100_000).await;
+    zones.write(1, 0, 100).await;
+    let known = writes.started();
+    // The smallest probe has one byte.
+    writes.set(Behaviour::HangAbove(1));
+    until(async || writes.sizes()[known..].iter().any(|size| *size > 1)).await;
+    zones.write(1, 0, 10).await;
+    assert!(!is_store_available(&zones).await);
+    assert_eq!(zones.by_reference(1), references);
+    writes.set(Behaviour::Work);
+    zones.await_references(1).await;
+    zones.check_undisturbed().await;
+}
+
 async fn survive_download(reads: Behaviour, writes: Behaviour) {
     let zones = Zones::start("", &[]).await;
     if reads == Behaviour::Hang {

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use bytes::Bytes;
 use ottla_store::{BoxFuture, MemoryStore, Parts, Store, StoreError, StoreErrorKind};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -14,6 +14,8 @@ pub enum Behaviour {
     Work,
     /// Calls wait until the behaviour changes.
     Hang,
+    /// As `Hang`, but only for a write of more than this many bytes.
+    HangAbove(usize),
     Fail,
     /// A read finds no object, or a write is acknowledged without storing one.
     Lose,
@@ -27,7 +29,8 @@ pub enum Behaviour {
 #[derive(Debug, Default)]
 pub struct Calls {
     behaviour: watch::Sender<Behaviour>,
-    started: AtomicUsize,
+    /// The bytes that each call has carried to the store.
+    sizes: Mutex<Vec<usize>>,
 }
 
 #[derive(Debug, Default)]
@@ -43,16 +46,21 @@ impl Calls {
     }
 
     pub fn started(&self) -> usize {
-        self.started.load(SeqCst)
+        self.sizes().len()
+    }
+
+    pub fn sizes(&self) -> Vec<usize> {
+        self.sizes.lock().clone()
     }
 
     /// Returns the behaviour for a call that neither hangs nor fails.
-    async fn begin(&self, action: &'static str, key: &str) -> Result<Behaviour, StoreError> {
+    async fn begin(&self, action: &'static str, key: &str, size: usize) -> Result<Behaviour, StoreError> {
         if !key.contains("_wal/") {
             return Ok(Behaviour::Work);
         }
-        self.started.fetch_add(1, SeqCst);
-        let behaviour = *self.behaviour.subscribe().wait_for(|it| *it != Behaviour::Hang).await.unwrap();
+        self.sizes.lock().push(size);
+        let hangs = |it| matches!(it, Behaviour::HangAbove(limit) if size > limit) || it == Behaviour::Hang;
+        let behaviour = *self.behaviour.subscribe().wait_for(|it| !hangs(*it)).await.unwrap();
         let error =
             StoreError { kind: StoreErrorKind::Unavailable, action, key: key.into(), cause: "503".into() };
         if behaviour == Behaviour::Fail { Err(error) } else { Ok(behaviour) }
@@ -77,7 +85,7 @@ impl Store for FaultyStore {
         range: Option<Range<u64>>,
     ) -> BoxFuture<'a, Result<Bytes, StoreError>> {
         Box::pin(async move {
-            let behaviour = self.reads.begin("read", key).await?;
+            let behaviour = self.reads.begin("read", key, 0).await?;
             let key = if behaviour == Behaviour::Lose { "missing" } else { key };
             let mut bytes = self.objects.get(key, range).await?.to_vec();
             match behaviour {
@@ -91,7 +99,7 @@ impl Store for FaultyStore {
 
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
-            match self.writes.begin("write", key).await? {
+            match self.writes.begin("write", key, bytes.len()).await? {
                 Behaviour::Lose => Ok(()),
                 _ => self.objects.put(key, bytes).await,
             }
