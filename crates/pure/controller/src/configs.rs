@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::configs::{self, AlterOperation, ConfigDef, ConfigMap, ConfigType, Described, ownership};
-use ottla_metadata::mirrors;
-use ottla_model::{ErrorCode, NodeId};
+use ottla_metadata::{ConfigResource, mirrors};
+use ottla_model::{ConfigResourceType, ErrorCode, NodeId};
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};
 use ottla_protocol::api::incremental_alter_configs::{
@@ -21,6 +21,7 @@ use ottla_protocol::records::metadata::{
 
 use crate::balancer_configs::{BrokerList, check_balancer_config, is_balancer_config};
 use crate::outcome::{code_and_message, each_once};
+use crate::tier_guard::TierGuard;
 use crate::{Outcome, Rejection, State, mirror_configs, topic_names};
 
 const TOPIC: i8 = 2;
@@ -62,14 +63,15 @@ impl ConfigControl<'_> {
         request: &IncrementalAlterConfigsRequest,
     ) -> Outcome<IncrementalAlterConfigsResponse> {
         let (mut records, mut responses) = (Vec::new(), Vec::with_capacity(request.resources.len()));
+        let mut guard = TierGuard::new(self.state);
         let key = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
         for (resource, is_once) in
             each_once(&request.resources, key, "Each resource must appear at most once.")
         {
             let (resource_type, resource_name) = key(resource);
-            let result = is_once
-                .and_then(|()| read_changes(&resource.configs))
-                .and_then(|changes| self.alter(resource_type, &resource_name, &changes, Resource::Existing));
+            let result = is_once.and_then(|()| read_changes(&resource.configs)).and_then(|changes| {
+                self.alter(resource_type, &resource_name, &changes, Resource::Existing, &mut guard)
+            });
             let (error_code, error_message) = code_and_message(&result);
             responses.push(AlterConfigsResourceResponse {
                 error_code,
@@ -124,7 +126,7 @@ impl ConfigControl<'_> {
         topic: &Str,
         changes: &[ConfigChange],
     ) -> Result<Vec<MetadataRecord>, Rejection> {
-        self.alter(TOPIC, topic, changes, Resource::New)
+        self.alter(TOPIC, topic, changes, Resource::New, &mut TierGuard::new(self.state))
     }
 
     /// Returns the records that remove a broker from the balancer's lists, so that they do not apply to a later broker
@@ -166,6 +168,7 @@ impl ConfigControl<'_> {
         name: &Str,
         changes: &[ConfigChange],
         resource: Resource,
+        guard: &mut TierGuard<'_>,
     ) -> Result<Vec<MetadataRecord>, Rejection> {
         let current = match resource {
             Resource::Existing => self.state.configs(resource_type, name),
@@ -207,6 +210,9 @@ impl ConfigControl<'_> {
             TOPIC => records.extend(mirror_configs::change_topic(self.state, name, &current, &after)?),
             BROKER => records.extend(mirror_configs::change_mirrors(self.state, name, &current, &after)?),
             _ => {}
+        }
+        if let Some(kind) = ConfigResourceType::from_number(resource_type) {
+            guard.admit(ConfigResource::new(kind, name), &after)?;
         }
         if after.get(MIN_INSYNC_REPLICAS) != current.get(MIN_INSYNC_REPLICAS) && self.state.elr_enabled() {
             let topic_name = if resource_type == TOPIC { name.clone() } else { Str::default() };

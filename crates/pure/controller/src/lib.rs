@@ -34,6 +34,7 @@ mod reassignment;
 mod replication;
 mod scram;
 mod state;
+mod tier_guard;
 mod tokens;
 mod topic_names;
 mod topics;
@@ -51,6 +52,7 @@ pub use producer_ids::BLOCK_LEN as PRODUCER_ID_BLOCK_LEN;
 pub use random::Random;
 pub use state::ControllerConfig;
 pub use state::TokenConfig;
+pub use tier_guard::lists_tiered_segments;
 pub use tokens::{
     REQUESTER_TOKEN_BYTES_MAX, REQUESTER_TOKENS_MAX, TOKEN_BYTES_MAX, TOKENS_MAX, TOKENS_PER_SWEEP,
     token_bytes, token_owner,

@@ -19,7 +19,7 @@ use crate::full_disks::FullDisks;
 use crate::outcome::{RECORDS_PER_REQUEST_MAX, code_and_message, each_once};
 use crate::partition_change::ids;
 use crate::topic_names::MetricNames;
-use crate::{MutationBudget, Outcome, Random, Rejection, State, placement, topic_names};
+use crate::{MutationBudget, Outcome, Random, Rejection, State, placement, tier_guard, topic_names};
 
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -337,7 +337,8 @@ impl TopicControl<'_> {
         }
         for (topic_id, name) in to_delete {
             let partitions = self.state.topic_by_id(topic_id).map_or(0, |topic| topic.partitions.len());
-            let admitted = self.budget.spend(partitions);
+            let admitted =
+                tier_guard::check_deletion(self.state, &name).and_then(|()| self.budget.spend(partitions));
             if admitted.is_ok() {
                 deletion.records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
             }
@@ -387,6 +388,7 @@ impl TopicControl<'_> {
                 request.name
             )));
         }
+        tier_guard::check_growth(self.state, &request.name)?;
         let additional = wanted as usize - existing;
         if additional > room {
             let message = "Excessively large number of additional partitions per request.";

@@ -11,6 +11,7 @@ mod repeated_partitions;
 mod requests;
 mod scenario;
 mod scram;
+mod tier_guard;
 mod tiered_topics;
 mod tokens;
 mod unusual_requests;

@@ -18,7 +18,7 @@ const DISABLED_WITHOUT_DELETION: &str = "It is invalid to disable remote storage
     remote data, please set `remote.storage.enable=false,remote.log.delete.on.disable=true`.";
 
 /// Splits `name=value name=value`. A name without `=` has no value.
-fn entries(text: &str) -> impl Iterator<Item = (Str, Option<Str>)> {
+pub fn entries(text: &str) -> impl Iterator<Item = (Str, Option<Str>)> {
     text.split_whitespace().map(|word| match word.split_once('=') {
         Some((name, value)) => (Str::from(name), Some(Str::from(value))),
         None => (Str::from(word), None),
@@ -36,14 +36,14 @@ fn cluster_with(properties: &str) -> Cluster {
 }
 
 /// Returns the message of an INVALID_CONFIG error, or an empty string on success.
-fn message_of(error_code: i16, message: Option<Str>) -> String {
+pub fn message_of(error_code: i16, message: Option<Str>) -> String {
     let message = message.map(String::from).unwrap_or_default();
     let expected = if message.is_empty() { ErrorCode::None } else { ErrorCode::InvalidConfig };
     assert_eq!(error_code, expected.code(), "{message}");
     message
 }
 
-fn create(cluster: &mut Cluster, name: &str, configs: &str) -> String {
+pub fn create(cluster: &mut Cluster, name: &str, configs: &str) -> String {
     let configs = entries(configs).map(|(name, value)| CreatableTopicConfig { name, value }).collect();
     let topic = CreatableTopic {
         name: name.into(),

@@ -1,0 +1,239 @@
+//! Rejects the changes that would make tiered records unreadable. Apache Kafka accepts them.
+//!
+//! While a topic is tiered, `__remote_log_metadata` keeps its partitions and its records, and that topic inherits no
+//! compaction. A change is compared with the state before it, so a cluster that already breaks a rule can still be
+//! configured and repaired.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_metadata::configs::{self, BrokerTarget, ConfigMap, ConfigSource, Layers};
+use ottla_metadata::{ConfigResource, ConfigsImage};
+use ottla_model::{ConfigResourceType, ErrorCode};
+
+use crate::{Rejection, State};
+
+const METADATA_TOPIC: &str = "__remote_log_metadata";
+const POLICY: &str = "cleanup.policy";
+const RETENTIONS: [&str; 2] = ["retention.ms", "retention.bytes"];
+
+/// Returns whether `topic` is `__remote_log_metadata` while another topic is tiered, and so must keep all its records.
+pub fn lists_tiered_segments(configs: &ConfigsImage, topic: &str) -> bool {
+    topic == METADATA_TOPIC && configs.iter().any(|(resource, own)| is_tiered(resource, own))
+}
+
+/// Checks the deletion of a topic. Errors: POLICY_VIOLATION.
+pub(crate) fn check_deletion(state: State<'_>, topic: &str) -> Result<(), Rejection> {
+    let consequence = "Without it, the records that are only in the object store could not be read.";
+    check_unlisted(state, topic, "be deleted", consequence)
+}
+
+/// Checks the addition of partitions to a topic. Errors: POLICY_VIOLATION.
+pub(crate) fn check_growth(state: State<'_>, topic: &str) -> Result<(), Rejection> {
+    let consequence = "Brokers find a segment by the number of these partitions, so the records that are only in the \
+                       object store could not be read.";
+    check_unlisted(state, topic, "get more partitions", consequence)
+}
+
+fn check_unlisted(state: State<'_>, topic: &str, action: &str, consequence: &str) -> Result<(), Rejection> {
+    if !lists_tiered_segments(&state.image.configs, topic) {
+        return Ok(());
+    }
+    let message = format!(
+        "Topic {METADATA_TOPIC} cannot {action} while a topic is tiered, because it lists the remote segments. \
+         {consequence}"
+    );
+    Err(Rejection::new(ErrorCode::PolicyViolation, message))
+}
+
+/// The checks of the config changes in one request. Two changes that are harmless alone can break a rule together, so
+/// each is checked against the result of the earlier ones.
+pub(crate) struct TierGuard<'a> {
+    state: State<'a>,
+    admitted: BTreeMap<ConfigResource, ConfigMap>,
+}
+
+impl<'a> TierGuard<'a> {
+    pub fn new(state: State<'a>) -> Self {
+        Self { state, admitted: BTreeMap::new() }
+    }
+
+    /// Checks that a resource may have the configs `after`, and assumes them from then on. Errors: INVALID_CONFIG.
+    pub fn admit(&mut self, resource: ConfigResource, after: &ConfigMap) -> Result<(), Rejection> {
+        let before = self.configs(&resource);
+        let checked = match resource.kind {
+            ConfigResourceType::Topic => self.check_topic(&resource, &before, after),
+            ConfigResourceType::Broker => self.check_defaults(&resource, &before, after),
+            _ => Ok(()),
+        };
+        checked.map_err(|message| Rejection::new(ErrorCode::InvalidConfig, message))?;
+        self.admitted.insert(resource, after.clone());
+        Ok(())
+    }
+
+    fn check_topic(
+        &self,
+        topic: &ConfigResource,
+        before: &ConfigMap,
+        after: &ConfigMap,
+    ) -> Result<(), String> {
+        let is_listing = &*topic.name == METADATA_TOPIC && self.guards_metadata_topic();
+        if !is_listing && !is_tiered(topic, after) {
+            return Ok(());
+        }
+        self.brokers().iter().try_for_each(|broker| {
+            let layers = self.layers(broker, None);
+            let [before, after] = [before, after].map(|own| Effective { layers: &layers, own });
+            if is_listing {
+                self.check_records_stay(before, after)
+            } else {
+                check_tier_stays(topic, before, after)
+            }
+        })
+    }
+
+    fn check_defaults(
+        &self,
+        target: &ConfigResource,
+        before: &ConfigMap,
+        after: &ConfigMap,
+    ) -> Result<(), String> {
+        let defaults = ["log.cleanup.policy", "log.retention.bytes", "log.retention.ms"];
+        if defaults.iter().all(|name| before.get(*name) == after.get(*name)) {
+            return Ok(());
+        }
+        let listing =
+            self.guards_metadata_topic().then(|| self.configs(&ConfigResource::topic(METADATA_TOPIC)));
+        let brokers = if target.name.is_empty() { self.brokers() } else { [target.clone()].into() };
+        for broker in &brokers {
+            let layers = [self.layers(broker, None), self.layers(broker, Some((target, after)))];
+            for (topic, own) in self.tiered_topics() {
+                let [before, after] = layers.each_ref().map(|layers| Effective { layers, own });
+                check_tier_stays(topic, before, after)?;
+            }
+            if let Some(own) = &listing {
+                let [before, after] = layers.each_ref().map(|layers| Effective { layers, own });
+                self.check_records_stay(before, after)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the metadata topic loses no more records than before.
+    fn check_records_stay(&self, before: Effective<'_>, after: Effective<'_>) -> Result<(), String> {
+        let reject = |change: String| {
+            Err(format!(
+                "Topic {METADATA_TOPIC} cannot {change} while a topic is tiered, because it lists the remote segments. \
+                 Without its older records, the records that are only in the object store could not be read. It needs \
+                 its own cleanup.policy=delete, retention.ms=-1 and retention.bytes=-1."
+            ))
+        };
+        if after.has_policy("compact") && !before.has_policy("compact") {
+            return reject("be compacted".into());
+        }
+        let starts_deleting = after.has_policy("delete") && !before.has_policy("delete");
+        for name in RETENTIONS {
+            if let Some(limit) = after.limit(name)
+                && (starts_deleting || before.limit(name).is_none_or(|earlier| limit < earlier))
+            {
+                return reject(format!("expire by {name}={limit}"));
+            }
+        }
+        // The controller knows only its own file.
+        let has_other_files = self.state.brokers().any(|it| it.id != self.state.config.node_id);
+        let is_uncovered =
+            |name: &&str| has_other_files && after.is_from_file(name) && !before.is_from_file(name);
+        match [POLICY].into_iter().chain(RETENTIONS).find(is_uncovered) {
+            Some(name) => {
+                reject(format!("inherit {name} from the brokers' files, which may delete records,"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn guards_metadata_topic(&self) -> bool {
+        self.state.topic(METADATA_TOPIC).is_some() && self.tiered_topics().next().is_some()
+    }
+
+    fn configs(&self, resource: &ConfigResource) -> ConfigMap {
+        self.admitted.get(resource).cloned().unwrap_or_else(|| self.state.image.configs.of(resource))
+    }
+
+    fn of_kind(&self, kind: ConfigResourceType) -> impl Iterator<Item = (&ConfigResource, &ConfigMap)> {
+        let unchanged =
+            self.state.image.configs.of_kind(kind).filter(|(it, _)| !self.admitted.contains_key(it));
+        unchanged.chain(self.admitted.iter().filter(move |(it, _)| it.kind == kind))
+    }
+
+    fn tiered_topics(&self) -> impl Iterator<Item = (&ConfigResource, &ConfigMap)> {
+        self.of_kind(ConfigResourceType::Topic).filter(|(topic, own)| is_tiered(topic, own))
+    }
+
+    /// Returns the brokers that have dynamic configs of their own, and the resource of all brokers for the others.
+    fn brokers(&self) -> BTreeSet<ConfigResource> {
+        let known = self.of_kind(ConfigResourceType::Broker).map(|(broker, _)| broker.clone());
+        known.chain([ConfigResource::default_broker()]).collect()
+    }
+
+    /// Returns the configs of one of [`Self::brokers`], after an optional change of one resource.
+    fn layers(&self, broker: &ConfigResource, change: Option<(&ConfigResource, &ConfigMap)>) -> Layers {
+        let applied = |target, resource: &ConfigResource| {
+            let changed = change.filter(|(changed, _)| *changed == resource).map(|(_, after)| after.clone());
+            configs::without_ignored(target, changed.unwrap_or_else(|| self.configs(resource)))
+        };
+        Layers {
+            dynamic_broker: match broker.name.is_empty() {
+                true => ConfigMap::new(),
+                false => applied(BrokerTarget::ThisBroker, broker),
+            },
+            dynamic_default: applied(BrokerTarget::AllBrokers, &ConfigResource::default_broker()),
+            static_broker: self.state.config.static_broker.clone(),
+        }
+    }
+}
+
+/// The configs of one topic on one broker.
+#[derive(Clone, Copy)]
+struct Effective<'a> {
+    layers: &'a Layers,
+    own: &'a ConfigMap,
+}
+
+impl Effective<'_> {
+    fn has_policy(self, policy: &str) -> bool {
+        let policies = self.layers.topic(self.own, POLICY);
+        policies.is_some_and(|it| it.as_list().unwrap_or_default().iter().any(|it| it == policy))
+    }
+
+    /// Returns a retention, or `None` if it is unlimited.
+    fn limit(self, name: &str) -> Option<i64> {
+        self.layers.topic(self.own, name)?.as_i64().filter(|limit| *limit >= 0)
+    }
+
+    /// Returns whether neither the topic nor a dynamic broker config sets `name`.
+    fn is_from_file(self, name: &str) -> bool {
+        let source = configs::topic(name).map(|def| self.layers.describe_topic(self.own, def).source);
+        matches!(source, Some(ConfigSource::StaticBroker | ConfigSource::Default))
+    }
+}
+
+/// Checks that a topic that is tiered `after` a change is not compacted, unless it was both before.
+fn check_tier_stays(
+    topic: &ConfigResource,
+    before: Effective<'_>,
+    after: Effective<'_>,
+) -> Result<(), String> {
+    if !after.has_policy("compact") || before.has_policy("compact") && is_tiered(topic, before.own) {
+        return Ok(());
+    }
+    Err(format!(
+        "The tiered topic {} would inherit compaction from log.cleanup.policy. A compacted topic cannot be tiered, so \
+         its records in the object store could not be read. Set cleanup.policy=delete on every tiered topic first.",
+        topic.name
+    ))
+}
+
+fn is_tiered(resource: &ConfigResource, own: &ConfigMap) -> bool {
+    resource.kind == ConfigResourceType::Topic
+        && &*resource.name != METADATA_TOPIC
+        && own.get("remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+}
