@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_auth::acl::{Operation, ResourceType};
+use ottla_controller::lists_tiered_segments;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
@@ -96,6 +97,8 @@ async fn wait_for_replicas(
 }
 
 /// Deletes records on the leader. Returns the partition and the log start offset that the followers must reach.
+///
+/// Errors: POLICY_VIOLATION for a topic that is only compacted, and for the records that list the remote segments.
 async fn delete(
     broker: &Broker,
     topic: &str,
@@ -107,6 +110,7 @@ async fn delete(
         return Err(ErrorCode::InvalidTopicException);
     }
     handle.check_leader_epoch(LeaderEpoch::NONE)?;
+    let lists_segments = lists_tiered_segments(&broker.image().configs, topic);
     let deleted = handle.run(move |partition| {
         partition.check_writable()?;
         let config = partition.log.config();
@@ -119,6 +123,9 @@ async fn delete(
             offset if offset < 0 || offset > high_watermark.0 => return Err(ErrorCode::OffsetOutOfRange),
             offset => Offset(offset),
         };
+        if lists_segments && offset > partition.log.log_start_offset() {
+            return Err(ErrorCode::PolicyViolation);
+        }
         partition.delete_records(offset)?;
         Ok(offset)
     });
