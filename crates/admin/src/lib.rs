@@ -18,6 +18,7 @@ pub mod groups;
 pub mod health;
 pub mod health_notes;
 pub mod internal_records;
+pub mod internal_topics;
 pub mod json;
 pub mod load;
 pub mod login;

@@ -8,6 +8,7 @@ use ottla_client::admin::ResourceType;
 use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
 
+use crate::internal_topics::InternalTopics;
 use crate::pattern::{self, Glob};
 use crate::{Error, Result};
 
@@ -47,10 +48,10 @@ pub fn all_topics(metadata: &Metadata) -> Vec<&TopicMetadata> {
     topics
 }
 
-/// Returns whether the broker marks the topic as internal, or Apache Kafka's tools know its name as internal.
+/// Returns whether a topic is internal in every cluster. Only [`InternalTopics`] knows a schema registry's topic that
+/// does not have the default name.
 pub fn is_internal(topic: &TopicMetadata) -> bool {
-    topic.is_internal
-        || matches!(&*topic.name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
+    InternalTopics::default().contains(topic)
 }
 
 /// Returns all partitions of a topic, in order.
@@ -111,6 +112,7 @@ pub async fn match_globs(admin: &Admin, selections: &[Selection]) -> Result<Vec<
         return Ok(selections.to_vec());
     }
     let (metadata, mut matched) = (admin.metadata().await?, Vec::new());
+    let internal = InternalTopics::fetch(admin, &metadata).await?;
     for selection in selections {
         if !is_glob(selection) {
             matched.push(selection.clone());
@@ -118,7 +120,7 @@ pub async fn match_globs(admin: &Admin, selections: &[Selection]) -> Result<Vec<
         }
         let unknown = || Error::UnknownTopic(selection.topic.clone());
         let mut found = topics(&metadata, &[selection.topic.parse().map_err(|_| unknown())?])?;
-        found.retain(|topic| !is_internal(topic));
+        found.retain(|topic| !internal.contains(topic));
         if found.is_empty() {
             return Err(unknown());
         }

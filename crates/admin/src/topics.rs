@@ -18,6 +18,7 @@ use ottla_protocol::api::describe_topic_partitions::{
 };
 
 use crate::Result;
+use crate::internal_topics::InternalTopics;
 use crate::pattern::Glob;
 use crate::selection::{self, ids};
 use crate::tiering;
@@ -29,7 +30,7 @@ pub struct TopicView {
     pub name: String,
     /// The topic id; zero from brokers that have no topic ids.
     pub id: Uuid,
-    /// Whether the broker marks the topic as internal.
+    /// Whether the topic is internal. [`describe`] takes this from the broker's flag.
     pub is_internal: bool,
     /// The partitions, in order.
     pub partitions: Vec<PartitionView>,
@@ -286,11 +287,11 @@ pub async fn add_partitions(
 }
 
 /// Returns the topics that a deletion by these globs covers: none without globs, and an internal topic only if it is
-/// named in full, so that a wildcard cannot delete the offsets of all groups.
-pub fn to_delete(metadata: &Metadata, globs: &[Glob]) -> Result<Vec<String>> {
+/// named in full, so that a wildcard cannot delete the cluster's own state.
+pub fn to_delete(metadata: &Metadata, internal: &InternalTopics, globs: &[Glob]) -> Result<Vec<String>> {
     let is_named = |topic: &TopicMetadata| globs.iter().any(|glob| glob.as_str() == &*topic.name);
     let mut topics = selection::topics(metadata, globs)?;
-    topics.retain(|topic| !globs.is_empty() && (!topic.is_internal || is_named(topic)));
+    topics.retain(|topic| !globs.is_empty() && (!internal.contains(topic) || is_named(topic)));
     Ok(topics.iter().map(|topic| topic.name.to_string()).collect())
 }
 

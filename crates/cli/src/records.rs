@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use anyhow::Result;
+use ottla_admin::internal_topics::TIER_METADATA;
 use ottla_admin::offsets::{self, Leaderless};
 use ottla_admin::selection::{self, Selection};
 use ottla_client::admin::OffsetSpec;
@@ -80,6 +81,11 @@ async fn delete(admin: &Admin, partitions: &[TopicPartition], before: Before, fo
             admin.delete_records(&of, offset).await.map_err(|error| match (error.code(), offset, end) {
                 (Some(code @ ErrorCode::OffsetOutOfRange), Some(offset), Some(end)) if offset.0 > end => {
                     Error::broker(code, Some(format!("offset {offset} is past the end offset {end}")))
+                }
+                (Some(code @ ErrorCode::PolicyViolation), ..) if &*of.topic == TIER_METADATA => {
+                    let reason = "it lists the remote segments, so its records are kept while a topic is tiered; \
+                                  without them, the records that are only in the object store could not be read";
+                    Error::broker(code, Some(reason))
                 }
                 _ => error,
             });

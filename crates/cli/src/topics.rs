@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_admin::configs::risks_of_new_topic;
+use ottla_admin::internal_topics::InternalTopics;
 use ottla_admin::pattern::Glob;
 use ottla_admin::selection;
 use ottla_admin::survey::Storage;
@@ -182,8 +183,12 @@ async fn list(
         true => Some(Storage::fetch(admin, &metadata, None, SIZES_TIMEOUT).await.partition_bytes()),
         false => None,
     };
-    let topics = selection::topics(&metadata, patterns)?.into_iter().map(TopicView::from);
-    for topic in topics.filter(|topic| !(exclude_internal && topic.is_internal)) {
+    let internal = InternalTopics::fetch_or_default(admin, &metadata).await;
+    for described in selection::topics(&metadata, patterns)? {
+        let (topic, is_internal) = (TopicView::from(described), internal.contains(described));
+        if exclude_internal && is_internal {
+            continue;
+        }
         let count = |health| topic.partitions.iter().filter(|partition| topic.is(partition, health)).count();
         let mut row = vec![
             topic.name.as_str().into(),
@@ -191,9 +196,9 @@ async fn list(
             topic.replication_factor().into(),
             count(Health::UnderReplicated).into(),
             count(Health::Unavailable).into(),
-            topic.is_internal.into(),
+            is_internal.into(),
         ];
-        if let Some((sizes, described)) = sizes.as_ref().zip(metadata.topic(&topic.name)) {
+        if let Some(sizes) = &sizes {
             row.push(
                 selection::partitions_of(described).map(|of| sizes.get(&of)).sum::<Option<i64>>().into(),
             );
@@ -245,7 +250,13 @@ async fn delete(
     let there = |pattern: &&Glob| metadata.topics.keys().any(|name| pattern.matches(name));
     let patterns: Vec<Glob> =
         patterns.iter().filter(|pattern| !if_exists || there(pattern)).cloned().collect();
-    let names = topics::to_delete(&metadata, &patterns)?;
+    let internal = InternalTopics::fetch(admin, &metadata).await?;
+    let names = topics::to_delete(&metadata, &internal, &patterns)?;
+    for name in &names {
+        if let Some(loss) = internal.loss(selection::topic(&metadata, name)?) {
+            warning!("{name} is an internal topic: deleting it {loss}");
+        }
+    }
     let mut outcomes = Outcomes::new();
     if !names.is_empty() {
         consent.confirm(&format!("delete {} with all records", names.join(", ")))?;

@@ -11,12 +11,14 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_admin::internal_topics::InternalTopics;
 use ottla_admin::login::with_defaults;
 use ottla_auth::Secret;
+use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, ClientConfig};
 use parking_lot::Mutex;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::{OnceCell, watch};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::config::Limits;
 use crate::failure::Failure;
@@ -37,6 +39,7 @@ pub struct Session {
     pub load: Load,
     pub is_sampling: AtomicBool,
     checks: HealthChecks,
+    internal_topics: OnceCell<InternalTopics>,
     started: Instant,
     used: Mutex<Instant>,
 }
@@ -53,6 +56,7 @@ impl Session {
             load: Load::default(),
             is_sampling: AtomicBool::new(false),
             checks: HealthChecks::default(),
+            internal_topics: OnceCell::new(),
             started: now,
             used: Mutex::new(now),
         })
@@ -65,6 +69,12 @@ impl Session {
 
     pub async fn check_health(&self) -> Checked {
         self.checks.check(&self.admin, self.detail_timeout()).await
+    }
+
+    /// Returns the internal topics, which are fetched once. Until a broker responds, it returns the usual ones.
+    pub async fn internal_topics(&self, metadata: &Metadata) -> InternalTopics {
+        let fetch = self.internal_topics.get_or_try_init(|| InternalTopics::fetch(&self.admin, metadata));
+        timeout(self.detail_timeout(), fetch).await.ok().and_then(Result::ok).cloned().unwrap_or_default()
     }
 
     pub fn has_ended(&self) -> bool {

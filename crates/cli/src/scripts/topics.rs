@@ -2,6 +2,7 @@
 
 mod describe;
 
+use ottla_admin::internal_topics::is_internal_in_kafka;
 use ottla_admin::pattern::TopicRegex;
 use ottla_admin::{selection, topics};
 use ottla_client::admin::NewTopic;
@@ -243,7 +244,7 @@ fn matching<'a>(metadata: &'a Metadata, options: &Options) -> Result<Vec<&'a Top
         let matches = regex.as_ref().map_or(Ok(true), |regex| regex.matches(&topic.name));
         topics.extend(matches.map_err(|error| error.to_string())?.then_some(topic));
     }
-    topics.retain(|topic| !(options.has("exclude-internal") && selection::is_internal(topic)));
+    topics.retain(|topic| !(options.has("exclude-internal") && is_internal_in_kafka(topic)));
     Ok(topics)
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_admin::internal_topics::InternalTopics;
 use ottla_admin::pattern::Glob;
 use ottla_admin::selection;
 use ottla_admin::survey::{self, Storage};
@@ -86,12 +87,16 @@ pub async fn run(admin: &Admin, patterns: &[Glob], filter: &Filter, format: Form
     let names: Vec<Arc<str>> = topics.iter().map(|topic| topic.name.as_str().into()).collect();
     let tiered = topics.iter().filter(|topic| topic.is_tiered());
     let tiered: Vec<Arc<str>> = tiered.map(|topic| topic.name.as_str().into()).collect();
-    let (starts, ends, storage, tiers) = tokio::join!(
+    let (starts, ends, storage, tiers, internal) = tokio::join!(
         survey::offsets(admin, &metadata, &names, OffsetSpec::Earliest, LOOKUP_TIMEOUT),
         survey::offsets(admin, &metadata, &names, OffsetSpec::Latest, LOOKUP_TIMEOUT),
         Storage::fetch(admin, &metadata, Some(&names), LOOKUP_TIMEOUT),
         Tiers::of_tiered(admin, &metadata, &tiered, LOOKUP_TIMEOUT),
+        InternalTopics::fetch_or_default(admin, &metadata),
     );
+    for topic in &mut topics {
+        topic.is_internal = metadata.topic(&topic.name).is_some_and(|it| internal.contains(it));
+    }
     let sizes = storage.partition_bytes();
     let mut described = Vec::new();
     for (topic, name) in topics.iter().zip(names) {

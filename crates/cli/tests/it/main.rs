@@ -18,6 +18,7 @@ mod health;
 mod hints;
 mod hosted_balancer;
 mod input;
+mod internal_topics;
 mod lag;
 mod load;
 mod logs;

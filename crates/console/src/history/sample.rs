@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join3;
+use ottla_admin::internal_topics::InternalTopics;
 use ottla_admin::reach::Coordinated;
 use ottla_admin::selection;
 use ottla_admin::survey::{self, Offsets, Progress, Storage};
@@ -33,6 +34,7 @@ pub enum Subject {
 pub struct Sample {
     at: Instant,
     metadata: Arc<Metadata>,
+    internal: InternalTopics,
     ends: Offsets,
     sizes: Offsets,
     /// The lag of each listed group; `None` if the groups could not be listed.
@@ -41,7 +43,7 @@ pub struct Sample {
 
 impl Sample {
     /// Samples the topics in the client's current metadata, and all groups.
-    pub async fn take(admin: &Admin, timeout: Duration) -> Self {
+    pub async fn take(admin: &Admin, internal: InternalTopics, timeout: Duration) -> Self {
         let (at, metadata) = (Instant::now(), admin.client().metadata());
         let topics: Vec<_> = metadata.topics.keys().cloned().collect();
         let (ends, storage, progress) = join3(
@@ -53,7 +55,7 @@ impl Sample {
         let lags = progress.ok().map(|(groups, progress)| {
             groups.iter().map(|group| (group.id.clone(), progress.lag(&group.id, &metadata, &ends))).collect()
         });
-        Self { at, metadata, ends, sizes: storage.partition_bytes(), lags }
+        Self { at, metadata, internal, ends, sizes: storage.partition_bytes(), lags }
     }
 
     /// Returns the number of partitions and groups.
@@ -71,7 +73,7 @@ impl Sample {
         let records = |topic: &TopicMetadata| self.growth(before, topic, |sample| &sample.ends);
         let bytes = |topic: &TopicMetadata| self.growth(before, topic, |sample| &sample.sizes);
         let topics: Vec<_> = self.metadata.topics.values().map(|topic| &**topic).collect();
-        let public = || topics.iter().copied().filter(|topic| !selection::is_internal(topic));
+        let public = || topics.iter().copied().filter(|topic| !self.internal.contains(topic));
         let totals =
             [(Subject::Records, public().map(records).sum()), (Subject::Bytes, public().map(bytes).sum())];
         let growths =
@@ -122,7 +124,14 @@ mod tests {
         let mut metadata = Metadata::default();
         metadata.topics.insert(topic.name.clone(), topic.into());
         let lags = Some(lags.iter().map(|(id, lag)| ((*id).to_owned(), Some(*lag))).collect());
-        Sample { at, metadata: metadata.into(), ends, sizes: Offsets::new(), lags }
+        Sample {
+            at,
+            metadata: metadata.into(),
+            internal: InternalTopics::default(),
+            ends,
+            sizes: Offsets::new(),
+            lags,
+        }
     }
 
     #[test]

@@ -54,8 +54,13 @@ async fn sample(session: &Session, before: Option<Sample>) -> Option<Sample> {
     let (time_ms, admin) = (Timestamp::now().0, &session.admin);
     let now = match &checked {
         Ok(health) => {
-            let timeout = session.detail_timeout();
-            Some(join(Sample::take(admin, timeout), session.load.prepare(admin, health, timeout)).await.0)
+            let (timeout, internal) =
+                (session.detail_timeout(), session.internal_topics(&health.metadata).await);
+            Some(
+                join(Sample::take(admin, internal, timeout), session.load.prepare(admin, health, timeout))
+                    .await
+                    .0,
+            )
         }
         Err(_) => None,
     };

@@ -4,10 +4,10 @@ use askama::Template;
 use futures_util::future::join4;
 use ottla_admin::health::{Health, Quorum};
 use ottla_admin::health_notes;
+use ottla_admin::internal_topics::InternalTopics;
 use ottla_admin::load::{Rates, Totals};
 use ottla_admin::quorum::{QuorumView, Role};
 use ottla_admin::reach::Reach;
-use ottla_admin::selection;
 use ottla_admin::survey::Storage;
 use ottla_admin::units;
 use ottla_admin::utc::Timestamp;
@@ -47,8 +47,11 @@ pub async fn page(visit: &Visit) -> Outcome {
     let (span, _, hours) = SPANS.into_iter().find(|it| it.0 == visit.params.get("span")).unwrap_or(SPANS[0]);
     let since_ms = Timestamp::now().0 - hours * 3_600_000;
     notes.extend(missing_history(&totals, &health, since_ms));
-    let mut page =
-        Page::of(OVERVIEW).with(status(visit.health().await)).with(Notes::new(notes)).with(figures(&health));
+    let internal = visit.session().internal_topics(&health.metadata).await;
+    let mut page = Page::of(OVERVIEW)
+        .with(status(visit.health().await))
+        .with(Notes::new(notes))
+        .with(figures(&health, &internal));
     if !totals.rows.is_empty() {
         let links = SPANS.map(|(it, label, _)| (label, Url::new("/").with("span", it).into(), it == span));
         page = page.with(Spans { links });
@@ -77,9 +80,9 @@ fn status(checked: &health::Checked) -> Notice {
     health::status(checked).id("health")
 }
 
-fn figures(health: &Health) -> Figures {
+fn figures(health: &Health, internal: &InternalTopics) -> Figures {
     let (up, all) = (health.nodes_up(), health.nodes.len());
-    let internal = health.metadata.topics.values().filter(|topic| selection::is_internal(topic));
+    let internal = health.metadata.topics.values().filter(|topic| internal.contains(topic));
     let (topics, partitions) =
         internal.fold((0, 0), |(topics, sum), it| (topics + 1, sum + it.partitions.len()));
     let count = |all: usize, internal: usize| {

@@ -31,7 +31,7 @@ pub async fn delete(visit: &Visit) -> Outcome {
         )
         .field(partitions_field());
     let change = async {
-        if selection::is_internal(topic.known()) {
+        if visit.session().internal_topics(&topic.metadata).await.contains(topic.known()) {
             return Err(Failure::invalid("The records of an internal topic cannot be deleted."));
         }
         if visit.is_confirmed() { apply(visit, &topic).await } else { review(visit, &topic).await }

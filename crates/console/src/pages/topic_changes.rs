@@ -2,7 +2,7 @@
 
 use ottla_admin::configs;
 use ottla_admin::units;
-use ottla_admin::{quantity, selection, utc};
+use ottla_admin::{quantity, utc};
 use ottla_client::admin::NewTopic;
 
 use super::configs::{check, config_value, with_risks};
@@ -152,11 +152,9 @@ pub async fn delete(visit: &Visit) -> Outcome {
         settle(visit, || visit.admin().metadata(), |metadata| metadata.topic(&topic.name).is_none()).await;
         Reply::done("/topics", format!("Deleted topic {}.", topic.name))
     };
-    let warning = match selection::is_internal(topic.known()) {
-        true => {
-            "This is an internal topic. Deleting it destroys the state of groups or transactions, and cannot be undone."
-        }
-        false => "This deletes all records of the topic and cannot be undone.",
+    let warning = match visit.session().internal_topics(&topic.metadata).await.loss(topic.known()) {
+        Some(loss) => format!("This is an internal topic. Deleting it {loss}. This cannot be undone."),
+        None => "This deletes all records of the topic and cannot be undone.".to_owned(),
     };
     let form = Form::new(visit, "Delete topic", topic.url(""))
         .dangerous()

@@ -119,13 +119,14 @@ pub async fn list(visit: &Visit) -> Outcome {
     let filters = [("", "Topics"), ("problems", "With problems"), ("internal", "Internal")];
     let mut list = List::new(visit, "topic", COLUMNS).filters(visit, &filters);
     let show = visit.params.get("show");
+    let internal = visit.session().internal_topics(&metadata).await;
     let mut topics = selection::all_topics(&metadata);
     topics.retain(|topic| {
         list.matches(&topic.name)
             && match show {
                 "problems" => reach.topic(topic) != Condition::Healthy,
-                "internal" => selection::is_internal(topic),
-                _ => !selection::is_internal(topic),
+                "internal" => internal.contains(topic),
+                _ => !internal.contains(topic),
             }
     });
     match list.sorted_by() {

@@ -114,6 +114,30 @@ async fn list_is_searched_paged_and_sorted_also_by_fetched_details() {
     assert_eq!(browser.get("/topics/t52/groups").await.rows(), ["g Classic Empty 2"]);
 }
 
+#[tokio::test]
+async fn topics_of_the_tier_and_the_registry_are_internal() {
+    let world = World::of(TestBroker::builder().property("schema.registry.topic", "registry")).await;
+    for (name, partitions) in [("t", 1), ("__remote_log_metadata", 4), ("_schemas", 1), ("registry", 1)] {
+        world.topic(name, partitions).await;
+    }
+    let mut browser = world.console(|_| {});
+    for (url, expected) in
+        [("/topics", "t"), ("/topics?show=internal", "__remote_log_metadata _schemas registry")]
+    {
+        let rows = browser.get(url).await.rows();
+        assert_eq!(
+            rows.iter().filter_map(|row| row.split(' ').next()).collect::<Vec<_>>().join(" "),
+            expected
+        );
+    }
+    browser.get("/").await.shows(200, "Topics 1 + 3 internal Partitions 1 + 6 internal");
+    browser.get("/topics/registry/delete").await.shows(200, "Deleting it loses all schemas");
+    browser
+        .get("/topics/__remote_log_metadata/delete")
+        .await
+        .shows(200, "loses the list of all remote segments");
+}
+
 /// Loads a page until it has this text.
 async fn once_shown(browser: &mut Browser, url: &str, expected: &str) -> Page {
     let mut poll = tokio::time::interval(Duration::from_millis(50));
