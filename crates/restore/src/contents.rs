@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_backup::{BackupKeys, GroupOffsets, ImageBackup, LogStarts, SchemaLog, Series, WithheldConfig};
+use ottla_backup::{
+    BackupKeys, GroupOffsets, ImageBackup, Listing, LogStarts, SchemaLog, Series, WithheldConfig,
+};
 use ottla_controller::invalid_topic_name;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::Layers;
-use ottla_model::{Millis, NodeId, Uuid};
+use ottla_model::{Millis, NodeId, Offset, Uuid};
 use ottla_remote_log::{RemoteConfig, RemoteStorage};
 use ottla_store::StoreErrorKind;
 use ottla_tier::{METADATA_TOPIC, Manifest, ObjectKeys, PartitionId, RemoteSegment, SegmentObject};
@@ -42,6 +44,11 @@ pub struct Contents {
     pub(crate) cluster_id: String,
     /// The ids of all clusters that have written to the store.
     pub(crate) clusters: Vec<String>,
+    pub(crate) prefix: String,
+    /// The keys and sizes of all objects below `prefix`.
+    pub(crate) objects: BTreeMap<String, u64>,
+    /// The retention and the cleanup policy that topics inherited. Version 0.3.0 has not backed them up.
+    pub(crate) defaults: Vec<(String, String)>,
     pub(crate) image: MetadataImage,
     pub(crate) withheld: Vec<WithheldConfig>,
     /// The selected topics and that of the schema registry, but no internal one.
@@ -70,13 +77,10 @@ impl Contents {
         let newest = |cluster: &str| listings.get(cluster).into_iter().flat_map(|listing| &listing.newest);
         let image_key = newest(&source.cluster_id).find(|(series, _)| **series == Series::Image);
         let (_, image_key) = image_key.ok_or_else(|| Error::NoBackup(BackupKeys::root(&source.prefix)))?;
-        let (backup, written_at, key) = source.read_newest::<ImageBackup>(image_key).await?;
-        let (image, withheld) = backup.replay().map_err(|error| Error::damaged(&key, error))?;
-        // A topic's name becomes part of a path in the log directories.
-        if let Some(topic) = image.topics.iter().find(|it| invalid_topic_name(&it.name).is_some()) {
-            let name = format!("{:.300}", topic.name);
-            return Err(Error::damaged(&key, format_args!("it has a topic with the invalid name {name:?}")));
-        }
+        let Image { backup, written_at, image, withheld } = match read_image(source, image_key).await {
+            Ok(image) => image,
+            Err(error) => return Err(source.offer_earlier_image(error).await),
+        };
 
         let (mut group_offsets, mut schemas) = (BTreeMap::new(), BTreeMap::new());
         for (series, key) in newest(&source.cluster_id) {
@@ -93,10 +97,19 @@ impl Contents {
             }
         }
         // A restored cluster has not backed up the log start offset of a partition that never had a leader.
-        let mut log_starts = LogStarts::default();
-        for (series, key) in clusters::ancestry(&source.cluster_id, &all).into_iter().flat_map(newest) {
-            if matches!(series, Series::LogStarts(_)) {
-                log_starts.merge(source.read_newest(key).await?.0);
+        let (mut log_starts, mut unproven) = (LogStarts::default(), LogStarts::default());
+        for cluster in clusters::ancestry(&source.cluster_id, &all) {
+            let has_origin = match cluster == source.cluster_id {
+                true => backup.origin.is_some(),
+                false => has_origin(source, &listings[cluster]).await?,
+            };
+            for (_, key) in newest(cluster).filter(|(series, _)| matches!(series, Series::LogStarts(_))) {
+                let starts: LogStarts = source.read_newest(key).await?.0;
+                // Version 0.3.0 also raised a log start offset when it had lost the metadata of the segments below it.
+                if !has_origin {
+                    unproven.merge(starts.clone());
+                }
+                log_starts.merge(starts);
             }
         }
 
@@ -113,6 +126,9 @@ impl Contents {
             last_seen_at: source.last_seen_at().max(written_at),
             cluster_id: source.cluster_id.clone(),
             clusters: all,
+            prefix: source.prefix.clone(),
+            objects: source.store.list(&source.prefix).await?.into_iter().collect(),
+            defaults: backup.origin.map(|it| it.defaults).unwrap_or_default(),
             image,
             withheld,
             topics,
@@ -124,7 +140,10 @@ impl Contents {
         let mut stored = contents.read_manifests(source).await?;
         for ((topic_id, index), start) in log_starts.0 {
             if contents.keeps_tier(PartitionId { topic_id, index }) {
-                stored.entry(PartitionId { topic_id, index }).or_default().log_start = Some(start);
+                let partition = stored.entry(PartitionId { topic_id, index }).or_default();
+                partition.log_start = Some(start);
+                partition.unproven_below =
+                    unproven.0.get(&(topic_id, index)).map_or(Offset::ZERO, |it| it.offset);
             }
         }
         // Only its reads of indexes are used, which bypass the cache.
@@ -152,7 +171,7 @@ impl Contents {
     }
 
     async fn read_manifests(&mut self, source: &Source) -> Result<BTreeMap<PartitionId, Stored>, Error> {
-        let objects: BTreeMap<String, u64> = source.store.list(&source.prefix).await?.into_iter().collect();
+        let objects = &self.objects;
         let (mut wanted, mut skipped) = (Vec::new(), BTreeMap::<(&str, Uuid), usize>::new());
         for key in objects.keys() {
             match key.strip_prefix(&source.prefix).and_then(parse_manifest_key) {
@@ -194,6 +213,34 @@ impl Contents {
             }
         }
         Ok(stored)
+    }
+}
+
+/// The backup of a metadata image, with its content.
+struct Image {
+    backup: ImageBackup,
+    written_at: Millis,
+    image: MetadataImage,
+    withheld: Vec<WithheldConfig>,
+}
+
+async fn read_image(source: &Source, listed: &str) -> Result<Image, Error> {
+    let (backup, written_at, key) = source.read_newest::<ImageBackup>(listed).await?;
+    let (image, withheld) = backup.replay().map_err(|error| Error::damaged(&key, error))?;
+    // A topic's name becomes part of a path in the log directories.
+    if let Some(topic) = image.topics.iter().find(|it| invalid_topic_name(&it.name).is_some()) {
+        let name = format!("{:.300}", topic.name);
+        return Err(Error::damaged(&key, format_args!("it has a topic with the invalid name {name:?}")));
+    }
+    Ok(Image { backup, written_at, image, withheld })
+}
+
+/// Returns whether the newest image of a cluster is intact and names its writer.
+async fn has_origin(source: &Source, listing: &Listing) -> Result<bool, Error> {
+    let Some(key) = listing.newest.get(&Series::Image) else { return Ok(false) };
+    match source.read_newest::<ImageBackup>(key).await {
+        Err(Error::Damaged { .. }) => Ok(false),
+        result => Ok(result?.0.origin.is_some()),
     }
 }
 

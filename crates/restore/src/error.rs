@@ -30,6 +30,16 @@ pub enum Error {
         "the object {key} is damaged: {reason}. Replace it with an intact copy, or delete it to go without it"
     )]
     Damaged { key: String, reason: String },
+    #[error(
+        "the object {key} is damaged: {reason}. Replace it with an intact copy. Or move it out of the store, to restore \
+         from the earlier image {earlier}, which lacks the later changes of topics, configs, ACLs and users"
+    )]
+    DamagedImage { key: String, reason: String, earlier: String },
+    #[error(
+        "it lacks {missing} of the {all} restored segments: the object {key} is missing or has another size. Copy all \
+         objects there first, or correct remote.storage.url"
+    )]
+    NotCopied { missing: usize, all: usize, key: String },
     #[error("--topics matches none of the topics in the backup")]
     NoTopic,
     #[error("{} is already formatted, and a restore never overwrites a node: use empty directories", .0.display())]

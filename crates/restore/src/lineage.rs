@@ -18,6 +18,8 @@ pub struct Stored {
     /// The segments that have a manifest, but lack another object.
     pub incomplete: Vec<Arc<RemoteSegment>>,
     pub log_start: Option<LogStart>,
+    /// A log start offset that may have been raised without a deletion, or 0.
+    pub unproven_below: Offset,
 }
 
 /// The restored part of a partition's tier.
@@ -31,9 +33,13 @@ pub struct Lineage {
     pub segments: Vec<Arc<RemoteSegment>>,
     /// The segments below the backed-up log start offset, whose deletion the new cluster completes.
     pub expired: Vec<Arc<RemoteSegment>>,
+    /// The segments below a log start offset that does not prove their deletion. They stay in the store.
+    pub unproven: Vec<Arc<RemoteSegment>>,
+    /// The segments of other logs, which a later leader has replaced with this one. They stay in the store.
+    pub replaced: Vec<Arc<RemoteSegment>>,
     /// The missing offsets at which the log stops, although the store has later ones.
     pub hole: Option<Range<Offset>>,
-    /// The number of segments that are neither restored nor expired.
+    /// The number of segments that are in none of these lists.
     pub left_out: usize,
     /// The highest leader epoch that the store mentions.
     pub highest_epoch: LeaderEpoch,
@@ -56,9 +62,12 @@ impl Stored {
     pub fn select(&self, history: Vec<EpochStart>) -> Lineage {
         let deleted_below = self.deleted_below();
         let epochs = self.all().flat_map(|it| &it.epochs).map(|(epoch, _)| *epoch);
+        let below = self.all().filter(|it| it.end <= deleted_below).cloned();
+        let (unproven, expired) = below.partition(|it| it.end <= self.unproven_below);
         let mut lineage = Lineage {
             offsets: deleted_below..deleted_below,
-            expired: self.all().filter(|it| it.end <= deleted_below).cloned().collect(),
+            expired,
+            unproven,
             highest_epoch: epochs.chain(self.log_start.map(|it| it.epoch)).max().unwrap_or_default(),
             ..Lineage::default()
         };
@@ -71,7 +80,8 @@ impl Stored {
             };
             self.follow(log, &mut lineage);
         }
-        lineage.left_out = self.all().count() - lineage.segments.len() - lineage.expired.len();
+        let lists = [&lineage.segments, &lineage.expired, &lineage.unproven, &lineage.replaced];
+        lineage.left_out = self.all().count() - lists.map(Vec::len).iter().sum::<usize>();
         lineage
     }
 
@@ -85,8 +95,9 @@ impl Stored {
         if let Some(epochs) = complete_epochs(&self.complete.iter().map(entry).collect::<Vec<_>>(), &log) {
             log.epochs = epochs;
         }
-        let mut own: Vec<_> =
-            self.complete.iter().filter(|it| it.end > log.log_start && log.includes(it)).collect();
+        let (mut own, replaced): (Vec<_>, Vec<_>) =
+            self.complete.iter().filter(|it| it.end > log.log_start).partition(|it| log.includes(it));
+        lineage.replaced = replaced.into_iter().cloned().collect();
         own.sort_by_key(|it| (it.start, Reverse(it.end), it.id));
         for segment in own {
             let end = lineage.offsets.end;
@@ -160,6 +171,7 @@ mod tests {
         let stored = Stored {
             complete: segments.iter().map(|(own, end)| segment(own, *end)).collect(),
             incomplete: Vec::new(),
+            unproven_below: Offset::ZERO,
             log_start: log_start
                 .map(|(epoch, offset)| LogStart { epoch: LeaderEpoch(epoch), offset: Offset(offset) }),
         };
@@ -175,7 +187,11 @@ mod tests {
 
     /// Returns the start, the end, and the numbers of restored, expired and left out segments.
     fn shape(it: &Lineage) -> (i64, i64, [usize; 3]) {
-        (it.offsets.start.0, it.offsets.end.0, [it.segments.len(), it.expired.len(), it.left_out])
+        (
+            it.offsets.start.0,
+            it.offsets.end.0,
+            [it.segments.len(), it.expired.len(), it.replaced.len() + it.left_out],
+        )
     }
 
     #[test]

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ottla_backup::{GroupOffset, WithheldConfig};
 use ottla_commit_log::producer_state::{SnapshotEntry, decode_snapshot};
 use ottla_commit_log::{EpochEntry, LocalStart};
-use ottla_metadata::configs::{self, UpdateMode};
+use ottla_metadata::configs::{self, UpdateMode, ownership};
 use ottla_metadata::{ConfigResource, MetadataDelta, MetadataImage, Provenance, TopicImage, mirrors};
 use ottla_model::{ConfigResourceType, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::records::metadata::{
@@ -21,6 +21,7 @@ use crate::clusters;
 use crate::contents::{CONSUMER_OFFSETS, Contents, RestoredTier};
 use crate::error::Error;
 use crate::internal_logs::{TopicBatches, abort_markers};
+use crate::omissions;
 use crate::placement::Placement;
 use crate::schemas::RestoredSchemas;
 
@@ -107,6 +108,7 @@ impl Plan {
         let (groups, group_offsets) = planner.add_group_offsets()?;
         planner.add_tier_metadata()?;
         planner.add_remaining_records()?;
+        planner.add_replaced_clusters()?;
         let Planner { delta, partitions, narrowed, schemas, mut withheld, mut warnings, .. } = planner;
         if narrowed > 0 {
             let count = brokers.len();
@@ -133,6 +135,11 @@ impl Plan {
             withheld,
             warnings,
         })
+    }
+
+    /// Returns the number of restored dynamic configs.
+    pub fn configs(&self) -> usize {
+        self.image.configs.iter().flat_map(|(_, it)| it.keys()).filter(|it| !ownership::is_hidden(it)).count()
     }
 }
 
@@ -317,20 +324,8 @@ impl Planner<'_> {
         plan: &mut PartitionPlan,
         RestoredTier { lineage, producer_snapshot }: &RestoredTier,
     ) {
-        let (name, Range { start, end }, left_out) = (&plan.name, lineage.offsets.clone(), lineage.left_out);
-        if let Some(hole) = &lineage.hole {
-            self.warnings.push(format!(
-                "{name} stops at offset {end}, because no segment has the offsets from there to {}. To restore the \
-                 later records instead, move the earlier segments out of the store",
-                hole.end + -1
-            ));
-        }
-        if left_out > 0 {
-            self.warnings.push(format!(
-                "leaving out {left_out} segments of {name} that are not part of its log from offset {start} to \
-                 {end}. Their objects stay in the store"
-            ));
-        }
+        self.warnings.extend(omissions::describe(&plan.name, lineage));
+        let Range { start, end } = lineage.offsets;
         plan.offsets = start..end;
         plan.segments.clone_from(&lineage.segments);
         let Some(last) = lineage.last() else { return };
@@ -373,6 +368,19 @@ impl Planner<'_> {
         Ok(self
             .delta
             .replay(&ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into())?)
+    }
+
+    /// Names the clusters from which the new one takes the store over.
+    fn add_replaced_clusters(&mut self) -> Result<(), Error> {
+        let Contents { cluster_id, clusters: all, .. } = self.contents;
+        let related = all.iter().map(String::as_str).filter(|id| clusters::are_related(id, cluster_id, all));
+        let record = ConfigRecord {
+            resource_type: ConfigResourceType::Broker as i8,
+            resource_name: "".into(),
+            name: ownership::REPLACES.into(),
+            value: Some(related.collect::<Vec<_>>().join(",").into()),
+        };
+        Ok(self.delta.replay(&record.into())?)
     }
 
     /// Returns whether a config is for a broker that no longer exists, or is one such as listeners and key stores,

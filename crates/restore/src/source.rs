@@ -28,6 +28,8 @@ pub struct Source {
     pub(crate) prefix: String,
     /// The heartbeats of this cluster and of related ones, when the source was found.
     heartbeats: Heartbeats,
+    /// The ids of clusters in another store, through which those in this one may be related.
+    other_clusters: Vec<String>,
 }
 
 impl Source {
@@ -39,6 +41,7 @@ impl Source {
             store,
             prefix: prefix.to_owned(),
             heartbeats: Heartbeats::new(),
+            other_clusters: Vec::new(),
         };
         let listings = source.list().await?;
         let has_image = listings.iter().filter(|(_, listing)| listing.newest.contains_key(&Series::Image));
@@ -60,6 +63,25 @@ impl Source {
         Ok(source)
     }
 
+    /// Returns the same cluster as another store shows it, which need not have its backup.
+    pub(crate) async fn in_store(&self, store: Arc<dyn Store>, prefix: &str) -> Result<Self, Error> {
+        let mut other = Self {
+            cluster_id: self.cluster_id.clone(),
+            store,
+            prefix: prefix.to_owned(),
+            heartbeats: Heartbeats::new(),
+            other_clusters: self.list().await?.into_keys().collect(),
+        };
+        other.heartbeats = other.related_heartbeats().await?;
+        Ok(other)
+    }
+
+    /// Returns the cluster and the time of the last heartbeat of this cluster or a related one.
+    pub(crate) fn last_beat(&self) -> Option<(&str, Millis)> {
+        let beats = self.heartbeats.iter().map(|((cluster, _), (_, time))| (cluster.as_str(), *time));
+        beats.max_by_key(|(_, time)| *time)
+    }
+
     /// Returns the time of the cluster's last heartbeat, or -1 if it has none.
     pub fn last_seen_at(&self) -> Millis {
         last_seen(&self.heartbeats, &self.cluster_id)
@@ -75,10 +97,13 @@ impl Source {
     ///
     /// Errors: [`Error::Running`] as soon as one changes.
     pub async fn watch(&self) -> Result<(), Error> {
-        let deadline = Instant::now() + self.watch_time();
+        let mut deadline = Instant::now() + self.watch_time();
         while Instant::now() < deadline {
             sleep(POLL_INTERVAL.min(deadline - Instant::now())).await;
+            let began = Instant::now();
             self.check_unchanged().await?;
+            // A running broker cannot write its heartbeat during an outage of the store, so that time proves nothing.
+            deadline += began.elapsed().saturating_sub(POLL_INTERVAL);
         }
         Ok(())
     }
@@ -114,13 +139,24 @@ impl Source {
         self.read(&key).await.map(|(content, written_at)| (content, written_at, key))
     }
 
+    /// Adds the way to an earlier image to the error of a damaged one, if the store has one.
+    pub(crate) async fn offer_earlier_image(&self, error: Error) -> Error {
+        let Error::Damaged { key, reason } = error else { return error };
+        let folder = BackupKeys::new(&self.prefix, &self.cluster_id).folder(Series::Image);
+        let images = self.store.list(&folder).await.unwrap_or_default();
+        match images.into_iter().rfind(|(other, _)| *other < key && BackupKeys::is_versioned(other)) {
+            Some((earlier, _)) => Error::DamagedImage { key, reason, earlier },
+            None => Error::Damaged { key, reason },
+        }
+    }
+
     async fn read<T: Content>(&self, key: &str) -> Result<(T, Millis), Error> {
         Object::decode(self.store.get(key, None).await?).map_err(|error| Error::damaged(key, error))
     }
 
     async fn related_heartbeats(&self) -> Result<Heartbeats, Error> {
         let mut listings = self.list().await?;
-        let all: Vec<_> = listings.keys().cloned().collect();
+        let all: Vec<_> = listings.keys().chain(&self.other_clusters).cloned().collect();
         listings.retain(|id, _| clusters::are_related(id, &self.cluster_id, &all));
         self.read_heartbeats(&listings).await
     }

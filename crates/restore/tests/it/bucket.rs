@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_backup::{BackupKeys, Content, Heartbeat, ImageBackup, Object, Series, Version};
+use ottla_backup::{BackupKeys, Content, Heartbeat, ImageBackup, Object, Origin, Series, Version};
 use ottla_commit_log::EpochEntry;
 use ottla_commit_log::checkpoint::format_epochs;
 use ottla_commit_log::producer_state::{SnapshotEntry, encode_snapshot};
@@ -21,7 +21,7 @@ use ottla_tier::{IndexRanges, Manifest, ObjectKeys, PartitionId, RemoteSegment, 
 
 pub const PREFIX: &str = "tier/";
 pub const CLUSTER: &str = "old";
-/// The leader epoch of every segment. The backup has a lower one.
+/// The usual leader epoch of a segment. The backup has a lower one.
 pub const EPOCH: LeaderEpoch = LeaderEpoch(5_000);
 
 pub struct Bucket(pub Arc<MemoryStore>);
@@ -36,6 +36,17 @@ impl Bucket {
     }
 
     pub fn put_image(&self, cluster: &str, more: impl IntoIterator<Item = MetadataRecord>) -> String {
+        self.put_image_with(cluster, Version(1, 0), Some(""), more)
+    }
+
+    /// Writes an image. `defaults` has `name=value` pairs, and is `None` for a backup of version 0.3.0.
+    pub fn put_image_with(
+        &self,
+        cluster: &str,
+        version: Version,
+        defaults: Option<&str>,
+        more: impl IntoIterator<Item = MetadataRecord>,
+    ) -> String {
         let level =
             FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level: MetadataVersion::LATEST.0 };
         let mut records = vec![level.into()];
@@ -44,8 +55,14 @@ impl Bucket {
         records.push(config(ConfigResourceType::Topic, "state", "cleanup.policy", "compact"));
         let mut delta = MetadataDelta::new(&MetadataImage::default());
         records.into_iter().chain(more).for_each(|record| delta.replay(&record).unwrap());
-        let backup = ImageBackup::of(&delta.apply(Provenance::NONE)).unwrap();
-        self.put(cluster, Series::Image, Version(1, 0), &backup)
+        let image = delta.apply(Provenance::NONE);
+        let mut backup = ImageBackup::of(&image).unwrap();
+        backup.origin = defaults.map(|defaults| {
+            let pairs = defaults.split_whitespace().filter_map(|it| it.split_once('='));
+            let defaults = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+            Origin { defaults, ..Origin::of(&image, &Default::default()) }
+        });
+        self.put(cluster, Series::Image, version, &backup)
     }
 
     /// Writes an object of a backup, and returns its key.
@@ -63,6 +80,17 @@ impl Bucket {
     /// Writes the objects of a segment. `producers` have an id and the first offset of an open transaction, or -1.
     pub fn segment(
         &self,
+        partition: (&str, i32),
+        offsets: Range<i64>,
+        producers: &[(i64, i64)],
+    ) -> ObjectKeys {
+        self.segment_in(EPOCH, partition, offsets, producers)
+    }
+
+    /// As [`Self::segment`], for a log that began in `epoch`.
+    pub fn segment_in(
+        &self,
+        epoch: LeaderEpoch,
         (name, index): (&str, i32),
         offsets: Range<i64>,
         producers: &[(i64, i64)],
@@ -76,7 +104,7 @@ impl Bucket {
             broker: NodeId(1),
             max_timestamp: Millis(offsets.end),
             copied_at: Millis(100),
-            epochs: vec![(EPOCH, Offset(offsets.start))],
+            epochs: vec![(epoch, Offset(offsets.start))],
             size_bytes: 7,
             is_txn_index_empty: true,
             custom_metadata: None,
@@ -92,7 +120,7 @@ impl Bucket {
             current_txn_first_offset,
         };
         let snapshot = encode_snapshot(&producers.iter().map(entry).collect::<Vec<_>>());
-        let epochs = format_epochs(&[EpochEntry { epoch: EPOCH, start_offset: Offset::ZERO }]);
+        let epochs = format_epochs(&[EpochEntry { epoch, start_offset: Offset::ZERO }]);
         let ranges = IndexRanges::consecutive([0, 0, snapshot.len(), epochs.len(), 0]);
         let keys = ObjectKeys::new(PREFIX, &segment);
         self.0.insert(&keys.of(SegmentObject::Log), "records");

@@ -15,7 +15,7 @@ use ottla_commit_log::{
 };
 use ottla_model::{Millis, NodeId, Offset, Uuid};
 use ottla_record::{Batches, Record};
-use ottla_restore::{Error, Node, Plan, check_directories, write_node};
+use ottla_restore::{Contents, Error, Node, Plan, check_directories, write_node};
 use ottla_tier::{Catalog, PartitionId, SegmentState, TierRecord};
 
 use crate::bucket::{Bucket, CLUSTER, EPOCH, error_of, topic, topic_id};
@@ -84,6 +84,18 @@ fn committed_bytes(log: &Log) -> Bytes {
     log.view().read_bytes(log.local_start_offset(), log.high_watermark(), 1 << 20).unwrap()
 }
 
+/// Returns the end and the state of each segment of `orders` that the metadata topic lists.
+fn listed_segments(logs: &BTreeMap<String, Log>) -> Vec<(i64, SegmentState)> {
+    let mut catalog = Catalog::default();
+    for batch in Batches::new(committed_bytes(&logs["__remote_log_metadata-0"])) {
+        for record in batch.unwrap().records().unwrap() {
+            catalog.replay(TierRecord::decode(record.unwrap().value.unwrap()).unwrap().unwrap());
+        }
+    }
+    let segments = catalog.segments(PartitionId { topic_id: topic_id("orders"), index: 0 });
+    segments.map(|it| (it.segment.end.0, it.state)).collect()
+}
+
 #[track_caller]
 fn assert_orders_is_restored(logs: &BTreeMap<String, Log>) {
     let log = &logs["orders-0"];
@@ -105,20 +117,43 @@ async fn replicas_get_the_same_committed_logs() {
         assert_eq!(committed_bytes(&logs[name]), committed_bytes(&others[name]), "{name}");
     }
 
-    let mut catalog = Catalog::default();
-    for batch in Batches::new(committed_bytes(&logs["__remote_log_metadata-0"])) {
-        for record in batch.unwrap().records().unwrap() {
-            catalog.replay(TierRecord::decode(record.unwrap().value.unwrap()).unwrap().unwrap());
-        }
-    }
-    let segments = catalog.segments(PartitionId { topic_id: topic_id("orders"), index: 0 });
-    let states: Vec<_> = segments.map(|it| (it.segment.end.0, it.state)).collect();
-    assert_eq!(states, [(10, SegmentState::DeleteStarted), (20, SegmentState::CopyFinished)]);
+    assert_eq!(listed_segments(&logs), [(10, SegmentState::DeleteStarted), (20, SegmentState::CopyFinished)]);
 
     let (log, mut replay) = (&logs["__consumer_offsets-0"], OffsetsReplay::new(Offset::ZERO));
     replay.replay(committed_bytes(log), log.high_watermark()).unwrap();
     let offsets: Vec<_> = replay.offsets().0.iter().map(|it| format!("{}={}", it.group, it.offset)).collect();
     assert_eq!(offsets, ["ahead=20", "behind=12", "empty=0", "within=14"]);
+}
+
+#[tokio::test]
+async fn segments_below_a_log_start_of_an_old_backup_are_never_marked_for_deletion() {
+    let (bucket, metadata) = (Bucket::new([]), || topic("__remote_log_metadata"));
+    bucket.put_image_with(CLUSTER, Version(2, 0), None, metadata());
+    for start in [0, 10, 20] {
+        bucket.segment(("orders", 0), start..start + 10, &[]);
+    }
+    let raise = |cluster: &str, offset| {
+        let starts = [((topic_id("orders"), 0), LogStart { epoch: EPOCH, offset: Offset(offset) })];
+        bucket.put(cluster, Series::LogStarts(NodeId(1)), Version(1, 1), &LogStarts(starts.into()));
+    };
+    let listed = |plan: &Plan| {
+        let advises =
+            |it: &String| it.contains("from 0 to 9") && it.contains("tier rebuild --lower-log-start");
+        assert!(plan.warnings.iter().any(advises), "{:?}", plan.warnings);
+        let disk = SimDisk::new();
+        restore(&disk, &node(1), plan, NOW).unwrap();
+        listed_segments(&load(&disk))
+    };
+    raise(CLUSTER, 10);
+    let first = bucket.plan().await;
+    assert_eq!(listed(&first), [(20, SegmentState::CopyFinished), (30, SegmentState::CopyFinished)]);
+
+    // The backup of the restored cluster proves only what that cluster has deleted itself.
+    bucket.put_image(&first.cluster_id, metadata());
+    raise(&first.cluster_id, 20);
+    let source = bucket.source(Some(&first.cluster_id)).await.unwrap();
+    let second = Plan::new(&Contents::read(&source, &|_| true).await.unwrap(), &[NodeId(1)]).unwrap();
+    assert_eq!(listed(&second), [(20, SegmentState::DeleteStarted), (30, SegmentState::CopyFinished)]);
 }
 
 #[tokio::test]

@@ -2,5 +2,8 @@
 
 mod bucket;
 mod directories;
+mod own_store;
 mod plan;
+mod retention;
+mod retry;
 mod source;

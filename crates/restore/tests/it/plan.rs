@@ -2,6 +2,7 @@
 
 use ottla_backup::{LogStart, LogStarts, SchemaLog, Series, Version};
 use ottla_metadata::ConfigResource;
+use ottla_metadata::configs::ownership::StoreOwner;
 use ottla_model::ConfigResourceType::{Broker, Topic};
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
 use ottla_restore::Plan;
@@ -128,7 +129,8 @@ async fn secret_configs_and_those_of_former_machines_and_automation_are_listed_i
     ];
     assert_eq!(withheld, expected);
     let count = |name| plan.image.configs.of(&ConfigResource::new(Broker, name)).len();
-    assert_eq!(["", "1", "2"].map(count), [1, 1, 0]);
+    // One of the configs of all brokers names the replaced cluster.
+    assert_eq!((["", "1", "2"].map(count), plan.configs()), ([2, 1, 0], 4));
 }
 
 #[tokio::test]
@@ -179,4 +181,52 @@ async fn backup_is_rejected_if_a_topic_name_leads_out_of_the_log_directory() {
             "{error}"
         );
     }
+}
+
+#[tokio::test]
+async fn new_cluster_replaces_its_source_and_the_related_clusters_only() {
+    let bucket = Bucket::new([]);
+    bucket.put_image("other", []);
+    let first = bucket.plan().await;
+    assert_eq!(StoreOwner::of(&first.image).replaces, [CLUSTER]);
+    bucket.put_image(&first.cluster_id, []);
+    let (second, mut expected) = (bucket.plan().await, [CLUSTER, &first.cluster_id]);
+    expected.sort_unstable();
+    assert_eq!(StoreOwner::of(&second.image).replaces, expected);
+    assert_eq!((second.configs(), second.withheld.len()), (2, 0));
+}
+
+#[tokio::test]
+async fn damaged_newest_image_names_the_earlier_one_which_restores_without_it() {
+    let bucket = Bucket::new([]);
+    let [earlier, newest] =
+        [2, 3].map(|at| bucket.put_image_with(CLUSTER, Version(at, 0), None, topic(&format!("t{at}"))));
+    assert!(bucket.plan().await.image.topics.by_name("t3").is_some());
+    bucket.0.insert(&newest, "damaged");
+    let error = error_of(bucket.plan_of(&|_| true, &[1]).await);
+    assert!(error.starts_with(&format!("the object {newest} is damaged")), "{error}");
+    assert!(
+        error.contains(&format!("move it out of the store, to restore from the earlier image {earlier},")),
+        "{error}"
+    );
+    bucket.0.remove(&newest);
+    assert!(bucket.plan().await.image.topics.by_name("t2").is_some());
+}
+
+#[tokio::test]
+async fn older_log_that_a_later_leader_has_replaced_is_reported_as_lost() {
+    let bucket = Bucket::new([]);
+    bucket.segment(("orders", 0), 0..40, &[]);
+    bucket.segment(("orders", 0), 40..80, &[]);
+    let later =
+        bucket.segment_in(LeaderEpoch(EPOCH.0 + 1), ("orders", 0), 0..5, &[]).of(SegmentObject::Manifest);
+    let plan = bucket.plan().await;
+    assert_eq!((partition(&plan, "orders-0").end, plan.warnings.len()), (Offset(5), 1));
+    assert_warns(
+        &plan,
+        "orders-0 LOSES THE RECORDS of an older log: 2 segments (14 bytes) with offsets from 0 to 79",
+    );
+    assert_warns(&plan, &later.rsplit('/').next().unwrap().replace("rsm-manifest", "*"));
+    bucket.0.remove(&later);
+    assert_eq!(partition(&bucket.plan().await, "orders-0").end, Offset(80));
 }
