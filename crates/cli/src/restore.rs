@@ -1,20 +1,24 @@
 //! `ottla restore`: builds one node of a new cluster from the tier and the backup of a lost one.
 
-use std::path::{Path, PathBuf};
+mod stores;
+
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow};
 use ottla_admin::pattern::TopicRegex;
 use ottla_commit_log::{Disk, RealDisk};
 use ottla_model::{Millis, NodeId};
-use ottla_restore::{Contents, Node, Plan, Role, Source, check_directories, default_brokers, write_node};
+use ottla_restore::{
+    Contents, Node, Plan, RetentionReview, Role, check_directories, default_brokers, write_node,
+};
 use ottla_server::config::{self, ServerConfig};
 use ottla_server::storage::{self, FormatOptions, Quorum};
-use ottla_store::StoreConfig;
 use serde_json::{Value, json};
 
+use self::stores::Stores;
 use crate::connect;
-use crate::exit::usage;
+use crate::exit::{self, usage};
 use crate::table::{Format, Table, print_json};
 use crate::utc::Timestamp;
 
@@ -49,6 +53,9 @@ pub struct Args {
     /// For a dynamic quorum, restore a controller that joins it later
     #[arg(short = 'N', long)]
     no_initial_controllers: bool,
+    /// Restore although this broker's defaults for topics delete records that the old cluster may have kept
+    #[arg(long)]
+    accept_retention: bool,
     /// Print what would be restored, and change nothing. The old cluster may be running
     #[arg(long)]
     dry_run: bool,
@@ -64,15 +71,20 @@ pub fn run(args: &Args) -> Result<()> {
     storage::check_quorum(&config, &options)?;
     let (disk, metadata_log_dir) = (Arc::new(RealDisk) as Arc<dyn Disk>, config.metadata_log_dir.clone());
     let node = Node { id: config.node_id, metadata_log_dir, log_dirs: config.log_dirs.clone() };
-    match check_directories(&*disk, &node) {
-        Err(error) if args.dry_run => warning!("{error}"),
-        result => result?,
+    let mut findings = Findings { is_dry_run: args.dry_run, warnings: Vec::new() };
+    findings.require(check_directories(&*disk, &node).map_err(Into::into))?;
+    let (source, contents, plan) = connect::run(async {
+        let stores = Stores::find(args, &config, &mut findings).await?;
+        let contents = stores.read().await?;
+        let plan = Plan::new(&contents, &args.brokers(&config, &options.quorum, &contents.brokers)?)?;
+        check_config(args, &config, &plan, &mut findings)?;
+        stores.check_own(&contents, &plan, &mut findings).await?;
+        Ok((stores.source.cluster_id, contents, plan))
+    })?;
+    plan.warnings.iter().for_each(|warning| findings.warn(warning.as_str()));
+    if config.roles.broker {
+        check_retention(args, &config, &contents, &plan, &mut findings)?;
     }
-    let store = store_config(&config, &args.from)?;
-    let (source, contents) = connect::run(read(args, &store))?;
-    let plan = Plan::new(&contents, &args.brokers(&config, &options.quorum, &contents.brokers)?)?;
-    check_config(args, &config, &store, &plan)?;
-    plan.warnings.iter().for_each(|warning| warning!("{warning}"));
     if !args.dry_run {
         let (options, now) =
             (FormatOptions { cluster_id: plan.cluster_id.clone(), ..options }, Timestamp::now());
@@ -80,7 +92,32 @@ pub fn run(args: &Args) -> Result<()> {
             anyhow::Ok(storage::format_restored(&*disk, &config, &options, &plan.snapshot, Millis(now.0))?)
         })?;
     }
-    print(args, node.id, (&source, &contents), &plan)
+    print(args, node.id, (&source, &contents), &plan, &findings.warnings)
+}
+
+/// The warnings of one node's restore, which the report repeats.
+struct Findings {
+    is_dry_run: bool,
+    warnings: Vec<String>,
+}
+
+impl Findings {
+    fn warn(&mut self, warning: impl Into<String>) {
+        let warning = warning.into();
+        warning!("{warning}");
+        self.warnings.push(warning);
+    }
+
+    /// Returns the result of a check that a restore must pass. A dry run warns instead, and returns `None`.
+    fn require<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(error) if self.is_dry_run => {
+                exit::text(&error).lines().for_each(|line| self.warn(line));
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
 }
 
 impl Args {
@@ -121,94 +158,68 @@ impl Args {
     }
 }
 
-/// Returns the store at `url`, with the endpoint and the options of the node's own. No error quotes the URL.
-fn store_config(config: &ServerConfig, url: &str) -> Result<StoreConfig> {
-    // A controller has no store, but may share the brokers' configs.
-    let own = StoreConfig::from_properties(config.static_broker.iter()).ok().flatten();
-    let is_directory = url.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("file:"));
-    match own {
-        Some(own) if own.to_string() == url.trim_end_matches('/') => return Ok(own),
-        Some(own) if !is_directory && !config.static_broker.contains_key(URL) => {
-            return usage(format!("--from: must be {own}, which the configs of Aiven's plug-in name"));
-        }
-        _ => {}
-    }
-    let properties = config.static_broker.iter().map(|(name, value)| (&**name, &**value));
-    let options =
-        properties.filter(|(name, _)| name.starts_with("remote.storage.") && *name != URL && !is_directory);
-    match StoreConfig::from_properties(options.chain([(URL, url)])) {
-        Ok(Some(store)) => Ok(store),
-        Ok(None) => usage("--from: needs a URL"),
-        Err(error) => {
-            usage(error.strip_prefix(URL).map_or_else(|| error.clone(), |rest| format!("--from{rest}")))
-        }
-    }
-}
-
-/// Returns the id of the source cluster and its backup. Unless this is a dry run, that cluster must have stopped.
-async fn read(args: &Args, store: &StoreConfig) -> Result<(String, Contents)> {
-    // Opening a directory would create it.
-    if store.to_string().strip_prefix("file://").is_some_and(|path| !Path::new(path).exists()) {
-        bail!("{store} has no backup: the directory does not exist");
-    }
-    let opened = store.open().map_err(|cause| anyhow!(cause))?;
-    let source = Source::find(opened, store.prefix(), args.source_cluster.as_deref()).await?;
-    if !args.dry_run && !source.watch_time().is_zero() {
-        let seconds = source.watch_time().as_secs_f64().ceil();
-        note!(
-            "watching the heartbeats for {seconds} s, to confirm that cluster {} has stopped",
-            source.cluster_id
-        );
-        source.watch().await?;
-    }
-    // A name on which the pattern backtracks too much does not match.
-    let selects = |name: &str| args.topics.as_ref().is_none_or(|it| it.matches(name).unwrap_or(false));
-    let contents = Contents::read(&source, &selects).await;
-    if !args.dry_run {
-        source.check_unchanged().await?;
-    }
-    Ok((source.cluster_id, contents?))
-}
-
 /// Fails if the node could not serve its replicas, and warns if it would be less protected than the old cluster.
-fn check_config(args: &Args, config: &ServerConfig, store: &StoreConfig, plan: &Plan) -> Result<()> {
+fn check_config(args: &Args, config: &ServerConfig, plan: &Plan, findings: &mut Findings) -> Result<()> {
     let (id, file) = (config.node_id, args.config.display());
     if !plan.image.acls.is_empty() && config.authorizer.is_none() {
-        warning!("authorizer.class.name is not set, so this node will not enforce the ACLs");
+        findings.warn("authorizer.class.name is not set, so this node will not enforce the ACLs");
     }
     match (config.roles.broker, plan.brokers.contains(&id)) {
         (false, true) => return usage(format!("--brokers includes node {id}, which is not a broker")),
         (false, false) => return Ok(()),
-        (true, false) => {
-            warning!("broker {id} gets no replicas; to change that, pass --brokers on all nodes")
-        }
+        (true, false) => findings
+            .warn(format!("broker {id} gets no replicas; to change that, pass --brokers on all nodes")),
         (true, true) => {}
     }
-    let Some((tiering, own)) = config.tiering.as_ref().zip(config.store.as_ref()) else {
+    let Some(tiering) = config.tiering.as_ref().filter(|_| config.store.is_some()) else {
         let problem =
-            format!("{file} must set remote.log.storage.system.enable=true and {URL}, to serve the tier");
-        if !args.dry_run {
-            bail!(problem);
-        }
-        warning!("{problem}");
-        return Ok(());
+            anyhow!("{file} must set remote.log.storage.system.enable=true and {URL}, to serve the tier");
+        return findings.require::<()>(Err(problem)).map(drop);
     };
-    if own.to_string() != store.to_string() {
-        warning!("the node will read the restored records from {own}, which must have a copy of {store}");
-    }
     if tiering.backup_interval.is_none() {
-        warning!("remote.backup.interval.ms is not set, so this node will write no backups");
+        findings.warn("remote.backup.interval.ms is not set, so this node will write no backups");
     }
     Ok(())
 }
 
-fn print(args: &Args, node: NodeId, (source, contents): (&str, &Contents), plan: &Plan) -> Result<()> {
+/// Fails if a default of this broker would delete restored records, and warns of those that expire in any case.
+fn check_retention(
+    args: &Args,
+    config: &ServerConfig,
+    contents: &Contents,
+    plan: &Plan,
+    findings: &mut Findings,
+) -> Result<()> {
+    let (now, file) = (Millis(Timestamp::now().0), args.config.display());
+    let RetentionReview { conflicts, remedies, warnings } =
+        RetentionReview::new(contents, plan, config.node_id, config.static_broker.clone(), now);
+    warnings.into_iter().for_each(|warning| findings.warn(warning));
+    if args.accept_retention || conflicts.is_empty() {
+        conflicts.into_iter().for_each(|conflict| findings.warn(conflict));
+        return Ok(());
+    }
+    let advice = match Vec::from_iter(remedies).join(" and ") {
+        lines if lines.is_empty() => "to restore with these defaults, pass --accept-retention".to_owned(),
+        lines => {
+            format!("to keep the records, set {lines} in {file}; to give them up, pass --accept-retention")
+        }
+    };
+    findings.require::<()>(Err(anyhow!("{}\n{advice}", conflicts.join("\n")))).map(drop)
+}
+
+fn print(
+    args: &Args,
+    node: NodeId,
+    (source, contents): (&str, &Contents),
+    plan: &Plan,
+    warnings: &[String],
+) -> Result<()> {
     let time = |time: Millis| Timestamp(time.0).to_string();
     let (image, partitions) = (&plan.image, partitions(plan));
     let own = plan.partitions.iter().filter(|it| !it.is_internal);
     let counts = [
         ("topics", "topics", own.filter(|it| it.name.partition == 0).count()),
-        ("configs", "configs", image.configs.iter().map(|(_, configs)| configs.len()).sum()),
+        ("configs", "configs", plan.configs()),
         ("acls", "ACLs", image.acls.iter().count()),
         ("scram_credentials", "SCRAM credentials", image.scram.iter().count()),
         ("quotas", "quotas", image.client_quotas.iter().map(|(_, quotas)| quotas.len()).sum()),
@@ -232,7 +243,7 @@ fn print(args: &Args, node: NodeId, (source, contents): (&str, &Contents), plan:
             "dry_run": args.dry_run,
             "partitions": partitions.to_json(),
             "configs_to_set": withheld.to_json(),
-            "warnings": plan.warnings,
+            "warnings": warnings,
         });
         counts.iter().for_each(|(field, _, count)| document[*field] = (*count).into());
         return print_json(&document);

@@ -134,6 +134,12 @@ impl Cluster {
         ottla(words.split_whitespace().chain(["-c", config.to_str().unwrap()]))
     }
 
+    /// Adds a line to a node's config, which replaces an earlier one.
+    fn configure(&self, id: i32, line: &str) {
+        let path = self.path(id, "properties");
+        fs::write(&path, format!("{}{line}\n", fs::read_to_string(&path).unwrap())).unwrap();
+    }
+
     fn restore(&self, id: i32, options: &str) -> Output {
         self.offline(id, &format!("restore --from {} {options}", self.url))
     }
@@ -402,4 +408,75 @@ fn restore_without_a_backup_or_with_credentials_in_its_url_fails_and_creates_not
     assert_fails(&secret, 2, "--from: must have no credentials");
     assert!(!stderr(&secret).contains("hunter2"));
     assert!(!cluster.path(1, "data").exists() && store.path().read_dir().unwrap().next().is_none());
+}
+
+#[test]
+fn drill_from_a_copy_fails_unless_the_nodes_own_store_is_unused_and_has_the_segments() {
+    let home = tempfile::tempdir().unwrap();
+    let [live, copy, empty, absent, link] =
+        ["live", "copy", "empty", "absent", "link"].map(|it| home.path().join(it));
+    [&live, &empty].into_iter().for_each(|path| fs::create_dir(path).unwrap());
+    let mut old = Cluster::formatted(&live, &[1]);
+    old.run(&format!("topics create orders -p 1 {TIERED}"));
+    old.produce("orders", "a b");
+    old.await_backup("", &["orders-0 0..1"], 0);
+    assert!(terminate(old.nodes[0].process.take().unwrap()).status.success());
+    assert!(Command::new("cp").arg("-R").args([&live, &copy]).status().unwrap().success());
+    old.start();
+    old.produce("orders", "c");
+    old.await_backup("", &["orders-0 0..2"], 0);
+
+    let drill = |own: &Path, options: &str| {
+        let new = Cluster::new(own, "voters", &[(4, COMBINED)]);
+        let output = new.offline(4, &format!("restore --from file://{} {options}", copy.display()));
+        assert_eq!(new.path(4, "data").exists(), output.status.success() && options.is_empty());
+        output
+    };
+    let running =
+        format!("own store file://{}: cluster 6XNTQ4fEQAaDabDiSpW6Rw is still running", live.display());
+    assert_fails(&drill(&live, ""), 1, &running);
+    assert_fails(&drill(&live, "--dry-run"), 0, "after the last heartbeat in --from");
+    for (own, words) in
+        [(&empty, "it lacks 1 of the 1 restored segments"), (&absent, "the directory does not exist")]
+    {
+        assert_fails(&drill(own, ""), 1, words);
+        assert_fails(&drill(own, "--dry-run"), 0, words);
+    }
+    std::os::unix::fs::symlink(&copy, &link).unwrap();
+    let output = drill(&link, "");
+    assert!(output.status.success() && !stderr(&output).contains("own store"), "{}", stderr(&output));
+    drop(old);
+    assert_fails(&drill(&live, ""), 0, "after the last heartbeat in --from");
+}
+
+#[test]
+fn restore_with_a_shorter_default_retention_fails_until_the_line_is_added_or_the_loss_is_accepted() {
+    let store = tempfile::tempdir().unwrap();
+    let mut old = Cluster::new(store.path(), "voters", &[(1, COMBINED)]);
+    old.configure(1, "log.retention.ms=-1");
+    assert!(old.offline(1, "format --cluster-id 6XNTQ4fEQAaDabDiSpW6Rw").status.success());
+    old.start();
+    old.run(&format!("topics create orders -p 1 {TIERED}"));
+    for value in ["a", "b"] {
+        let line = json!({ "timestamp": 1_000, "value": value });
+        crate::commands::produce(&old.bootstrap(), "produce orders --json", &format!("{line}\n"));
+    }
+    old.await_backup("", &["orders-0 0..1"], 0);
+    assert!(terminate(old.nodes[0].process.take().unwrap()).status.success());
+
+    let [mut new, accepting] = [(); 2].map(|()| Cluster::new(store.path(), "voters", &[(4, COMBINED)]));
+    let conflict = "topic orders inherits retention.ms=604800000";
+    for words in [conflict, "to keep the records, set log.retention.ms=-1 in "] {
+        assert_fails(&new.restore(4, ""), 1, &format!("error: {words}"));
+        assert_fails(&new.restore(4, "--dry-run"), 0, &format!("warning: {words}"));
+    }
+    assert_fails(&new.restore(4, ""), 1, "which deletes 1 of its 1 segments");
+    assert!(!new.path(4, "data").exists());
+    let accepted = accepting.restored(4, "--accept-retention");
+    assert!(accepted["warnings"].to_string().contains(conflict), "{accepted}");
+    new.configure(4, "log.retention.ms=-1");
+    let report = new.restored(4, "");
+    assert_eq!((&report["warnings"], &report["cluster_id"]), (&json!([]), &accepted["cluster_id"]));
+    new.start();
+    assert_eq!(new.consume("orders"), "0:a");
 }
