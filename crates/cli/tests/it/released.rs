@@ -2,7 +2,8 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
+use std::time::{Duration, Instant};
 
 use flate2::read::GzDecoder;
 use ottla_zk_client::{Client, Config};
@@ -11,7 +12,12 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::node::{Home, Node, replace};
+use crate::registry::call;
 use crate::{ottla, stderr, stdout};
+
+/// The end offsets of the remote segments of the two partitions of `cold` in `43a12a8`.
+const TIER_ENDS: [i64; 2] = [10_877, 10_863];
+const REGISTRY_LINE: &str = "the schema registry is at ";
 
 #[test]
 fn data_of_c0a9feb_is_served_and_accepts_writes_across_restarts() {
@@ -27,8 +33,88 @@ fn data_of_4fcc79d_is_served_and_accepts_writes_across_restarts() {
 }
 
 #[test]
+fn data_of_43a12a8_is_served_with_its_tier_and_schemas_and_accepts_writes_across_restarts() {
+    let (home, expected) = unpack_tiered();
+    check_node(&home, expected, "jobs", |node| {
+        assert_healthy(node);
+        let mut state = state_with_security_and_transactions(node);
+        state["schemas"] = schemas(node);
+        state
+    });
+}
+
+#[test]
+fn node_of_43a12a8_continues_its_tier_and_its_backup() {
+    let (home, expected) = unpack_tiered();
+    let mut node = start(&home);
+    run(&node, &["topics", "create", "later", "--partitions", "1"]);
+    // Each of these records closes the segment before it.
+    let value = home.path().join("value");
+    fs::write(&value, "v".repeat(600_000)).unwrap();
+    for _ in 0..2 {
+        run(&node, &["produce", "cold", "--partition", "0", value.to_str().unwrap()]);
+    }
+    let end = expected["topics"]["cold"]["offsets"][0][2].as_i64().unwrap() + 1;
+    until("the backup has the new topic and the new segments", || {
+        let output = restore(&home, "--dry-run");
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+        let ends = columns(items(&report["partitions"]), &["topic", "partition", "end"]);
+        [json!(["cold", 0, end]), json!(["later", 0, 0])].iter().all(|it| items(&ends).contains(it))
+    });
+    until("the copied segments have left the disk", || {
+        run(&node, &["topics", "describe", "cold"])[0][0]["partitions"][0]["local_start"] == end
+    });
+    let (new, old): (Vec<_>, Vec<_>) =
+        records(&node, "cold").into_iter().partition(|it| it["value"].as_str().unwrap().len() == 600_000);
+    assert_eq!((new.len(), json!(digest(&old))), (2, expected["topics"]["cold"]["sha256"].clone()));
+    assert_healthy(&node);
+    assert!(node.stop(Signal::TERM).success() && !node.log.contains("ERROR"), "{}", node.log);
+}
+
+#[test]
+fn backup_of_43a12a8_restores_a_node_with_the_tiered_records() {
+    let (original, expected) = unpack_tiered();
+    let mut tiered = records(&start(&original), "cold");
+    assert_eq!(digest(&tiered), expected["topics"]["cold"]["sha256"]);
+
+    let (home, _) = unpack_tiered();
+    fs::remove_dir_all(home.path().join("data")).unwrap();
+    let (file, forever, nothing) =
+        (home.path().join("server.properties"), "log.retention.ms=-1", "log.retention.bytes=0");
+    replace(&file, forever, nothing);
+    let refused = restore(&home, "");
+    assert!(
+        stderr(&refused).contains("deletes 2 of its 2 segments") && !refused.status.success(),
+        "{refused:?}"
+    );
+    replace(&file, nothing, forever);
+    let output = restore(&home, "");
+    assert!(output.status.success(), "{}", stderr(&output));
+
+    let mut node = start(&home);
+    assert_healthy(&node);
+    tiered
+        .retain(|it| it["offset"].as_i64().unwrap() < TIER_ENDS[it["partition"].as_u64().unwrap() as usize]);
+    assert_eq!(digest(&records(&node, "cold")), digest(&tiered));
+    assert_eq!(schemas(&node), expected["schemas"]);
+    for subject in ["acls", "users", "quotas"] {
+        assert_eq!(run(&node, &[subject, "list"])[0], expected[subject]);
+    }
+    assert!(node.stop(Signal::TERM).success() && !node.log.contains("ERROR"), "{}", node.log);
+}
+
+#[test]
 fn znodes_of_4fcc79d_are_served_and_accept_writes_across_restarts() {
-    let (home, mut expected) = unpack("4fcc79d");
+    check_znodes("4fcc79d");
+}
+
+#[test]
+fn znodes_of_43a12a8_are_served_and_accept_writes_across_restarts() {
+    check_znodes("43a12a8");
+}
+
+fn check_znodes(commit: &str) {
+    let (home, mut expected) = unpack(commit);
     let expected = &mut expected["znodes"];
     // A socket that is bound without listening keeps the port from other tests, but not from the server.
     let held = tokio::net::TcpSocket::new_v4().unwrap();
@@ -58,6 +144,50 @@ fn unpack(commit: &str) -> (Home, Value) {
     tar::Archive::new(GzDecoder::new(File::open(archive).unwrap())).unpack(home.path()).unwrap();
     let state = serde_json::from_slice(&fs::read(home.path().join("state.json")).unwrap()).unwrap();
     (home, state)
+}
+
+/// Unpacks `43a12a8`, and gives its node its store and a free port for the registry. The state has no znodes.
+fn unpack_tiered() -> (Home, Value) {
+    let (home, mut state) = unpack("43a12a8");
+    let lines = format!("127.0.0.1:0\nremote.storage.url=file://{}/tier", home.path().display());
+    replace(&home.path().join("server.properties"), "127.0.0.1:23596", &lines);
+    state.as_object_mut().unwrap().remove("znodes");
+    (home, state)
+}
+
+/// Restores the node from the store in `tier`.
+fn restore(home: &Home, options: &str) -> Output {
+    let store = home.path().join("tier");
+    let script = format!(
+        "ottla restore --from 'file://{}' -c server.properties -s --output json {options}",
+        store.display()
+    );
+    home.shell(&script).output().unwrap()
+}
+
+fn until(expectation: &str, mut is_met: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !is_met() {
+        assert!(began.elapsed() < Duration::from_secs(120), "timed out before {expectation}");
+    }
+}
+
+fn assert_healthy(node: &Node) {
+    let output = ottla(["cluster", "health", "--wait", "60s", "-b", node.address()]);
+    assert!(output.status.success(), "{}{}", stdout(&output), stderr(&output));
+}
+
+/// Returns the version, the id and the text of each schema in the node's registry, by subject.
+fn schemas(node: &Node) -> Value {
+    let url = node.log.split_once(REGISTRY_LINE).unwrap().1.lines().next().unwrap();
+    let list = || call(url, "GET /schemas", "application/json", &Value::Null).unwrap();
+    until("the registry has loaded its topic", || list().0 != 503);
+    let mut subjects = Map::new();
+    for schema in items(&list().1) {
+        let versions = subjects.entry(schema["subject"].as_str().unwrap()).or_insert(json!([]));
+        versions.as_array_mut().unwrap().push(json!([schema["version"], schema["id"], schema["schema"]]));
+    }
+    subjects.into()
 }
 
 /// Compares a node's state with `expected`, writes to `topic`, and compares again after a crash and a clean restart.
@@ -98,6 +228,10 @@ fn start(home: &Home) -> Node {
     }
     let mut node = Node::spawn(&mut command);
     node.wait_for("(CONTROLLER)");
+    let config = fs::read_to_string(home.path().join("server.properties")).unwrap();
+    if config.contains("schema.registry.listener") && !node.log.contains(REGISTRY_LINE) {
+        node.wait_for(REGISTRY_LINE);
+    }
     node
 }
 
