@@ -4,6 +4,7 @@
 //! secret. It does have the salted keys of SCRAM.
 
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::{BufMut, Bytes};
 use ottla_metadata::{ConfigResource, MetadataDelta, MetadataImage, Provenance, configs};
@@ -15,7 +16,6 @@ use crate::object::{Content, ObjectError, read_bytes, read_list, write_bytes};
 use crate::origin::Origin;
 
 /// The backup of a metadata image.
-#[derive(PartialEq, Eq)]
 pub struct ImageBackup {
     /// The brokers that are registered or have replicas, ascending.
     pub brokers: Vec<NodeId>,
@@ -63,6 +63,14 @@ impl ImageBackup {
         Ok(Self { brokers: brokers.into_iter().collect(), values, origin: None })
     }
 
+    /// Returns a hash of everything except the writer's defaults. It is valid only in this process.
+    pub fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        let origin = self.origin.as_ref().map(|it| (it.marker, &it.incarnations));
+        (&self.brokers, &self.values, origin).hash(&mut hasher);
+        hasher.finish()
+    }
+
     /// Returns the image, and the configs whose values it lacks.
     pub fn replay(&self) -> Result<(MetadataImage, Vec<WithheldConfig>), ObjectError> {
         let (mut delta, mut withheld) = (MetadataDelta::new(&MetadataImage::default()), Vec::new());
@@ -100,8 +108,9 @@ impl Content for ImageBackup {
     }
 }
 
-/// Returns whether topics, partition counts, configs, quotas, ACLs or users differ. Such a change is backed up without
-/// waiting for the interval, because a restore cannot use the segments of a topic that the backup lacks.
+/// Returns whether topics, partition counts, configs, quotas, ACLs, users or the processes of brokers differ. Such a
+/// change is backed up without waiting for the interval, because a restore cannot use the segments of a topic that the
+/// backup lacks.
 pub fn has_administrative_change(before: &MetadataImage, after: &MetadataImage) -> bool {
     let [old, new] =
         [before, after].map(|it| it.topics.iter().map(|topic| (topic.id, topic.partitions.len())));
@@ -110,6 +119,11 @@ pub fn has_administrative_change(before: &MetadataImage, after: &MetadataImage) 
         || before.client_quotas != after.client_quotas
         || before.acls != after.acls
         || before.scram != after.scram
+        || !before
+            .cluster
+            .brokers()
+            .map(|it| it.incarnation)
+            .eq(after.cluster.brokers().map(|it| it.incarnation))
 }
 
 /// Keeps only the leader epoch of a partition, and the replicas that it has once any reassignment has completed.

@@ -66,9 +66,19 @@ impl BackupKeys {
 
     /// Returns whether the last part of `key` is a version.
     pub fn is_versioned(key: &str) -> bool {
-        let is_number = |text: &str| text.len() == 20 && text.bytes().all(|byte| byte.is_ascii_digit());
-        let name = key.rsplit('/').next().and_then(|name| name.split_once('-'));
-        name.is_some_and(|(major, minor)| is_number(major) && is_number(minor))
+        Self::version(key).is_some()
+    }
+
+    pub fn version(key: &str) -> Option<Version> {
+        let is_number = |text: &&str| text.len() == 20 && text.bytes().all(|byte| byte.is_ascii_digit());
+        let number = |text: &str| Some(text).filter(is_number)?.parse().ok();
+        let (major, minor) = key.rsplit('/').next()?.split_once('-')?;
+        Some(Version(number(major)?, number(minor)?))
+    }
+
+    /// Returns the start of all keys of this backup.
+    pub fn prefix(&self) -> &str {
+        &self.0
     }
 }
 
@@ -108,7 +118,7 @@ impl Listing {
 }
 
 /// Returns a cluster id as one part of a key. An id may be any text, although nearly all are base64.
-fn escape(id: &str) -> String {
+pub(crate) fn escape(id: &str) -> String {
     let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_".contains(&byte) {
         true => char::from(byte).to_string(),
         false => format!("={byte:02X}"),

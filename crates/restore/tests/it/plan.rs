@@ -2,7 +2,6 @@
 
 use ottla_backup::{LogStart, LogStarts, SchemaLog, Series, Version};
 use ottla_metadata::ConfigResource;
-use ottla_metadata::configs::ownership::StoreOwner;
 use ottla_model::ConfigResourceType::{Broker, Topic};
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
 use ottla_restore::Plan;
@@ -188,11 +187,11 @@ async fn new_cluster_replaces_its_source_and_the_related_clusters_only() {
     let bucket = Bucket::new([]);
     bucket.put_image("other", []);
     let first = bucket.plan().await;
-    assert_eq!(StoreOwner::of(&first.image).replaces, [CLUSTER]);
+    assert_eq!(first.image.configs.store_owner().replaces, [CLUSTER]);
     bucket.put_image(&first.cluster_id, []);
     let (second, mut expected) = (bucket.plan().await, [CLUSTER, &first.cluster_id]);
     expected.sort_unstable();
-    assert_eq!(StoreOwner::of(&second.image).replaces, expected);
+    assert_eq!(second.image.configs.store_owner().replaces, expected);
     assert_eq!((second.configs(), second.withheld.len()), (2, 0));
 }
 

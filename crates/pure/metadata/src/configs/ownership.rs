@@ -1,11 +1,11 @@
 //! The dynamic configs of all brokers that tie a cluster to its object store.
 //!
-//! They are state that brokers write, not options. They are configs only because Apache Kafka keeps a broker config that
-//! it does not know, so [`Layers`](super::Layers), events and backups omit them.
+//! They are state that brokers write, not options. They are configs only because Apache Kafka keeps a broker config
+//! that it does not know, so [`Layers`](super::Layers), events and backups omit them.
 
 use ottla_model::Uuid;
 
-use crate::{ConfigResource, MetadataImage};
+use super::effective::ConfigMap;
 
 /// The random id of the marker object that the cluster's store has. It is set once.
 pub const MARKER: &str = "remote.storage.owner.marker";
@@ -32,8 +32,7 @@ pub struct StoreOwner {
 }
 
 impl StoreOwner {
-    pub fn of(image: &MetadataImage) -> Self {
-        let configs = image.configs.of(&ConfigResource::default_broker());
+    pub(crate) fn from_configs(configs: &ConfigMap) -> Self {
         let id = |name: &str| configs.get(name).and_then(|value| value.parse().ok());
         let replaces = configs.get(REPLACES).into_iter().flat_map(|ids| ids.split(','));
         Self {

@@ -66,6 +66,11 @@ impl ConfigsImage {
         from_first.take_while(move |(resource, _)| resource.kind == kind)
     }
 
+    /// Returns the hidden configs that tie the cluster to its object store.
+    pub fn store_owner(&self) -> configs::ownership::StoreOwner {
+        configs::ownership::StoreOwner::from_configs(&self.of(&ConfigResource::default_broker()))
+    }
+
     /// Returns a broker's config layers: its static config, and the valid dynamic configs for it and for all brokers.
     pub fn layers(&self, broker: NodeId, static_broker: ConfigMap) -> Layers {
         let applied = |target, resource| configs::without_ignored(target, self.of(&resource));
