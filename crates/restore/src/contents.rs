@@ -5,13 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ottla_backup::{
-    BackupKeys, GroupOffsets, ImageBackup, Listing, LogStarts, SchemaLog, Series, WithheldConfig,
-};
+use ottla_backup::{BackupKeys, GroupOffsets, ImageBackup, LogStarts, SchemaLog, Series, WithheldConfig};
 use ottla_controller::invalid_topic_name;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::Layers;
-use ottla_model::{Millis, NodeId, Offset, Uuid};
+use ottla_model::{Millis, NodeId, Uuid};
 use ottla_remote_log::{RemoteConfig, RemoteStorage};
 use ottla_store::StoreErrorKind;
 use ottla_tier::{METADATA_TOPIC, Manifest, ObjectKeys, PartitionId, RemoteSegment, SegmentObject};
@@ -97,19 +95,10 @@ impl Contents {
             }
         }
         // A restored cluster has not backed up the log start offset of a partition that never had a leader.
-        let (mut log_starts, mut unproven) = (LogStarts::default(), LogStarts::default());
-        for cluster in clusters::ancestry(&source.cluster_id, &all) {
-            let has_origin = match cluster == source.cluster_id {
-                true => backup.origin.is_some(),
-                false => has_origin(source, &listings[cluster]).await?,
-            };
-            for (_, key) in newest(cluster).filter(|(series, _)| matches!(series, Series::LogStarts(_))) {
-                let starts: LogStarts = source.read_newest(key).await?.0;
-                // Version 0.3.0 also raised a log start offset when it had lost the metadata of the segments below it.
-                if !has_origin {
-                    unproven.merge(starts.clone());
-                }
-                log_starts.merge(starts);
+        let mut log_starts = LogStarts::default();
+        for (series, key) in clusters::ancestry(&source.cluster_id, &all).into_iter().flat_map(newest) {
+            if matches!(series, Series::LogStarts(_)) {
+                log_starts.merge(source.read_newest(key).await?.0);
             }
         }
 
@@ -140,10 +129,7 @@ impl Contents {
         let mut stored = contents.read_manifests(source).await?;
         for ((topic_id, index), start) in log_starts.0 {
             if contents.keeps_tier(PartitionId { topic_id, index }) {
-                let partition = stored.entry(PartitionId { topic_id, index }).or_default();
-                partition.log_start = Some(start);
-                partition.unproven_below =
-                    unproven.0.get(&(topic_id, index)).map_or(Offset::ZERO, |it| it.offset);
+                stored.entry(PartitionId { topic_id, index }).or_default().log_start = Some(start);
             }
         }
         // Only its reads of indexes are used, which bypass the cache.
@@ -233,15 +219,6 @@ async fn read_image(source: &Source, listed: &str) -> Result<Image, Error> {
         return Err(Error::damaged(&key, format_args!("it has a topic with the invalid name {name:?}")));
     }
     Ok(Image { backup, written_at, image, withheld })
-}
-
-/// Returns whether the newest image of a cluster is intact and names its writer.
-async fn has_origin(source: &Source, listing: &Listing) -> Result<bool, Error> {
-    let Some(key) = listing.newest.get(&Series::Image) else { return Ok(false) };
-    match source.read_newest::<ImageBackup>(key).await {
-        Err(Error::Damaged { .. }) => Ok(false),
-        result => Ok(result?.0.origin.is_some()),
-    }
 }
 
 /// Returns the topic and the partition in `<topic>-<topic id>/<partition>/<segment>.rsm-manifest`.

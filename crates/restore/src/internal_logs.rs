@@ -36,14 +36,10 @@ impl TopicBatches {
         batches
     }
 
-    /// Lists the segments of a partition in a `__remote_log_metadata` of `count` partitions. Its leader will delete the
-    /// expired ones.
+    /// Lists the segments of a partition in a `__remote_log_metadata` of `count` partitions.
     pub fn add_segments(&mut self, lineage: &Lineage, count: usize, time: Millis) {
-        let expired = lineage.expired.iter().map(|it| (it, SegmentState::DeleteStarted));
-        for (segment, last) in
-            expired.chain(lineage.segments.iter().map(|it| (it, SegmentState::CopyFinished)))
-        {
-            for state in [SegmentState::CopyStarted, last] {
+        for segment in &lineage.segments {
+            for state in [SegmentState::CopyStarted, SegmentState::CopyFinished] {
                 let value = TierRecord::of(segment, state, segment.broker, time).encode();
                 self.append(metadata_partition(segment.partition, count), time, None, &value);
             }

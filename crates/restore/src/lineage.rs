@@ -18,8 +18,6 @@ pub struct Stored {
     /// The segments that have a manifest, but lack another object.
     pub incomplete: Vec<Arc<RemoteSegment>>,
     pub log_start: Option<LogStart>,
-    /// A log start offset that may have been raised without a deletion, or 0.
-    pub unproven_below: Offset,
 }
 
 /// The restored part of a partition's tier.
@@ -31,10 +29,9 @@ pub struct Lineage {
     pub epochs: Vec<EpochStart>,
     /// They cover `offsets`, and ascend by their start.
     pub segments: Vec<Arc<RemoteSegment>>,
-    /// The segments below the backed-up log start offset, whose deletion the new cluster completes.
+    /// The segments below the backed-up log start offset. They stay in the store, because Apache Kafka and version
+    /// 0.3.0 also raise that offset when they have lost the metadata of those segments.
     pub expired: Vec<Arc<RemoteSegment>>,
-    /// The segments below a log start offset that does not prove their deletion. They stay in the store.
-    pub unproven: Vec<Arc<RemoteSegment>>,
     /// The segments of other logs, which a later leader has replaced with this one. They stay in the store.
     pub replaced: Vec<Arc<RemoteSegment>>,
     /// The missing offsets at which the log stops, although the store has later ones.
@@ -62,12 +59,9 @@ impl Stored {
     pub fn select(&self, history: Vec<EpochStart>) -> Lineage {
         let deleted_below = self.deleted_below();
         let epochs = self.all().flat_map(|it| &it.epochs).map(|(epoch, _)| *epoch);
-        let below = self.all().filter(|it| it.end <= deleted_below).cloned();
-        let (unproven, expired) = below.partition(|it| it.end <= self.unproven_below);
         let mut lineage = Lineage {
             offsets: deleted_below..deleted_below,
-            expired,
-            unproven,
+            expired: self.all().filter(|it| it.end <= deleted_below).cloned().collect(),
             highest_epoch: epochs.chain(self.log_start.map(|it| it.epoch)).max().unwrap_or_default(),
             ..Lineage::default()
         };
@@ -80,7 +74,7 @@ impl Stored {
             };
             self.follow(log, &mut lineage);
         }
-        let lists = [&lineage.segments, &lineage.expired, &lineage.unproven, &lineage.replaced];
+        let lists = [&lineage.segments, &lineage.expired, &lineage.replaced];
         lineage.left_out = self.all().count() - lists.map(Vec::len).iter().sum::<usize>();
         lineage
     }
@@ -171,7 +165,6 @@ mod tests {
         let stored = Stored {
             complete: segments.iter().map(|(own, end)| segment(own, *end)).collect(),
             incomplete: Vec::new(),
-            unproven_below: Offset::ZERO,
             log_start: log_start
                 .map(|(epoch, offset)| LogStart { epoch: LeaderEpoch(epoch), offset: Offset(offset) }),
         };

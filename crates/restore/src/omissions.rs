@@ -19,11 +19,10 @@ pub fn describe(name: &TopicPartition, lineage: &Lineage) -> Vec<String> {
             hole.end + -1
         ));
     }
-    if let Some(segments) = extent(&lineage.unproven) {
+    if let Some(segments) = extent(&lineage.expired) {
         warnings.push(format!(
-            "{name} begins at offset {start}, although the store still has {segments}. Version 0.3.0 may have raised \
-             the log start offset without deleting them, so they stay in the store. To make them readable again, run \
-             `ottla tier rebuild --lower-log-start` on the new cluster"
+            "{name} begins at offset {start}, although the store still has {segments}. They stay there. If their \
+             records were not deleted on purpose, run `ottla tier rebuild --lower-log-start` on the new cluster"
         ));
     }
     if let Some(segments) = extent(&lineage.replaced) {

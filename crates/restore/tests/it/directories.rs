@@ -117,7 +117,7 @@ async fn replicas_get_the_same_committed_logs() {
         assert_eq!(committed_bytes(&logs[name]), committed_bytes(&others[name]), "{name}");
     }
 
-    assert_eq!(listed_segments(&logs), [(10, SegmentState::DeleteStarted), (20, SegmentState::CopyFinished)]);
+    assert_eq!(listed_segments(&logs), [(20, SegmentState::CopyFinished)]);
 
     let (log, mut replay) = (&logs["__consumer_offsets-0"], OffsetsReplay::new(Offset::ZERO));
     replay.replay(committed_bytes(log), log.high_watermark()).unwrap();
@@ -126,7 +126,7 @@ async fn replicas_get_the_same_committed_logs() {
 }
 
 #[tokio::test]
-async fn segments_below_a_log_start_of_an_old_backup_are_never_marked_for_deletion() {
+async fn segments_below_a_backed_up_log_start_are_never_marked_for_deletion() {
     let (bucket, metadata) = (Bucket::new([]), || topic("__remote_log_metadata"));
     bucket.put_image_with(CLUSTER, Version(2, 0), None, metadata());
     for start in [0, 10, 20] {
@@ -148,12 +148,12 @@ async fn segments_below_a_log_start_of_an_old_backup_are_never_marked_for_deleti
     let first = bucket.plan().await;
     assert_eq!(listed(&first), [(20, SegmentState::CopyFinished), (30, SegmentState::CopyFinished)]);
 
-    // The backup of the restored cluster proves only what that cluster has deleted itself.
+    // A backup of this version may have inherited its log start offset.
     bucket.put_image(&first.cluster_id, metadata());
     raise(&first.cluster_id, 20);
     let source = bucket.source(Some(&first.cluster_id)).await.unwrap();
     let second = Plan::new(&Contents::read(&source, &|_| true).await.unwrap(), &[NodeId(1)]).unwrap();
-    assert_eq!(listed(&second), [(20, SegmentState::DeleteStarted), (30, SegmentState::CopyFinished)]);
+    assert_eq!(listed(&second), [(30, SegmentState::CopyFinished)]);
 }
 
 #[tokio::test]
