@@ -52,9 +52,9 @@ pub struct LogConfig {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Tiering {
     /// Segments are deleted by `local.retention.ms` and `local.retention.bytes` (-1: unlimited) once they are in the
-    /// tier. That does not move the log start offset.
+    /// tier. That does not move the log start offset. The log's owner applies `retention.*`.
     Copying { local_retention_ms: i64, local_retention_bytes: i64 },
-    /// Nothing more is copied, and `retention.*` applies as in any other log.
+    /// The log's owner has no access to the tier. Nothing is copied, and `retention.*` applies as in any other log.
     ReadOnly,
 }
 

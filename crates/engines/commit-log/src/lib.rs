@@ -43,8 +43,8 @@ pub use error::{AppendError, IoContext, ReadError, StorageError};
 pub use file_cache::{FileCache, FileCacheConfig, FileHandle};
 pub use index::AbortedTxn;
 pub use log::{
-    AppendInfo, DeleteJob, ExportJob, ExportedSegment, LoadOptions, LoadReport, LocalStart, Log, ReindexJob,
-    ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome,
+    AppendInfo, DeleteJob, ExportJob, ExportedIndexes, ExportedSegment, LoadOptions, LoadReport, LocalStart,
+    Log, ReindexJob, ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome,
 };
 pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties};
 pub use names::METADATA_TOPIC;

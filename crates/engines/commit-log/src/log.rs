@@ -29,6 +29,7 @@ mod sync;
 mod tiering;
 mod topic_id;
 mod truncate;
+mod verify;
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -58,7 +59,7 @@ use crate::view::{LogStatus, LogView};
 
 pub(crate) use append::read_marker;
 pub use append::{AppendInfo, Staged};
-pub use export::{ExportJob, ExportedSegment};
+pub use export::{ExportJob, ExportedIndexes, ExportedSegment};
 pub(crate) use load::next_offset;
 pub use loader::{LoadOptions, LoadReport};
 pub use reindex::{ReindexJob, ReindexOutcome};
@@ -104,6 +105,10 @@ pub struct Log {
     synced_offset: Offset,
     /// Every segment that ends at or below it is in the tier. It is 0 until the owner has read the tier's metadata.
     tiered_offset: Offset,
+    /// Every segment that ends at or below it is durable with its indexes and its producer snapshot.
+    closed_synced_offset: Offset,
+    /// When the log was loaded.
+    loaded_at: Millis,
     /// Offsets of the `.snapshot` files there are, ascending.
     snapshots: Vec<Offset>,
     /// The marker files of rolled segments that may not be durable.
@@ -476,6 +481,7 @@ fn new_view(
         epochs: ArcSwap::from_pointee(EpochCache::default()),
         log_start: log_start.0.into(),
         is_tiered: false.into(),
+        is_start_assumed: false.into(),
         log_end: log_end.0.into(),
         high_watermark: log_start.0.into(),
         last_stable: log_start.0.into(),

@@ -223,6 +223,7 @@ impl LogDir {
                     clean,
                     recovery_point: offset(&recovery_points, partition),
                     log_start: offset(&log_starts, partition),
+                    has_log_start: log_starts.contains_key(partition),
                     high_watermark: offset(&high_watermarks, partition),
                     now,
                     is_new: false,
@@ -524,7 +525,8 @@ impl LogDir {
         let mut on_disk = self.shared.log_starts.lock();
         let starts = self.shared.published(|log| {
             let first = log.segments.load().first().map(|first| first.base_offset)?;
-            Some(log.get(&log.log_start)).filter(|start| *start > first || log.is_tiered())
+            Some(log.get(&log.log_start))
+                .filter(|start| *start > first || log.is_tiered() && !log.is_start_assumed())
         });
         self.shared.write_offsets(LOG_START_CHECKPOINT, &starts)?;
         *on_disk = starts;

@@ -236,7 +236,7 @@ impl BatchScan {
 }
 
 /// A header of any format; of formats 0 and 1 only offset, size and (format 1, uncompressed) timestamp are known.
-fn parse_any(bytes: &[u8]) -> Option<(BatchHeader, i8)> {
+pub(crate) fn parse_any(bytes: &[u8]) -> Option<(BatchHeader, i8)> {
     let magic = *bytes.get(16)? as i8;
     match magic {
         2 => {

@@ -38,6 +38,8 @@ pub struct Segment {
     first_timestamp: AtomicI64,
     /// When it was created, or at a restart: when its file was last written.
     pub(crate) created: Millis,
+    /// When its first batch was appended, or else `created`.
+    first_append: AtomicI64,
     checks: Checks,
 }
 
@@ -83,6 +85,7 @@ impl Segment {
             max_timestamp: Mutex::new(None),
             first_timestamp: AtomicI64::new(i64::MIN),
             created,
+            first_append: AtomicI64::new(created.0),
             checks: Checks::default(),
         }
     }
@@ -158,6 +161,14 @@ impl Segment {
 
     pub(crate) fn set_first_timestamp(&self, timestamp: Millis) {
         self.first_timestamp.store(timestamp.0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn first_append(&self) -> Millis {
+        Millis(self.first_append.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_first_append(&self, now: Millis) {
+        self.first_append.store(now.0, Ordering::Relaxed);
     }
 
     /// Returns the youngest record's timestamp. The file's modification time stands in for records that have none or

@@ -41,6 +41,7 @@ pub struct LogStatus {
     pub(crate) log_start: AtomicI64,
     /// Set before a tiered log deletes its first segment, and cleared after its log start offset has caught up.
     pub(crate) is_tiered: AtomicBool,
+    pub(crate) is_start_assumed: AtomicBool,
     /// The offset after the written batches. It rises only after their bytes are readable.
     pub(crate) log_end: AtomicI64,
     /// The offset below which records are committed, as set by the log's owner.
@@ -143,6 +144,20 @@ impl LogStatus {
     /// Returns whether the topic has `remote.storage.enable=true`.
     pub fn is_tiered(&self) -> bool {
         self.is_tiered.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the log start offset is 0 only because no checkpoint has it. The log was then not tiered when it
+    /// was last open, or the checkpoint is lost.
+    pub fn is_start_assumed(&self) -> bool {
+        self.is_start_assumed.load(Ordering::Acquire)
+    }
+
+    /// Returns when the first record of the segment with `offset` was appended, or `None` at the log end. For a segment
+    /// from before the start of the process, it is the time of the last append.
+    pub fn first_append(&self, offset: Offset) -> Option<Millis> {
+        let segments = self.segments.load();
+        let segment = &segments[holder(&segments, offset)];
+        (offset < self.log_end_offset() && segment.size_bytes() > 0).then(|| segment.first_append())
     }
 
     /// Returns the first offset that is read from a local segment. Earlier ones are only in the tier.

@@ -7,14 +7,19 @@
 //! verified before it enters the cache. This crate knows nothing of `__remote_log_metadata` or of leadership.
 
 mod block;
+mod buffers;
 mod cache;
+mod inventory;
 mod layout;
 mod loads;
 mod log;
 mod monitor;
 mod storage;
+mod upload;
 
 pub use cache::CacheUsage;
+pub use inventory::Inventory;
 pub use log::{RemoteLog, RemoteRead};
 pub use monitor::{Monitor, StoreCounters};
-pub use storage::{RemoteConfig, RemoteError, RemoteStorage, describe};
+pub use storage::{RemoteConfig, RemoteError, RemoteStorage};
+pub use upload::{UploadError, describe};

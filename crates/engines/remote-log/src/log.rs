@@ -60,6 +60,8 @@ enum Miss {
     Pending,
     Local(Offset),
     Damaged(Arc<str>),
+    /// The metadata has no segment. The replica's owner reports that.
+    Hole(Arc<str>),
 }
 
 impl<V> Lookup<V> {
@@ -86,7 +88,9 @@ impl RemoteLog {
 
     /// Replaces the segments that the log reads. This must precede the deletion of their local copies.
     pub fn set_tier(&self, tier: Option<Arc<Tier>>) {
-        let span = |tier: &Option<Arc<Tier>>| tier.as_ref().map(|it| (it.first_offset(), it.last_offset()));
+        let span = |tier: &Option<Arc<Tier>>| {
+            tier.as_ref().map(|it| (it.first_offset(), it.last_offset(), it.hole()))
+        };
         let after = span(&tier);
         if span(&std::mem::replace(&mut *self.tier.lock(), tier)) != after {
             (self.loads.wake)();
@@ -213,6 +217,7 @@ impl RemoteLog {
             Ok(value) => Ok(RemoteRead::Ready(value)),
             Err(Miss::Pending) => Ok(RemoteRead::Pending),
             Err(Miss::Local(offset)) => Ok(RemoteRead::Local(offset)),
+            Err(Miss::Hole(description)) => Err(ReadError::Remote(description)),
             Err(Miss::Damaged(description)) => {
                 self.loads.storage.store.report_damage(&description);
                 Err(ReadError::Remote(description))
@@ -231,7 +236,7 @@ impl RemoteLog {
         (self.refresh)();
         let Some(end) = tier.hole_at(offset) else { return Err(Miss::Pending) };
         let (partition, last) = (self.local.partition(), end + -1);
-        Err(Miss::Damaged(format!("no remote segment of {partition} has the offsets up to {last}").into()))
+        Err(Miss::Hole(format!("no remote segment of {partition} has the offsets up to {last}").into()))
     }
 
     fn find(&self, mut offset: Offset) -> Result<Found, Miss> {

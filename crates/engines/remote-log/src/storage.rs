@@ -2,25 +2,29 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use ottla_commit_log::checkpoint::{format_epochs, parse_epochs};
+use ottla_backup::Marker;
+use ottla_commit_log::checkpoint::parse_epochs;
 use ottla_commit_log::producer_state::decode_snapshot;
-use ottla_commit_log::{AbortedTxn, ExportedSegment, LocalStart};
-use ottla_model::{LeaderEpoch, Millis, NodeId, Offset, Uuid};
-use ottla_runtime::loops;
+use ottla_commit_log::{AbortedTxn, LocalStart};
+use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_runtime::pacer::Pacer;
-use ottla_store::{BoxFuture, Store, StoreError, StoreErrorKind};
-use ottla_tier::{IndexRanges, Manifest, ObjectKeys, PartitionId, RemoteSegment, SegmentObject};
+use ottla_store::{Store, StoreError, StoreErrorKind};
+use ottla_tier::{Manifest, ObjectKeys, RemoteSegment, SegmentObject};
 use thiserror::Error;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use crate::block::Block;
+use crate::buffers::PartBuffers;
 use crate::cache::{Cache, CacheUsage, Cached};
 use crate::layout::Layout;
 use crate::monitor::Monitor;
 
+/// Follows the prefix in the key with which a node tests the store.
+const PROBE: &str = "_probe-";
 /// The limit on a segment's indexes. Kafka's defaults keep them below a tenth of it.
 const INDEXES_BYTES_MAX: u64 = 256 << 20;
 
@@ -73,7 +77,10 @@ pub struct RemoteStorage {
     /// Notified when a load has ended, or the tier of a log has changed.
     pub(crate) changed: Arc<Notify>,
     pub(crate) fetches: Pacer,
-    copies: Pacer,
+    pub(crate) copies: Pacer,
+    pub(crate) buffers: Arc<PartBuffers>,
+    /// Whether this may be another store than the cluster's, in which a missing object means nothing.
+    is_doubted: AtomicBool,
 }
 
 impl Cached for Vec<AbortedTxn> {
@@ -86,8 +93,9 @@ impl RemoteStorage {
     /// Returns a storage whose loads run on `runtime`.
     pub fn new(store: Arc<dyn Store>, config: RemoteConfig, runtime: &Handle) -> Arc<Self> {
         let (changed, sixteenth) = (Arc::new(Notify::new()), config.cache_bytes / 16);
+        let probes = vec![format!("{}{PROBE}", config.prefix), Marker::root(&config.prefix)];
         Arc::new(Self {
-            store: Monitor::new(store),
+            store: Monitor::with_probes(store, probes),
             blocks: Cache::new(12 * sixteenth, changed.clone(), runtime.clone()),
             layouts: Cache::new(3 * sixteenth, changed.clone(), runtime.clone()),
             aborted: Cache::new(sixteenth, changed.clone(), runtime.clone()),
@@ -95,6 +103,8 @@ impl RemoteStorage {
             changed,
             fetches: Pacer::default(),
             copies: Pacer::default(),
+            buffers: Arc::default(),
+            is_doubted: AtomicBool::new(false),
         })
     }
 
@@ -104,6 +114,11 @@ impl RemoteStorage {
 
     pub fn prefix(&self) -> &str {
         &self.config.prefix
+    }
+
+    /// Sets whether the store may be another than the cluster's. Readers then wait for an object that is missing.
+    pub fn set_doubted(&self, is_doubted: bool) {
+        self.is_doubted.store(is_doubted, Ordering::Relaxed);
     }
 
     /// Sets the limits on uploads and on downloads, in bytes per second.
@@ -124,11 +139,12 @@ impl RemoteStorage {
         self.blocks.trim();
         self.layouts.trim();
         self.aborted.trim();
+        self.buffers.trim();
     }
 
     /// Writes, reads and deletes a small object, so that [`Monitor::outage`] says whether the store works.
     pub async fn probe(&self, node: NodeId) {
-        let key = format!("{}_probe-{node}", self.config.prefix);
+        let key = format!("{}{PROBE}{node}", self.config.prefix);
         if self.store.put(&key, Bytes::from_static(b"ottla")).await.is_ok() {
             // The monitor has recorded the outcomes.
             let _ = self.store.get(&key, None).await;
@@ -140,49 +156,44 @@ impl RemoteStorage {
         ObjectKeys::new(&self.config.prefix, segment)
     }
 
-    /// Writes the three objects of a segment. It may be repeated after a failure.
-    pub async fn upload(
-        &self,
-        segment: &RemoteSegment,
-        local: &Arc<ExportedSegment>,
-    ) -> Result<(), StoreError> {
-        self.copies.admit(local.size_bytes).await;
-        let keys = self.keys(segment);
-        let parts = |positions: Range<u64>| -> BoxFuture<'static, Result<Bytes, String>> {
-            let local = local.clone();
-            Box::pin(async move {
-                let read = loops::run_long(move || local.read(positions)).await;
-                read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
-            })
-        };
-        self.store.put_parts(&keys.of(SegmentObject::Log), local.size_bytes, &parts).await?;
-        let epochs = format_epochs(&local.epochs);
-        let indexes: [&[u8]; 5] = [
-            &local.offset_index,
-            &local.time_index,
-            &local.producer_snapshot,
-            epochs.as_bytes(),
-            &local.txn_index,
-        ];
-        self.store.put(&keys.of(SegmentObject::Indexes), indexes.concat().into()).await?;
-        let ranges = IndexRanges::consecutive(indexes.map(<[u8]>::len));
-        let manifest = Manifest::encode(segment, self.config.chunk_bytes, &ranges);
-        self.store.put(&keys.of(SegmentObject::Manifest), manifest.into()).await
+    /// Deletes one object of a segment. The manifest must go first, so that it never describes objects that are gone.
+    pub async fn delete(&self, segment: &RemoteSegment, object: SegmentObject) -> Result<(), StoreError> {
+        self.store.delete(&self.keys(segment).of(object)).await
     }
 
-    /// Deletes the objects of a segment. The manifest goes first, so that it never describes objects that are gone.
-    pub async fn delete(&self, segment: &RemoteSegment) -> Result<(), StoreError> {
-        let keys = self.keys(segment);
-        for object in [SegmentObject::Manifest, SegmentObject::Indexes, SegmentObject::Log] {
-            self.store.delete(&keys.of(object)).await?;
+    /// Returns whether the store has the manifest of a segment, which is written last and deleted first.
+    pub async fn has(&self, segment: &RemoteSegment) -> Result<bool, StoreError> {
+        self.has_object(segment, SegmentObject::Manifest).await
+    }
+
+    /// As [`Self::has`], for an upload during which the store may have been another.
+    pub async fn has_all_objects(&self, segment: &RemoteSegment) -> Result<bool, StoreError> {
+        Ok(self.has_object(segment, SegmentObject::Log).await?
+            && self.has_object(segment, SegmentObject::Indexes).await?
+            && self.has(segment).await?)
+    }
+
+    async fn has_object(&self, segment: &RemoteSegment, object: SegmentObject) -> Result<bool, StoreError> {
+        match self.store.get(&self.keys(segment).of(object), Some(0..1)).await {
+            Err(error) if error.kind == StoreErrorKind::Missing => Ok(false),
+            result => result.map(|_| true),
         }
-        Ok(())
+    }
+
+    async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, RemoteError> {
+        self.store.get(key, range).await.map_err(|error| match error.kind {
+            _ if self.is_doubted.load(Ordering::Relaxed) => RemoteError::Store(error),
+            _ if self.store.is_lasting(&error) => {
+                RemoteError::Damaged(format!("the object {key} cannot be read: {}", error.cause).into())
+            }
+            _ => error.into(),
+        })
     }
 
     /// Reads a segment's manifest, and checks it against the metadata.
     pub(crate) async fn manifest(&self, segment: &RemoteSegment) -> Result<Manifest, RemoteError> {
         let key = self.keys(segment).of(SegmentObject::Manifest);
-        let manifest = Manifest::parse(&self.store.get(&key, None).await?);
+        let manifest = Manifest::parse(&self.get(&key, None).await?);
         let manifest = manifest.map_err(|error| RemoteError::damaged(&key, error))?;
         let is_same =
             |it: &RemoteSegment| (it.id, it.start, it.end) == (segment.id, segment.start, segment.end);
@@ -199,7 +210,7 @@ impl RemoteStorage {
     /// Reads a range of an object, which may be empty.
     pub(crate) async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes, RemoteError> {
         let len = range.end - range.start;
-        let bytes = if len == 0 { Bytes::new() } else { self.store.get(key, Some(range)).await? };
+        let bytes = if len == 0 { Bytes::new() } else { self.get(key, Some(range)).await? };
         match bytes.len() as u64 == len {
             true => Ok(bytes),
             false => Err(RemoteError::damaged(key, format!("got {} bytes instead of {len}", bytes.len()))),
@@ -224,37 +235,5 @@ impl RemoteStorage {
             return Err(RemoteError::damaged(&key, "its leader epochs disagree with the segment's"));
         }
         Ok(LocalStart { log_start, offset: segment.end, epochs, producer_snapshot })
-    }
-}
-
-/// Returns the metadata for the copy `id` of a local segment.
-pub fn describe(
-    local: &ExportedSegment,
-    id: Uuid,
-    (topic, partition): (Arc<str>, PartitionId),
-    broker: NodeId,
-    now: Millis,
-) -> RemoteSegment {
-    let Range { start, end } = local.offsets;
-    let first = local.epochs.partition_point(|it| it.start_offset <= start).max(1) - 1;
-    let mut epochs: Vec<_> =
-        local.epochs[first..].iter().map(|it| (it.epoch, it.start_offset.max(start))).collect();
-    if epochs.is_empty() {
-        // Kafka rejects a segment without epochs.
-        epochs.push((LeaderEpoch::NONE, start));
-    }
-    RemoteSegment {
-        id,
-        topic,
-        partition,
-        start,
-        end,
-        broker,
-        max_timestamp: local.max_timestamp,
-        copied_at: now,
-        epochs,
-        size_bytes: local.size_bytes as u32,
-        is_txn_index_empty: local.txn_index.is_empty(),
-        custom_metadata: None,
     }
 }

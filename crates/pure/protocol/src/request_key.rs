@@ -56,6 +56,9 @@ private_keys! {
     Mirrors = 20000: mirrors::{MirrorsRequest, MirrorsResponse};
     Diagnose = 20001: diagnose::{DiagnoseRequest, DiagnoseResponse};
     DescribeTiering = 20002: describe_tiering::{DescribeTieringRequest, DescribeTieringResponse};
+    RebuildTier = 20003: rebuild_tier::{RebuildTierRequest, RebuildTierResponse};
+    AdoptStore = 20004: adopt_store::{AdoptStoreRequest, AdoptStoreResponse};
+    DescribeBackup = 20005: describe_backup::{DescribeBackupRequest, DescribeBackupResponse};
 }
 
 impl PrivateKey {

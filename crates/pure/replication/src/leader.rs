@@ -244,7 +244,7 @@ impl Leader {
         self.set_high_watermark(self.high_watermark.max(log_start));
     }
 
-    /// Adopts the offsets of a log that has been truncated or restarted, which only a mirror's leader does. A follower
+    /// Adopts the offsets of a log that has been truncated or restarted, as by a mirror or after a tier. A follower
     /// that had more records has an unknown position until it has truncated them too.
     pub fn truncated(&mut self, log: LogOffsets, now: Millis) -> LeaderActions {
         for follower in &mut self.followers {

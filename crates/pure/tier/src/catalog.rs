@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_model::{Offset, Uuid};
+use ottla_model::{LeaderEpoch, Offset, Uuid};
 
 use crate::record::TierRecord;
 use crate::segment::{PartitionId, RemoteSegment, SegmentState};
@@ -12,8 +12,17 @@ use crate::segment::{PartitionId, RemoteSegment, SegmentState};
 #[derive(Debug, Default)]
 pub struct Catalog {
     partitions: BTreeMap<PartitionId, BTreeMap<Uuid, CatalogEntry>>,
-    /// The highest end of a segment that was deleted after it had been readable.
-    deleted_ends: BTreeMap<PartitionId, Offset>,
+    /// No entry of a partition has both a lower epoch and a lower end than another, so there is usually one.
+    deleted_ends: BTreeMap<PartitionId, Vec<DeletedEnd>>,
+}
+
+/// The end of a segment that was deleted after it had been readable. It is the evidence that a leader has given up the
+/// offsets below it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeletedEnd {
+    /// The leader epoch of the segment's last offset.
+    pub epoch: LeaderEpoch,
+    pub end: Offset,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,8 +50,13 @@ impl Catalog {
             TierRecord::Update(update) => {
                 if let Some(entry) = segments.get_mut(&update.id).filter(|it| it.state < update.state) {
                     if entry.is_readable() {
-                        let end = self.deleted_ends.entry(partition).or_insert(entry.segment.end);
-                        *end = entry.segment.end.max(*end);
+                        let new = DeletedEnd { epoch: entry.segment.last_epoch(), end: entry.segment.end };
+                        let implies = |a: &DeletedEnd, b: &DeletedEnd| a.epoch >= b.epoch && a.end >= b.end;
+                        let ends = self.deleted_ends.entry(partition).or_default();
+                        if !ends.iter().any(|known| implies(known, &new)) {
+                            ends.retain(|known| !implies(&new, known));
+                            ends.push(new);
+                        }
                     }
                     entry.state = update.state;
                     if update.custom_metadata.is_some() {
@@ -69,9 +83,8 @@ impl Catalog {
         self.partitions.get(&partition).into_iter().flat_map(BTreeMap::values)
     }
 
-    /// Returns the highest end of a readable segment whose deletion has started.
-    pub fn deleted_end(&self, partition: PartitionId) -> Offset {
-        self.deleted_ends.get(&partition).copied().unwrap_or(Offset::ZERO)
+    pub fn deleted_ends(&self, partition: PartitionId) -> &[DeletedEnd] {
+        self.deleted_ends.get(&partition).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the state of a segment, or `None` if it is unknown or deleted.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ottla_protocol::Decoder;
 
-use crate::segment::RemoteSegment;
+use crate::segment::{PartitionId, RemoteSegment};
 
 const PREFIX_TAG: u32 = 1;
 const KEY_TAG: u32 = 2;
@@ -36,10 +36,15 @@ impl ObjectKeys {
         let RemoteSegment { topic, partition, start, id, custom_metadata, .. } = segment;
         let field = |tag| text_field(custom_metadata.clone()?, tag);
         // Any producer to the metadata topic can set the field, and must not reach the objects of other segments.
-        let middle = field(KEY_TAG).filter(|key| key.ends_with(&id.to_string())).unwrap_or_else(|| {
-            format!("{topic}-{}/{}/{:020}-{id}", partition.topic_id, partition.index, start.0)
-        });
+        let middle = field(KEY_TAG)
+            .filter(|key| key.ends_with(&id.to_string()))
+            .unwrap_or_else(|| format!("{}{:020}-{id}", Self::folder("", topic, *partition), start.0));
         Self(field(PREFIX_TAG).unwrap_or_else(|| prefix.to_owned()) + &middle)
+    }
+
+    /// Returns the start of the keys of a partition's segments.
+    pub fn folder(prefix: &str, topic: &str, partition: PartitionId) -> String {
+        format!("{prefix}{topic}-{}/{}/", partition.topic_id, partition.index)
     }
 
     pub fn of(&self, object: SegmentObject) -> String {

@@ -2,9 +2,10 @@
 //! the decisions of what to copy and delete. `docs/formats/tier.md` describes the formats.
 //!
 //! A [`Catalog`] replays the records. A replica combines it with its own log into a [`Tier`], which lists the segments
-//! that it may read. A leader derives an [`ExpiryPlan`] from both.
+//! that it may read. From these [`Facts`], a leader derives how far its log start offset rises and which segments it
+//! deletes, each for a named reason. A [`RebuildPlan`] lists the store's segments again after their records were lost.
 //!
-//! Invariant: every offset from the log start on is in a local segment or in a segment of the [`Tier`].
+//! Invariant: what the catalog lacks is unknown. It never raises a log start offset, and never makes a segment garbage.
 
 mod catalog;
 mod chunks;
@@ -12,16 +13,18 @@ mod copy;
 mod expiry;
 mod keys;
 mod manifest;
+mod rebuild;
 mod record;
 mod segment;
 mod tier;
 
-pub use catalog::{Catalog, CatalogEntry};
+pub use catalog::{Catalog, CatalogEntry, DeletedEnd};
 pub use chunks::{ChunkIndex, StoredRange};
 pub use copy::CopyLag;
-pub use expiry::{ExpiryPlan, Retention};
+pub use expiry::{Facts, Garbage, Retention, StartReason};
 pub use keys::{ObjectKeys, SegmentObject};
 pub use manifest::{IndexRanges, Manifest, ManifestError};
+pub use rebuild::{RebuildPlan, continuation};
 pub use record::{METADATA_TOPIC, SegmentUpdate, TierRecord, TierRecordError, metadata_partition};
 pub use segment::{EpochStart, PartitionId, RemoteSegment, SegmentState};
 pub use tier::{LocalLog, Tier, complete_epochs};

@@ -3,13 +3,17 @@
 //! Two logs that have a record of the same leader epoch at the same offset are equal up to it. A segment therefore
 //! belongs to a log if the log has the segment's last epoch at least up to the segment's end. After an unclean
 //! election, the store also has segments that fail this test.
+//!
+//! Offsets from the log start on that neither a segment nor the local log has are a *hole*. Their metadata may be lost,
+//! so a hole is never taken for a deletion.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_model::{LeaderEpoch, Offset};
 
-use crate::catalog::CatalogEntry;
+use crate::catalog::{CatalogEntry, DeletedEnd};
 use crate::segment::{EpochStart, RemoteSegment};
 
 /// The state of a replica's local log at one moment.
@@ -53,33 +57,46 @@ pub struct Tier {
 impl Tier {
     /// Selects the segments of `log` from those of its partition. The catalog must not be older than `log`.
     pub fn new(catalog: &[CatalogEntry], log: &LocalLog) -> Self {
-        let readable = || catalog.iter().filter(|it| it.is_readable()).map(|it| &it.segment);
+        let readable = catalog.iter().filter(|it| it.is_readable()).map(|it| &it.segment);
         let mut segments: Vec<_> =
-            readable().filter(|it| it.end > log.log_start && log.includes(it)).cloned().collect();
+            readable.filter(|it| it.end > log.log_start && log.includes(it)).cloned().collect();
         segments.sort_by_key(|it| (it.start, Reverse(it.end), it.id));
         segments.dedup_by(|next, kept| next.end <= kept.end);
         let local_start = log.local_start();
-        let first_offset = readable().map(|it| it.start).fold(local_start, Offset::min).max(log.log_start);
         let extend = |end: Offset, next: &Arc<RemoteSegment>| if next.contains(end) { next.end } else { end };
         let pending_offset = segments.iter().fold(local_start, extend);
-        Self { segments, first_offset, local_start, pending_offset }
+        Self { segments, first_offset: log.log_start, local_start, pending_offset }
     }
 
-    /// Raises the first offset past the holes that end at or below [`crate::Catalog::deleted_end`].
+    /// Raises the first offset past the missing offsets that recorded deletions explain.
     ///
-    /// Such a hole appears if this replica has dropped its local copy of segments that were then deleted, and a leader
-    /// that still had them has copied only some again. That happens when tiering is switched off and on.
+    /// A restart or a leader change can lose the increase of the log start offset that preceded a deletion. And when
+    /// tiering is switched off and on, a leader that still has the deleted segments may copy only some of them again.
     #[must_use]
-    pub fn after_deletions(mut self, deleted_end: Offset) -> Self {
-        let remote = self.segments.iter().map(|it| (it.start.min(self.local_start), it.end));
-        let mut covered = self.first_offset;
-        for (start, end) in remote.chain([(self.local_start, Offset::MAX)]) {
-            if covered < start && start <= deleted_end {
-                self.first_offset = start;
+    pub fn after_deletions(mut self, deleted: &[DeletedEnd], log: &LocalLog) -> Self {
+        // If a later epoch begins below its end, the deleted segment was a part of another log.
+        let is_of_log =
+            |it: &&DeletedEnd| !log.epochs.iter().any(|(epoch, start)| *epoch > it.epoch && *start < it.end);
+        let Some(deleted_end) = deleted.iter().filter(is_of_log).map(|it| it.end).max() else { return self };
+        while let Some(hole) = self.hole().filter(|hole| hole.start < deleted_end) {
+            if hole.end > deleted_end && hole.start > self.first_offset {
+                break;
             }
-            covered = covered.max(end);
+            self.first_offset = hole.end.min(deleted_end);
         }
         self
+    }
+
+    /// Returns the first hole.
+    pub fn hole(&self) -> Option<Range<Offset>> {
+        let start = self.covered_end(self.first_offset);
+        Some(start..self.hole_at(start)?)
+    }
+
+    /// Returns the first offset from `offset` on that no segment has.
+    pub fn covered_end(&self, offset: Offset) -> Offset {
+        let segments = self.segments_from(offset).iter();
+        segments.fold(offset, |end, next| if next.contains(end) { next.end } else { end })
     }
 
     /// Returns the segments that end after `offset`, in order.
@@ -91,8 +108,7 @@ impl Tier {
         self.segments_from(offset).first().filter(|it| it.contains(offset))
     }
 
-    /// Returns the offset below which neither the store nor the local log has records. The log start offset is lower
-    /// if a restart or a leader change has lost its latest increase.
+    /// Returns the log start offset, or a higher one below which there is evidence that no records are left.
     pub fn first_offset(&self) -> Offset {
         self.first_offset
     }

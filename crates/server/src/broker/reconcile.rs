@@ -371,7 +371,7 @@ impl Reconciler {
                     let name = TopicPartition::new(Arc::clone(&topic.name), *index);
                     match self.create(&name, topic.id, registration, &settings) {
                         Ok(handle) => {
-                            self.tiered_topics.check(&handle);
+                            self.tiered_topics.check(&handle, &settings);
                             self.apply_registration(&handle, registration, &settings);
                             partitions.to_mut()[slot] = Some(handle);
                         }
@@ -531,10 +531,10 @@ impl Reconciler {
         };
         let is_withdrawn = |id: &NodeId| registration.directory(*id).is_some_and(full_directory::is_id);
         let withdrawn = registration.replicas.iter().copied().filter(is_withdrawn).collect();
-        let mirror = settings.mirror.clone();
+        let (mirror, recovery) = (settings.mirror.clone(), registration.leader_recovery_state);
         handle.run_blocking(move |partition| {
             partition.set_mirror(mirror);
-            partition.apply(&known, clock::steady());
+            partition.apply_or_await_tier(known, recovery, clock::steady());
             partition.set_withdrawn(withdrawn, clock::steady());
         });
         if !handle.view().is_offline() {
@@ -607,10 +607,10 @@ impl Reconciler {
             let table = self.partitions.table();
             let Some(known) = table.topic_by_id(topic.id) else { continue };
             for handle in known.partitions.iter().flatten() {
-                let (settings, was_tiered) = (settings.clone(), handle.view().is_tiered());
+                let (own, was_tiered) = (settings.clone(), handle.view().is_tiered());
                 let is_switched = settings.is_replicated_remotely != handle.is_replicated_remotely();
-                handle.run_blocking(move |partition| partition.set_settings(settings, clock::steady()));
-                self.tiered_topics.check(handle);
+                handle.run_blocking(move |partition| partition.set_settings(own, clock::steady()));
+                self.tiered_topics.check(handle, &settings);
                 // `num.replica.fetchers` or the tier's retention may have changed.
                 if (broker_changed || is_switched || was_tiered || handle.view().is_tiered())
                     && let Some(registration) = topic.partitions.get(&handle.name.partition)

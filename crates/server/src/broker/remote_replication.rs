@@ -33,7 +33,7 @@ pub use self::shared::Shared;
 use super::context::BrokerContext;
 use super::leadership::{LeadershipListener, ReplicaRole};
 use super::partition::PartitionHandle;
-use super::tiering::StoreAccess;
+use super::tiering::{StoreAccess, Tiering};
 
 /// The remote replication of a broker that has a store.
 pub struct RemoteReplication {
@@ -51,14 +51,14 @@ impl RemoteReplication {
         Arc::new(Self { shared: Arc::new(Shared::new(broker, access)), led })
     }
 
-    /// Starts the tasks, once the broker has joined its cluster.
-    pub fn start(&self) -> RemoteReplicationTasks {
+    /// Starts the tasks, once the broker has joined its cluster. If it tiers, its store must be confirmed for deletions.
+    pub fn start(&self, tiering: Option<Arc<Tiering>>) -> RemoteReplicationTasks {
         let workers = &self.shared.workers;
         workers.resume();
         workers.spawn(uploader::run(self.shared.clone(), self.led.clone()));
         workers.spawn(probe::run(self.shared.clone(), self.led.clone()));
         // Even if no topic has the config: the last one may have been deleted.
-        workers.spawn(collector::run(self.shared.clone()));
+        workers.spawn(collector::run(self.shared.clone(), tiering));
         RemoteReplicationTasks(workers.clone())
     }
 

@@ -1,27 +1,39 @@
 //! Tiered storage (KIP-405) on a broker. `docs/operations/tiered-storage.md` describes it for operators.
 //!
 //! Each tiered replica has a task that follows `__remote_log_metadata`, tells the local log how much is in the store,
-//! and on the leader copies and expires segments. One more task looks after the store and after deleted topics. They
-//! run on threads of their own. A broker without `remote.log.storage.system.enable` has none of this.
+//! and on the leader copies and expires segments. Further tasks check the store, delete the segments of deleted topics
+//! and write the backup. They run on threads of their own. A broker without `remote.log.storage.system.enable` has none
+//! of this.
 //!
-//! Every step is safe to repeat, and safe beside a former leader that has not noticed its replacement.
+//! Every step is safe to repeat, and safe beside a former leader that has not noticed its replacement. Three steps
+//! cannot be undone, and each verifies its reason: [`log_start`], [`release`] and [`deletion`]. The last two also need
+//! the store's [`ownership`].
 
 mod backup;
+mod claim;
+mod continuation;
 mod copier;
+mod deletion;
+mod failures;
+mod log_start;
 mod metadata_topic;
 mod orphans;
+mod ownership;
 mod queries;
+mod rebuild;
+mod release;
 mod replica;
 mod restart;
 mod shared;
+mod snapshot;
+mod store_watch;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ottla_coordinator::ImageUpdate;
-use ottla_model::{ConfigResourceType, LeaderEpoch, NodeId};
+use ottla_model::{ConfigResourceType, LeaderEpoch, NodeId, Offset};
 use ottla_remote_log::RemoteStorage;
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::workers::Workers;
@@ -31,19 +43,22 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
+use self::backup::Backup;
+pub use self::backup::{BackupStatus, Part as BackupPart};
+pub use self::claim::Survey;
 use self::orphans::Orphans;
+use self::ownership::Doubt;
+pub use self::rebuild::Rebuild;
 pub use self::replica::TierStatus;
 use self::replica::TieredReplica;
 pub use self::restart::{Restart, RestartFrom};
+pub use self::shared::TierError;
 use self::shared::{Shared, partition_id};
 use super::auto_topics::AutoTopics;
 use super::context::BrokerContext;
 use super::leadership::{LeadershipListener, ReplicaRole};
 use super::partition::{PartitionHandle, Partitions};
 use crate::metadata::MetadataHandle;
-
-/// The interval of the periodic tasks, unless `remote.log.manager.task.interval.ms` is shorter.
-const TICK: Duration = Duration::from_secs(5);
 
 /// The object store of a broker and the threads that call it, which tiering and remote replication share.
 #[derive(Clone)]
@@ -64,11 +79,12 @@ impl StoreAccess {
 /// The tiered replicas of a broker.
 pub struct Tiering {
     shared: Arc<Shared>,
+    backup: Arc<Backup>,
     replicas: Mutex<BTreeMap<PartitionId, Arc<TieredReplica>>>,
 }
 
 /// Stops the tasks of [`Tiering`] when it is dropped.
-pub struct TieringTasks(Arc<Shared>);
+pub struct TieringTasks(Arc<Shared>, Arc<Backup>);
 
 impl Tiering {
     /// Returns the part, whose tasks wait for [`Self::start`]. The broker must be configured for tiering.
@@ -81,39 +97,99 @@ impl Tiering {
     ) -> Arc<Self> {
         let StoreAccess { store, workers } = access;
         let shared = Shared::new(broker, partitions, network, auto_topics, (store, workers, metadata));
-        Arc::new(Self { shared, replicas: Mutex::default() })
+        Arc::new(Self {
+            backup: Backup::new(shared.config.backup_interval),
+            shared,
+            replicas: Mutex::default(),
+        })
     }
 
     /// Starts the tasks, once the broker has joined its cluster.
     pub fn start(self: &Arc<Self>) -> TieringTasks {
         self.shared.tasks.resume();
-        self.shared.tasks.spawn(self.clone().watch_store());
+        let tiering = self.clone();
+        let wake_all = move || tiering.replicas.lock().values().for_each(|replica| replica.wake.notify_one());
+        self.shared.tasks.spawn(store_watch::run(self.shared.clone(), self.backup.clone(), wake_all));
         self.shared.tasks.spawn(self.clone().clean_up());
-        backup::start(&self.shared);
-        TieringTasks(self.shared.clone())
+        self.backup.start(&self.shared);
+        TieringTasks(self.shared.clone(), self.backup.clone())
     }
 
     pub fn storage(&self) -> &Arc<RemoteStorage> {
         &self.shared.storage
     }
 
+    /// Returns why this broker cannot use its store: an outage, or a doubt that it is the cluster's.
+    pub fn store_problem(&self) -> Option<String> {
+        match self.shared.ownership.problem() {
+            Some(Doubt::Wrong(problem)) => Some(problem),
+            unknown => self.storage().store().outage().or(unknown.map(|doubt| doubt.to_string())),
+        }
+    }
+
+    /// Returns whether the store is confirmed as the cluster's.
+    pub fn is_store_confirmed(&self) -> bool {
+        self.shared.ownership.is_confirmed()
+    }
+
+    /// Returns whether the objects below this cluster's id are this incarnation's to delete.
+    pub fn owns_cluster_objects(&self) -> bool {
+        self.backup.may_write(&self.shared)
+    }
+
+    /// Returns the state of the backup, if this broker writes one.
+    pub fn backup_status(&self) -> Option<BackupStatus> {
+        self.backup.status()
+    }
+
+    /// Returns the number of segments of deleted topics that this broker has yet to delete.
+    pub fn orphan_backlog(&self) -> usize {
+        orphans::backlog(&self.shared)
+    }
+
     /// Returns the state of each tiered replica. One with `remote.log.copy.disable` has no lag.
     pub fn statuses(&self) -> Vec<TierStatus> {
         let replicas: Vec<_> = self.replicas.lock().values().cloned().collect();
-        let image = self.shared.broker.image();
-        let layers = self.shared.broker.layers_of(&image);
-        let is_read_only = |topic: &str| {
-            let own = image.configs.topic(topic);
-            layers.topic(&own, "remote.log.copy.disable").and_then(|it| it.as_bool()) == Some(true)
-        };
+        let is_read_only =
+            |it: &TieredReplica| self.shared.topic_flag(&it.handle.name.topic, "remote.log.copy.disable");
         let statuses =
             replicas.iter().filter(|it| it.handle.view().is_tiered()).map(|it| match it.status() {
-                status if status.lag_segments > 0 && is_read_only(&it.handle.name.topic) => {
-                    TierStatus { lag_segments: 0, lag_bytes: 0, ..status }
+                status if status.untiered_since.is_some() && is_read_only(it) => {
+                    TierStatus { lag_segments: 0, lag_bytes: 0, untiered_since: None, ..status }
                 }
                 status => status,
             });
         statuses.collect()
+    }
+
+    /// Returns how many of a sample of the cluster's segments this broker's store has. Call it in [`Self::run`].
+    pub async fn survey_store(&self) -> Result<Survey, TierError> {
+        claim::survey(&self.shared).await
+    }
+
+    /// Makes this broker's store the cluster's. Call it in [`Self::run`].
+    pub async fn adopt_store(&self) -> Result<(), TierError> {
+        claim::adopt(&self.shared).await
+    }
+
+    /// Plans the rebuild of a led partition's metadata, as if its log start offset were `lowered`. Call it in
+    /// [`Self::run`].
+    pub async fn plan_rebuild(
+        &self,
+        handle: &PartitionHandle,
+        lowered: Option<Offset>,
+    ) -> Result<Rebuild, TierError> {
+        rebuild::plan(&self.shared, handle, lowered).await
+    }
+
+    /// Lowers a replica's log start offset for a rebuild. Call it in [`Self::run`].
+    pub async fn lower_log_start(&self, handle: &PartitionHandle, offset: Offset) -> Result<(), TierError> {
+        rebuild::lower(&self.shared, handle, offset).await
+    }
+
+    /// Rebuilds the metadata of a led partition. Call it in [`Self::run`].
+    pub async fn rebuild(self: &Arc<Self>, handle: &Arc<PartitionHandle>) -> Result<Rebuild, TierError> {
+        rebuild::register(&self.shared, handle).await.inspect(|_| self.visit(handle))
     }
 
     /// Returns where a follower of `leader` continues after records that it does not copy. The search runs in the
@@ -174,23 +250,6 @@ impl Tiering {
         is_over
     }
 
-    /// Probes the store at the start and for as long as it is unavailable, and frees idle memory.
-    async fn watch_store(self: Arc<Self>) {
-        let Shared { storage, config, broker, .. } = &*self.shared;
-        storage.probe(broker.node_id).await;
-        loop {
-            sleep(config.task_interval.min(TICK)).await;
-            storage.trim();
-            if storage.store().outage().is_some() {
-                let was_writable = storage.store().is_writable();
-                storage.probe(broker.node_id).await;
-                if !was_writable && storage.store().is_writable() {
-                    self.replicas.lock().values().for_each(|replica| replica.wake.notify_one());
-                }
-            }
-        }
-    }
-
     /// Deletes abandoned copies and the segments of deleted topics, and resumes the deletion of those of topics that
     /// are no longer tiered.
     async fn clean_up(self: Arc<Self>) {
@@ -231,7 +290,7 @@ impl TieringTasks {
     /// Waits until no task touches a log any more.
     pub async fn stop(self) {
         self.0.tasks.stop().await;
-        backup::mark_stopped(&self.0).await;
+        self.1.mark_stopped(&self.0).await;
     }
 }
 

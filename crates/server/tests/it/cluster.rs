@@ -81,7 +81,7 @@ impl Cluster {
     }
 
     /// Starts nodes that are formatted with `format`. In `extra`, `{client}` and `{controller}` are a node's ports,
-    /// and `{node}` is its id.
+    /// `{node}` is its id, and `{index}` is one less.
     pub async fn start_with(count: usize, quorum: Voters, format: FormatOptions, extra: &str) -> Self {
         Self::start_all(count, (quorum, format), Environment::default(), extra).await
     }
@@ -150,6 +150,7 @@ impl Cluster {
             self.dir.path().join(node.to_string()).display(),
             self.extra
                 .replace("{node}", &node.to_string())
+                .replace("{index}", &(node - 1).to_string())
                 .replace("{client}", &client.to_string())
                 .replace("{controller}", &controller.to_string())
         );

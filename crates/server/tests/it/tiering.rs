@@ -1,9 +1,15 @@
 //! Tests tiered storage through a broker's APIs, with a store in memory or a directory.
 
+mod backups;
+mod evidence;
+mod ownership;
+mod transfers;
+
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Millis, Offset};
 use ottla_protocol::Records;
 use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -80,15 +86,18 @@ async fn list(client: &mut Client, timestamp: i64) -> Result<i64, ErrorCode> {
 /// Writes one batch for each offset, with ten times the offset as its timestamp.
 async fn write(client: &mut Client, index: i32, offsets: std::ops::Range<i64>) {
     for offset in offsets {
-        let mut batch = BatchBuilder::default();
-        batch.append(Millis(10 * offset), None, Some(&[offset as u8; 1000]));
-        let partition_data =
-            vec![PartitionProduceData { index, records: Some(Records::Bytes(batch.build())) }];
-        let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data };
-        let written = client.send(&request, 11).await.responses.remove(0).partition_responses.remove(0);
-        assert_eq!((written.error_code, written.base_offset), (0, offset));
+        write_at(client, index, offset, Millis(10 * offset)).await;
     }
+}
+
+async fn write_at(client: &mut Client, index: i32, offset: i64, timestamp: Millis) {
+    let mut batch = BatchBuilder::default();
+    batch.append(timestamp, None, Some(&[offset as u8; 1000]));
+    let partition_data = vec![PartitionProduceData { index, records: Some(Records::Bytes(batch.build())) }];
+    let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
+    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data };
+    let written = client.send(&request, 11).await.responses.remove(0).partition_responses.remove(0);
+    assert_eq!((written.error_code, written.base_offset), (0, offset));
 }
 
 /// Fetches from one offset for each partition, from the first on, and requests no waiting time.
@@ -135,6 +144,11 @@ async fn check_log(client: &mut Client, offsets: std::ops::Range<i64>) {
 
 fn segments(store: &MemoryStore) -> Vec<String> {
     store.keys().into_iter().filter(|key| key.ends_with(".log")).collect()
+}
+
+/// Returns the keys of the objects of segments.
+fn objects(store: &MemoryStore) -> Vec<String> {
+    store.keys().into_iter().filter(|key| !key.starts_with('_')).collect()
 }
 
 fn fail(store: &MemoryStore, outcome: Outcome) {
@@ -220,14 +234,14 @@ async fn outage_stops_neither_writes_nor_local_reads_and_adds_no_records() {
         (broker.tiering.clone().unwrap(), broker.partitions.by_name(METADATA_TOPIC, 0).unwrap());
     fail(&store, Outcome::Fail);
     write(&mut client, 0, 41..53).await;
-    until(async || tiering.storage().store().counters("write").errors > 10).await;
+    until(async || tiering.storage().store().counters("read").errors > 10).await;
     assert_eq!(offsets_in(&fetch(&mut client, &[44]).await[0]), [44, 45]);
     assert_eq!(offsets_in(&fetch(&mut client, &[0]).await[0]), [0; 0]);
     assert_eq!(
         (list(&mut client, 55).await, list(&mut client, EARLIEST_LOCAL).await),
         (Err(ErrorCode::RequestTimedOut), Ok(40))
     );
-    assert_eq!((metadata.view().log_end_offset().0, tiering.statuses()[0].lag_segments), (2 * 10 + 1, 3));
+    assert_eq!((metadata.view().log_end_offset().0, tiering.statuses()[0].lag_segments), (2 * 10, 3));
     fail(&store, Outcome::Succeed);
     await_local_start(&mut client, 52).await;
     check_log(&mut client, 0..53).await;
@@ -252,11 +266,11 @@ async fn missing_object_is_an_error_that_does_not_reset_the_consumer() {
 async fn retention_raises_the_log_start_and_deletes_the_objects() {
     let (node, mut client, store) = start(1, "").await;
     configure(&mut client, &[("retention.bytes", "20000")]).await;
-    until(async || store.keys().len() == 3 * 5).await;
+    until(async || objects(&store).len() == 3 * 5).await;
     check_log(&mut client, 20..41).await;
     assert_eq!(error(fetch(&mut client, &[19]).await[0].error_code), ErrorCode::OffsetOutOfRange);
     configure(&mut client, &[("retention.ms", "1")]).await;
-    until(async || store.keys().is_empty() && list(&mut client, EARLIEST).await == Ok(41)).await;
+    until(async || objects(&store).is_empty() && list(&mut client, EARLIEST).await == Ok(41)).await;
     node.running.stop().await;
 }
 
@@ -269,7 +283,7 @@ async fn read_only_tier_is_served_and_disabling_deletes_it() {
     assert_eq!(segments(&store).len(), 10);
     configure(&mut client, &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")])
         .await;
-    until(async || store.keys().is_empty()).await;
+    until(async || objects(&store).is_empty()).await;
     check_log(&mut client, 40..50).await;
     node.running.stop().await;
 }
@@ -282,7 +296,7 @@ async fn objects_of_a_topic_that_was_deleted_during_an_outage_are_deleted_after_
         DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 30_000, ..Default::default() };
     assert_eq!(client.send(&request, 5).await.responses[0].error_code, 0);
     let node = node.restart_in(environment(&store), || fail(&store, Outcome::Succeed)).await;
-    until(async || store.keys().is_empty()).await;
+    until(async || objects(&store).is_empty()).await;
     node.running.stop().await;
 }
 

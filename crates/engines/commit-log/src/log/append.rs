@@ -201,6 +201,7 @@ impl Log {
         if active.first_timestamp < Millis(0) && position == 0 {
             active.first_timestamp = header.max_timestamp;
             active.segment.set_first_timestamp(header.max_timestamp);
+            active.segment.set_first_append(now);
         }
         let last_offset = header.last_offset();
         if header.max_timestamp > active.max_timestamp.timestamp {

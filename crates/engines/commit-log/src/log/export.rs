@@ -1,7 +1,7 @@
 //! Prepares a closed segment for its copy to a tier.
 //!
-//! The copy will replace the segment on every replica, so each batch is verified first. The same scan builds the offset
-//! and time indexes, whose files have no checksum.
+//! The copy will replace the segment on every replica, so each batch is verified in the buffer that is sent. The same
+//! pass builds the offset and time indexes, whose files have no checksum.
 
 use std::io;
 use std::ops::Range;
@@ -10,10 +10,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_model::{Millis, Offset};
+use parking_lot::Mutex;
 
 use super::Log;
 use super::reindex::IndexBuilder;
 use super::replay::replay;
+use super::verify::Verifier;
 use crate::checkpoint::EpochEntry;
 use crate::disk::read_file;
 use crate::error::{IoContext, StorageError};
@@ -21,7 +23,6 @@ use crate::file_cache::FileCache;
 use crate::index::IndexEntry;
 use crate::names::{self, offset_file};
 use crate::producer_state::{ProducerStates, decode_snapshot, encode_snapshot};
-use crate::scan::Walk;
 use crate::segment::{Segment, holder};
 
 /// A closed segment to export. Its methods block, and can run on any thread.
@@ -36,22 +37,28 @@ pub struct ExportJob {
     snapshot: SnapshotSource,
 }
 
-/// A verified segment, with the contents of the files that belong to it.
+/// A segment that is read once, from its start, with the contents of the files that belong to it.
 #[derive(Debug)]
 pub struct ExportedSegment {
     segment: Arc<Segment>,
+    verifier: Mutex<Verifier>,
     /// From the base offset to that of the next segment.
     pub offsets: Range<Offset>,
     pub size_bytes: u64,
     /// The file's modification time if no record has a timestamp.
     pub max_timestamp: Millis,
-    pub offset_index: Vec<u8>,
-    pub time_index: Vec<u8>,
     pub txn_index: Vec<u8>,
     /// The producers at the end of the segment.
     pub producer_snapshot: Bytes,
     /// The log's leader epochs up to the end of the segment.
     pub epochs: Vec<EpochEntry>,
+}
+
+/// The indexes that reading a segment has built.
+#[derive(Debug)]
+pub struct ExportedIndexes {
+    pub offset_index: Vec<u8>,
+    pub time_index: Vec<u8>,
 }
 
 impl Log {
@@ -85,32 +92,20 @@ impl ExportJob {
         self.segment.largest_timestamp()
     }
 
-    /// Reads the whole segment.
-    ///
-    /// Errors: [`StorageError::Corrupt`] for a batch that is incomplete, out of order, or has a wrong checksum.
+    /// Reads everything except the batches.
     pub fn run(self) -> Result<ExportedSegment, StorageError> {
         let Self { segment, end, epochs, .. } = self;
         let (base, size_bytes) = (segment.base_offset, segment.size_bytes());
-        let mut built = IndexBuilder::new(&segment, self.index_interval_bytes);
-        built
-            .scan(&segment, Walk::Bodies, |batch| batch.header.last_offset() < end && batch.crc_matches())?;
-        if built.position < size_bytes {
-            let reason = format!("the batch at position {} is damaged", built.position);
-            return Err(StorageError::corrupt(segment.log.path(), reason));
-        }
-        if built.max_timestamp.timestamp > built.last_indexed {
-            built.times.push(built.max_timestamp);
-        }
         let aborted = segment.txn_index.entries().during("read", || segment.txn_index.file().path())?;
+        let builder = IndexBuilder::new(&segment, self.index_interval_bytes);
         Ok(ExportedSegment {
+            verifier: Mutex::new(Verifier::new(builder, end, size_bytes)),
             offsets: base..end,
             size_bytes,
-            max_timestamp: match built.max_timestamp.timestamp {
+            max_timestamp: match segment.max_timestamp()?.timestamp {
                 Millis(..0) => segment.modified()?,
                 timestamp => timestamp,
             },
-            offset_index: encode(&built.offsets, base),
-            time_index: encode(&built.times, base),
             txn_index: encode(&aborted, base),
             producer_snapshot: self.snapshot.read()?,
             epochs,
@@ -120,12 +115,41 @@ impl ExportJob {
 }
 
 impl ExportedSegment {
-    /// Reads a part of the segment file. Blocks.
-    pub fn read(&self, positions: Range<u64>) -> Result<Bytes, StorageError> {
-        let mut bytes = vec![0; (positions.end - positions.start) as usize];
-        let read = self.segment.file()?.read_exact_at(&mut bytes, positions.start);
+    /// Fills `buffer` with the next bytes of the segment file, and verifies the batches that end in them. Blocks.
+    ///
+    /// Errors: [`StorageError::Corrupt`] for a batch that is incomplete, out of order, or has a wrong checksum.
+    pub fn read_next(&self, buffer: &mut [u8]) -> Result<(), StorageError> {
+        let mut verifier = self.verifier.lock();
+        let read = self.segment.file()?.read_exact_at(buffer, verifier.position());
         read.during("read", || self.segment.log.path())?;
-        Ok(bytes.into())
+        verifier.add(buffer).ok_or_else(|| self.damage(&verifier))
+    }
+
+    /// Returns the indexes, after all bytes have been read. Returns `None` if the batches contradict
+    /// [`Self::max_timestamp`], which comes from the time index. The next export then has the right one.
+    pub fn finish(&self) -> Result<Option<ExportedIndexes>, StorageError> {
+        let verifier = self.verifier.lock();
+        let (built, base) = (&verifier.indexes, self.offsets.start);
+        if built.position < self.size_bytes {
+            return Err(self.damage(&verifier));
+        }
+        let known = self.segment.max_timestamp()?.timestamp;
+        if built.max_timestamp.timestamp.max(Millis::NONE) != known.max(Millis::NONE)
+            || known >= Millis(0) && known != self.max_timestamp
+        {
+            self.segment.set_confirmed_max_timestamp(built.max_timestamp);
+            return Ok(None);
+        }
+        let mut time_index = encode(&built.times, base);
+        if built.max_timestamp.timestamp > built.last_indexed {
+            built.max_timestamp.write_to(base, &mut time_index);
+        }
+        Ok(Some(ExportedIndexes { offset_index: encode(&built.offsets, base), time_index }))
+    }
+
+    fn damage(&self, verifier: &Verifier) -> StorageError {
+        let reason = format!("the batch at position {} is damaged", verifier.indexes.position);
+        StorageError::corrupt(self.segment.log.path(), reason)
     }
 }
 

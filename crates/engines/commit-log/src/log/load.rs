@@ -174,8 +174,8 @@ impl Loader {
             self.producers = None;
         }
         let first_base = self.segments[0].base_offset;
-        // The first segment says nothing about the start of a tiered log. If the checkpoint is too low, the tier's
-        // metadata corrects it.
+        // The first segment says nothing about the start of a tiered log. If the checkpoint is too low, the owner
+        // corrects it with evidence from the tier.
         let floor = if self.config.tiering.is_some() { Offset::ZERO } else { first_base };
         let log_start = self.options.log_start.max(floor);
         self.epochs.truncate_from_end(end);
@@ -241,6 +241,8 @@ impl Loader {
             next_offset: end,
             synced_offset: recovery_point,
             tiered_offset: Offset::ZERO,
+            closed_synced_offset: Offset::ZERO,
+            loaded_at: options.now,
             snapshots: self.snapshots,
             roll_markers: self.roll_markers,
             lost_tail: None,
@@ -256,6 +258,8 @@ impl Loader {
         };
         log.activate(active, end)?;
         log.apply_tiering();
+        let is_assumed = !options.has_log_start && log_start < log.local_start_offset();
+        log.shared.is_start_assumed.store(is_assumed, Ordering::Release);
         log.shared.dirty_bytes.store(report.bytes_scanned, Ordering::Relaxed);
         log.shared.epochs.store(Arc::new(log.epochs.clone()));
         log.set_gaps(gaps);

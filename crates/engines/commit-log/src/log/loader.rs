@@ -53,6 +53,8 @@ pub struct LoadOptions {
     pub recovery_point: Offset,
     /// From `log-start-offset-checkpoint`; 0 if unknown.
     pub log_start: Offset,
+    /// Whether that file has an entry for the log.
+    pub has_log_start: bool,
     /// From `replication-offset-checkpoint`.
     pub high_watermark: Offset,
     pub now: Millis,
@@ -67,6 +69,7 @@ impl LoadOptions {
             clean: false,
             recovery_point: Offset::ZERO,
             log_start: Offset::ZERO,
+            has_log_start: false,
             high_watermark: Offset::ZERO,
             now,
             is_new: false,

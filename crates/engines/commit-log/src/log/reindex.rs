@@ -53,9 +53,7 @@ impl IndexBuilder {
     ) -> Result<(), StorageError> {
         let mut scan = segment.scan(self.position, walk)?.until_damage();
         while let Some(batch) = scan.next()? {
-            let in_order = batch.header.base_offset >= self.next_offset || batch.magic < 2;
-            let relative_offset = batch.header.last_offset().0.saturating_sub(self.base_offset.0);
-            if !in_order || i32::try_from(relative_offset).is_err() || !accept(&batch) {
+            if !self.is_in_order(&batch) || !accept(&batch) {
                 break;
             }
             self.add(&batch);
@@ -63,7 +61,14 @@ impl IndexBuilder {
         Ok(())
     }
 
-    fn add(&mut self, batch: &BatchAt<'_>) {
+    /// Returns whether `batch` may follow the batches that have been added.
+    pub fn is_in_order(&self, batch: &BatchAt<'_>) -> bool {
+        let relative_offset = batch.header.last_offset().0.saturating_sub(self.base_offset.0);
+        (batch.header.base_offset >= self.next_offset || batch.magic < 2)
+            && i32::try_from(relative_offset).is_ok()
+    }
+
+    pub fn add(&mut self, batch: &BatchAt<'_>) {
         self.max_timestamp = self.max_timestamp.max_with(&batch.header);
         if self.bytes_since_entry > u64::from(self.interval_bytes) {
             self.offsets

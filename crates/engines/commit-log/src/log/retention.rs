@@ -1,6 +1,7 @@
 //! Retention: deletes old segments by time, size or log start offset, and removes their files after a delay.
 //!
 //! A log that is being copied to a tier applies its local limits instead, and only to the segments that are there.
+//! Its owner applies the total retention, by raising the log start offset.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +12,7 @@ use super::Log;
 use crate::config::Tiering;
 use crate::error::{ReadError, StorageError};
 use crate::names;
-use crate::segment::Segment;
+use crate::segment::{Segment, holder};
 
 /// Segment files that are due for removal. Removing large files is slow, so the job can run on any thread.
 #[derive(Debug)]
@@ -40,8 +41,9 @@ impl Log {
 
     fn retain_segments(&mut self, now: Millis) -> Result<usize, StorageError> {
         let log_start = self.log_start_offset();
-        // Apache Kafka never deletes the active segment for this reason, but on a full disk it may hold all the space.
-        let log_end = self.is_disk_full().then(|| self.log_end_offset());
+        // Apache Kafka never deletes the active segment for this reason, but on a full disk it may hold all the space,
+        // and the total retention of a tiered log has no other way to delete it.
+        let log_end = (self.is_disk_full() || self.is_copying()).then(|| self.log_end_offset());
         let mut count =
             self.deletable(|_, next_base| Ok(next_base.or(log_end).is_some_and(|next| next <= log_start)))?;
         let mut removed = self.delete_prefix(count, now)?;
@@ -52,27 +54,74 @@ impl Log {
             _ if self.config.cleanup_delete => (self.config.retention_ms, self.config.retention_bytes),
             _ => return Ok(removed),
         };
-        if retention_bytes >= 0 {
-            let mut excess = (self.size_bytes() as i64).saturating_sub(retention_bytes);
-            count = self.deletable(|segment, _| {
-                let fits = excess - segment.size_bytes() as i64 >= 0;
-                excess -= segment.size_bytes() as i64;
-                Ok(fits)
-            })?;
-            removed += self.delete_expired(count, now)?;
+        count = self.past_size(retention_bytes)?;
+        removed += self.delete_expired(count, now)?;
+        count = self.past_time(retention_ms, now)?;
+        Ok(removed + self.delete_expired(count, now)?)
+    }
+
+    /// Returns how many leading segments exceed a limit on the size. -1 is unlimited.
+    fn past_size(&self, limit: i64) -> Result<usize, StorageError> {
+        let mut excess = (self.size_bytes() as i64).saturating_sub(limit);
+        self.deletable(|segment, _| {
+            excess -= segment.size_bytes() as i64;
+            Ok(limit >= 0 && excess >= 0)
+        })
+    }
+
+    /// Returns how many leading segments exceed a limit on the age. -1 is unlimited.
+    fn past_time(&self, limit_ms: i64, now: Millis) -> Result<usize, StorageError> {
+        if limit_ms < 0 {
+            return Ok(0);
         }
-        if retention_ms >= 0 {
-            let is_expired =
-                |segment: &Segment| segment.largest_timestamp().map(|time| now - time > retention_ms);
-            // A confirmation may have to wait for a rebuild, so all are started before the first one is needed.
-            for segment in &self.segments[..self.deletable(|segment, _| is_expired(segment))?] {
-                segment.confirm_max_timestamp()?;
-            }
-            count =
-                self.deletable(|segment, _| Ok(is_expired(segment)? && segment.confirm_max_timestamp()?))?;
-            removed += self.delete_expired(count, now)?;
+        self.expired(|segment| match segment.largest_timestamp()? {
+            // A timestamp in the future must not keep a copied segment and all later ones on the disk.
+            time if time > now && self.is_copying() => Ok(now - segment.modified()? > limit_ms),
+            time => Ok(now - time > limit_ms),
+        })
+    }
+
+    /// Returns the offset up to which local retention deletes segments by the time `by`, if they are in the tier.
+    pub fn locally_expired_offset(&self, by: Millis) -> Result<Offset, StorageError> {
+        let Some(Tiering::Copying { local_retention_ms, local_retention_bytes }) = self.config.tiering else {
+            return Ok(Offset::ZERO);
+        };
+        let by_size = self.or_offline(self.past_size(local_retention_bytes))?;
+        let by_time = self.or_offline(self.past_time(local_retention_ms, by))?;
+        Ok(self.end_of_prefix(by_size.max(by_time)))
+    }
+
+    /// Returns the offset after the first `count` segments.
+    fn end_of_prefix(&self, count: usize) -> Offset {
+        self.segments.get(count).map_or(self.log_end_offset(), |next| next.base_offset)
+    }
+
+    /// Returns the offset up to which the local segments are past `retention.ms`. It is at most the high watermark.
+    pub fn expired_offset(&self, now: Millis) -> Result<Offset, StorageError> {
+        let (retention_ms, log_start) = (self.config.retention_ms, self.log_start_offset());
+        if retention_ms < 0 || !self.config.cleanup_delete {
+            return Ok(log_start);
         }
-        Ok(removed)
+        let first_kept = self.segments[holder(&self.segments, log_start)].base_offset;
+        let count = self.expired(|segment| {
+            Ok(segment.base_offset < first_kept || now - segment.largest_timestamp()? > retention_ms)
+        });
+        Ok(match self.or_offline(count)? {
+            0 => log_start,
+            count => self.end_of_prefix(count),
+        })
+    }
+
+    /// Returns how many leading segments are expired by a timestamp that their batches confirm.
+    fn expired(
+        &self,
+        is_expired: impl Fn(&Segment) -> Result<bool, StorageError>,
+    ) -> Result<usize, StorageError> {
+        // A confirmation may have to wait for a rebuild, so all are started before the first one is needed.
+        for segment in &self.segments[..self.deletable(|segment, _| is_expired(segment))?] {
+            segment.confirm_max_timestamp()?;
+        }
+        self.deletable(|segment, _| Ok(is_expired(segment)? && segment.confirm_max_timestamp()?))
     }
 
     /// Deletes the first `count` segments, as far as they need not wait for their copy.
@@ -95,7 +144,7 @@ impl Log {
         Ok(0)
     }
 
-    fn roll_unless_full(&mut self, now: Millis) -> Result<(), StorageError> {
+    pub(super) fn roll_unless_full(&mut self, now: Millis) -> Result<(), StorageError> {
         self.write_staged()?;
         match self.roll(now) {
             // Deleting the other segments makes room for the next attempt.
@@ -133,6 +182,11 @@ impl Log {
         let count = count.min(self.segments.len() - 1);
         let (new_base, log_start) = (self.segments[count].base_offset, self.log_start_offset());
         let log_start = if self.is_copying() { log_start } else { log_start.max(new_base) };
+        assert!(
+            new_base <= log_start.max(self.tiered_offset),
+            "{}: the segments below {new_base} are neither below the log start {log_start} nor in the tier",
+            self.partition(),
+        );
         if log_start > self.segments[0].base_offset {
             self.checkpoint_log_start(log_start)?;
         }
@@ -174,6 +228,7 @@ impl Log {
 
     pub(super) fn raise_log_start(&mut self, offset: Offset) {
         self.shared.log_start.store(offset.0, Ordering::Release);
+        self.confirm_log_start();
         if self.high_watermark() < offset {
             self.shared.high_watermark.store(offset.0, Ordering::Release);
         }

@@ -75,8 +75,9 @@ pub struct SyncJob {
     generation: u64,
     up_to: Offset,
     bytes: u64,
-    /// The last one is active.
     segments: Vec<Arc<Segment>>,
+    /// The base offset of the active segment, which is the last of `segments` unless the job omits it.
+    active_base: Offset,
     files: Arc<FileCache>,
     epochs: Option<PendingEpochs>,
     /// Whether the leader epochs had changed, but the disk had no space for them.
@@ -103,6 +104,7 @@ pub struct SyncOutcome {
     kind: SyncKind,
     generation: u64,
     up_to: Offset,
+    active_base: Offset,
     bytes: u64,
     snapshot: bool,
     skipped_epochs: bool,
@@ -184,6 +186,7 @@ impl SyncJob {
             kind: self.kind,
             generation: self.generation,
             up_to: self.up_to,
+            active_base: self.active_base,
             bytes: self.bytes,
             snapshot: self.snapshot.is_some(),
             skipped_epochs: self.skipped_epochs,
@@ -231,14 +234,14 @@ impl SyncJob {
     }
 
     fn sync_files(&self) -> Result<(), StorageError> {
-        for (at, segment) in self.segments.iter().enumerate() {
+        for segment in &self.segments {
             let file = match segment.log.get() {
                 // The segment was deleted in the meantime and needs no sync.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
                 result => result.during("open", || segment.log.path())?,
             };
             file.sync().during("sync", || segment.log.path())?;
-            let is_active = at + 1 == self.segments.len();
+            let is_active = segment.base_offset == self.active_base;
             match self.kind {
                 SyncKind::Commit => {}
                 // What an active segment's offset index loses in a power failure is noticed, and costs a longer start.
@@ -302,11 +305,33 @@ impl Log {
         self.new_sync_job(kind, false)
     }
 
+    /// Returns a checkpoint of only the closed segments, unless those up to `end` have had one. It does not wait for the
+    /// active segment, so appends do not wait for it either.
+    pub fn closed_sync_job(&mut self, end: Offset) -> Option<SyncJob> {
+        let active_base = self.active.segment.base_offset;
+        if self.recovery_point() > end.min(active_base) || self.closed_synced_offset >= end.min(active_base) {
+            return None;
+        } else if !self.may_create_files() {
+            return self.sync_job(SyncKind::Commit);
+        }
+        self.sync_job_up_to(SyncKind::Checkpoint, false, Some(active_base))
+    }
+
     pub(super) fn new_sync_job(&mut self, kind: SyncKind, closing: bool) -> Option<SyncJob> {
+        self.sync_job_up_to(kind, closing, None)
+    }
+
+    /// Returns a job for the whole log, or for the segments below `closed_end`.
+    fn sync_job_up_to(
+        &mut self,
+        kind: SyncKind,
+        closing: bool,
+        closed_end: Option<Offset>,
+    ) -> Option<SyncJob> {
         if self.is_offline() {
             return None;
         }
-        let up_to = self.log_end_offset();
+        let up_to = closed_end.unwrap_or(self.log_end_offset());
         let from = match kind {
             SyncKind::Commit => self.synced_offset,
             SyncKind::Checkpoint => self.recovery_point(),
@@ -315,19 +340,24 @@ impl Log {
             SyncKind::Commit => from < up_to || self.names.are_new(),
             SyncKind::Checkpoint => closing || from < up_to || self.epochs_dirty || self.names.are_new(),
         };
-        if !dirty {
+        if !dirty && closed_end.is_none() {
             return None;
         }
         // The segment that ends at `from` may have been truncated or received its closing index entry since.
         let first = holder(&self.segments, from + -1);
+        let (count, omitted_bytes) = match closed_end {
+            Some(_) => (self.segments.len() - 1, self.active.segment.size_bytes()),
+            None => (self.segments.len(), 0),
+        };
         let markers = self.removable_markers().into_iter();
         let mut job = SyncJob {
             kind,
             closing,
             generation: self.generation,
             up_to,
-            bytes: self.shared.dirty_bytes.load(Ordering::Relaxed),
-            segments: self.segments[first..].to_vec(),
+            bytes: self.shared.dirty_bytes.load(Ordering::Relaxed).saturating_sub(omitted_bytes),
+            segments: self.segments[first..count].to_vec(),
+            active_base: self.active.segment.base_offset,
             files: self.dir.context.files.clone(),
             epochs: None,
             skipped_epochs: false,
@@ -377,7 +407,8 @@ impl Log {
             .filter(|offset| **offset >= from && **offset <= job.up_to)
             .map(path)
             .collect();
-        if !self.staged.batches.is_empty()
+        if self.next_offset != job.up_to
+            || !self.staged.batches.is_empty()
             || self.snapshots.last() == Some(&job.up_to)
             || job.up_to == Offset::ZERO
         {
@@ -420,7 +451,10 @@ impl Log {
                 let removed = remove_if_there(self.dir.context.files.disk(), &path);
                 self.or_offline(removed)?;
             }
-            self.last_checkpoint = outcome.now;
+            if outcome.up_to > outcome.active_base || outcome.up_to == self.log_end_offset() {
+                self.last_checkpoint = outcome.now;
+            }
+            self.closed_synced_offset = self.closed_synced_offset.max(outcome.active_base);
             let dirty = &self.shared.dirty_bytes;
             dirty.store(dirty.load(Ordering::Relaxed).saturating_sub(outcome.bytes), Ordering::Relaxed);
             if outcome.up_to > self.recovery_point() {

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use ottla_model::{Millis, Offset};
 
-use super::Log;
 use super::export::SnapshotSource;
+use super::{Active, Log};
 use crate::checkpoint::EpochEntry;
 use crate::config::Tiering;
 use crate::disk::{read_file, write_file_atomically};
@@ -17,6 +17,10 @@ use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::names::{self, offset_file};
 use crate::producer_state::{ProducerStates, decode_snapshot};
+
+/// How long after loading a log is not rolled by the clock, unless `segment.ms` is shorter. The age of its records is
+/// an estimate then, and a broker that starts has other work than copying all its active segments.
+const ROLL_DELAY_AFTER_LOAD_MS: i64 = 300_000;
 
 /// The state with which a log begins whose earlier records are only in the tier.
 #[derive(Clone, Debug)]
@@ -37,6 +41,45 @@ impl Log {
     /// without their segments.
     pub fn set_tiered_offset(&mut self, offset: Offset) {
         self.tiered_offset = offset.min(self.recovery_point());
+    }
+
+    /// Records that the log start offset is right, so that checkpoints have it from now on.
+    pub fn confirm_log_start(&mut self) {
+        self.shared.is_start_assumed.store(false, Ordering::Release);
+    }
+
+    /// Lowers the log start offset of a tiered log durably, to records that its owner has found in the tier.
+    pub fn lower_log_start(&mut self, offset: Offset) -> Result<(), StorageError> {
+        self.check_online()?;
+        if !self.is_tiered() || !(Offset::ZERO..self.log_start_offset()).contains(&offset) {
+            return Ok(());
+        }
+        self.shared.log_start.store(offset.0, Ordering::Release);
+        self.update_last_stable_offset();
+        self.dir.lower_log_start(self.partition(), offset)
+    }
+
+    /// Rolls the active segment if its first record was appended `segment.ms` ago, whatever the timestamps of the
+    /// records are. Returns the milliseconds until that can be due again.
+    pub fn roll_by_clock(&mut self, now: Millis) -> Result<i64, StorageError> {
+        self.check_online()?;
+        let Active { segment, size, first_timestamp, roll_jitter_ms, .. } = &self.active;
+        let roll_ms = self.config.segment_ms.saturating_sub(*roll_jitter_ms);
+        let mut first_append = segment.first_append();
+        // After a restart, the time of the file is that of the last append.
+        if first_append < self.loaded_at && *first_timestamp >= Millis(0) {
+            first_append = first_append.min(*first_timestamp);
+        }
+        let wait = |period: i64, since: Millis| period.saturating_sub((now - since).max(0));
+        let wait_ms =
+            wait(roll_ms, first_append).max(wait(roll_ms.min(ROLL_DELAY_AFTER_LOAD_MS), self.loaded_at));
+        if *size == 0 {
+            return Ok(roll_ms);
+        } else if wait_ms > 0 {
+            return Ok(wait_ms);
+        }
+        let rolled = if self.may_create_files() { self.roll_unless_full(now) } else { Ok(()) };
+        self.or_offline(rolled).map(|()| roll_ms)
     }
 
     /// Adds the epochs that precede the known ones, after their file was lost. The others of `epochs` must be this
@@ -121,7 +164,8 @@ impl Log {
         unless_disk_full(self.dir.raise_log_start(self.partition(), offset))
     }
 
-    pub(super) fn is_copying(&self) -> bool {
+    /// Returns whether the log is tiered, and its owner has access to the tier.
+    pub fn is_copying(&self) -> bool {
         matches!(self.config.tiering, Some(Tiering::Copying { .. }))
     }
 

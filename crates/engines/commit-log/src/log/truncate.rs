@@ -118,6 +118,7 @@ impl Log {
         self.publish_epochs();
         self.activate(segment, offset)?;
         self.shared.log_start.store(log_start.0, Ordering::Release);
+        self.confirm_log_start();
         self.shared.high_watermark.store(offset.0, Ordering::Release);
         self.shared.recovery_point.store(offset.0, Ordering::Release);
         self.synced_offset = offset;
@@ -131,7 +132,7 @@ impl Log {
     fn lower_recovery_point(&mut self, offset: Offset) -> Result<(), StorageError> {
         self.generation += 1;
         self.retry_window.truncate_to(offset);
-        self.tiered_offset = Offset::ZERO;
+        (self.tiered_offset, self.closed_synced_offset) = (Offset::ZERO, Offset::ZERO);
         self.synced_offset = self.synced_offset.min(offset);
         if offset < self.recovery_point() {
             self.shared.recovery_point.store(offset.0, Ordering::Release);

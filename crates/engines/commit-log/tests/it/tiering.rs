@@ -2,7 +2,8 @@
 
 use ottla_commit_log::producer_state::decode_snapshot;
 use ottla_commit_log::{
-    Disk, FirstBatch, Log, LogConfig, LogDir, ReadError, SimDisk, StorageError, SyncKind, Tiering,
+    Disk, ExportedSegment, FirstBatch, Log, LogConfig, LogDir, ReadError, SimDisk, StorageError, SyncKind,
+    Tiering,
 };
 use ottla_model::{LeaderEpoch, Offset, ProducerId};
 
@@ -154,20 +155,98 @@ fn export_has_the_files_of_the_segment_and_rebuilds_a_missing_snapshot() {
     disk.remove_file(&path_of("00000000000000000020.snapshot")).unwrap();
     let exported = log.export_job(Offset(12), NOW).unwrap().run().unwrap();
     assert_eq!((exported.offsets.clone(), exported.epochs.len()), (Offset(10)..Offset(20), 2));
-    assert_eq!(exported.read(0..exported.size_bytes).unwrap(), read(&disk, "00000000000000000010.log"));
-    assert_eq!(exported.offset_index, read(&disk, "00000000000000000010.index"));
-    assert_eq!(exported.time_index, read(&disk, "00000000000000000010.timeindex"));
+    assert_eq!(read_in_parts(&exported, 1 << 20).unwrap(), read(&disk, "00000000000000000010.log"));
+    let indexes = exported.finish().unwrap().unwrap();
+    assert_eq!(indexes.offset_index, read(&disk, "00000000000000000010.index"));
+    assert_eq!(indexes.time_index, read(&disk, "00000000000000000010.timeindex"));
     assert_eq!(decode_snapshot(&exported.producer_snapshot), decode_snapshot(&stored));
     assert!(log.export_job(Offset(30), NOW).is_none());
 }
 
+fn read_in_parts(exported: &ExportedSegment, part_bytes: usize) -> Result<Vec<u8>, StorageError> {
+    let mut bytes = vec![0; exported.size_bytes as usize];
+    bytes.chunks_mut(part_bytes).try_for_each(|part| exported.read_next(part))?;
+    Ok(bytes)
+}
+
 #[test]
-fn damaged_segment_is_not_exported() {
+fn export_verifies_each_batch_in_the_parts_that_it_returns_wherever_they_are_split() {
     let (disk, _dir, log) = filled(&tiered(-1, 1));
-    let mut bytes = read(&disk, "00000000000000000000.log");
-    *bytes.last_mut().unwrap() ^= 1;
-    write(&disk, "00000000000000000000.log", &bytes);
-    assert!(matches!(log.export_job(Offset(0), NOW).unwrap().run(), Err(StorageError::Corrupt { .. })));
+    let (name, export) =
+        ("00000000000000000000.log", || log.export_job(Offset(0), NOW).unwrap().run().unwrap());
+    let intact = read(&disk, name);
+    // The checksum, and the low and the high byte of a batch's length.
+    let places = [intact.len() - 1, intact.len() / 10 * 9 + 11, 8];
+    for part_bytes in 1..=intact.len() / 4 {
+        write(&disk, name, &intact);
+        let exported = export();
+        assert_eq!(read_in_parts(&exported, part_bytes).unwrap(), intact);
+        assert_eq!(
+            exported.finish().unwrap().unwrap().offset_index,
+            read(&disk, "00000000000000000000.index")
+        );
+        for at in places {
+            let mut bytes = intact.clone();
+            bytes[at] ^= 1;
+            write(&disk, name, &bytes);
+            let read = read_in_parts(&export(), part_bytes);
+            assert!(matches!(read, Err(StorageError::Corrupt { .. })), "byte {at} in parts of {part_bytes}");
+        }
+    }
+}
+
+#[test]
+fn sync_of_closed_segments_leaves_the_active_one_and_lets_local_retention_proceed() {
+    let config = tiered(-1, 1);
+    let (disk, dir, mut log) = new_log(&config);
+    for sequence in 0..15 {
+        stage(&mut log, producer_batch(1, 0, sequence, 1, false), 0, CLIENT);
+        log.write_staged().unwrap();
+    }
+    log.set_high_watermark(Offset(15));
+    let job = log.closed_sync_job(Offset(10)).unwrap();
+    log.complete_sync(job.run()).unwrap();
+    assert_eq!((log.recovery_point(), log.synced_offset()), (Offset(10), Offset(10)));
+    assert!(log.closed_sync_job(Offset(10)).is_none());
+    retain(&mut log, 10);
+    dir.checkpoint_recovery_points().unwrap();
+    let (_, _, log) = restart(&disk, &config);
+    assert_eq!((starts(&log), log.epochs().epoch_of(Offset(0))), ((0, 10), Some(LeaderEpoch(0))));
+}
+
+#[test]
+fn active_segment_is_rolled_by_the_clock_whatever_its_timestamps_are() {
+    let (_, _, mut log) = new_log(&LogConfig { segment_ms: 1_000, ..tiered(-1, -1) });
+    assert_eq!((log.roll_by_clock(NOW + 5_000).unwrap(), log.segment_count()), (1_000, 1));
+    append(&mut log, batch(1, 1, NOW.0 + 999_999));
+    assert_eq!((log.roll_by_clock(NOW + 400).unwrap(), log.segment_count()), (600, 1));
+    assert_eq!((log.roll_by_clock(NOW + 1_000).unwrap(), log.segment_count()), (1_000, 2));
+    assert_eq!([0, 1].map(|offset| log.first_append(Offset(offset))), [Some(NOW), None]);
+}
+
+#[test]
+fn start_without_a_checkpoint_stays_assumed_until_it_is_confirmed() {
+    let config = tiered(-1, 1);
+    let (disk, _dir, mut log) = filled(&config);
+    retain(&mut log, 30);
+    let (disk, dir, log) = restart(&disk, &config);
+    assert!(log.is_start_assumed());
+    dir.checkpoint_log_starts().unwrap();
+    let (disk, dir, mut log) = restart(&disk, &config);
+    assert!(log.is_start_assumed());
+    log.confirm_log_start();
+    dir.checkpoint_log_starts().unwrap();
+    assert!(!restart(&disk, &config).2.is_start_assumed());
+}
+
+#[test]
+fn lowered_log_start_survives_a_crash() {
+    let config = tiered(-1, -1);
+    let (disk, _dir, mut log) = filled(&config);
+    log.delete_records(Offset(30)).unwrap();
+    log.apply_retention(NOW).unwrap();
+    log.lower_log_start(Offset(10)).unwrap();
+    assert_eq!([starts(&log), starts(&restart(&disk, &config).2)], [(10, 30); 2]);
 }
 
 #[test]

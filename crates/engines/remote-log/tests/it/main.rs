@@ -65,9 +65,9 @@ impl Fixture {
         log.complete_sync(synced).unwrap();
         let (store, mut catalog, mut offset) = (MemoryStore::new(), Vec::new(), Offset::ZERO);
         while let Some(job) = log.export_job(offset, NOW) {
-            let (local, id) = (Arc::new(job.run().unwrap()), Uuid::from_u128((offset.0 as u128 + 1) << 64));
+            let (local, id) = (job.run().unwrap(), Uuid::from_u128((offset.0 as u128 + 1) << 64));
             let segment = Arc::new(describe(&local, id, ("t".into(), PARTITION), NodeId(1), NOW));
-            storage(&store, 0).upload(&segment, &local).await.unwrap();
+            storage(&store, 0).upload(&segment, local).await.unwrap();
             offset = segment.end;
             catalog.push(CatalogEntry { segment, state: SegmentState::CopyFinished });
         }

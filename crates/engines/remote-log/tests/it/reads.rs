@@ -64,9 +64,13 @@ async fn reader_waits_during_an_outage_and_continues_after_it() {
     fixture.store.set_faults(move |_, _| Fault { outcome: outcome(), ..Fault::default() });
     let (reader, calls) = (fixture.reader(MIB), fixture.store.calls());
     assert!(timeout(Duration::from_secs(60), reader.consume(Offset(0), 999)).await.is_err());
-    assert!(fixture.store.calls() - calls <= 61 && reader.storage.store().outage().is_some());
+    assert!(fixture.store.calls() - calls <= 61);
+    reader.storage.store().suspected().await;
+    reader.storage.probe(NodeId(1)).await;
+    assert!(reader.storage.store().outage().is_some());
     is_down.store(false, Ordering::Relaxed);
     assert!(is_same(&reader.consume(Offset(0), 999).await.0, fixture.tiered(&written)));
+    reader.storage.probe(NodeId(1)).await;
     assert_eq!(reader.storage.store().outage(), None);
 }
 

@@ -30,7 +30,7 @@ pub struct DescribeTieringResponse {
 pub struct TieringStore {
     /// Such as `s3://bucket/prefix`.
     pub location: Str,
-    /// Why the store is unavailable, or null.
+    /// Why the store is unavailable or not confirmed as the cluster's, or null.
     pub outage: Option<Str>,
     /// The descriptions of the missing and damaged objects that readers have needed recently.
     pub damages: Vec<Str>,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
 use ottla_tier::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
 use ottla_tier::{
-    Catalog, CatalogEntry, CopyLag, ExpiryPlan, LocalLog, RemoteSegment, Retention, Tier, TierRecord,
-    complete_epochs,
+    Catalog, CatalogEntry, CopyLag, DeletedEnd, Facts, LocalLog, RebuildPlan, RemoteSegment, Retention, Tier,
+    TierRecord, complete_epochs, continuation,
 };
 use proptest::prelude::*;
 
@@ -37,8 +37,29 @@ fn expire(
     retention: Retention,
     now: i64,
 ) -> (i64, Vec<(i64, i64)>) {
-    let plan = ExpiryPlan::new(catalog, log, &Tier::new(catalog, log), retention, Millis(now));
-    (plan.log_start.0, plan.deleted.iter().map(|it| (it.start.0, it.end.0)).collect())
+    let mut log = log.clone();
+    let tier = Tier::new(catalog, &log);
+    log.log_start =
+        facts(&log, &tier, retention, now).next_log_start().map_or(log.log_start, |(offset, _)| offset);
+    let garbage = facts(&log, &Tier::new(catalog, &log), retention, now).garbage(catalog);
+    (log.log_start.0, garbage.iter().map(|(it, _)| (it.start.0, it.end.0)).collect())
+}
+
+fn facts<'a>(log: &'a LocalLog, tier: &'a Tier, retention: Retention, now: i64) -> Facts<'a> {
+    let (high_watermark, local_expired) = (log.log_end, Offset::ZERO);
+    Facts {
+        log,
+        tier,
+        high_watermark,
+        local_expired,
+        retention,
+        replaces_earlier_logs: false,
+        now: Millis(now),
+    }
+}
+
+fn hole(tier: &Tier) -> Option<(i64, i64)> {
+    tier.hole().map(|hole| (hole.start.0, hole.end.0))
 }
 
 fn by_size(bytes: u64) -> Retention {
@@ -98,7 +119,7 @@ fn replica_that_lost_its_disk_does_not_delete_the_tier() {
 /// Redpanda #8945, #26052
 #[test]
 fn copying_starts_at_the_local_start_with_an_empty_tier_or_a_log_start_inside_a_segment() {
-    let empty = Tier::new(&[], &log(0, &[300, 400, 450], &[(0, 300)]));
+    let empty = Tier::new(&[], &log(300, &[300, 400, 450], &[(0, 300)]));
     assert_eq!(
         (empty.first_offset(), empty.pending_offset(), empty.last_offset()),
         (Offset(300), Offset(300), None)
@@ -112,7 +133,8 @@ fn copying_starts_at_the_local_start_with_an_empty_tier_or_a_log_start_inside_a_
 fn missing_segment_is_a_hole_and_its_local_copy_is_uploaded_again() {
     let catalog = of_epoch_0(&[(100, 200), (300, 400)]);
     let tier = Tier::new(&catalog, &log(0, &[400, 450], &[(0, 0)]));
-    assert_eq!([50, 150, 250, 420].map(|it| tier.hole_at(Offset(it))), [None, None, Some(Offset(300)), None]);
+    let ends = [50, 150, 250, 420].map(|it| tier.hole_at(Offset(it)).map(|end| end.0));
+    assert_eq!((ends, hole(&tier)), ([Some(100), None, Some(300), None], Some((0, 100))));
     assert_eq!(
         Tier::new(&catalog, &log(0, &[100, 200, 300, 400, 450], &[(0, 0)])).pending_offset(),
         Offset(200)
@@ -125,12 +147,84 @@ fn log_start_passes_a_hole_only_if_a_deletion_explains_it() {
     let (catalog, log) = (of_epoch_0(&[(100, 150)]), log(100, &[200, 250], &[(0, 100)]));
     let mut log_start_after = |state| {
         history.replay(TierRecord::of(&old, state, NodeId(1), Millis(1)));
-        let tier = Tier::new(&catalog, &log).after_deletions(history.deleted_end(old.partition));
-        ExpiryPlan::new(&catalog, &log, &tier, Retention::default(), Millis(0)).log_start.0
+        let tier = Tier::new(&catalog, &log).after_deletions(history.deleted_ends(old.partition), &log);
+        facts(&log, &tier, Retention::default(), 0).next_log_start().map_or(100, |(offset, _)| offset.0)
     };
     let log_starts = [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished].map(&mut log_start_after);
     assert_eq!(log_starts, [100, 100, 200, 200]);
-    assert_eq!(Tier::new(&catalog, &log).after_deletions(Offset(199)).first_offset(), Offset(100));
+    let short = [DeletedEnd { epoch: LeaderEpoch(0), end: Offset(199) }];
+    assert_eq!(Tier::new(&catalog, &log).after_deletions(&short, &log).first_offset(), Offset(100));
+}
+
+#[test]
+fn deletion_in_a_replaced_log_explains_no_hole() {
+    let (log, deleted) =
+        (log(0, &[80, 100], &[(3, 0)]), [DeletedEnd { epoch: LeaderEpoch(1), end: Offset(500) }]);
+    assert_eq!(hole(&Tier::new(&[], &log).after_deletions(&deleted, &log)), Some((0, 80)));
+}
+
+#[test]
+fn lost_metadata_neither_raises_the_log_start_nor_makes_garbage() {
+    let (log, expired) = (log(0, &[300, 350], &[(0, 0)]), Retention { ms: Some(0), bytes: Some(1_000) });
+    // All records are lost, the first ones, the last ones, and only the end of a copy.
+    let unfinished = vec![CatalogEntry { segment: segment(0, 300, &[(0, 0)]), state: CopyStarted }];
+    for catalog in [vec![], of_epoch_0(&[(200, 300)]), unfinished] {
+        assert_eq!(expire(&catalog, &log, expired, 999), (0, vec![]));
+        let tier = Tier::new(&catalog, &log);
+        let facts = Facts { local_expired: Offset(350), ..facts(&log, &tier, expired, 999) };
+        assert_eq!(facts.next_log_start(), None);
+    }
+    assert_eq!(expire(&of_epoch_0(&[(0, 100)]), &log, expired, 999), (100, vec![(0, 100)]));
+}
+
+#[test]
+fn segment_before_a_hole_is_kept_although_its_epoch_is_lost() {
+    let (catalog, log) = (of_epoch_0(&[(0, 100)]), log(50, &[300, 350], &[(4, 300)]));
+    assert_eq!(expire(&catalog, &log, Retention::default(), 0), (50, vec![]));
+}
+
+#[test]
+fn total_retention_applies_to_segments_that_were_never_copied() {
+    let (catalog, log) = (of_epoch_0(&[(0, 100)]), log(0, &[100, 200, 300, 350], &[(0, 0)]));
+    assert_eq!(expire(&catalog, &log, by_size(150), 0), (200, vec![(0, 100)]));
+    let tier = Tier::new(&catalog, &log);
+    let start_at = |now| {
+        let facts = facts(&log, &tier, Retention { ms: Some(10), bytes: None }, now);
+        Facts { local_expired: Offset(300), ..facts }.next_log_start().map(|(offset, _)| offset.0)
+    };
+    assert_eq!([start_at(110), start_at(111)], [None, Some(300)], "the remote segment expires first");
+}
+
+#[test]
+fn rebuild_adds_the_segments_of_this_log_from_its_start_on() {
+    let stored =
+        [(0, 100), (100, 200), (200, 300), (300, 400)].map(|(start, end)| segment(start, end, &[(0, start)]));
+    let stored = [&stored[..], &[segment(200, 380, &[(0, 200), (1, 350)])]].concat();
+    let catalog = [
+        CatalogEntry { segment: stored[2].clone(), state: CopyStarted },
+        CatalogEntry { segment: stored[3].clone(), state: CopyFinished },
+    ];
+    let plan = |log_start, stored: &[_]| {
+        let plan = RebuildPlan::new(&catalog, stored, &log(log_start, &[400, 450], &[(0, log_start)]));
+        (Vec::from_iter(plan.added.iter().map(|it| it.start.0)), plan.lowest_start.0, hole(&plan.tier))
+    };
+    assert_eq!(plan(0, &stored), (vec![0, 100, 200], 0, None));
+    assert_eq!(plan(200, &stored), (vec![200], 0, None));
+    let without_second = [&stored[..1], &stored[2..]].concat();
+    assert_eq!(plan(0, &without_second), (vec![0, 200], 0, Some((100, 200))));
+    assert_eq!(plan(300, &without_second), (vec![], 200, None));
+}
+
+#[test]
+fn leader_continues_after_the_tier_only_if_that_has_later_records() {
+    let segments = [segment(0, 100, &[(0, 0)]), segment(100, 200, &[(2, 100)])];
+    let end = |log: LocalLog| continuation(&segments, &log).map(|it| it.end.0);
+    assert_eq!(end(log(0, &[0, 0], &[])), Some(200), "the log is lost");
+    assert_eq!(end(log(0, &[0, 150], &[(0, 0), (2, 100)])), Some(200), "it is behind");
+    assert_eq!(end(log(0, &[0, 250], &[(0, 0)])), Some(200), "its tail was never committed");
+    assert_eq!(end(log(0, &[0, 200], &[(0, 0), (2, 100)])), None);
+    assert_eq!(end(log(0, &[0, 50], &[(3, 0)])), None, "it has replaced the tier's log");
+    assert_eq!(end(log(300, &[300, 300], &[])), None, "all its records are deleted");
 }
 
 #[test]
@@ -195,9 +289,11 @@ proptest! {
         }
         let (mut catalog, log) = (of_epoch_0(&ranges), log(0, &[end, end + 5], &[(0, 0)]));
         let (log_start, deleted) = expire(&catalog, &log, by_size(bytes), 0);
+        let ends = deleted.iter().take(deletions).map(|(_, end)| DeletedEnd { epoch: LeaderEpoch(0), end: Offset(*end) });
+        let ends: Vec<_> = ends.collect();
         prop_assert!(end + 5 - log_start >= (bytes as i64).min(end + 5));
         catalog.retain(|it| !deleted.iter().take(deletions).any(|gone| gone.1 == it.segment.end.0));
-        let tier = Tier::new(&catalog, &log);
+        let tier = Tier::new(&catalog, &log).after_deletions(&ends, &log);
         prop_assert!(tier.first_offset().0 <= log_start);
         prop_assert!((tier.first_offset().0..end).all(|offset| tier.find(Offset(offset)).is_some()));
     }

@@ -45,7 +45,8 @@ impl Background {
             "ottla-watch",
             log_dirs::watch(lag_ms_max, partitions.clone(), log_dirs.clone(), withdrawals, signal()),
         );
-        let remote_replication = broker.remote_replication.as_ref().map(|remote| remote.start());
+        let remote_replication =
+            broker.remote_replication.as_ref().map(|remote| remote.start(broker.tiering.clone()));
         Self { stops, joined, tiering: broker.tiering.as_ref().map(Tiering::start), remote_replication }
     }
 

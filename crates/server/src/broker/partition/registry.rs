@@ -79,7 +79,8 @@ impl Partitions {
         read(found.map(Arc::as_ref))
     }
 
-    /// Returns whether the image makes this broker a partition's leader, and the reconciler has yet to apply that.
+    /// Returns whether the image makes this broker a partition's leader, and the reconciler has yet to apply that, or
+    /// the replica [waits for the tier](PartitionHandle::awaited_epoch).
     pub fn is_pending(&self, topic: TopicRef<'_>, partition: i32) -> bool {
         let image = self.image.load();
         let topic = match topic {
@@ -91,10 +92,17 @@ impl Partitions {
         };
         known.leader == self.node_id
             && match self.table.load().by_id(topic.id, partition) {
-                Ok(handle) => handle.leadership().epoch < known.leader_epoch,
+                Ok(handle) => {
+                    handle.leadership().epoch < known.leader_epoch || handle.awaited_epoch().is_some()
+                }
                 // A partition that the table lists without a handle is offline, or has no space for its log.
                 Err(error) => error != ErrorCode::NotLeaderOrFollower,
             }
+    }
+
+    /// Makes the requests that wait for pending partitions check them again.
+    pub fn wake_pending(&self) {
+        self.published.notify_waiters();
     }
 
     /// Calls `read` with the name of the topic that [`Self::by_id`] finds, if there is one.

@@ -5,6 +5,7 @@
 
 mod isr;
 mod mirror;
+mod tier;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
@@ -93,6 +94,8 @@ pub struct PartitionHandle {
     is_withdrawn: AtomicBool,
     pub(super) is_starved: AtomicBool,
     pub(super) view: LogView,
+    /// See [`Self::awaited_epoch`].
+    awaits_tier: AtomicBool,
     /// Set once the partition has been tiered. See [`Self::attach_tier`].
     pub(super) tier: OnceLock<(Arc<RemoteLog>, Arc<Notify>)>,
 }
@@ -278,6 +281,8 @@ pub struct Partition {
     /// The meaning of `acks=1`. With remote replication, a leader change would lose a whole upload of such records.
     leader_acks: Acks,
     role: Role,
+    /// The registration by which this replica leads once its log has been compared with the tier.
+    awaited: Option<Registration>,
     /// The state of a mirror topic that is not stopped. Only the mirror may then change the log.
     pub(super) read_only: Option<MirrorState>,
     /// The replicas that the metadata has as offline because their disks are full. They may not join the ISR.
@@ -335,6 +340,7 @@ impl Partition {
             is_withdrawn: AtomicBool::default(),
             is_starved: AtomicBool::default(),
             view: log.view(),
+            awaits_tier: AtomicBool::default(),
             tier: OnceLock::new(),
             checkpoint_turn: Mutex::default(),
         });
@@ -344,6 +350,7 @@ impl Partition {
             durability: Durability::PageCache,
             leader_acks: Acks::Leader,
             role: Role::Follows,
+            awaited: None,
             read_only: None,
             withdrawn: Vec::new(),
             unverified: BTreeMap::new(),
@@ -425,6 +432,7 @@ impl Partition {
         };
         self.publish_replicas(&registration.replicas, &in_sync);
         self.follow_up(moved);
+        self.set_awaited(None);
     }
 
     /// Publishes the replicas and the ISR. Each follower's next fetch re-reads the partition, because the follower may
@@ -474,6 +482,7 @@ impl Partition {
 
     /// Stops serving the partition. Fails the pending acknowledgements and wakes the pending fetches.
     pub fn resign(&mut self) {
+        self.set_awaited(None);
         self.role = Role::Follows;
         self.reject_waiting(ErrorCode::NotLeaderOrFollower);
         self.handle.set_leadership(LeadershipState::NONE);
@@ -505,6 +514,7 @@ impl Partition {
     /// Stops serving the partition because its log directory has failed.
     pub fn lose_storage(&mut self) {
         self.log.retire();
+        self.set_awaited(None);
         self.role = Role::Follows;
         self.reject_waiting(ErrorCode::KafkaStorageError);
         self.handle.set_leadership(LeadershipState { leads: false, ..self.handle.leadership() });

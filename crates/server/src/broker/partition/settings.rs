@@ -23,6 +23,8 @@ pub struct TopicSettings {
     pub durability: Durability,
     /// `min.insync.replicas`
     pub min_insync_replicas: usize,
+    /// Whether the topic is tiered, and therefore not compacted although its `cleanup.policy` says so.
+    pub skips_compaction: bool,
     /// `remote.replication.enable`
     pub is_replicated_remotely: bool,
     /// `leader.replication.throttled.replicas`
@@ -73,25 +75,30 @@ impl TopicSettings {
         let has_policy = |policy: &str| policies.iter().any(|known| known == policy);
         let broker_long = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
         let default = LogConfig::default();
-        let may_be_tiered = !has_policy("compact") && !is_internal(topic) && topic != METADATA_TOPIC;
+        let may_be_tiered = !is_internal(topic) && topic != METADATA_TOPIC;
         let tiering = (flag("remote.storage.enable") && may_be_tiered).then(|| {
             let has_store =
                 layers.broker("remote.log.storage.system.enable").and_then(|it| it.as_bool()) == Some(true);
             // -2 stands for the total retention.
             let local =
                 |local, total| Some(long(local)).filter(|it| *it != -2).unwrap_or_else(|| long(total));
-            match has_store && !flag("remote.log.copy.disable") {
-                true => Tiering::Copying {
+            match (has_store, flag("remote.log.copy.disable")) {
+                (true, false) => Tiering::Copying {
                     local_retention_ms: local("local.retention.ms", "retention.ms"),
                     local_retention_bytes: local("local.retention.bytes", "retention.bytes"),
                 },
-                false => Tiering::ReadOnly,
+                (true, true) => Tiering::Copying { local_retention_ms: -1, local_retention_bytes: -1 },
+                (false, _) => Tiering::ReadOnly,
             }
         });
+        // Compaction would give up a tier, and both it and retention would lose the tier's metadata. The controller
+        // rejects such configs, but not a broker's file or Apache Kafka.
+        let is_tier_metadata = topic == METADATA_TOPIC;
+        let is_compacted = has_policy("compact") && tiering.is_none() && !is_tier_metadata;
         let mirror = TopicMirror::of(&overrides).map(Arc::new);
         // A mirror topic deletes its records when its source does.
         let is_mirrored = mirror.as_ref().is_some_and(|it| it.state.is_read_only());
-        let retention = |name: &str| if is_mirrored { -1 } else { long(name) };
+        let retention = |name: &str| if is_mirrored || is_tier_metadata { -1 } else { long(name) };
         let log = LogConfig {
             // `internal.segment.bytes` is Kafka's config for tests. It has no lower bound.
             segment_bytes: match long("internal.segment.bytes") {
@@ -105,7 +112,7 @@ impl TopicSettings {
             retention_bytes: retention("retention.bytes"),
             retention_ms: retention("retention.ms"),
             cleanup_delete: has_policy("delete"),
-            cleanup_compact: has_policy("compact"),
+            cleanup_compact: is_compacted,
             delete_retention_ms: long("delete.retention.ms"),
             min_compaction_lag_ms: long("min.compaction.lag.ms"),
             max_compaction_lag_ms: long("max.compaction.lag.ms"),
@@ -157,6 +164,7 @@ impl TopicSettings {
             rules,
             durability,
             min_insync_replicas: long("min.insync.replicas").max(1) as usize,
+            skips_compaction: has_policy("compact") && tiering.is_some(),
             is_replicated_remotely: flag("remote.replication.enable") && !is_exempt(),
             throttled_leaders: ThrottledReplicas(list("leader.replication.throttled.replicas")),
             throttled_followers: ThrottledReplicas(list("follower.replication.throttled.replicas")),

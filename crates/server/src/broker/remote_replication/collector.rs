@@ -14,6 +14,7 @@ use ottla_store::{Store, StoreError};
 use tokio::time::{Instant, sleep_until};
 
 use super::shared::Shared;
+use crate::broker::tiering::Tiering;
 
 const ROUNDS_PER_RETENTION: u32 = 5;
 const PERIOD_MIN: Duration = Duration::from_millis(50);
@@ -21,7 +22,11 @@ const PERIOD_MIN: Duration = Duration::from_millis(50);
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
 const DELETIONS_IN_FLIGHT_MAX: usize = 32;
 
-pub async fn run(shared: Arc<Shared>) {
+pub async fn run(shared: Arc<Shared>, tiering: Option<Arc<Tiering>>) {
+    if tiering.is_none() {
+        // Tiering creates a directory store only when it claims it. Uploads report a failure.
+        let _ = shared.store.create().await;
+    }
     let (mut began, mut is_done) = (Instant::now(), false);
     loop {
         let period = (shared.settings().retention / ROUNDS_PER_RETENTION).max(PERIOD_MIN);
@@ -31,7 +36,7 @@ pub async fn run(shared: Arc<Shared>) {
             () = sleep_until(began + if is_done { period } else { period.min(RETRY_PERIOD) }) => {
                 began = Instant::now();
                 // The store's monitor logs the errors.
-                is_done = collect(&shared).await.is_ok();
+                is_done = tiering.as_ref().is_none_or(|it| it.owns_cluster_objects()) && collect(&shared).await.is_ok();
             }
         }
     }

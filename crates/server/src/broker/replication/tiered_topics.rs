@@ -1,4 +1,5 @@
-//! Reports the tiered topics that have replicas on this broker, if it is not configured for tiered storage.
+//! Reports the tiered topics that this broker cannot treat as their configs say, above all because it is not
+//! configured for tiered storage.
 //!
 //! Tiering is a topic config, so the controller can place such a replica here whatever this broker's own
 //! configs are. The replica keeps its log start offset, and serves its local records. Each problem is logged once per
@@ -8,9 +9,9 @@ use std::collections::HashSet;
 
 use ottla_model::{NodeId, Uuid};
 use parking_lot::Mutex;
-use tracing::error;
+use tracing::{error, warn};
 
-use crate::broker::partition::PartitionHandle;
+use crate::broker::partition::{PartitionHandle, TopicSettings};
 
 /// The problems that have been logged, by topic id.
 pub struct TieredTopics {
@@ -22,6 +23,7 @@ pub struct TieredTopics {
 enum Problem {
     Hosted,
     CannotCatchUp,
+    NotCompacted,
 }
 
 impl TieredTopics {
@@ -29,11 +31,19 @@ impl TieredTopics {
         Self { has_store, reported: Mutex::default() }
     }
 
-    /// Logs an error if a replica is tiered and the broker has no store.
-    pub fn check(&self, replica: &PartitionHandle) {
-        if self.has_store || !replica.view().is_tiered() {
+    /// Logs an error if a replica is tiered and the broker has no store, and a warning if it inherits compaction.
+    pub fn check(&self, replica: &PartitionHandle, settings: &TopicSettings) {
+        if settings.skips_compaction && self.reported.lock().insert((replica.topic_id, Problem::NotCompacted))
+        {
+            warn!(
+                topic = %replica.name.topic,
+                "the topic is tiered, and is therefore not compacted although it inherits cleanup.policy=compact. Set \
+                 cleanup.policy=delete on the topic"
+            );
+        }
+        if !replica.view().is_tiered() {
             self.forget(replica.topic_id);
-        } else if self.reported.lock().insert((replica.topic_id, Problem::Hosted)) {
+        } else if !self.has_store && self.reported.lock().insert((replica.topic_id, Problem::Hosted)) {
             error!(
                 topic = %replica.name.topic,
                 "this broker has a replica of a tiered topic (remote.storage.enable=true), but is not configured for \
@@ -62,5 +72,6 @@ impl TieredTopics {
         let mut reported = self.reported.lock();
         reported.remove(&(topic_id, Problem::Hosted));
         reported.remove(&(topic_id, Problem::CannotCatchUp));
+        reported.remove(&(topic_id, Problem::NotCompacted));
     }
 }

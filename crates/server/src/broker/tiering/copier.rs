@@ -3,17 +3,22 @@
 //! A failed upload is repeated under the same segment id, so an outage of the store adds no records to the metadata.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use ottla_commit_log::{ExportJob, SyncKind};
+use ottla_commit_log::ExportJob;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
-use ottla_remote_log::describe;
+use ottla_remote_log::{UploadError, describe};
 use ottla_runtime::{clock, loops, random};
 use ottla_tier::{CopyLag, RemoteSegment, SegmentState};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
+use super::deletion::{self, Reason};
 use super::shared::{Shared, TierError, partition_id};
 use crate::broker::partition::PartitionHandle;
+
+/// How long a damaged segment is not read and sent again.
+const DAMAGE_PAUSE: Duration = Duration::from_secs(300);
 
 /// The copy that one replica has begun.
 #[derive(Default)]
@@ -22,47 +27,53 @@ pub struct Copier(Option<Attempt>);
 struct Attempt {
     segment: Arc<RemoteSegment>,
     epoch: LeaderEpoch,
-    /// Whether its objects are complete, after which COPY_FINISHED may have been written.
+    /// Whether its objects have been written, although perhaps not to the cluster's store.
+    is_sent: bool,
+    /// Whether they are confirmed, after which COPY_FINISHED may have been written.
     is_uploaded: bool,
+    /// Why the segment could not be read, and when.
+    damage: Option<(String, Instant)>,
 }
 
 impl Copier {
-    /// Copies the segment that holds `offset`, if that is due. Returns whether it has.
+    /// Copies the segment that holds `offset`, if that is due. Returns the copy.
     pub async fn copy(
         &mut self,
         shared: &Shared,
         handle: &Arc<PartitionHandle>,
         (offset, epoch): (Offset, LeaderEpoch),
         lag: CopyLag,
-    ) -> Result<bool, TierError> {
+    ) -> Result<Option<Arc<RemoteSegment>>, TierError> {
         let is_current = |it: &Attempt| it.epoch == epoch && it.segment.contains(offset);
         if self.0.as_ref().is_some_and(|it| {
             !is_current(it) || shared.metadata.state(&it.segment) > Some(SegmentState::CopyStarted)
         }) {
             self.abandon(shared);
         }
+        if let Some(Attempt { damage: Some((cause, at)), .. }) = &self.0
+            && at.elapsed() < DAMAGE_PAUSE
+        {
+            return Err(TierError::Damaged(cause.clone()));
+        }
         if !self.0.as_ref().is_some_and(|it| it.is_uploaded) {
-            // During an outage, the probe finds out when another attempt is worth reading the segment for.
             let job = handle.run(move |partition| Ok(partition.log.export_job(offset, clock::now()))).await?;
-            let Some(job) = job.filter(|_| shared.storage.store().is_writable()) else { return Ok(false) };
+            let Some(job) = job else { return Ok(None) };
             if !lag.is_due(loops::run_long_here(|| job.max_timestamp())?, job.later_bytes(), clock::now()) {
-                return Ok(false);
+                return Ok(None);
             }
             self.upload(shared, handle, epoch, job).await?;
         }
-        let Some(Attempt { segment, .. }) = &self.0 else { return Ok(false) };
+        let Some(Attempt { segment, .. }) = &self.0 else { return Ok(None) };
         shared.metadata.advance(std::slice::from_ref(segment), SegmentState::CopyFinished).await?;
-        if shared.metadata.state(segment) != Some(SegmentState::CopyFinished) {
-            // Another broker has deleted it in the meantime.
-            self.abandon(shared);
-            return Ok(false);
-        }
-        let RemoteSegment { start, end, size_bytes, .. } = **segment;
+        let is_finished = shared.metadata.state(segment) == Some(SegmentState::CopyFinished);
+        // Otherwise another broker has deleted it in the meantime.
+        let Some(Attempt { segment, .. }) = self.0.take().filter(|_| is_finished) else { return Ok(None) };
+        let RemoteSegment { start, end, size_bytes, .. } = *segment;
         info!(partition = %handle.name, %start, %end, bytes = size_bytes, "copied a segment to the tier");
-        self.0 = None;
-        Ok(true)
+        Ok(Some(segment))
     }
 
+    /// Leaves an attempt that is uploaded, or none if the copy must start again.
     async fn upload(
         &mut self,
         shared: &Shared,
@@ -73,12 +84,17 @@ impl Copier {
         // The semaphore is never closed.
         let _permit = shared.copies.acquire().await;
         handle.check_leader_epoch(epoch)?;
+        // During an outage, the probe finds out when another attempt is worth reading the segment for.
+        if !shared.storage.store().is_writable() {
+            return Err(TierError::Outage);
+        }
+        shared.ownership.confirm().await?;
         // A crash must not take records from the leader that the tier has.
         make_durable(handle, job.offsets().end)?;
-        let local = loops::run_long(move || job.run()).await.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-        let local = Arc::new(local?);
+        let local = loops::run_long_here(|| job.run())?;
         let is_same = |it: &RemoteSegment| {
-            (it.start..it.end) == local.offsets && u64::from(it.size_bytes) == local.size_bytes
+            (it.start..it.end) == local.offsets
+                && (u64::from(it.size_bytes), it.max_timestamp) == (local.size_bytes, local.max_timestamp)
         };
         if self.0.as_ref().is_some_and(|it| !is_same(&it.segment)) {
             self.abandon(shared);
@@ -86,56 +102,78 @@ impl Copier {
         let attempt = self.0.get_or_insert_with(|| {
             let partition = (handle.name.topic.clone(), partition_id(handle));
             let segment = describe(&local, random::uuid(), partition, shared.broker.node_id, clock::now());
-            Attempt { segment: Arc::new(segment), epoch, is_uploaded: false }
+            Attempt { segment: Arc::new(segment), epoch, is_sent: false, is_uploaded: false, damage: None }
         });
-        shared.metadata.advance(std::slice::from_ref(&attempt.segment), SegmentState::CopyStarted).await?;
-        shared.storage.upload(&attempt.segment, &local).await?;
+        let segment = attempt.segment.clone();
+        shared.metadata.advance(std::slice::from_ref(&segment), SegmentState::CopyStarted).await?;
+        let uploaded = match attempt.is_sent && shared.storage.has_all_objects(&segment).await? {
+            true => Ok(()),
+            false => shared.storage.upload(&segment, local).await,
+        };
+        attempt.is_sent = uploaded.is_ok();
         // A follower may truncate the file while it is being read.
         handle.check_leader_epoch(epoch)?;
-        attempt.is_uploaded = true;
+        let is_wanted = match uploaded {
+            Ok(()) => {
+                // The objects may have gone to an empty mount point.
+                shared.ownership.confirm().await?;
+                // A deletion that began during the upload may have missed objects. A later one cannot.
+                shared.metadata.catch_up(segment.partition, Instant::now()).await?;
+                shared.metadata.state(&segment) == Some(SegmentState::CopyStarted)
+            }
+            Err(UploadError::Store(error)) => return Err(error.into()),
+            Err(UploadError::Local(cause)) if segment.end > handle.log_start_offset() => {
+                attempt.damage = Some((cause.clone(), Instant::now()));
+                return Err(TierError::Damaged(cause));
+            }
+            Err(UploadError::Local(_) | UploadError::Misdescribed) => false,
+        };
+        attempt.is_uploaded = is_wanted;
+        if !is_wanted {
+            self.abandon(shared);
+        }
         Ok(())
     }
 
-    /// Leaves the unfinished copy to [`delete_abandoned`].
+    /// Returns whether a copy has begun, and is neither finished nor abandoned.
+    pub fn is_busy(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Leaves the unfinished copy to [`delete_abandoned`]. One that may count as finished is left to a later leader.
     pub fn abandon(&mut self, shared: &Shared) {
-        shared.abandoned.lock().extend(self.0.take().map(|it| (it.segment, it.is_uploaded)));
+        shared.abandoned.lock().extend(self.0.take().filter(|it| !it.is_uploaded).map(|it| it.segment));
     }
 }
 
-/// Deletes the abandoned copies, except those that may count as finished. A later leader deletes what this leaves.
+/// Deletes the abandoned copies.
 ///
 /// A failure is retried by the next call. Another broker may have deleted the segment while this one was writing its
 /// objects, and then nothing else knows of them.
 pub async fn delete_abandoned(shared: &Shared) {
     let abandoned = std::mem::take(&mut *shared.abandoned.lock());
     let began = Instant::now();
-    for (segment, is_uploaded) in abandoned {
+    for segment in abandoned {
         let deleted = async {
             shared.metadata.catch_up(segment.partition, began).await?;
-            let is_listed =
-                shared.metadata.state(&segment).is_some_and(|it| it < SegmentState::DeleteStarted);
-            if is_uploaded && is_listed {
-                Ok(())
-            } else {
-                shared.delete(std::slice::from_ref(&segment)).await
-            }
+            deletion::delete(shared, std::slice::from_ref(&segment), Reason::Abandoned).await
         };
         if let Err(error) = deleted.await {
             debug!(topic = &*segment.topic, segment = %segment.id, %error, "cannot delete an unfinished copy");
-            shared.abandoned.lock().push((segment, is_uploaded));
+            shared.abandoned.lock().push(segment);
         }
     }
 }
 
-/// Syncs a log, with its indexes, its leader epochs and the producer snapshot at `offset`, unless its recovery point
-/// has passed that. Blocks.
+/// Syncs the closed segments of a log with their indexes, leader epochs and producer snapshots, unless those up to
+/// `offset` are durable. Blocks.
 pub fn make_durable(handle: &PartitionHandle, offset: Offset) -> Result<(), TierError> {
     if handle.view().recovery_point() > offset {
         return Ok(());
     }
     let synced = loops::run_long_here(|| {
         let _turn = handle.checkpoint_turn.lock();
-        let Some(job) = handle.run_blocking(|partition| partition.log.sync_job(SyncKind::Checkpoint))? else {
+        let Some(job) = handle.run_blocking(move |partition| partition.log.closed_sync_job(offset))? else {
             return Some(Ok(()));
         };
         let outcome = job.run();

@@ -2,8 +2,11 @@
 //!
 //! Nothing tails the topic. A task that is about to decide reads the partition up to its end, and concurrent tasks
 //! share that read. The first read of a partition starts at its beginning.
+//!
+//! The catalog never outlives its records. If a partition has lost some that were read, it is read again, so that the
+//! loss shows now and not at the next start. Records in another partition than the current count selects are skipped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +24,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::queries::{EARLIEST, LATEST, Leader};
+use super::queries::{EARLIEST, Fetched, LATEST, Leader};
 use crate::broker::auto_topics::AutoTopics;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::{Partitions, ReadBudget};
@@ -53,22 +56,36 @@ pub struct MetadataTopic {
 
 #[derive(Default)]
 struct State {
-    /// The id of the topic that the other fields describe.
-    topic_id: Uuid,
-    catalog: Catalog,
+    /// The id and the number of partitions of the topic that the other fields describe.
+    shape: (Uuid, usize),
+    /// By the index of each partition that has been loaded.
+    catalogs: BTreeMap<i32, Catalog>,
     cursors: BTreeMap<i32, Arc<tokio::sync::Mutex<Cursor>>>,
+    /// The partitions with records that were written when the topic had another number of partitions.
+    misplaced: BTreeSet<PartitionId>,
     creation_began: Option<Instant>,
 }
 
 /// How far one partition has been read.
 #[derive(Default)]
 struct Cursor {
-    /// The next offset, or `None` before the first read.
-    position: Option<Offset>,
-    /// Whether the catalog has once had everything that any leader had committed.
-    is_loaded: bool,
+    /// `None` before the first read.
+    progress: Option<Progress>,
     /// When the last read began, and its outcome.
     last_read: Option<(Instant, Result<(), ErrorCode>)>,
+}
+
+/// One pass over a partition, from its log start offset.
+struct Progress {
+    log_start: Offset,
+    /// The next offset.
+    position: Offset,
+    /// The base offset and the checksum of the last batch.
+    last_batch: Option<(Offset, u32)>,
+    /// The leader epoch in which the partition was last known to have that batch.
+    epoch: LeaderEpoch,
+    /// The records so far, until they include everything that any leader had committed.
+    loading: Option<Catalog>,
 }
 
 impl MetadataTopic {
@@ -98,17 +115,47 @@ impl MetadataTopic {
         })
     }
 
-    /// Calls `read` with the catalog as far as it has been read.
-    pub fn with_catalog<T>(&self, read: impl FnOnce(&Catalog) -> T) -> T {
-        read(&self.state.lock().catalog)
+    /// Calls `read` with the catalog that has `partition`, as far as it has been read.
+    pub fn with_catalog<T>(&self, partition: PartitionId, read: impl FnOnce(&Catalog) -> T) -> T {
+        let state = self.state.lock();
+        read(state.catalogs.get(&metadata_partition(partition, state.shape.1)).unwrap_or(&Catalog::default()))
+    }
+
+    /// Returns the partitions that have segments, each with their number.
+    pub fn partitions(&self) -> Vec<(PartitionId, usize)> {
+        let state = self.state.lock();
+        let count = |catalog: &Catalog, id| (id, catalog.segments(id).count());
+        state.catalogs.values().flat_map(|it| it.partitions().map(move |(id, _)| count(it, id))).collect()
     }
 
     pub fn segments(&self, partition: PartitionId) -> Vec<CatalogEntry> {
-        self.with_catalog(|catalog| catalog.segments(partition).cloned().collect())
+        self.with_catalog(partition, |catalog| catalog.segments(partition).cloned().collect())
     }
 
     pub fn state(&self, segment: &RemoteSegment) -> Option<SegmentState> {
-        self.with_catalog(|catalog| catalog.state(segment))
+        self.with_catalog(segment.partition, |catalog| catalog.state(segment))
+    }
+
+    /// Returns whether records of `partition` were written when the topic had another number of partitions.
+    pub fn is_misplaced(&self, partition: PartitionId) -> bool {
+        self.state.lock().misplaced.contains(&partition)
+    }
+
+    /// Reads all partitions, and returns up to `count` readable segments from all over the catalog.
+    pub async fn sample(&self, count: usize) -> Result<Vec<Arc<RemoteSegment>>, MetadataError> {
+        let (Some(topic), began) = (self.topic(), Instant::now()) else { return Ok(Vec::new()) };
+        for index in topic.partitions.keys().copied().collect::<Vec<_>>() {
+            self.read(&topic, index, Some(began), Offset::ZERO).await?;
+        }
+        let state = self.state.lock();
+        let entries =
+            state.catalogs.values().flat_map(|it| it.partitions().flat_map(|(id, _)| it.segments(id)));
+        let readable: Vec<_> = entries.filter(|it| it.is_readable()).collect();
+        Ok(readable
+            .iter()
+            .step_by(readable.len().div_ceil(count).max(1))
+            .map(|it| it.segment.clone())
+            .collect())
     }
 
     /// Makes the catalog include the records of `partition` that were committed at `since`.
@@ -153,18 +200,26 @@ impl MetadataTopic {
     ) -> Result<(), MetadataError> {
         let cursor = {
             let mut state = self.state.lock();
-            if state.topic_id != topic.id {
-                *state = State { topic_id: topic.id, ..State::default() };
+            if state.shape != shape(topic) {
+                // The caller's image may be older than that of the last reset.
+                if self.topic().is_none_or(|current| shape(&current) != shape(topic)) {
+                    let error = ErrorCode::UnknownTopicOrPartition;
+                    return Err(MetadataError::Failed { action: "read", index, error });
+                }
+                *state = State { shape: shape(topic), ..State::default() };
             }
             state.cursors.entry(index).or_default().clone()
         };
         let mut cursor = cursor.lock().await;
+        let has_end = cursor.progress.as_ref().is_some_and(|it| {
+            it.loading.is_none() && it.position >= end && it.epoch == leader_epoch(topic, index)
+        });
         let result = match (cursor.last_read, since) {
             (Some((began, result)), Some(since)) if began > since => result,
-            (_, None) if cursor.is_loaded && cursor.position >= Some(end) => Ok(()),
+            (_, None) if has_end => Ok(()),
             _ => {
                 let began = Instant::now();
-                let result = self.read_to_end(topic, index, &mut cursor, end).await;
+                let result = self.read_to_end(topic, index, &mut cursor.progress, end).await;
                 cursor.last_read.insert((began, result)).1
             }
         };
@@ -175,62 +230,91 @@ impl MetadataTopic {
         &self,
         topic: &TopicImage,
         index: i32,
-        cursor: &mut Cursor,
+        known: &mut Option<Progress>,
         mut end: Offset,
     ) -> Result<(), ErrorCode> {
-        let source = Destination::new(topic, index)?;
-        if !cursor.is_loaded {
+        let (source, epoch) = (Destination::new(topic, index)?, leader_epoch(topic, index));
+        if known.as_ref().is_none_or(|it| it.loading.is_some() || it.epoch != epoch) {
             // Unlike a fetch, this fails while a new leader's high watermark may be too low.
-            end = end.max(self.list_offset(&source, LATEST).await?);
+            let latest = self.list_offset(&source, LATEST).await?;
+            end = end.max(latest);
+            if let Some(progress) = known.as_mut().filter(|it| it.epoch != epoch) {
+                match latest >= progress.position && self.has_batch(&source, progress.last_batch).await? {
+                    true => progress.epoch = epoch,
+                    false => forget(known, index),
+                }
+            }
         }
         loop {
-            let from = match cursor.position {
-                Some(position) => position,
-                None => self.list_offset(&source, EARLIEST).await?,
+            let (progress, is_new) = match known {
+                Some(progress) => (progress, false),
+                None => {
+                    let (log_start, loading) =
+                        (self.list_offset(&source, EARLIEST).await?, Some(Catalog::default()));
+                    (
+                        known.insert(Progress {
+                            log_start,
+                            position: log_start,
+                            last_batch: None,
+                            epoch,
+                            loading,
+                        }),
+                        true,
+                    )
+                }
             };
-            let (records, high_watermark) = match self.fetch(&source, from).await {
-                // The topic's retention has deleted records, or an unclean election has.
-                Err(ErrorCode::OffsetOutOfRange) if cursor.position.take().is_some() => continue,
-                fetched => fetched?,
+            let from = progress.position;
+            let fetched = match self.fetch(&source, from, READ_BYTES).await {
+                Ok(fetched) if fetched.log_start <= progress.log_start => fetched,
+                Ok(_) | Err(ErrorCode::OffsetOutOfRange) if !is_new => {
+                    forget(known, index);
+                    continue;
+                }
+                other => return Err(other.err().unwrap_or(ErrorCode::OffsetOutOfRange)),
             };
-            let replayed = self.replay(topic.id, records, from);
-            let position = *cursor.position.insert(replayed.map_err(|_| ErrorCode::CorruptMessage)?);
-            if position >= end.max(high_watermark) {
-                cursor.is_loaded = true;
+            let records = progress.decode(fetched.records).map_err(|_| ErrorCode::CorruptMessage)?;
+            let is_complete = progress.position >= end.max(fetched.high_watermark);
+            self.replay((topic, index), progress, records, is_complete)?;
+            if is_complete {
                 return Ok(());
-            } else if position == from {
+            } else if progress.position == from {
                 return Err(ErrorCode::OffsetNotAvailable);
             }
         }
     }
 
-    /// Applies the records from `from` on, and returns the offset after them.
-    fn replay(&self, topic_id: Uuid, records: Bytes, mut from: Offset) -> Result<Offset, BatchError> {
-        let mut decoded = Vec::new();
-        for batch in Batches::new(records) {
-            let batch = batch?;
-            batch.verify_crc()?;
-            for record in batch.records()? {
-                let record = record?;
-                let Some(value) =
-                    record.value.filter(|_| record.offset >= from && !batch.header.is_control())
-                else {
-                    continue;
-                };
-                match TierRecord::decode(value) {
-                    Ok(known) => decoded.extend(known),
-                    Err(error) => {
-                        warn!(offset = %record.offset, %error, "skipping an invalid record of {METADATA_TOPIC}")
-                    }
-                }
+    /// Returns whether a partition has the batch with this base offset and checksum.
+    async fn has_batch(&self, source: &Destination, batch: Option<(Offset, u32)>) -> Result<bool, ErrorCode> {
+        let Some((offset, crc)) = batch else { return Ok(true) };
+        let records = match self.fetch(source, offset, 1).await {
+            Err(ErrorCode::OffsetOutOfRange) => return Ok(false),
+            fetched => fetched?.records,
+        };
+        let first = Batches::new(records).next().and_then(Result::ok).ok_or(ErrorCode::OffsetNotAvailable)?;
+        Ok((first.header.base_offset, first.header.crc) == (offset, crc))
+    }
+
+    /// Applies records. A catalog that is being loaded replaces the known one when it is complete.
+    fn replay(
+        &self,
+        (topic, index): (&TopicImage, i32),
+        progress: &mut Progress,
+        records: Vec<TierRecord>,
+        is_complete: bool,
+    ) -> Result<(), ErrorCode> {
+        let State { shape: known, catalogs, misplaced, .. } = &mut *self.state.lock();
+        if *known != shape(topic) {
+            return Err(ErrorCode::UnknownTopicOrPartition);
+        }
+        let catalog = progress.loading.as_mut().unwrap_or_else(|| catalogs.entry(index).or_default());
+        for record in records {
+            match metadata_partition(record.partition(), known.1) == index {
+                true => catalog.replay(record),
+                false => _ = misplaced.insert(record.partition()),
             }
-            from = from.max(batch.header.next_offset());
         }
-        let mut state = self.state.lock();
-        if state.topic_id == topic_id {
-            decoded.into_iter().for_each(|record| state.catalog.replay(record));
-        }
-        Ok(from)
+        catalogs.extend(progress.loading.take_if(|_| is_complete).map(|loaded| (index, loaded)));
+        Ok(())
     }
 
     async fn list_offset(&self, source: &Destination, timestamp: i64) -> Result<Offset, ErrorCode> {
@@ -248,26 +332,75 @@ impl MetadataTopic {
         }
     }
 
-    async fn fetch(&self, source: &Destination, offset: Offset) -> Result<(Bytes, Offset), ErrorCode> {
+    async fn fetch(
+        &self,
+        source: &Destination,
+        offset: Offset,
+        max_bytes: usize,
+    ) -> Result<Fetched, ErrorCode> {
         if source.leader != self.broker.node_id {
             return Leader { peers: &self.peers, partition: source, follower: None }
-                .fetch(offset, READ_BYTES as i32)
+                .fetch(offset, max_bytes as i32)
                 .await;
         }
         let handle = self.partitions.by_id(source.topic_id, source.index)?;
         handle.check_leader_epoch(LeaderEpoch::NONE)?;
         if offset == handle.view().high_watermark() {
-            return Ok((Bytes::new(), offset));
+            return Ok(Fetched {
+                records: Bytes::new(),
+                log_start: handle.log_start_offset(),
+                high_watermark: offset,
+            });
         }
         loops::run_long_here(|| {
-            let read = handle.read(
-                offset,
-                ReadLimit::HighWatermark,
-                READ_BYTES,
-                &mut ReadBudget::new(0, READ_BYTES),
-            );
+            let read =
+                handle.read(offset, ReadLimit::HighWatermark, max_bytes, &mut ReadBudget::new(0, READ_BYTES));
             let read = read.map_err(|error| error.error_code())?;
-            Ok((read.records.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?, read.high_watermark))
+            let records = read.records.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?;
+            Ok(Fetched { records, log_start: read.log_start, high_watermark: read.high_watermark })
         })
     }
+}
+
+impl Progress {
+    /// Returns the records from the position on, and advances it past them.
+    fn decode(&mut self, records: Bytes) -> Result<Vec<TierRecord>, BatchError> {
+        let (mut decoded, mut position, mut last_batch) = (Vec::new(), self.position, self.last_batch);
+        for batch in Batches::new(records) {
+            let batch = batch?;
+            batch.verify_crc()?;
+            for record in batch.records()? {
+                let record = record?;
+                let Some(value) =
+                    record.value.filter(|_| record.offset >= position && !batch.header.is_control())
+                else {
+                    continue;
+                };
+                match TierRecord::decode(value) {
+                    Ok(known) => decoded.extend(known),
+                    Err(error) => {
+                        warn!(offset = %record.offset, %error, "skipping an invalid record of {METADATA_TOPIC}")
+                    }
+                }
+            }
+            position = position.max(batch.header.next_offset());
+            last_batch = Some((batch.header.base_offset, batch.header.crc));
+        }
+        (self.position, self.last_batch) = (position, last_batch);
+        Ok(decoded)
+    }
+}
+
+/// Makes the next read of a partition start again.
+fn forget(progress: &mut Option<Progress>, index: i32) {
+    warn!("partition {index} of {METADATA_TOPIC} has lost records; reading it again");
+    *progress = None;
+}
+
+fn shape(topic: &TopicImage) -> (Uuid, usize) {
+    (topic.id, topic.partitions.len())
+}
+
+fn leader_epoch(topic: &TopicImage, index: i32) -> LeaderEpoch {
+    topic.partitions.get(&index).map_or(LeaderEpoch::NONE, |it| it.leader_epoch)
 }

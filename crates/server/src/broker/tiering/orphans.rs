@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
+use super::deletion::{self, Reason, is_topic_deleted};
 use super::shared::{Shared, TierError};
 
 /// A broker reads the metadata partitions that it does not lead in one of this many rounds.
@@ -36,8 +37,8 @@ impl Orphans {
                 debug!(%error, "cannot look for the segments of deleted topics");
             }
         }
-        let all: Vec<_> = shared.metadata.with_catalog(|it| it.partitions().map(|(id, _)| id).collect());
-        let (orphans, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|id| is_deleted(shared, id));
+        let all = shared.metadata.partitions().into_iter().map(|(id, _)| id);
+        let (orphans, others): (Vec<_>, Vec<_>) = all.partition(|id| is_topic_deleted(shared, *id));
         let is_due = |id: &PartitionId| {
             leads(metadata_partition(*id, topic.partitions.len())) || reads_all && self.earlier.contains(id)
         };
@@ -54,19 +55,26 @@ impl Orphans {
     }
 }
 
-fn is_deleted(shared: &Shared, partition: &PartitionId) -> bool {
-    shared.broker.image().topics.by_id(partition.topic_id).is_none()
+/// Returns the number of segments of deleted topics that this broker has yet to delete.
+pub fn backlog(shared: &Shared) -> usize {
+    let Some(topic) = shared.metadata.topic() else { return 0 };
+    let is_due = |id| {
+        let listing = topic.partitions.get(&metadata_partition(id, topic.partitions.len()));
+        listing.is_some_and(|it| it.leader == shared.broker.node_id) && is_topic_deleted(shared, id)
+    };
+    shared.metadata.partitions().into_iter().filter(|(id, _)| is_due(*id)).map(|(_, count)| count).sum()
 }
 
 async fn delete(shared: &Arc<Shared>, partitions: Vec<PartitionId>) -> Result<(), TierError> {
-    shared.await_current_image().await?;
+    shared.ownership.last_check()?;
+    let current = shared.await_current_image().await?;
     let mut deletions = JoinSet::new();
-    for id in partitions.into_iter().filter(|id| is_deleted(shared, id)) {
+    for id in partitions.into_iter().filter(|id| is_topic_deleted(shared, *id)) {
         let shared = shared.clone();
         deletions.spawn(async move {
             shared.metadata.catch_up(id, Instant::now()).await?;
             let segments: Vec<_> = shared.metadata.segments(id).into_iter().map(|it| it.segment).collect();
-            shared.delete(&segments).await?;
+            deletion::delete(&shared, &segments, Reason::TopicDeleted(current)).await?;
             if let Some(first) = segments.first() {
                 let (topic, partition, count) = (&*first.topic, id.index, segments.len());
                 info!(topic, partition, count, "deleted the remote segments of a deleted topic");

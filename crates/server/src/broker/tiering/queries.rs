@@ -19,6 +19,13 @@ pub const EARLIEST: i64 = -2;
 pub const EARLIEST_LOCAL: i64 = -4;
 pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
+/// Committed batches, and the offsets of their log.
+pub struct Fetched {
+    pub records: Bytes,
+    pub log_start: Offset,
+    pub high_watermark: Offset,
+}
+
 /// A client of one remote leader.
 pub struct Leader<'a> {
     pub peers: &'a PeerClient,
@@ -68,8 +75,8 @@ impl Leader<'_> {
             .map(|()| (found.leader_epoch == epoch.0).then_some(Offset(found.end_offset)))
     }
 
-    /// Returns committed batches from `offset` on without waiting, and the high watermark.
-    pub async fn fetch(&self, offset: Offset, max_bytes: i32) -> Result<(Bytes, Offset), ErrorCode> {
+    /// Returns committed batches from `offset` on without waiting.
+    pub async fn fetch(&self, offset: Offset, max_bytes: i32) -> Result<Fetched, ErrorCode> {
         let partitions = vec![FetchPartition {
             partition: self.partition.index,
             fetch_offset: offset.0,
@@ -87,6 +94,10 @@ impl Leader<'_> {
         checked(data.error_code)?;
         let records =
             if let Some(Records::Bytes(bytes)) = &data.records { bytes.clone() } else { Bytes::new() };
-        Ok((records, Offset(data.high_watermark)))
+        Ok(Fetched {
+            records,
+            log_start: Offset(data.log_start_offset),
+            high_watermark: Offset(data.high_watermark),
+        })
     }
 }

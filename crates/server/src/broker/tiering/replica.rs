@@ -1,33 +1,34 @@
-//! The task of one tiered replica.
+//! The task of one tiered replica. It has three activities, none of which waits for another.
 //!
-//! In each round it combines the catalog with the local log. That gives readers their segments and lets local
-//! retention proceed. A leader then expires and copies segments. Nothing happens before the catalog has been read, so
-//! "unknown" is never taken for "nothing is tiered".
+//! Each *round* combines the catalog with the local log. That gives readers their segments, lets local retention
+//! proceed, and on the leader applies the total retention. The leader then *copies* closed segments and *deletes*
+//! garbage. Readers get no tier before the catalog has been read, so "unknown" is never taken for "nothing is tiered".
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ottla_commit_log::{EpochEntry, LogConfig, LogStatus, Tiering};
-use ottla_metadata::mirrors::MirrorState;
-use ottla_model::{Backoff, ErrorCode, LeaderEpoch, Offset};
+use ottla_commit_log::EpochEntry;
+use ottla_model::{LeaderEpoch, Millis, Offset};
 use ottla_remote_log::RemoteLog;
 use ottla_runtime::clock;
-use ottla_tier::{CatalogEntry, CopyLag, ExpiryPlan, LocalLog, Retention, Tier, complete_epochs};
-use parking_lot::Mutex;
+use ottla_tier::{CopyLag, Retention, Tier};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{debug, info, warn};
+use tracing::info;
 
-use super::copier::{Copier, make_durable};
+use super::copier::Copier;
+use super::deletion::{self, Reason, is_tier_disabled};
+use super::failures::{Failures, PAUSE};
+use super::release::Release;
 use super::restart::Restarts;
 use super::shared::{Shared, TierError, partition_id};
+use super::snapshot::{Snapshot, limits};
+use super::{continuation, log_start};
 use crate::broker::partition::PartitionHandle;
 
-/// The least time between two rounds, however often readers ask for one.
-const PAUSE: Duration = Duration::from_millis(100);
-/// How long rounds fail before that is reported. Elections and the creation of the metadata topic take less.
-const REPORT_AFTER: Duration = Duration::from_secs(10);
-const LOG_INTERVAL: Duration = Duration::from_secs(300);
+/// The most segments that are deleted before the backlog is counted again.
+const DELETIONS_PER_STEP: usize = 64;
 
 pub struct TieredReplica {
     pub handle: Arc<PartitionHandle>,
@@ -35,8 +36,21 @@ pub struct TieredReplica {
     pub wake: Arc<Notify>,
     pub restarts: Restarts,
     remote: Arc<RemoteLog>,
-    /// Why the rounds have been failing for some time.
-    problem: Mutex<Option<String>>,
+    release: Release,
+    rounds: Failures,
+    copies: Activity,
+    deletions: Activity,
+    deletion_backlog: AtomicUsize,
+    /// See [`TierStatus::untiered_ms_max`]. It is negative for none.
+    untiered_ms_max: AtomicI64,
+    has_ended: AtomicBool,
+}
+
+/// Work that a round starts.
+#[derive(Default)]
+struct Activity {
+    due: Notify,
+    failures: Failures,
 }
 
 /// The state of a tiered replica, for metrics and tools.
@@ -47,25 +61,32 @@ pub struct TierStatus {
     /// The number and size of the closed segments that are not in the store. Both are 0 while `tier` is `None`.
     pub lag_segments: usize,
     pub lag_bytes: u64,
-    /// Why segments are not being copied or deleted.
+    /// When the oldest record that is not in the store was appended.
+    pub untiered_since: Option<Millis>,
+    /// The age by which the configs of a leader have a record copied, if they bound it.
+    pub untiered_ms_max: Option<i64>,
+    /// The segments that the leader has yet to delete.
+    pub deletion_backlog: usize,
+    /// Why records are missing, or why segments are not being copied or deleted.
     pub problem: Option<String>,
-}
-
-/// The local log and the catalog at one moment.
-struct Snapshot {
-    catalog: Vec<CatalogEntry>,
-    log: LocalLog,
-    config: LogConfig,
-    tier: Arc<Tier>,
-    /// The epoch in which this broker led at that moment.
-    leader_epoch: Option<LeaderEpoch>,
 }
 
 impl TieredReplica {
     pub fn new(shared: &Shared, handle: &Arc<PartitionHandle>) -> Arc<Self> {
         let (remote, wake) = handle.attach_tier(&shared.storage);
-        let (restarts, problem) = (Restarts::default(), Mutex::default());
-        Arc::new(Self { handle: handle.clone(), wake, restarts, remote, problem })
+        Arc::new(Self {
+            handle: handle.clone(),
+            wake,
+            restarts: Restarts::default(),
+            remote,
+            release: Release::default(),
+            rounds: Failures::default(),
+            copies: Activity::default(),
+            deletions: Activity::default(),
+            deletion_backlog: AtomicUsize::default(),
+            untiered_ms_max: AtomicI64::new(-1),
+            has_ended: AtomicBool::default(),
+        })
     }
 
     /// Returns whether the replica has been deleted, replaced or lost with its disk.
@@ -74,46 +95,48 @@ impl TieredReplica {
     }
 
     pub fn status(&self) -> TierStatus {
-        let (tier, segments) = (self.remote.tier(), self.handle.view().segment_sizes());
-        let pending = tier.as_ref().map_or(Offset::MAX, |tier| tier.pending_offset());
+        let (tier, view) = (self.remote.tier(), self.handle.view());
+        let pending =
+            tier.as_ref().map_or(Offset::MAX, |tier| tier.pending_offset().max(view.log_start_offset()));
+        let segments = view.segment_sizes();
         let lagging = segments.windows(2).filter(|pair| pair[1].0 > pending).map(|pair| pair[0].1);
-        let (lag_segments, lag_bytes) = (lagging.clone().count(), lagging.sum());
-        let (handle, problem) = (self.handle.clone(), self.problem.lock().clone());
-        TierStatus { handle, tier, lag_segments, lag_bytes, problem }
+        let failures = [&self.rounds, &self.copies.failures, &self.deletions.failures];
+        TierStatus {
+            handle: self.handle.clone(),
+            tier,
+            lag_segments: lagging.clone().count(),
+            lag_bytes: lagging.sum(),
+            untiered_since: view.first_append(pending),
+            untiered_ms_max: Some(self.untiered_ms_max.load(Ordering::Relaxed)).filter(|ms| *ms >= 0),
+            deletion_backlog: self.deletion_backlog.load(Ordering::Relaxed),
+            problem: failures.into_iter().find_map(Failures::problem),
+        }
     }
 
-    /// Runs rounds until there is nothing left to do, and `forget` confirms that.
+    /// Runs until there is nothing left to do, and `forget` confirms that.
     pub async fn run(&self, shared: &Shared, forget: impl Fn() -> bool) {
-        let (config, partition) = (&shared.config, &self.handle.name);
-        let (mut copier, mut since) = (Copier::default(), Instant::now());
-        let pause_max = config.backoff_max.min(config.task_interval.max(config.backoff));
-        let backoff = Backoff::new((2 * config.backoff.min(PAUSE)).min(pause_max), pause_max);
-        let (mut pauses, mut report_at) = (backoff.pauses(), None);
+        let rounds = async {
+            self.run_rounds(shared, forget).await;
+            self.has_ended.store(true, Ordering::Relaxed);
+            self.start_activities();
+        };
+        tokio::join!(rounds, self.run_copies(shared), self.run_deletions(shared));
+    }
+
+    fn start_activities(&self) {
+        self.copies.due.notify_one();
+        self.deletions.due.notify_one();
+    }
+
+    async fn run_rounds(&self, shared: &Shared, forget: impl Fn() -> bool) {
+        let mut since = Instant::now();
         loop {
-            let result =
-                if self.is_removed() { Ok(false) } else { self.round(shared, &mut copier, since).await };
-            let wait = match result {
-                Ok(false) if forget() => return copier.abandon(shared),
-                Ok(_) => {
-                    pauses.reset();
-                    (report_at, *self.problem.lock()) = (None, None);
-                    config.task_interval
-                }
-                Err(error) => {
-                    debug!(%partition, %error, "a round of tiering failed");
-                    // A store's failure is reported once for all partitions, and a damaged log at once.
-                    let delay =
-                        if matches!(error, TierError::Storage(_)) { Duration::ZERO } else { REPORT_AFTER };
-                    if Instant::now() >= *report_at.get_or_insert_with(|| Instant::now() + delay) {
-                        report_at = Some(Instant::now() + LOG_INTERVAL);
-                        if !matches!(error, TierError::Store(_)) {
-                            warn!(%partition, %error, "cannot tier the partition; retrying");
-                        }
-                        *self.problem.lock() = Some(error.to_string());
-                    }
-                    pauses.after_failure()
-                }
-            };
+            let mut wait = shared.config.task_interval;
+            match if self.is_removed() { Ok(false) } else { self.round(shared, since, &mut wait).await } {
+                Ok(false) if forget() => return,
+                Ok(_) => self.rounds.clear(),
+                Err(error) => wait = wait.min(self.rounds.add(&self.handle.name, &error, &shared.config)),
+            }
             let slept = Instant::now();
             sleep(PAUSE.min(wait)).await;
             // A periodic round can share a recent read of the metadata.
@@ -124,138 +147,191 @@ impl TieredReplica {
         }
     }
 
-    /// Returns whether the replica needs further rounds.
-    async fn round(&self, shared: &Shared, copier: &mut Copier, since: Instant) -> Result<bool, TierError> {
-        if !self.handle.view().is_tiered() {
+    /// Returns whether the replica needs further rounds. Lowers `wait` if the next one is due early.
+    async fn round(&self, shared: &Shared, since: Instant, wait: &mut Duration) -> Result<bool, TierError> {
+        let handle = &*self.handle;
+        if !handle.view().is_tiered() {
             self.remote.set_tier(None);
-            copier.abandon(shared);
+            self.start_activities();
             return self.delete_tier(shared, since).await;
         }
-        shared.metadata.catch_up(partition_id(&self.handle), since).await?;
-        loop {
-            let snapshot = self.refresh(shared).await?;
-            let Some(epoch) = snapshot.leader_epoch else {
-                copier.abandon(shared);
-                return Ok(true);
-            };
-            // Neither failure may prevent the other step.
-            let expired = self.expire(shared, &snapshot, epoch).await;
-            let Some(lag) = self.copy_lag(shared, &snapshot.config) else {
-                copier.abandon(shared);
-                return expired.map(|()| true);
-            };
-            let pending = snapshot.tier.pending_offset().max(self.handle.log_start_offset());
-            if !copier.copy(shared, &self.handle, (pending, epoch), lag).await? {
-                return expired.map(|()| true);
+        if let Some(epoch) = handle.awaited_epoch() {
+            continuation::check(shared, handle, epoch).await?;
+        }
+        if handle.leadership().leads && self.is_copying(shared) {
+            let rolled =
+                handle.run(|it| it.log.roll_by_clock(clock::now()).map_err(|error| error.error_code()));
+            *wait = Duration::from_millis(rolled.await?.max(0) as u64).max(PAUSE).min(*wait);
+        }
+        if let Err(error) = shared.metadata.catch_up(partition_id(handle), since).await {
+            let snapshot = Snapshot::take(shared, handle).await?;
+            if let Some(epoch) = snapshot.local.leader_epoch {
+                log_start::apply_retention(handle, &snapshot, epoch).await?;
             }
+            return Err(error.into());
         }
-    }
-
-    /// Publishes the replica's tier to its readers, and then to its log.
-    async fn refresh(&self, shared: &Shared) -> Result<Snapshot, TierError> {
-        let state = self.handle.run(|partition| {
-            let leader_epoch = Some(partition.handle.leader_epoch()).filter(|epoch| epoch.is_some());
-            Ok((
-                local_log(&partition.log),
-                partition.log.config().clone(),
-                partition.log.generation(),
-                leader_epoch,
-            ))
-        });
-        let (mut log, config, generation, leader_epoch) = state.await?;
-        let id = partition_id(&self.handle);
-        let (catalog, deleted_end): (Vec<_>, _) =
-            shared.metadata.with_catalog(|it| (it.segments(id).cloned().collect(), it.deleted_end(id)));
-        let recovered = complete_epochs(&catalog, &log);
-        if let Some(epochs) = &recovered {
-            info!(partition = %self.handle.name, "recovering leader epochs from the tier's metadata");
-            log.epochs.clone_from(epochs);
+        let mut snapshot = self.refresh(shared).await?;
+        let mut settled = Ok(false);
+        if handle.view().is_start_assumed() {
+            settled = log_start::settle_assumed(shared, handle, &snapshot.tier).await;
         }
-        let tier = Arc::new(Tier::new(&catalog, &log).after_deletions(deleted_end));
-        self.remote.set_tier(Some(tier.clone()));
-        let tiered = tier.pending_offset();
-        if log.segments.get(1).is_some_and(|(next_base, _)| *next_base <= tiered) {
-            make_durable(&self.handle, tiered)?;
+        if matches!(settled, Ok(true)) {
+            snapshot = self.refresh(shared).await?;
         }
-        let applied = self.handle.run(move |partition| {
-            if partition.log.generation() == generation {
-                let epochs = recovered
-                    .iter()
-                    .flatten()
-                    .map(|&(epoch, start_offset)| EpochEntry { epoch, start_offset });
-                partition.log.prepend_epochs(&epochs.collect::<Vec<_>>());
-                partition.log.set_tiered_offset(tiered);
-            }
-            Ok(())
-        });
-        applied.await?;
-        Ok(Snapshot { catalog, log, config, tier, leader_epoch })
-    }
-
-    async fn expire(
-        &self,
-        shared: &Shared,
-        snapshot: &Snapshot,
-        epoch: LeaderEpoch,
-    ) -> Result<(), TierError> {
-        let Snapshot { catalog, log, config, tier, .. } = snapshot;
-        let retention = match config.cleanup_delete && config.tiering.is_some() {
-            true => limits(config.retention_ms, config.retention_bytes),
-            false => Retention::default(),
-        };
-        let mut plan = ExpiryPlan::new(catalog, log, tier, retention, clock::now());
-        // Until the alignment has ended, a replica that still needs the old segments can become the leader.
-        if self.handle.mirror().is_some_and(|it| it.state == MirrorState::Mirroring)
-            && self.handle.leader_epoch() == epoch
+        if let Some(epoch) = snapshot.local.leader_epoch
+            && (continuation::check_unwritten(shared, handle, &snapshot, epoch).await?
+                || log_start::apply_retention(handle, &snapshot, epoch).await?)
         {
-            plan.add_replaced(catalog, log);
+            snapshot = self.refresh(shared).await?;
         }
-        let ExpiryPlan { log_start, deleted } = plan;
-        if log_start > log.log_start {
-            let raised = self.handle.run(move |partition| {
-                partition.handle.check_leader_epoch(epoch)?;
-                partition.delete_records(log_start)
+        self.plan_activities(shared, &snapshot);
+        let released = self.release.update(shared, handle, &snapshot).await;
+        settled?;
+        let Some(hole) = snapshot.tier.hole() else { return released.map(|()| true) };
+        let cause = match shared.metadata.is_misplaced(partition_id(handle)) {
+            true => "whose number of partitions has changed",
+            false => "which may have lost records",
+        };
+        Err(TierError::Hole { first: hole.start, last: hole.end + -1, cause })
+    }
+
+    /// Publishes the replica's tier to its readers.
+    async fn refresh(&self, shared: &Shared) -> Result<Snapshot, TierError> {
+        let snapshot = Snapshot::take(shared, &self.handle).await?;
+        if snapshot.has_recovered_epochs {
+            info!(partition = %self.handle.name, "recovering leader epochs from the tier's metadata");
+            let epochs = snapshot.local.log.epochs.iter();
+            let epochs: Vec<_> =
+                epochs.map(|&(epoch, start_offset)| EpochEntry { epoch, start_offset }).collect();
+            let generation = snapshot.local.generation;
+            let applied = self.handle.run(move |partition| {
+                if partition.log.generation() == generation {
+                    partition.log.prepend_epochs(&epochs);
+                }
+                Ok(())
             });
-            raised.await?;
-            info!(partition = %self.handle.name, %log_start, "raised the log start offset of a tiered partition");
+            applied.await?;
         }
-        shared.delete(&deleted).await?;
-        if !deleted.is_empty() {
-            self.refresh(shared).await?;
+        // Until its start is settled, a reader must wait instead of failing at a hole that may be none.
+        let is_settled = !self.handle.view().is_start_assumed() || snapshot.tier.hole().is_none();
+        self.remote.set_tier(Some(snapshot.tier.clone()).filter(|_| is_settled));
+        Ok(snapshot)
+    }
+
+    fn plan_activities(&self, shared: &Shared, snapshot: &Snapshot) {
+        let is_leader = snapshot.local.leader_epoch.is_some();
+        let backlog = if is_leader { snapshot.facts().garbage(&snapshot.listed.segments).len() } else { 0 };
+        self.deletion_backlog.store(backlog, Ordering::Relaxed);
+        let lag_ms = self.copy_lag(shared).filter(|_| is_leader).and_then(|lag| match lag {
+            CopyLag { ms: None, bytes: None | Some(0) } => Some(0),
+            lag => lag.ms,
+        });
+        let ms_max = lag_ms.map_or(-1, |ms| ms.saturating_add(snapshot.local.config.segment_ms));
+        self.untiered_ms_max.store(ms_max, Ordering::Relaxed);
+        self.start_activities();
+    }
+
+    /// Waits until an activity is due, after an attempt that has had `result`. Returns false once the task has ended.
+    async fn next(&self, shared: &Shared, activity: &Activity, result: Result<bool, TierError>) -> bool {
+        match result {
+            Ok(has_progressed) => {
+                activity.failures.clear();
+                if !has_progressed {
+                    activity.due.notified().await;
+                }
+            }
+            Err(error) => {
+                let wait = activity.failures.add(&self.handle.name, &error, &shared.config);
+                sleep(PAUSE.min(wait)).await;
+                let _ = timeout(wait.saturating_sub(PAUSE), activity.due.notified()).await;
+            }
         }
-        Ok(())
+        !self.has_ended.load(Ordering::Relaxed)
+    }
+
+    async fn run_copies(&self, shared: &Shared) {
+        let (mut copier, mut result) = (Copier::default(), Ok(false));
+        while self.next(shared, &self.copies, result).await {
+            result = self.copy_next(shared, &mut copier).await;
+        }
+        copier.abandon(shared);
+    }
+
+    /// Returns whether a segment has been copied.
+    async fn copy_next(&self, shared: &Shared, copier: &mut Copier) -> Result<bool, TierError> {
+        let may_copy = self.handle.leadership().leads && self.handle.view().is_tiered();
+        let Some(lag) = may_copy.then(|| self.copy_lag(shared)).flatten() else {
+            copier.abandon(shared);
+            return Ok(false);
+        };
+        if !copier.is_busy() && self.status().lag_segments == 0 {
+            return Ok(false);
+        }
+        let Snapshot { local, tier, .. } = self.refresh(shared).await?;
+        // Until a rebuild, new records would be apart from those of the earlier segments.
+        let is_misplaced = tier.hole().is_some() && shared.metadata.is_misplaced(partition_id(&self.handle));
+        let Some(epoch) = local.leader_epoch.filter(|_| !is_misplaced) else { return Ok(false) };
+        let pending = tier.pending_offset().max(self.handle.log_start_offset());
+        let Some(copy) = copier.copy(shared, &self.handle, (pending, epoch), lag).await? else {
+            return Ok(false);
+        };
+        self.refresh(shared).await?;
+        self.release.add(copy.id);
+        self.wake.notify_one();
+        Ok(true)
+    }
+
+    fn is_copying(&self, shared: &Shared) -> bool {
+        !shared.topic_flag(&self.handle.name.topic, "remote.log.copy.disable")
     }
 
     /// Returns when segments are copied, or `None` if they are not.
-    fn copy_lag(&self, shared: &Shared, config: &LogConfig) -> Option<CopyLag> {
-        let Some(Tiering::Copying { local_retention_ms, local_retention_bytes }) = config.tiering else {
-            return None;
-        };
+    fn copy_lag(&self, shared: &Shared) -> Option<CopyLag> {
         let image = shared.broker.image();
         let (layers, own) = (shared.broker.layers_of(&image), image.configs.topic(&self.handle.name.topic));
-        let lag = |name, local| {
-            layers.topic(&own, name).and_then(|it| it.as_i64()).filter(|it| *it >= 0).unwrap_or(local)
+        let lag = |unit: &str| {
+            let long =
+                |prefix: &str| layers.topic(&own, &format!("{prefix}.{unit}")).and_then(|it| it.as_i64());
+            // A lag of -1 stands for the local retention, and one of -2 there for the total retention.
+            let local = || long("local.retention").filter(|it| *it != -2).or_else(|| long("retention"));
+            long("remote.copy.lag").filter(|it| *it >= 0).or_else(local).unwrap_or(-1)
         };
-        let Retention { ms, bytes } = limits(
-            lag("remote.copy.lag.ms", local_retention_ms),
-            lag("remote.copy.lag.bytes", local_retention_bytes),
-        );
-        Some(CopyLag { ms, bytes })
+        let Retention { ms, bytes } = limits(lag("ms"), lag("bytes"));
+        self.is_copying(shared).then_some(CopyLag { ms, bytes })
+    }
+
+    async fn run_deletions(&self, shared: &Shared) {
+        let mut result = Ok(false);
+        while self.next(shared, &self.deletions, result).await {
+            result = self.delete_garbage(shared).await;
+        }
+    }
+
+    /// Deletes some of the garbage. Returns whether there was any.
+    async fn delete_garbage(&self, shared: &Shared) -> Result<bool, TierError> {
+        if self.deletion_backlog.load(Ordering::Relaxed) == 0 || !self.handle.view().is_tiered() {
+            return Ok(false);
+        }
+        let snapshot = self.refresh(shared).await?;
+        let epoch = snapshot.local.leader_epoch.unwrap_or(LeaderEpoch::NONE);
+        let garbage =
+            if epoch.is_some() { snapshot.facts().garbage(&snapshot.listed.segments) } else { Vec::new() };
+        self.deletion_backlog.store(garbage.len(), Ordering::Relaxed);
+        let segments: Vec<_> =
+            garbage.into_iter().take(DELETIONS_PER_STEP).map(|(segment, _)| segment).collect();
+        deletion::delete(shared, &segments, Reason::Garbage(&self.handle, epoch)).await?;
+        Ok(!segments.is_empty())
     }
 
     /// Deletes all segments of a partition that has been switched off with `remote.log.delete.on.disable`. Returns
     /// whether any are left.
     async fn delete_tier(&self, shared: &Shared, since: Instant) -> Result<bool, TierError> {
-        let is_due = || {
-            let image = shared.broker.image();
-            let own = image.configs.topic(&self.handle.name.topic);
-            let deletes = shared.broker.layers_of(&image).topic(&own, "remote.log.delete.on.disable");
-            deletes.and_then(|it| it.as_bool()) == Some(true)
-                && !self.handle.view().is_tiered()
-                && self.handle.leadership().leads
-        };
+        if let Some(epoch) = self.handle.awaited_epoch() {
+            self.handle.run(move |it| it.lead_after_tier(epoch, it.log.log_end_offset(), None)).await?;
+            shared.partitions.wake_pending();
+        }
         // `Tiering::clean_up` starts the task again on a later leader.
-        if !is_due() || shared.metadata.topic().is_none() {
+        if !is_tier_disabled(shared, &self.handle) || shared.metadata.topic().is_none() {
             return Ok(false);
         }
         shared.metadata.catch_up(partition_id(&self.handle), since).await?;
@@ -265,27 +341,12 @@ impl TieredReplica {
             return Ok(false);
         }
         segments.sort_by_key(|it| (it.end, it.id));
-        shared.await_current_image().await?;
+        let current = shared.await_current_image().await?;
+        // Short steps let the rounds resume soon if the topic is tiered again.
         for segments in segments.chunks(16) {
-            if !is_due() {
-                return Err(ErrorCode::NotLeaderOrFollower.into());
-            }
-            shared.delete(segments).await?;
+            deletion::delete(shared, segments, Reason::TierDisabled(&self.handle, current)).await?;
         }
         info!(partition = %self.handle.name, "deleted the remote segments of a partition that is no longer tiered");
         Ok(true)
-    }
-}
-
-fn limits(ms: i64, bytes: i64) -> Retention {
-    Retention { ms: (ms >= 0).then_some(ms), bytes: u64::try_from(bytes).ok() }
-}
-
-fn local_log(log: &LogStatus) -> LocalLog {
-    LocalLog {
-        log_start: log.log_start_offset(),
-        segments: log.segment_sizes(),
-        log_end: log.log_end_offset(),
-        epochs: log.epochs().entries().iter().map(|it| (it.epoch, it.start_offset)).collect(),
     }
 }

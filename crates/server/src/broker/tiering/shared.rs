@@ -1,30 +1,35 @@
-//! What the tasks of tiering have in common, and the deletion of segments, which several of them do.
+//! What the tasks of tiering have in common.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_commit_log::StorageError;
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, Offset};
+use ottla_model::{ConfigResourceType, ErrorCode, Offset, Uuid};
+use ottla_protocol::api::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use ottla_remote_log::{RemoteConfig, RemoteError, RemoteStorage};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::workers::Workers;
 use ottla_store::{PART_BYTES, Store, StoreError};
-use ottla_tier::{PartitionId, RemoteSegment, SegmentState};
+use ottla_tier::{METADATA_TOPIC, PartitionId, RemoteSegment};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::metadata_topic::{MetadataError, MetadataTopic};
+use super::ownership::{Doubt, Ownership};
 use crate::broker::auto_topics::AutoTopics;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::{PartitionHandle, Partitions};
 use crate::broker::peers::PeerClient;
+use crate::broker::producer::checked;
 use crate::config::TieringConfig;
 use crate::metadata::MetadataHandle;
 
-/// The most segments whose deletion shares a batch of records.
-const DELETIONS_PER_BATCH: usize = 64;
+/// The most deletions of objects in flight. It leaves half of a directory store's threads to copies and reads.
+const DELETION_REQUESTS_MAX: usize = 16;
 const IMAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Shared {
@@ -33,15 +38,21 @@ pub struct Shared {
     pub partitions: Arc<Partitions>,
     pub peers: Arc<PeerClient>,
     pub storage: Arc<RemoteStorage>,
+    pub ownership: Ownership,
     pub metadata: MetadataTopic,
     pub tasks: Arc<Workers>,
     /// The uploads that may run at once.
     pub copies: Semaphore,
-    /// The copies that leaders have given up, each with whether its objects are complete.
-    pub abandoned: Mutex<Vec<(Arc<RemoteSegment>, bool)>>,
-    deletions: Semaphore,
-    images: MetadataHandle,
+    /// The copies that leaders have given up before trying to record them as finished.
+    pub abandoned: Mutex<Vec<Arc<RemoteSegment>>>,
+    pub deletion_batches: Semaphore,
+    pub deletion_requests: Semaphore,
+    pub images: MetadataHandle,
 }
+
+/// The evidence that the image has had every change that was committed before some moment.
+#[derive(Clone, Copy)]
+pub struct CurrentImage(());
 
 /// Why a step of tiering failed. All steps are retried.
 #[derive(Debug, thiserror::Error)]
@@ -54,12 +65,43 @@ pub enum TierError {
     Remote(#[from] RemoteError),
     #[error(transparent)]
     Storage(#[from] StorageError),
+    #[error("cannot use the store: {0}")]
+    Unconfirmed(#[from] Doubt),
+    #[error("the store is unavailable")]
+    Outage,
+    #[error("{0}")]
+    Damaged(String),
+    #[error(
+        "the offsets {first} to {last} are neither on this broker nor listed in {METADATA_TOPIC}, {cause}. The replica \
+         keeps all its records. Run `ottla tier rebuild` to list the store's segments again, or delete the records \
+         below offset {} to give them up",
+        *last + 1
+    )]
+    Hole { first: Offset, last: Offset, cause: &'static str },
+    #[error(
+        "this broker's store lacks the segment {0}, so its local records are kept. Check that all brokers have the \
+         same store"
+    )]
+    NotInStore(String),
+    #[error("cannot record the store's owner in the cluster metadata: {0}")]
+    Unrecorded(String),
     #[error("the partition's leader returned {0}")]
     Partition(ErrorCode),
     #[error("cannot confirm with the controller that the cluster metadata is current")]
     StaleImage,
     #[error("no remote segment of the leader's log has offset {0}")]
     NoSegment(Offset),
+}
+
+impl TierError {
+    /// Returns the code for an operator's request.
+    pub fn error_code(&self) -> ErrorCode {
+        match self {
+            Self::Partition(error) => *error,
+            Self::Metadata(_) | Self::StaleImage => ErrorCode::ReplicaNotAvailable,
+            _ => ErrorCode::KafkaStorageError,
+        }
+    }
 }
 
 impl From<ErrorCode> for TierError {
@@ -89,12 +131,15 @@ impl Shared {
         let pool = |name| layers.broker(name).and_then(|it| it.as_i64()).unwrap_or(1).max(1) as usize;
         // An upload holds two parts, and all of them together no more memory than the cache.
         let copies = pool("remote.log.manager.copier.thread.pool.size").min(cache_bytes / (2 * PART_BYTES));
+        let storage = RemoteStorage::new(store, remote, tasks.handle());
         let shared = Self {
-            storage: RemoteStorage::new(store, remote, tasks.handle()),
+            ownership: Ownership::new(broker.clone(), storage.clone()),
+            storage,
             metadata: MetadataTopic::new(broker.clone(), partitions.clone(), peers.clone(), auto_topics),
             copies: Semaphore::new(copies.max(1)),
             abandoned: Mutex::default(),
-            deletions: Semaphore::new(pool("remote.log.manager.expiration.thread.pool.size")),
+            deletion_batches: Semaphore::new(pool("remote.log.manager.expiration.thread.pool.size")),
+            deletion_requests: Semaphore::new(DELETION_REQUESTS_MAX),
             broker,
             config,
             partitions,
@@ -115,25 +160,49 @@ impl Shared {
         );
     }
 
-    /// Deletes segments of one partition, in order, and records each step.
-    pub async fn delete(&self, segments: &[Arc<RemoteSegment>]) -> Result<(), TierError> {
-        for segments in segments.chunks(DELETIONS_PER_BATCH) {
-            // The semaphore is never closed.
-            let _permit = self.deletions.acquire().await;
-            self.metadata.advance(segments, SegmentState::DeleteStarted).await?;
-            for segment in segments {
-                self.storage.delete(segment).await?;
-            }
-            self.metadata.advance(segments, SegmentState::DeleteFinished).await?;
+    /// Returns the value of a boolean config of a topic.
+    pub fn topic_flag(&self, topic: &str, name: &str) -> bool {
+        let image = self.broker.image();
+        let value = self.broker.layers_of(&image).topic(&image.configs.topic(topic), name);
+        value.and_then(|it| it.as_bool()) == Some(true)
+    }
+
+    /// Sets one of the [configs that name the store's owner](ottla_metadata::configs::ownership). Returns when the image
+    /// has the outcome, also that of another broker's attempt.
+    pub async fn set_hidden_config(&self, name: &str, id: Uuid) -> Result<(), TierError> {
+        let config =
+            AlterableConfig { name: name.into(), value: Some(id.to_string().into()), ..Default::default() };
+        let resource = AlterConfigsResource {
+            resource_type: ConfigResourceType::Broker as i8,
+            configs: vec![config],
+            ..Default::default()
+        };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let response = self.broker.controller.incremental_alter_configs(request).await;
+        let response = response.map_err(|error| TierError::Unrecorded(error.to_string()))?;
+        // Without the right to describe the quorum, the caller's next attempt finds the new image.
+        let _ = self.await_committed().await;
+        match response.responses.first().map(|it| checked(it.error_code)) {
+            Some(Ok(())) => Ok(()),
+            Some(Err(ErrorCode::ClusterAuthorizationFailed)) => Err(TierError::Unrecorded(
+                "the brokers' principal needs ALTER_CONFIGS on the cluster while the controller is Apache Kafka or \
+                 an earlier version"
+                    .to_owned(),
+            )),
+            Some(Err(error)) => Err(TierError::Unrecorded(error.to_string())),
+            None => Err(TierError::Unrecorded("the controller returned no result".to_owned())),
         }
-        Ok(())
     }
 
     /// Waits until the image has every change that was committed before the call. An older one may lack a new topic or
     /// its tiering, whose segments would then look like garbage.
-    pub async fn await_current_image(&self) -> Result<(), TierError> {
+    pub async fn await_current_image(&self) -> Result<CurrentImage, TierError> {
         // A replaced controller notices that within one and a half fetch timeouts.
         sleep(Duration::from_millis(self.broker.config.quorum.fetch_timeout_ms.max(0) as u64 * 3 / 2)).await;
+        self.await_committed().await.map(CurrentImage)
+    }
+
+    async fn await_committed(&self) -> Result<(), TierError> {
         let last = self.broker.controller.last_offset().await.ok_or(TierError::StaleImage)?;
         let _ = timeout(IMAGE_TIMEOUT, self.images.wait_for(last)).await;
         if self.images.offset() >= last { Ok(()) } else { Err(TierError::StaleImage) }

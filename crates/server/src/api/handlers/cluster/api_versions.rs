@@ -93,9 +93,12 @@ fn offer(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest)
             let configs = image.configs.of(&ConfigResource::default_broker());
             configs.keys().any(|name| mirrors::split_config_name(name).is_some())
         }
-        RequestKey::Private(PrivateKey::DescribeTiering) => {
-            is_ottla && listener.node.broker().tiering.is_some()
-        }
+        RequestKey::Private(
+            PrivateKey::DescribeTiering
+            | PrivateKey::RebuildTier
+            | PrivateKey::AdoptStore
+            | PrivateKey::DescribeBackup,
+        ) => is_ottla && listener.node.broker().tiering.is_some(),
         RequestKey::Kafka(ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry) => {
             listener.node.telemetry().exporter.is_some()
         }

@@ -13,12 +13,11 @@ use ottla_protocol::api::describe_tiering::{
     DescribeTieringRequest, DescribeTieringResponse, TieringPartition, TieringRemote, TieringStore,
     TieringTopic,
 };
-use ottla_remote_log::RemoteStorage;
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
-use crate::broker::tiering::TierStatus;
+use crate::broker::tiering::{TierStatus, Tiering};
 
 const HIDDEN_CAUSE: &str = "showing the cause needs the DESCRIBE permission on the cluster";
 
@@ -51,17 +50,18 @@ pub async fn handle(
     let topics =
         topics.into_iter().map(|(name, partitions)| TieringTopic { name: Str::from(&*name), partitions });
     DescribeTieringResponse {
-        store: sees_store.then(|| store(&location.to_string(), tiering.storage())),
+        store: sees_store.then(|| store(&location.to_string(), tiering)),
         topics: topics.collect(),
         ..Default::default()
     }
 }
 
-fn store(location: &str, storage: &RemoteStorage) -> TieringStore {
+fn store(location: &str, tiering: &Tiering) -> TieringStore {
+    let storage = tiering.storage();
     let cache = storage.cache_usage();
     TieringStore {
         location: location.into(),
-        outage: storage.store().outage().as_deref().map(Str::from),
+        outage: tiering.store_problem().as_deref().map(Str::from),
         damages: storage.store().damages().iter().map(|damage| Str::from(&**damage)).collect(),
         cache_used_bytes: cache.used_bytes as i64,
         cache_limit_bytes: cache.limit_bytes as i64,

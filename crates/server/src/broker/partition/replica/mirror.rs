@@ -56,10 +56,13 @@ impl PartitionHandle {
         self.mirror.load_full()
     }
 
-    /// Returns the offset after the last tiered record, or `None` until the tier's metadata has been read.
+    /// Returns the offset after the last tiered record, or `None` while the tier's metadata is unread or incomplete.
     pub fn tiered_end(&self) -> Option<Offset> {
         match self.remote() {
-            Some(remote) => Some(remote.tier()?.last_offset().map_or(Offset::ZERO, |last| last + 1)),
+            Some(remote) => {
+                let tier = remote.tier().filter(|tier| tier.hole().is_none())?;
+                Some(tier.last_offset().map_or(Offset::ZERO, |last| last + 1))
+            }
             None if self.view.is_tiered() => Some(self.view.local_start_offset()),
             None => Some(Offset::ZERO),
         }

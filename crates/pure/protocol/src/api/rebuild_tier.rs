@@ -1,0 +1,74 @@
+//! RebuildTier, API key 20003. It is [private to Ottla](crate::PrivateKey).
+
+use ottla_model::Uuid;
+
+use crate::{Message, Str};
+
+/// The step that changes nothing. A follower returns only its log start offset.
+pub const PREVIEW: i8 = 0;
+/// The step that lowers a replica's log start offset. It goes to the leader first, and then to all followers.
+pub const LOWER: i8 = 1;
+/// The step in which a leader lists the segments from its log start offset on.
+pub const REGISTER: i8 = 2;
+
+/// Lists the segments that are in the object store in `__remote_log_metadata` again.
+#[derive(Message, Clone, Debug, PartialEq)]
+#[message(request, key = 20003, versions = "0", flexible = "0+")]
+pub struct RebuildTierRequest {
+    /// [`PREVIEW`], [`LOWER`] or [`REGISTER`].
+    pub step: i8,
+    pub partitions: Vec<RebuildPartition>,
+}
+
+#[derive(Message, Clone, Debug, PartialEq)]
+pub struct RebuildPartition {
+    pub topic_id: Uuid,
+    pub partition_index: i32,
+    /// The lower log start offset to set or to preview, or -1.
+    #[field(default = -1)]
+    pub log_start_offset: i64,
+}
+
+/// The response to [`RebuildTierRequest`].
+#[derive(Message, Clone, Debug, PartialEq)]
+#[message(response, key = 20003, versions = "0", flexible = "0+")]
+pub struct RebuildTierResponse {
+    pub throttle_time_ms: i32,
+    /// UNSUPPORTED_VERSION from a broker without tiered storage.
+    pub error_code: i16,
+    /// In the order of the request.
+    pub partitions: Vec<RebuildResult>,
+}
+
+#[derive(Message, Clone, Debug, PartialEq)]
+pub struct RebuildResult {
+    pub error_code: i16,
+    pub error_message: Option<Str>,
+    /// The replica's log start offset after the step.
+    pub log_start_offset: i64,
+    /// Null from a follower, and for [`LOWER`].
+    pub plan: Option<RebuildOutline>,
+}
+
+/// What [`REGISTER`] does or has done.
+#[derive(Message, Clone, Debug, PartialEq)]
+pub struct RebuildOutline {
+    /// The log start offset that the other fields assume.
+    pub log_start_offset: i64,
+    /// The lowest log start offset from which the store has all records.
+    pub lowest_offset: i64,
+    /// The segments to list, and the first offset of the first, or -1.
+    pub segments: i32,
+    pub bytes: i64,
+    #[field(default = -1)]
+    pub first_offset: i64,
+    /// The offset below which retention then deletes the records.
+    pub retained_offset: i64,
+    /// The first range of offsets that the store does not have either, without its end, or twice -1.
+    #[field(default = -1)]
+    pub hole_start_offset: i64,
+    #[field(default = -1)]
+    pub hole_end_offset: i64,
+    /// Why some of the manifests cannot be used.
+    pub unusable: Vec<Str>,
+}

@@ -1,0 +1,146 @@
+//! Makes a store the cluster's: writes the marker into it, and records the marker's id in the metadata.
+//!
+//! A cluster without a marker is new, restored, or comes from Apache Kafka or an earlier version. Its first broker
+//! claims its store unasked, but only if the segments that the cluster already has are there.
+
+use std::time::Duration;
+
+use ottla_backup::{Marker, Object};
+use ottla_metadata::configs::ownership::MARKER;
+use ottla_model::Uuid;
+use ottla_runtime::{clock, random};
+use ottla_store::{Store, StoreError};
+use tokio::time::{Instant, sleep};
+use tracing::info;
+
+use super::ownership::Doubt;
+use super::shared::{Shared, TierError, partition_id};
+
+/// The most segments that are looked up in a store.
+const SAMPLES_MAX: usize = 32;
+/// How long a broker leaves the claim to each of the first few live brokers with a lower id.
+const TURN: Duration = Duration::from_secs(1);
+const TURNS_MAX: usize = 5;
+const POLL: Duration = Duration::from_millis(20);
+
+/// One broker's attempts at a claim.
+pub struct Claim {
+    id: Uuid,
+    began: Instant,
+    /// Whether the store may have the marker `id`.
+    is_written: bool,
+}
+
+/// How many of a sample of the cluster's segments a store has.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Survey {
+    pub checked: usize,
+    pub found: usize,
+}
+
+impl Survey {
+    /// Returns whether the store has the cluster's tier. One lost object must not prevent an upgrade.
+    pub fn is_convincing(&self) -> bool {
+        self.checked == 0 || 2 * self.found > self.checked
+    }
+}
+
+impl Claim {
+    pub fn new() -> Self {
+        Self { id: random::uuid(), began: Instant::now(), is_written: false }
+    }
+
+    /// Returns when the cluster has a marker, which may be another broker's.
+    pub async fn ensure(&mut self, shared: &Shared) -> Result<(), Doubt> {
+        let marker = || shared.broker.image().configs.store_owner().marker;
+        let own_turn = || {
+            let image = shared.broker.image();
+            let lower = image.cluster.alive_brokers().filter(|it| it.id < shared.broker.node_id).count();
+            self.began + TURN * lower.min(TURNS_MAX) as u32
+        };
+        while marker().is_none() && Instant::now() < own_turn() {
+            sleep(POLL).await;
+        }
+        if marker().is_none() {
+            self.claim(shared).await?;
+        }
+        if self.is_written && marker().is_some_and(|id| id != self.id) {
+            // Another broker was first. Nothing reads this object, so a failure does not matter.
+            let _ = shared.storage.store().delete(&shared.ownership.marker_key(self.id)).await;
+            self.is_written = false;
+        }
+        Ok(())
+    }
+
+    async fn claim(&mut self, shared: &Shared) -> Result<(), Doubt> {
+        let survey @ Survey { checked, found } = survey(shared).await.map_err(Doubt::unknown)?;
+        if !survey.is_convincing() {
+            return Err(Doubt::Wrong(format!(
+                "it is not this cluster's store, because it has only {found} of {checked} segments that were looked \
+                 up. Check the URL, its prefix and the mount. To use this store from now on, run `ottla tier adopt`"
+            )));
+        }
+        self.is_written = true;
+        write_marker(shared, self.id).await.map_err(Doubt::unknown)?;
+        let recorded = shared.set_hidden_config(MARKER, self.id).await;
+        match shared.broker.image().configs.store_owner().marker {
+            Some(id) if id == self.id => {
+                info!(marker = %id, segments = found, "claimed the object store for this cluster")
+            }
+            Some(_) => {}
+            None => recorded.map_err(Doubt::unknown)?,
+        }
+        Ok(())
+    }
+}
+
+/// Makes this broker's store the cluster's whatever it contains, for an operator who has seen its [`survey`].
+pub async fn adopt(shared: &Shared) -> Result<(), TierError> {
+    let known = shared.broker.image().configs.store_owner().marker;
+    let id = known.unwrap_or_else(random::uuid);
+    write_marker(shared, id).await?;
+    if known.is_none() {
+        shared.set_hidden_config(MARKER, id).await?;
+    }
+    info!(marker = %id, "adopted the object store on an operator's request");
+    shared.ownership.check_marker().await?;
+    Ok(())
+}
+
+/// Looks up segments from all over the catalog. If that is empty, looks for the records that replicas no longer have.
+pub async fn survey(shared: &Shared) -> Result<Survey, TierError> {
+    let (mut survey, listed) = (Survey::default(), shared.metadata.sample(SAMPLES_MAX).await?);
+    for segment in &listed {
+        survey.found += usize::from(shared.storage.has(segment).await?);
+        survey.checked += 1;
+    }
+    if listed.is_empty() {
+        let table = shared.partitions.table();
+        let relying = table.partitions().filter(|handle| {
+            let view = handle.view();
+            view.log_start_offset() < view.local_start_offset() && !view.is_start_assumed()
+        });
+        for handle in relying.take(SAMPLES_MAX).cloned().collect::<Vec<_>>() {
+            let objects = shared.storage.objects(&handle.name.topic, partition_id(&handle)).await?;
+            survey.found += usize::from(!objects.is_empty());
+            survey.checked += 1;
+        }
+    }
+    Ok(survey)
+}
+
+/// Writes a marker, after those of the clusters that this one was restored from have been revoked.
+async fn write_marker(shared: &Shared, id: Uuid) -> Result<(), StoreError> {
+    let (store, cluster_id) = (shared.storage.store(), &*shared.broker.cluster_id);
+    let encode = |successor: Option<&str>| {
+        Object::of(&Marker { successor: successor.map(str::to_owned) }).encode(clock::now())
+    };
+    store.create().await?;
+    let replaces = shared.broker.image().configs.store_owner().replaces;
+    for former in replaces.iter().filter(|former| *former != cluster_id) {
+        for (key, _) in store.list(&Marker::of_cluster(shared.storage.prefix(), former)).await? {
+            store.put(&key, encode(Some(cluster_id))).await?;
+        }
+    }
+    store.put(&shared.ownership.marker_key(id), encode(None)).await
+}

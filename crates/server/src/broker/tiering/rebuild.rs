@@ -1,0 +1,83 @@
+//! Lists a partition's segments in `__remote_log_metadata` again, from their manifests (`ottla tier rebuild`).
+//!
+//! It only adds records. The log start offset is lowered in a step of its own, on every replica, because a leader with
+//! the old one would delete the segments that are listed afterwards.
+
+use std::ops::Range;
+
+use ottla_model::{ErrorCode, LeaderEpoch, Offset};
+use ottla_tier::{RebuildPlan, SegmentState};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::shared::{Shared, TierError, partition_id};
+use super::snapshot::Snapshot;
+use crate::broker::partition::PartitionHandle;
+
+/// The most segments in a batch of records, each of which has about 150 bytes and its leader epochs.
+const SEGMENTS_PER_BATCH: usize = 256;
+
+/// What a rebuild does to one partition.
+#[derive(Debug)]
+pub struct Rebuild {
+    pub plan: RebuildPlan,
+    /// The log start offset after retention has been applied to the rebuilt log.
+    pub retained_offset: Offset,
+    /// The first offsets that stay missing.
+    pub hole: Option<Range<Offset>>,
+    /// Why each of the other manifests cannot be used.
+    pub unusable: Vec<String>,
+}
+
+/// Plans a rebuild on the leader, with the log start offset lowered to `lowered` if that is given.
+pub async fn plan(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    lowered: Option<Offset>,
+) -> Result<Rebuild, TierError> {
+    let (id, epoch) = (partition_id(handle), handle.check_leader_epoch(LeaderEpoch::NONE)?);
+    shared.metadata.catch_up(id, Instant::now()).await?;
+    let listed = shared.metadata.segments(id).into_iter().filter(|it| it.state != SegmentState::CopyStarted);
+    let listed: Vec<_> = listed.map(|it| it.segment).collect();
+    shared.ownership.last_check()?;
+    let inventory = shared.storage.inventory((&handle.name.topic, id), &listed, usize::MAX).await?;
+    shared.ownership.confirm().await?;
+    let Snapshot { mut local, listed, .. } = Snapshot::take(shared, handle).await?;
+    handle.check_leader_epoch(epoch)?;
+    let mut plan = RebuildPlan::new(&listed.segments, &inventory.segments, &local.log);
+    if let Some(offset) = lowered.map(|it| it.max(plan.lowest_start)).filter(|it| *it < local.log.log_start) {
+        local.log.log_start = offset;
+        plan = RebuildPlan::new(&listed.segments, &inventory.segments, &local.log);
+    }
+    plan.tier = plan.tier.after_deletions(&listed.deleted_ends, &plan.log);
+    let retained = local.facts(&plan.log, &plan.tier).next_log_start();
+    let (retained_offset, hole) =
+        (retained.map_or(plan.log.log_start, |(offset, _)| offset), plan.tier.hole());
+    Ok(Rebuild { plan, retained_offset, hole, unusable: inventory.unusable })
+}
+
+/// Lowers the log start offset of a replica. The leader first verifies that the store has the records.
+pub async fn lower(shared: &Shared, handle: &PartitionHandle, offset: Offset) -> Result<(), TierError> {
+    let before = handle.log_start_offset();
+    if offset >= before {
+        return Ok(());
+    } else if handle.leadership().leads && plan(shared, handle, None).await?.plan.lowest_start > offset {
+        return Err(ErrorCode::OffsetOutOfRange.into());
+    }
+    handle.run(move |partition| partition.lower_log_start(offset)).await?;
+    warn!(partition = %handle.name, from = %before, to = %offset, "lowered the log start offset on an operator's request");
+    Ok(())
+}
+
+/// Lists the segments of a plan on the leader. An interrupted call leaves a hole, and can be repeated.
+pub async fn register(shared: &Shared, handle: &PartitionHandle) -> Result<Rebuild, TierError> {
+    let rebuild = plan(shared, handle, None).await?;
+    for segments in rebuild.plan.added.chunks(SEGMENTS_PER_BATCH) {
+        shared.metadata.advance(segments, SegmentState::CopyStarted).await?;
+        shared.metadata.advance(segments, SegmentState::CopyFinished).await?;
+    }
+    if let count @ 1.. = rebuild.plan.added.len() {
+        info!(partition = %handle.name, count, "listed the store's segments in the tier's metadata again");
+    }
+    Ok(rebuild)
+}

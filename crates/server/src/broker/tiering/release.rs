@@ -1,0 +1,85 @@
+//! Lets local retention delete the segments that are in the tier.
+//!
+//! The catalog alone is not enough: it does not say which store a leader has copied to. A replica releases a segment
+//! only if its tier has no hole, its store is confirmed, and it has found the copy there itself.
+
+use std::collections::BTreeSet;
+
+use ottla_model::{Offset, Uuid};
+use ottla_runtime::clock;
+use ottla_tier::{ObjectKeys, SegmentObject};
+use parking_lot::Mutex;
+
+use super::copier::make_durable;
+use super::shared::{Shared, TierError};
+use super::snapshot::Snapshot;
+use crate::broker::partition::PartitionHandle;
+
+/// The copies of a replica's local segments that it has found in its store.
+#[derive(Default)]
+pub struct Release(Mutex<BTreeSet<Uuid>>);
+
+impl Release {
+    /// Records a copy that this broker has made.
+    pub fn add(&self, segment: Uuid) {
+        self.0.lock().insert(segment);
+    }
+
+    /// Tells the log up to which offset its segments may be deleted. The readers must have the tier of `snapshot`.
+    pub async fn update(
+        &self,
+        shared: &Shared,
+        handle: &PartitionHandle,
+        snapshot: &Snapshot,
+    ) -> Result<(), TierError> {
+        let mut released = Offset::ZERO;
+        let outcome = match snapshot.tier.hole().is_none() && shared.ownership.is_confirmed() {
+            true => self.find_copies(shared, handle, snapshot, &mut released).await,
+            false => Ok(()),
+        };
+        if snapshot.local.log.segments.get(1).is_some_and(|(next_base, _)| *next_base <= released) {
+            make_durable(handle, released)?;
+        }
+        let generation = snapshot.local.generation;
+        let applied = handle.run(move |partition| {
+            if partition.log.generation() == generation {
+                partition.log.set_tiered_offset(released);
+            }
+            Ok(())
+        });
+        applied.await?;
+        outcome
+    }
+
+    /// Raises `end` over the copies that the store has. It looks up only those that retention will soon need.
+    async fn find_copies(
+        &self,
+        shared: &Shared,
+        handle: &PartitionHandle,
+        Snapshot { tier, local, .. }: &Snapshot,
+        end: &mut Offset,
+    ) -> Result<(), TierError> {
+        let copies = tier.segments_from(local.log.local_start());
+        let copies = &copies[..copies.partition_point(|it| it.end <= tier.pending_offset())];
+        let ids: BTreeSet<_> = copies.iter().map(|it| it.id).collect();
+        self.0.lock().retain(|id| ids.contains(id));
+        let next_round = clock::now() + shared.config.task_interval.as_millis() as i64;
+        let needed = handle
+            .run(move |it| it.log.locally_expired_offset(next_round).map_err(|error| error.error_code()));
+        let needed = if copies.is_empty() { Offset::ZERO } else { needed.await? };
+        *end = local.log.local_start();
+        for copy in copies {
+            if !self.0.lock().contains(&copy.id) {
+                if *end >= needed {
+                    break;
+                } else if !shared.storage.has(copy).await? {
+                    let key = ObjectKeys::new(shared.storage.prefix(), copy).of(SegmentObject::Manifest);
+                    return Err(TierError::NotInStore(key));
+                }
+                self.add(copy.id);
+            }
+            *end = copy.end;
+        }
+        Ok(())
+    }
+}

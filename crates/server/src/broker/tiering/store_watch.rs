@@ -1,0 +1,82 @@
+//! The task that checks a broker's store: that it is the cluster's, and that it works.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_model::Backoff;
+use ottla_runtime::log_limit::LogLimit;
+use tokio::time::{sleep, timeout};
+use tracing::{error, info};
+
+use super::backup::Backup;
+use super::claim::Claim;
+use super::failures::PAUSE;
+use super::ownership::Doubt;
+use super::shared::Shared;
+
+/// The time between two checks, unless `remote.log.manager.task.interval.ms` is shorter.
+const TICK: Duration = Duration::from_secs(5);
+/// The least time between a check and one that a failed call has asked for.
+const PROBE_PAUSE: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Checks the store periodically and after failed calls. Calls `on_change` when it has become usable or unusable.
+pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, on_change: impl Fn()) {
+    let Shared { storage, config, broker, ownership, .. } = &*shared;
+    let tick = config.task_interval.min(TICK);
+    let mut pauses = Backoff::new(PAUSE.min(tick), tick).pauses();
+    let (mut claim, errors) = (Claim::new(), LogLimit::new(LOG_INTERVAL));
+    let (mut needs_probe, mut was_usable) = (true, (false, true));
+    loop {
+        let is_confirmed = confirm(&shared, &backup, &mut claim).await.is_ok();
+        if is_confirmed && (needs_probe || storage.store().outage().is_some()) {
+            storage.probe(broker.node_id).await;
+            needs_probe = false;
+        }
+        match ownership.problem() {
+            Some(doubt) if storage.store().outage().is_none() && errors.is_due(()) => {
+                error!("copying and deleting nothing in the object store: {doubt}");
+            }
+            None if is_confirmed && errors.forget(&()) => {
+                info!("the object store is confirmed as this cluster's")
+            }
+            _ => {}
+        }
+        let is_usable = (ownership.is_confirmed(), storage.store().is_writable());
+        if std::mem::replace(&mut was_usable, is_usable) != is_usable {
+            on_change();
+        }
+        storage.trim();
+        if !is_confirmed {
+            // An operator's command can confirm it in the meantime.
+            sleep(pauses.after_failure()).await;
+            continue;
+        }
+        pauses.reset();
+        let is_suspected = async {
+            tokio::select! {
+                biased;
+                () = ownership.changed.notified() => false,
+                () = async { sleep(PROBE_PAUSE.min(tick / 2)).await; storage.store().suspected().await } => true,
+            }
+        };
+        needs_probe |= timeout(tick, is_suspected).await.unwrap_or(false);
+    }
+}
+
+async fn confirm(shared: &Shared, backup: &Backup, claim: &mut Claim) -> Result<(), Doubt> {
+    let ownership = &shared.ownership;
+    claim.ensure(shared).await.inspect_err(|doubt| ownership.set_marker(Err(doubt.clone())))?;
+    ownership.check_marker().await?;
+    let has_diverged = !shared.broker.image().configs.store_owner().generation.is_zero();
+    if ownership.has_own_history() {
+        // The backup's writer keeps checking.
+    } else if shared.config.backup_interval.is_none() && !has_diverged {
+        ownership.set_history(Ok(()));
+    } else if backup.images.inspect(shared).await.is_err_and(|error| error.is_inconclusive()) && !has_diverged
+    {
+        // A backup that cannot be read must not stop tiering.
+        ownership.set_history(Ok(()));
+    }
+    ownership.last_check()
+}
