@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join3, join4};
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Client, Error, Lane, Peers, Result, Target};
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
+use ottla_protocol::api::describe_backup::DescribeBackupRequest;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
@@ -279,7 +280,7 @@ impl Health {
         problems
     }
 
-    /// Describes the outages of the store, its damaged objects, and the replicas that cannot be tiered.
+    /// Describes the outages of the store, failing backups, damaged objects, and the replicas that cannot be tiered.
     fn tier_problems(&self) -> Vec<(Status, String)> {
         let (Tiers { stores, problems: replicas, .. }, mut problems) = (&self.tiers, Vec::new());
         for (id, store) in stores {
@@ -287,6 +288,13 @@ impl Health {
                 let text =
                     format!("the object store {} is unavailable to broker {id}: {cause}", store.location);
                 problems.push((Status::Degraded, text));
+            }
+        }
+        for (id, backup) in &self.tiers.backups {
+            // The store's problem is the cause.
+            let is_explained = stores.get(id).is_some_and(|store| store.outage.is_some());
+            if let Some(cause) = backup.problem.as_ref().filter(|_| !is_explained) {
+                problems.push((Status::Degraded, format!("broker {id} cannot write the backup: {cause}")));
             }
         }
         let damages: BTreeSet<_> =
@@ -339,8 +347,9 @@ impl Probe<'_> {
     /// Checks that a node responds. The first to do so are asked about the rest of the cluster.
     async fn contact(&self, id: NodeId) {
         let response = self.call(id, Lane::Main, crate::survey::api_versions_request()).await;
-        let [has_tiering, has_diagnose] = [PrivateKey::DescribeTiering, PrivateKey::Diagnose]
-            .map(|key| response.as_ref().is_ok_and(|it| key.is_listed_in(&it.api_keys)));
+        let [has_tiering, has_backup, has_diagnose] =
+            [PrivateKey::DescribeTiering, PrivateKey::DescribeBackup, PrivateKey::Diagnose]
+                .map(|key| response.as_ref().is_ok_and(|it| key.is_listed_in(&it.api_keys)));
         let state = match response {
             Ok(_) => NodeState::Up,
             Err(Error::Disconnected { reason, .. }) => NodeState::Unreachable(reason.to_string()),
@@ -373,7 +382,22 @@ impl Probe<'_> {
                 self.certificates(id).await;
             }
         };
-        join3(tiering, certificates, cluster).await;
+        let backup = async {
+            if has_backup {
+                self.backup(id).await;
+            }
+        };
+        join4(tiering, backup, certificates, cluster).await;
+    }
+
+    /// Without DESCRIBE on the cluster the backup is not checked, as the store is not.
+    async fn backup(&self, node: NodeId) {
+        self.health().tiers_pending += 1;
+        if let Ok(response) = self.client.call_private(Target::Node(node), DescribeBackupRequest {}).await {
+            let mut health = self.health();
+            health.tiers_pending -= 1;
+            health.tiers.backups.extend((response.error_code == 0).then_some((node, response)));
+        }
     }
 
     async fn certificates(&self, node: NodeId) {

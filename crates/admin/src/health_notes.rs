@@ -31,8 +31,23 @@ const REPLICAS_PER_BROKER_MIN: usize = 3;
 pub async fn collect(admin: &Admin, health: &Health, timeout: Duration) -> Vec<String> {
     let expiring = health.certificates.iter().filter(|certificate| !certificate.has_expired);
     let mut notes: Vec<_> = expiring.map(|certificate| format!("{certificate}; replace it")).collect();
+    notes.extend(partial_backup(health));
     notes.extend(of_cluster(admin, health, timeout).await);
     notes
+}
+
+/// It is no problem, because a rolling restart that enables backups waits for a healthy cluster after each broker.
+fn partial_backup(health: &Health) -> Option<String> {
+    let backups = &health.tiers.backups;
+    let without: Vec<_> =
+        backups.iter().filter(|(_, it)| it.interval_ms == 0).map(|(id, _)| format!("broker {id}")).collect();
+    (1..backups.len()).contains(&without.len()).then(|| {
+        format!(
+            "the backup lacks the group offsets, log start offsets and schemas of the partitions on {}; set \
+             remote.backup.interval.ms on every broker",
+            without.join(", ")
+        )
+    })
 }
 
 async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<String> {

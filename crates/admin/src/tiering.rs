@@ -12,6 +12,7 @@ use ottla_client::admin::{ConfigResourceType, OffsetSpec};
 use ottla_client::metadata::{Metadata, TopicMetadata};
 use ottla_client::{Admin, Client, Error, Result, Target};
 use ottla_model::{NodeId, TopicPartition};
+pub use ottla_protocol::api::describe_backup::DescribeBackupResponse;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 pub use ottla_protocol::api::describe_tiering::TieringStore;
 use ottla_protocol::api::describe_tiering::{DescribeTieringRequest, DescribeTieringResponse};
@@ -27,6 +28,8 @@ pub const ENABLE: &str = "remote.storage.enable";
 pub struct Tiers {
     /// The store as each broker sees it. Empty without DESCRIBE on the cluster.
     pub stores: BTreeMap<NodeId, TieringStore>,
+    /// Each broker's part of the backup. Only a health check fills it.
+    pub backups: BTreeMap<NodeId, DescribeBackupResponse>,
     /// Why the segments of a replica are not being copied or deleted.
     pub problems: BTreeMap<(TopicPartition, NodeId), String>,
     partitions: BTreeMap<TopicPartition, PartitionTier>,

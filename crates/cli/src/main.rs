@@ -36,6 +36,7 @@ mod restore;
 mod schemas;
 mod scripts;
 mod server;
+mod tier;
 mod tokens;
 mod topics;
 mod transactions;
@@ -133,6 +134,8 @@ enum Command {
     Offsets(offsets::Args),
     /// Delete the oldest records of partitions
     Records(records::Args),
+    /// Repair tiered storage: rebuild its metadata from the object store, or adopt a store
+    Tier(tier::Args),
     /// Describe the log directories of brokers
     LogDirs(log_dirs::Args),
     /// Balance replicas, leaders and disk use over the brokers
@@ -208,6 +211,7 @@ fn main() -> ExitCode {
         Command::Configs(args) => configs::run(args),
         Command::Offsets(args) => offsets::run(args),
         Command::Records(args) => records::run(args),
+        Command::Tier(args) => tier::run(args),
         Command::LogDirs(args) => log_dirs::run(args),
         Command::Balancer(args) => balancer::run(args),
         Command::Mirrors(args) => mirrors::run(args),

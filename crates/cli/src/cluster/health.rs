@@ -151,6 +151,12 @@ impl Report {
                 escape::line(location)
             )?;
         }
+        let backups = health.tiers.backups.values().filter(|backup| backup.interval_ms > 0);
+        if let Some(age_ms) = backups.clone().map(|backup| backup.age_ms).max() {
+            let (working, all) =
+                (backups.filter(|it| it.problem.is_none()).count(), health.tiers.backups.len());
+            writeln!(out, "backup       {} s old, written by {working} of {all} brokers", age_ms / 1000)?;
+        }
         for problem in &self.problems {
             writeln!(out, "problem      {}", escape::line(problem))?;
         }
@@ -176,11 +182,14 @@ impl Report {
             json!({"node": id.0, "address": node.address, "state": state})
         });
         let stores = health.tiers.stores.iter().map(|(id, store)| {
+            let backup = health.tiers.backups.get(id).filter(|backup| backup.interval_ms > 0);
             json!({
                 "node": id.0,
                 "location": store.location.as_str(),
                 "outage": store.outage.as_deref(),
                 "damaged_objects": Value::from_iter(store.damages.iter().map(|damage| damage.as_str())),
+                "backup_age_ms": backup.map(|it| it.age_ms),
+                "backup_problem": backup.and_then(|it| it.problem.as_deref()),
                 "cache_used_bytes": store.cache_used_bytes,
                 "cache_limit_bytes": store.cache_limit_bytes,
             })

@@ -1,5 +1,7 @@
 //! `ottla restore` with real nodes, whose store is a directory.
 
+mod slips;
+
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::OwnedFd;
@@ -166,6 +168,11 @@ impl Cluster {
 
     /// Starts all nodes, and waits until every replica is in sync.
     fn start(&mut self) {
+        self.spawn();
+        self.run(&format!("cluster health --wait 60s --brokers {}", self.brokers().count()));
+    }
+
+    fn spawn(&mut self) {
         for index in 0..self.nodes.len() {
             let id = self.nodes[index].id;
             let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
@@ -173,7 +180,6 @@ impl Cluster {
             self.nodes[index].process =
                 Some(command.stderr(File::create(self.path(id, "log")).unwrap()).spawn().unwrap());
         }
-        self.run(&format!("cluster health --wait 60s --brokers {}", self.brokers().count()));
     }
 
     fn run(&self, words: &str) -> String {
@@ -465,7 +471,7 @@ fn restore_with_a_shorter_default_retention_fails_until_the_line_is_added_or_the
     assert!(terminate(old.nodes[0].process.take().unwrap()).status.success());
 
     let [mut new, accepting] = [(); 2].map(|()| Cluster::new(store.path(), "voters", &[(4, COMBINED)]));
-    let conflict = "topic orders inherits retention.ms=604800000";
+    let conflict = "topic orders inherits retention.ms=604800000 instead of retention.ms=-1";
     for words in [conflict, "to keep the records, set log.retention.ms=-1 in "] {
         assert_fails(&new.restore(4, ""), 1, &format!("error: {words}"));
         assert_fails(&new.restore(4, "--dry-run"), 0, &format!("warning: {words}"));
