@@ -110,6 +110,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot use its object store, so its disk fills. `ottla cluster health` names the cause."
+      - alert: OttlaTierStoreUnconfirmed
+        expr: ottla_tier_store_confirmed == 0 and ottla_tier_store_available == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The object store of {{ $labels.instance }} is not its cluster's, so it tiers nothing. `ottla cluster health` names the cause."
       - alert: OttlaTierStoreErrors
         expr: >
           sum without (operation) (rate(ottla_tier_store_errors_total[10m]))
@@ -137,6 +143,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.topic }}-{{ $labels.partition }} has {{ $value }} segments to copy to the tier and is falling behind."
+      - alert: OttlaTierRecordsOverdue
+        expr: ottla_tier_untiered_age_seconds > ottla_tier_untiered_age_limit_seconds + 600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }}-{{ $labels.partition }} has records from {{ $value | humanizeDuration }} ago that are not in the object store, and that a restore would lose."
+      - alert: OttlaBackupStale
+        expr: max without (part) (ottla_backup_age_seconds) > 2 * ottla_backup_interval_seconds + 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old. `ottla cluster health` names the cause."
       - alert: OttlaTierCacheTooSmall
         # Blocks may take three quarters of the cache.
         expr: >

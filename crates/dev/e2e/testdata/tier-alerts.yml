@@ -5,6 +5,19 @@ tests:
     input_series:
       - {series: 'ottla_tier_store_available{instance="bad"}', values: 0x60}
       - {series: 'ottla_tier_store_available{instance="good"}', values: 1x57 0x2}
+      - {series: 'ottla_tier_store_confirmed{instance="bad"}', values: 0x60}
+      - {series: 'ottla_tier_store_confirmed{instance="good"}', values: 1x60}
+      - {series: 'ottla_tier_store_available{instance="unmounted"}', values: 1x60}
+      - {series: 'ottla_tier_store_confirmed{instance="unmounted"}', values: 0x60}
+      - {series: 'ottla_tier_untiered_age_seconds{instance="bad",topic="stuck"}', values: 0+60x60}
+      - {series: 'ottla_tier_untiered_age_limit_seconds{instance="bad",topic="stuck"}', values: 60x60}
+      - {series: 'ottla_tier_untiered_age_seconds{instance="good",topic="weekly"}', values: 0+60x60}
+      - {series: 'ottla_tier_untiered_age_limit_seconds{instance="good",topic="weekly"}', values: 604800x60}
+      - {series: 'ottla_backup_age_seconds{instance="bad",part="image"}', values: 0+60x60}
+      - {series: 'ottla_backup_age_seconds{instance="bad",part="heartbeat"}', values: 5x60}
+      - {series: 'ottla_backup_interval_seconds{instance="bad"}', values: 60x60}
+      - {series: 'ottla_backup_age_seconds{instance="good",part="image"}', values: 65x60}
+      - {series: 'ottla_backup_interval_seconds{instance="good"}', values: 60x60}
       - {series: 'ottla_tier_store_requests_total{instance="bad",operation="read"}', values: 0+100x60}
       - {series: 'ottla_tier_store_errors_total{instance="bad",operation="read"}', values: 0+10x60}
       - {series: 'ottla_tier_store_requests_total{instance="good",operation="read"}', values: 0+100x60}
@@ -32,6 +45,9 @@ tests:
         eval_time: 60m
         exp_samples:
           - {labels: '{alertname="OttlaTierStoreUnavailable",instance="bad"}', value: 1}
+          - {labels: '{alertname="OttlaTierStoreUnconfirmed",instance="unmounted"}', value: 1}
+          - {labels: '{alertname="OttlaTierRecordsOverdue",instance="bad"}', value: 1}
+          - {labels: '{alertname="OttlaBackupStale",instance="bad"}', value: 1}
           - {labels: '{alertname="OttlaTierStoreErrors",instance="bad"}', value: 1}
           - {labels: '{alertname="OttlaTierObjectsDamaged",instance="bad"}', value: 1}
           - {labels: '{alertname="OttlaTierReplicasFailing",instance="bad"}', value: 1}
