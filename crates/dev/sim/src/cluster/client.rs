@@ -22,7 +22,7 @@ use ottla_protocol::api::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_protocol::{Records, Request, Str};
+use ottla_protocol::{PrivateRequest, Records, Request, Str};
 use ottla_record::{BatchBuilder, Batches, Compression};
 use ottla_rpc::{NodeAddress, NodeClient, RpcNetwork};
 use tokio::time::sleep;
@@ -153,15 +153,7 @@ impl Client {
     ) -> Vec<R::Response> {
         let mut responses = Vec::new();
         let exchange = async {
-            let mut client = match self.open.remove(&(node, port)) {
-                Some(client) => client,
-                None => {
-                    let address = NodeAddress { host: format!("node{node}"), port };
-                    NodeClient::connect(&self.rpc, &address, self.client_id, self.request_timeout)
-                        .await
-                        .ok()?
-                }
-            };
+            let mut client = self.take_connection(node, port).await?;
             let version = version.or(client.version_of(R::KEY))?;
             requests.iter().try_for_each(|request| client.send_version(request, version)).ok()?;
             while client.in_flight() > 0 {
@@ -173,6 +165,27 @@ impl Client {
             self.open.insert((node, port), client);
         }
         responses
+    }
+
+    /// Sends a request that only Ottla has to a broker, and returns its response if one arrives.
+    pub(super) async fn ask_private<R: PrivateRequest>(
+        &mut self,
+        node: i32,
+        request: &R,
+    ) -> Option<R::Response> {
+        let mut client = self.take_connection(node, CLIENT_PORT).await?;
+        let response = client.call_private(request).await.ok()?;
+        self.open.insert((node, CLIENT_PORT), client);
+        response
+    }
+
+    /// Removes a connection from the open ones, or opens it.
+    async fn take_connection(&mut self, node: i32, port: u16) -> Option<NodeClient> {
+        if let Some(client) = self.open.remove(&(node, port)) {
+            return Some(client);
+        }
+        let address = NodeAddress { host: format!("node{node}"), port };
+        NodeClient::connect(&self.rpc, &address, self.client_id, self.request_timeout).await.ok()
     }
 
     pub(super) async fn ask_anybody<R: Request>(&mut self, request: &R) -> Option<R::Response> {

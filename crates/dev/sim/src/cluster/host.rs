@@ -1,6 +1,7 @@
 //! A host: a disk, a clock, and while it is up a runtime with the node that ships.
 
 use std::future::Future;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -107,7 +108,8 @@ pub struct Host {
     pub disk: SimDisk,
     config: ServerConfig,
     net: Net,
-    store: Arc<dyn Store>,
+    /// The object store with which the node starts.
+    pub(super) store: Arc<dyn Store>,
     planted_bug: Option<PlantedBug>,
     sync_ms_max: i64,
     /// Of each life's syncs.
@@ -294,6 +296,10 @@ impl Host {
         if let Some(driven) = &self.up {
             driven.spawn(task);
         }
+    }
+
+    pub(super) fn log_dirs(&self) -> &[PathBuf] {
+        &self.config.log_dirs
     }
 
     pub fn runs_on_two_dirs(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Invariants across replicas, checked continuously. Each epoch has one leader, and every ISR member has all committed
 //! records, even after a restart while the partition has no leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
@@ -40,6 +40,8 @@ pub struct Invariants {
     committed: HighWatermarks,
     /// What was committed when a host was down last.
     committed_before: BTreeMap<NodeId, HighWatermarks>,
+    /// The partitions whose replicas have all lost committed records.
+    wiped: BTreeSet<(Uuid, i32)>,
 }
 
 /// The highest that any leader has shown, by topic and partition.
@@ -63,12 +65,19 @@ impl Invariants {
                 let Some(id) = image.topics.by_name(topic).map(|topic| topic.id) else { continue };
                 for partition in 0..partitions {
                     self.check_leader(node, (topic, id), partition)?;
-                    check_in_sync(node, image, &nodes, (topic, id), partition)?;
+                    check_in_sync(node, image, &nodes, (topic, id), partition, &self.wiped)?;
                     self.check_returned(node, image, (topic, id), partition)?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Forgets what a partition has committed. All its replicas must be down.
+    pub fn forget_committed(&mut self, partition: (Uuid, i32)) {
+        self.committed.remove(&partition);
+        self.committed_before.values_mut().for_each(|committed| _ = committed.remove(&partition));
+        self.wiped.insert(partition);
     }
 
     fn check_leader(&mut self, node: &Node, (topic, id): (&str, Uuid), partition: i32) -> Result<(), String> {
@@ -78,7 +87,7 @@ impl Invariants {
             return Ok(());
         }
         let committed = self.committed.entry((id, partition)).or_insert(Offset::ZERO);
-        *committed = committed_end(&handle).max(*committed);
+        *committed = committed_end(&handle, &self.wiped).max(*committed);
         let known = self.leaders.entry((id, partition)).or_insert((epoch, node.id()));
         if known.0 < epoch {
             *known = (epoch, node.id());
@@ -130,13 +139,14 @@ fn check_in_sync(
     nodes: &[(Arc<Node>, Arc<MetadataImage>)],
     (topic, topic_id): (&str, Uuid),
     partition: i32,
+    wiped: &BTreeSet<(Uuid, i32)>,
 ) -> Result<(), String> {
     let Ok(handle) = leader.broker().partitions.by_id(topic_id, partition) else { return Ok(()) };
     let known = image.topics.partition(topic_id, partition);
     let Some(known) = known.filter(|known| known.leader_epoch == handle.leader_epoch()) else {
         return Ok(());
     };
-    let committed = committed_end(&handle);
+    let committed = committed_end(&handle, wiped);
     let in_sync = handle.replicas.load();
     for (follower, follows) in nodes {
         let id = follower.id();
@@ -163,10 +173,13 @@ fn check_in_sync(
 }
 
 /// Returns the offset up to which the ISR must have a leader's log. A mirror's leader skips the offsets that its source
-/// has deleted without waiting for its followers, so the high watermark of its empty log commits nothing.
-fn committed_end(leader: &PartitionHandle) -> Offset {
+/// has deleted without waiting for its followers, so the high watermark of its empty log commits nothing. The same
+/// holds for the leader of a wiped partition, which continues after its tier.
+fn committed_end(leader: &PartitionHandle, wiped: &BTreeSet<(Uuid, i32)>) -> Offset {
     let view = leader.view();
-    let has_skipped = leader.mirror().is_some() && view.high_watermark() == view.log_start_offset();
+    let has_skipped = leader.mirror().is_some() && view.high_watermark() == view.log_start_offset()
+        || wiped.contains(&(leader.topic_id, leader.name.partition))
+            && view.high_watermark() == view.local_start_offset();
     if has_skipped { Offset::ZERO } else { view.high_watermark() }
 }
 

@@ -57,7 +57,7 @@ fn of_tiering(id: i32, skipping_brokers: i32) -> String {
          remote.log.storage.system.enable=true\nremote.storage.url=file:///replaced\n\
          remote.storage.cache.bytes=67108864\nremote.log.manager.task.interval.ms=400\n\
          rlmm.config.remote.log.metadata.topic.num.partitions={TIER_METADATA_PARTITIONS}\n\
-         log.retention.check.interval.ms=500\nlog.segment.delete.delay.ms=500\n\
+         remote.backup.interval.ms=1000\nlog.retention.check.interval.ms=500\nlog.segment.delete.delay.ms=500\n\
          controller.quorum.fetch.timeout.ms=1000\ntransaction.state.log.num.partitions=1\n",
         200 + 330 * id,
         id <= skipping_brokers

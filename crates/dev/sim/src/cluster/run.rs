@@ -86,7 +86,7 @@ impl<'a, C: Checker> Run<'a, C> {
         }
     }
 
-    fn advance(&mut self, ms: u64) -> Result<(), String> {
+    pub fn advance(&mut self, ms: u64) -> Result<(), String> {
         (0..ms).try_for_each(|_| self.world.step().and_then(|()| self.check()))
     }
 

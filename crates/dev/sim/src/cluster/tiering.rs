@@ -2,30 +2,39 @@
 //!
 //! This module owns the phases of a run: setup, faults, recovery and audit. Its clients are `producer`, `consumer` and
 //! `operator`, which share a `state`. `history` checks their responses and limits each log start offset. `observer`
-//! checks the replicas and the store during the run, against the `segments` that the metadata topic lists, and `audit`
-//! checks the final state. `store` injects the store's faults, and `tamper` has the planted bugs.
+//! checks the replicas during the run, against the `manifests` in the store and the `segments` that the metadata topic
+//! lists, and `audit` checks the final state. `store` injects the store's faults, `slips` the operator's mistakes, and
+//! `rebuild` is the remedy for lost metadata. `tamper` has the planted bugs.
+//!
+//! Invariant: no offset that retention would keep becomes unrecoverable. Only a wipe of all replicas may cost records,
+//! and only those that were not tiered.
 //!
 //! Each topic has one partition and loses records in one way, or not at all. Every broker rolls segments at its own
-//! pace, and the seed selects the brokers with `follower.fetch.last.tiered.offset.enable`.
+//! pace, and the seed selects the slips and the brokers with `follower.fetch.last.tiered.offset.enable`.
 //!
-//! Not simulated: unclean elections, log directory moves, `remote.log.copy.disable`, share groups, damaged objects,
-//! segments of more than one block, a full cache, and calls to the store that take effect after their broker has
-//! crashed.
+//! Not simulated: unclean elections of a replica that is merely behind, log directory moves, `remote.log.copy.disable`,
+//! share groups, damaged objects, segments of more than one block, a full cache, calls to the store that take effect
+//! after their broker has crashed, two slips at once, the wipe of all replicas of a partition with transactions, and a
+//! restore from the backup.
 
 mod audit;
 mod consumer;
 mod counts;
 mod history;
+mod manifests;
 mod observer;
 mod operator;
 mod producer;
+mod rebuild;
 mod segments;
+mod slips;
 mod state;
 mod store;
 mod tamper;
 
 pub use self::counts::{Counts, Event};
-use self::state::Tiering;
+pub use self::slips::{Records, Replicas, Slip};
+use self::state::{Session, Tiering};
 pub use self::tamper::{DoubleCount, checkpoint_local_starts};
 use super::layout::{BROKERS, Workload};
 use super::run::Run;
@@ -61,8 +70,7 @@ pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<R
         run.observe = observer::observe;
         store::inject_faults(&run.world.store, run.shared.clone(), run.world.random.number());
         run.start_tiering()?;
-        // A fault does the most harm while a segment is being copied or deleted.
-        run.inject_faults(seconds * 1000, |state| state.store_changes)?;
+        run.inject_faults_and_slips(seconds * 1000, Slip::of_seed(seed))?;
         run.heal_and_audit_tiering()
     })
 }
@@ -82,6 +90,7 @@ impl Run<'_, Tiering> {
             session.spawn(operator::move_replicas);
             session.spawn(operator::delete);
             session.spawn(operator::switch_tiering);
+            session.spawn(rebuild::rebuild_during_faults);
             session.spawn(store::cause_outages);
         });
         self.wait(|_, state| {
@@ -91,6 +100,9 @@ impl Run<'_, Tiering> {
 
     fn heal_and_audit_tiering(&mut self) -> Result<Report, String> {
         self.heal();
+        if self.shared.lock().segments.has_lost_records() {
+            self.rebuild()?;
+        }
         let ends = TOPICS.map(|topic| (topic, self.shared.lock().history.committed_end(topic)));
         self.wait(|_, state| {
             let is_stalled =
@@ -101,14 +113,23 @@ impl Run<'_, Tiering> {
         self.stop_clients()?;
         self.wait(|world, state| audit::unsettled(world, state))?;
 
-        self.shared.lock().unsettled = Some("the audit has no response".to_owned());
-        self.world.clients.spawn(audit::read_replicas(self.session.fork()));
-        self.wait(|_, state| state.unsettled.clone())?;
+        self.complete(audit::read_replicas)?;
         self.wait(|_, state| state.history.unchecked_start())?;
+        self.complete(audit::await_health)?;
 
         let mut counts = self.shared.lock().history.counts.clone();
         counts.count(Event::LeftBehind, audit::left_behind(self.world, &self.shared.lock()));
         counts.count(Event::Crash, self.world.crashes);
         Ok(Report { trace: self.world.net.trace(), counts })
+    }
+
+    /// Runs a client until it clears `unsettled`.
+    fn complete<F>(&mut self, client: impl FnOnce(Session) -> F) -> Result<(), String>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.shared.lock().unsettled = Some("a request has no response".to_owned());
+        self.world.clients.spawn(client(self.session.fork()));
+        self.wait(|_, state| state.unsettled.clone())
     }
 }

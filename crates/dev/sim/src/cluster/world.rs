@@ -1,6 +1,6 @@
 //! Time and order: hosts and clients run a millisecond each, one after the other, and what they send arrives later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -66,6 +66,8 @@ pub struct World {
     pub speedup: i64,
     /// When a host that is down comes back.
     due: Vec<(u64, i32)>,
+    /// The hosts that do not come back, even if that is due.
+    pub(super) held_down: BTreeSet<i32>,
     /// When a host's power fails.
     power_cuts: Vec<(u64, i32)>,
     /// When a broken disk is replaced.
@@ -184,6 +186,7 @@ impl World {
             stops,
             speedup: workload.speedup(),
             due,
+            held_down: BTreeSet::new(),
             power_cuts,
             repairs,
             full_disks: Vec::new(),
@@ -275,7 +278,8 @@ impl World {
     pub(super) fn step(&mut self) -> Result<(), String> {
         self.now_ms += 1;
         let now = self.now_ms;
-        let due: Vec<i32> = self.due.extract_if(.., |(at, _)| *at <= now).map(|(_, id)| id).collect();
+        let is_due = |(at, id): &mut (u64, i32)| *at <= now && !self.held_down.contains(id);
+        let due: Vec<i32> = self.due.extract_if(.., is_due).map(|(_, id)| id).collect();
         due.into_iter().for_each(|id| self.start(id));
         let cut: Vec<i32> = self.power_cuts.extract_if(.., |(at, _)| *at <= now).map(|(_, id)| id).collect();
         for id in cut {
@@ -480,6 +484,25 @@ impl World {
     /// Whether nothing would be lost with one host's page cache.
     pub fn is_whole(&self) -> bool {
         self.lost_power.is_none() && self.all_in_sync()
+    }
+
+    /// Returns whether the cluster is whole, and no disk is full.
+    pub(super) fn is_calm(&self) -> bool {
+        self.is_whole() && self.full_disks.is_empty()
+    }
+
+    /// Treats a host like one that has lost power, so that no other loses records until it is in sync again.
+    pub(super) fn expect_lost_records(&mut self, id: i32) {
+        self.lost_power = Some(id);
+    }
+
+    /// Tells the invariants that all replicas of a partition have lost committed records.
+    pub(super) fn forget_committed(&mut self, topic: &str, partition: i32) {
+        let mut nodes = self.hosts.iter().filter_map(Host::node);
+        let id = nodes.find_map(|node| node.image().topics.by_name(topic).map(|topic| topic.id));
+        if let Some((invariants, id)) = self.invariants.as_mut().zip(id) {
+            invariants.forget_committed((id, partition));
+        }
     }
 
     /// Whether a host that lost power may still lack what was acknowledged.

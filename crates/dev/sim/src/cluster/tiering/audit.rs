@@ -1,10 +1,13 @@
 //! The final audit, after the faults have ended and all producers have exited.
 //!
 //! Every replica must free its local disk, retention must complete, and the store and the metadata topic must keep only
-//! the segments that a log needs. Every replica must then serve all offsets from its log start offset on.
+//! the segments that a log needs. Every replica must then serve all offsets from its log start offset on, and no
+//! broker may report a problem.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_protocol::api::describe_backup::DescribeBackupRequest;
+use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
 use ottla_server::broker::partition::PartitionHandle;
 use ottla_tier::{RemoteSegment, SegmentState};
 
@@ -20,8 +23,8 @@ use crate::cluster::world::World;
 
 const POLL_MS_MAX: i64 = 100;
 const FETCH_BYTES: i32 = 1 << 20;
-/// The start of the one key with which each broker tests the store.
-const PROBE_PREFIX: &str = "_probe-";
+/// The starts of the keys that belong to no segment.
+const OTHER_PREFIXES: [&str; 3] = ["_probe-", "_backup/", "_cluster-"];
 
 /// Describes work that the brokers have not finished, if there is any.
 pub fn unsettled(world: &World, state: &Tiering) -> Option<String> {
@@ -73,7 +76,15 @@ fn check_garbage(world: &World, state: &Tiering, log_starts: &BTreeMap<&str, i64
     for segment in state.segments.all() {
         let RemoteSegment { id, topic, start, end, .. } = &*segment.remote;
         match segment.state {
+            // No broker may delete the objects of a segment that it does not know.
+            _ if segment.listed_at.is_none() => known.extend(&segment.keys),
             SegmentState::CopyFinished if log_starts.get(&**topic).is_some_and(|start| end.0 > *start) => {
+                known.extend(&segment.keys);
+            }
+            // After a wipe, an unfinished copy is garbage only once the new log has passed it.
+            SegmentState::CopyStarted
+                if state.history.wipes(topic) > 0 && end.0 > state.history.committed_end(topic) =>
+            {
                 known.extend(&segment.keys);
             }
             SegmentState::DeleteFinished => known.extend(left_behind_keys(state, segment)),
@@ -82,7 +93,8 @@ fn check_garbage(world: &World, state: &Tiering, log_starts: &BTreeMap<&str, i64
             }
         }
     }
-    match world.store.keys().iter().find(|key| !known.contains(key) && !key.starts_with(PROBE_PREFIX)) {
+    let is_of_segment = |key: &str| !OTHER_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
+    match world.store.keys().iter().find(|key| !known.contains(key) && is_of_segment(key)) {
         Some(key) => Err(format!("the store still has the object {key}")),
         None => Ok(()),
     }
@@ -135,4 +147,34 @@ async fn read_replica(mut session: Session, host: i32, topic: &'static str) {
             }
         }
     }
+}
+
+/// Waits until no broker reports a problem. Meanwhile `unsettled` names one.
+pub async fn await_health(mut session: Session) {
+    for host in 1..=BROKERS {
+        while let Err(problem) = check_health(&mut session, host).await {
+            session.state().unsettled = Some(format!("host {host} reports: {problem}"));
+            session.client.pause(POLL_MS_MAX).await;
+        }
+    }
+    session.state().unsettled = None;
+}
+
+/// Queries a broker for the problems of its store, its tiered replicas and its backup.
+async fn check_health(session: &mut Session, host: i32) -> Result<(), String> {
+    let request = DescribeTieringRequest { topics: None, problems_only: true };
+    let tiering = session.client.ask_private(host, &request).await.ok_or("nothing")?;
+    let backup = session.client.ask_private(host, &DescribeBackupRequest {}).await;
+    let backup = backup.filter(|backup| backup.interval_ms > 0).ok_or("no backup")?;
+    let store = tiering.store.ok_or("no store")?;
+    if let Some(topic) = tiering.topics.first() {
+        return Err(format!("{topic:?}"));
+    }
+    // A broker that has lost an increase of its log start offset may have read deleted segments.
+    let state = session.state();
+    let deleted = || state.segments.all().filter(|it| it.state >= SegmentState::DeleteStarted);
+    let is_deleted = |damage: &str| deleted().any(|it| it.keys.iter().any(|key| damage.contains(key)));
+    let damages = store.damages.iter().filter(|damage| !is_deleted(damage.as_str()));
+    let mut problems = store.outage.iter().chain(damages).chain(&backup.problem);
+    problems.next().map_or(Ok(()), |problem| Err(problem.to_string()))
 }

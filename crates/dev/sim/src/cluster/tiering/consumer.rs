@@ -64,8 +64,12 @@ async fn seek(session: &mut Session, topic: &'static str) -> Option<i64> {
 /// Looks up the timestamp of a known record, and checks the result.
 async fn search(session: &mut Session, topic: &'static str, timestamp: i64) -> Option<i64> {
     let expected = session.state().history.first_since(topic, timestamp)?;
+    let wipes = session.state().history.wipes(topic);
     let (host, found) = list_offset(session, topic, timestamp).await?;
     let mut state = session.state();
+    if state.history.wipes(topic) != wipes {
+        return None;
+    }
     let evidence = || format!("host {host} finds the timestamp of offset {expected} at offset {found}");
     if found < 0 || found > expected {
         state.history.report_start(topic, found.max(expected + 1), evidence);
@@ -92,7 +96,7 @@ async fn list_offset(session: &mut Session, topic: &'static str, timestamp: i64)
         Some(failed) => error_code(failed.error_code),
         None => ErrorCode::NetworkException,
     };
-    if !error.is_retriable() {
+    if !error.is_retriable() && !is_due_to_slip(session, leader.node, error) {
         // A broker that has lost an increase of its log start offset searches segments that may be deleted.
         let mut state = session.state();
         let evidence = || format!("a search on host {} fails with {}", leader.node, error.name());
@@ -122,7 +126,9 @@ pub async fn fetch(
     let request =
         FetchRequest { max_wait_ms: 50, min_bytes: 1, isolation_level, topics, ..Default::default() };
     let local_start = session.state().replicas.get(&(host, topic)).map_or(0, |replica| replica.local_start);
+    let wipes = session.state().history.wipes(topic);
     let response = session.client.ask_all(host, CLIENT_PORT, &[request], None).await.pop();
+    let response = response.filter(|_| session.state().history.wipes(topic) == wipes);
     let data = response.and_then(|mut response| response.responses.pop()?.partitions.pop());
     let data = data.ok_or(ErrorCode::NetworkException)?;
     match error_code(data.error_code) {
@@ -131,6 +137,7 @@ pub async fn fetch(
             ErrorCode::CorruptMessage
         }),
         error if error.is_retriable() && error != ErrorCode::OffsetOutOfRange => Err(error),
+        error if is_due_to_slip(session, host, error) => Err(error),
         // A fetch waits while the store fails, so any other error means that the record is gone.
         error => {
             let evidence =
@@ -139,6 +146,17 @@ pub async fn fetch(
             Err(error)
         }
     }
+}
+
+/// Returns whether a slip explains why a host cannot read records that still exist. The audit reads them later.
+fn is_due_to_slip(session: &Session, host: i32, error: ErrorCode) -> bool {
+    let mut state = session.state();
+    if error != ErrorCode::UnknownServerError {
+        return false;
+    } else if state.segments.has_lost_records() {
+        state.history.count(Event::ReadInHole);
+    }
+    state.segments.has_lost_records() || state.host_with_other_store == Some(host)
 }
 
 fn check(

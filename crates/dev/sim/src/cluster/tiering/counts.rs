@@ -33,6 +33,22 @@ pub enum Event {
     /// An object that a replaced leader wrote after its segment was deleted, and whose writer then exited.
     LeftBehind,
     Crash,
+    /// A partition of the metadata topic that lost all its records.
+    LostAllMetadata,
+    LostFirstMetadata,
+    LostLastMetadata,
+    /// A fetch or a search that failed after the loss of metadata.
+    ReadInHole,
+    /// A segment that the metadata topic had lost, and lists again.
+    Relisted,
+    /// Deleted offsets that a leader lacked after a rebuild, and that the operator then deleted again.
+    HoleGivenUp,
+    /// A call of a broker to a store that is not the cluster's.
+    OtherStoreCall,
+    /// A partition with tiered records whose directory was removed from one of its three hosts.
+    WipedOneReplica,
+    WipedOnlyReplica,
+    WipedAllReplicas,
 }
 
 impl Counted for Event {
@@ -57,6 +73,16 @@ impl Counted for Event {
             Self::StoreOutage => "outages",
             Self::LeftBehind => "objects left behind by replaced leaders",
             Self::Crash => "crashes",
+            Self::LostAllMetadata => "metadata partitions emptied",
+            Self::LostFirstMetadata => "without their first records",
+            Self::LostLastMetadata => "without their last records",
+            Self::ReadInHole => "reads in a hole",
+            Self::Relisted => "segments listed again",
+            Self::HoleGivenUp => "holes given up",
+            Self::OtherStoreCall => "calls to another store",
+            Self::WipedOneReplica => "partitions wiped on one replica",
+            Self::WipedOnlyReplica => "wiped on their only replica",
+            Self::WipedAllReplicas => "wiped on all replicas",
         }
     }
 }

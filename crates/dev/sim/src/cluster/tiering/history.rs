@@ -37,6 +37,10 @@ struct Log {
     start: i64,
     /// The evidence for `start`, until it has been checked.
     unchecked: Option<String>,
+    /// How often all replicas were wiped.
+    wipes: usize,
+    /// The end of the tier at the last wipe.
+    kept_end: i64,
 }
 
 impl History {
@@ -86,6 +90,25 @@ impl History {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Forgets the records from `kept_end` on, after all replicas were wiped. Their offsets may be used again.
+    pub fn lose_from(&mut self, topic: &'static str, kept_end: i64) {
+        let log = self.logs.entry(topic).or_default();
+        for number in log.numbers.split_off(&kept_end).into_values() {
+            self.records[number].offset = None;
+        }
+        (log.start, log.wipes, log.kept_end) = (log.start.min(kept_end), log.wipes + 1, kept_end);
+    }
+
+    /// Returns how often all replicas were wiped. A request that spans a wipe may name an offset that was lost.
+    pub fn wipes(&self, topic: &str) -> usize {
+        self.logs.get(topic).map_or(0, |log| log.wipes)
+    }
+
+    /// Returns the offset below which only the store had the records after the last wipe.
+    pub fn kept_end(&self, topic: &str) -> i64 {
+        self.logs.get(topic).map_or(0, |log| log.kept_end)
     }
 
     /// Returns the number of records that are known to be at these offsets.

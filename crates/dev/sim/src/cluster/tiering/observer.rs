@@ -1,8 +1,10 @@
 //! Continuous checks of the replicas and the store.
 //!
 //! No log start offset may pass what its topic's retention or operator has given up. Every later offset that a replica
-//! no longer has locally must be in the store.
+//! no longer has locally must be in a complete segment in the store. The metadata topic must list that segment, unless
+//! it has lost records.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
@@ -20,7 +22,7 @@ use crate::cluster::topics::{
 use crate::cluster::world::World;
 
 /// Less than a host stays down.
-const OBSERVE_EVERY_MS: u64 = 10;
+pub const OBSERVE_EVERY_MS: u64 = 10;
 const CHECK_STORE_EVERY_MS: u64 = 200;
 
 pub fn observe(world: &World, state: &mut Tiering) {
@@ -44,14 +46,19 @@ fn check(world: &World, state: &mut Tiering) -> Result<(), String> {
         TOPICS.into_iter().for_each(|topic| observe_replica(state, host, node.as_deref(), topic));
     }
     let has_all_segments = follow_metadata(&nodes, state)?;
+    state.has_all_segments = has_all_segments;
     observe_switch(world, &nodes, state, has_all_segments);
+    let checks_store = world.now_ms.is_multiple_of(CHECK_STORE_EVERY_MS);
+    if checks_store {
+        state.manifests.update(&world.store)?;
+    }
     for topic in TOPICS {
         // The limit of the switched topic depends on its segments.
         if has_all_segments || topic != SWITCHED_TOPIC {
             check_start(state, topic)?;
-        }
-        if has_all_segments && world.now_ms.is_multiple_of(CHECK_STORE_EVERY_MS) {
-            check_store(world, state, topic)?;
+            if checks_store {
+                check_store(world, state, topic)?;
+            }
         }
     }
     Ok(())
@@ -76,6 +83,12 @@ fn observe_replica(state: &mut Tiering, host: i32, node: Option<&Node>, topic: &
             true => Event::RestartAtLastTiered,
             false => Event::RestartAtLocalStart,
         });
+    }
+    if state.host_with_other_store == Some(host)
+        && before.is_some_and(|before| local_start > before.local_start.max(log_start))
+    {
+        let violation = format!("host {host} has another store, but deletes {topic} up to {local_start}");
+        state.history.journal.fail(violation);
     }
     state
         .history
@@ -138,7 +151,7 @@ fn observe_switch(world: &World, nodes: &[Option<Arc<Node>>], state: &mut Tierin
 }
 
 /// Returns the offset below which the records of a topic may have been deleted by now.
-fn deletable_offset(state: &Tiering, topic: &str) -> i64 {
+pub fn deletable_offset(state: &Tiering, topic: &str) -> i64 {
     match topic {
         _ if !state.exists(topic) => i64::MAX,
         SIZED_TOPIC => {
@@ -172,13 +185,25 @@ fn check_start(state: &mut Tiering, topic: &str) -> Result<(), String> {
 }
 
 fn check_store(world: &World, state: &Tiering, topic: &'static str) -> Result<(), String> {
-    let local_starts =
-        (1..=BROKERS).filter_map(|host| Some((state.replicas.get(&(host, topic))?.local_start, host)));
-    let Some((local_start, host)) = local_starts.max() else { return Ok(()) };
-    match state.segments.first_missing(topic, deletable_offset(state, topic)..local_start, &world.store) {
-        Some(offset) => Err(format!(
-            "offset {offset} of {topic} is not in the store, but the local log on host {host} starts at {local_start}"
-        )),
-        None => Ok(()),
-    }
+    let local_starts = (1..=BROKERS).filter_map(|host| state.replicas.get(&(host, topic)));
+    let local_start = local_starts.map(|it| it.local_start).fold(state.history.kept_end(topic), i64::max);
+    let needed = deletable_offset(state, topic)..local_start;
+    let place = if let Some(offset) = first_missing(&needed, state.manifests.complete(topic, &world.store)) {
+        Some((offset, "in no complete segment in the store"))
+    } else if state.has_all_segments && !state.segments.has_lost_records() {
+        let missing = first_missing(&needed, state.segments.stored(topic, &world.store));
+        missing.map(|offset| (offset, "in no finished segment"))
+    } else {
+        None
+    };
+    place.map_or(Ok(()), |(offset, place)| {
+        Err(format!("offset {offset} of {topic} is {place}, but a local log starts at {local_start}"))
+    })
+}
+
+/// Returns the first of `offsets` that none of `segments` has.
+fn first_missing(offsets: &Range<i64>, mut segments: Vec<Range<i64>>) -> Option<i64> {
+    segments.sort_unstable_by_key(|segment| segment.start);
+    let extend = |covered: i64, it: Range<i64>| if it.contains(&covered) { it.end } else { covered };
+    Some(segments.into_iter().fold(offsets.start, extend)).filter(|covered| *covered < offsets.end)
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_model::ErrorCode;
 use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -10,7 +11,7 @@ use ottla_protocol::api::incremental_alter_configs::{
 use ottla_tier::METADATA_TOPIC;
 
 use super::counts::Event;
-use super::state::{Session, Switch, TRANSACTION_COORDINATOR, partition};
+use super::state::{Placement, Session, Switch, TRANSACTION_COORDINATOR, partition};
 use super::{RETENTION_BYTES, RETENTION_MS, SEGMENT_BYTES, TOPICS};
 use crate::cluster::client::TRANSACTION_KEY;
 use crate::cluster::layout::BROKERS;
@@ -63,6 +64,7 @@ fn movable() -> Vec<Partition> {
 pub async fn move_replicas(mut session: Session) {
     let mut shrunk = BTreeSet::new();
     while session.pause_during_faults(BETWEEN_MOVES_MS_MAX).await {
+        hold_replicas(&mut session, &mut shrunk).await;
         let (partition, leader) =
             (session.pick(&movable()), 1 + session.client.random.below(BROKERS.into()) as i32);
         if partition.topic != METADATA_TOPIC && session.chance(400) {
@@ -73,10 +75,33 @@ pub async fn move_replicas(mut session: Session) {
         session.move_leader(partition, leader, BROKERS).await;
     }
     while session.phase() == Phase::Healed {
-        for partition in &shrunk {
-            session.client.reassign(partition.topic, partition.index, (1..=BROKERS).collect()).await;
+        assign(&mut session, &shrunk, (1..=BROKERS).collect()).await;
+        session.client.pause(BETWEEN_MOVES_MS_MAX).await;
+    }
+}
+
+/// Keeps the replicas where a slip needs them, until it has happened.
+async fn hold_replicas(session: &mut Session, shrunk: &mut BTreeSet<Partition>) {
+    let mut single = BTreeSet::new();
+    loop {
+        let placement = session.state().placement.clone();
+        match placement {
+            Placement::Moving => return assign(session, &single, (1..=BROKERS).collect()).await,
+            Placement::Requested => session.state().placement = Placement::Everywhere,
+            Placement::Everywhere => assign(session, shrunk, (1..=BROKERS).collect()).await,
+            Placement::OnlyOn(host, partitions) => {
+                single.extend(partitions);
+                shrunk.extend(&single);
+                assign(session, &single, vec![host]).await;
+            }
         }
         session.client.pause(BETWEEN_MOVES_MS_MAX).await;
+    }
+}
+
+async fn assign(session: &mut Session, partitions: &BTreeSet<Partition>, replicas: Vec<i32>) {
+    for partition in partitions {
+        session.client.reassign(partition.topic, partition.index, replicas.clone()).await;
     }
 }
 
@@ -101,13 +126,16 @@ async fn delete_records(session: &mut Session) {
     let offset = start + session.client.random.below(end - start + 1);
     session.state().trimmed_offset = offset;
     session.note(format!("the records of {TRIMMED_TOPIC} below offset {offset} are to be deleted"));
-    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
-    let topics = vec![DeleteRecordsTopic { name: TRIMMED_TOPIC.into(), partitions }];
-    let request = DeleteRecordsRequest { topics, timeout_ms: 500 };
-    let result = session.call(partition(TRIMMED_TOPIC), &request, |it| it.topics[0].partitions[0].error_code);
-    if result.await.is_ok() {
+    if delete_below(session, TRIMMED_TOPIC, offset).await.is_ok() {
         session.state().history.count(Event::DeleteRecords);
     }
+}
+
+pub async fn delete_below(session: &mut Session, topic: &'static str, offset: i64) -> Result<(), ErrorCode> {
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+    let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
+    let request = DeleteRecordsRequest { topics, timeout_ms: 500 };
+    session.call(partition(topic), &request, |it| it.topics[0].partitions[0].error_code).await.map(drop)
 }
 
 /// Switches the tiering of one topic off, with the deletion of its tier, and on again. The run may end in either state.

@@ -28,15 +28,21 @@ struct Batch {
     bytes: Bytes,
 }
 
-/// Sends idempotent batches, each until it is acknowledged.
+/// Sends idempotent batches, each until it is acknowledged. It continues with a new producer id if a wipe has left a
+/// gap in its sequence.
 pub async fn produce(mut session: Session, topic: &'static str) {
-    let ((id, epoch), mut sequence) = (session.client.producer_id().await, 0);
-    while session.phase() != Phase::Stopping {
+    let ((mut id, mut epoch), mut sequence) = (session.client.producer_id().await, 0);
+    let mut known_wipes = 0;
+    'batches: while session.phase() != Phase::Stopping {
         let builder = BatchBuilder::new(Compression::NONE).producer(id, epoch, sequence);
         let batch = fill(&mut session, topic, builder, Some(Outcome::Committed));
         while let Err(error) = send(&mut session, &batch, None).await {
+            let wipes = session.state().history.wipes(topic);
             if !session.state().exists(topic) {
                 return;
+            } else if error == ErrorCode::OutOfOrderSequenceNumber && wipes > known_wipes {
+                ((id, epoch), sequence, known_wipes) = (session.client.producer_id().await, 0, wipes);
+                continue 'batches;
             } else if !error.is_retriable() {
                 return session.fail(format!("{topic} rejects sequence {sequence} with {}", error.name()));
             }

@@ -7,6 +7,7 @@ use ottla_model::Offset;
 use tokio::time::{Instant, sleep_until};
 
 use super::history::History;
+use super::manifests::Manifests;
 use super::segments::Segments;
 use crate::cluster::journal::Journal;
 use crate::cluster::session::{self, Checker, Partition, Phase};
@@ -21,6 +22,9 @@ pub type Session = session::Session<Tiering>;
 pub struct Tiering {
     pub history: History,
     pub segments: Segments,
+    /// Whether `segments` had all committed records at the last observation.
+    pub has_all_segments: bool,
+    pub manifests: Manifests,
     /// The replicas at the last observation, by host and topic.
     pub replicas: BTreeMap<(i32, &'static str), Replica>,
     /// The brokers up to this id have `follower.fetch.last.tiered.offset.enable`.
@@ -43,9 +47,11 @@ pub struct Tiering {
     pub forfeited_offset: i64,
     /// Whether the deletion of the passing topic has been requested.
     pub is_passing_deleted: bool,
+    pub placement: Placement,
 
+    pub host_with_other_store: Option<i32>,
     pub is_store_down: bool,
-    /// The number of writes and deletions that the store has received.
+    /// The number of writes and deletions of segments that the store has received.
     pub store_changes: usize,
     /// When the last write of each key began.
     pub written_ms: BTreeMap<String, u64>,
@@ -71,6 +77,20 @@ pub enum Switch {
     Off,
     /// It is on for a broker whose metadata has reached this offset.
     OnFrom(Offset),
+}
+
+/// Where the operator puts the replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Placement {
+    /// At random.
+    #[default]
+    Moving,
+    /// A slip waits for the current move to end.
+    Requested,
+    /// Every partition on all brokers.
+    Everywhere,
+    /// These partitions only on this broker.
+    OnlyOn(i32, Vec<Partition>),
 }
 
 impl Tiering {

@@ -1,6 +1,7 @@
-//! The faults of the object store: slow calls, calls that fail before or after their effect, and outages.
+//! The faults of the object store: slow calls, calls that fail before or after their effect, and outages. Also
+//! the store that a broker has by mistake.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_store::{Fault, MemoryStore, Outcome};
@@ -34,7 +35,7 @@ pub fn inject_faults(store: &MemoryStore, shared: Shared<Tiering>, seed: u64) {
         } else {
             Outcome::Succeed
         };
-        state.store_changes += usize::from(action != "read");
+        state.store_changes += usize::from(is_change(action) && !key.starts_with('_'));
         let now_ms = state.now_ms;
         match action {
             _ if outcome == Outcome::Fail => {}
@@ -44,6 +45,24 @@ pub fn inject_faults(store: &MemoryStore, shared: Shared<Tiering>, seed: u64) {
         }
         Fault { delay, outcome }
     });
+}
+
+/// Returns an empty store that is not the cluster's. The run fails if `host` changes it.
+pub fn other_store(host: i32, shared: Shared<Tiering>) -> Arc<MemoryStore> {
+    let store = MemoryStore::new();
+    store.set_faults(move |action, key| {
+        let history = &mut shared.lock().history;
+        history.count(Event::OtherStoreCall);
+        if is_change(action) {
+            history.journal.fail(format!("host {host} {action}s {key} in a store that is not the cluster's"));
+        }
+        Fault::default()
+    });
+    store
+}
+
+fn is_change(action: &str) -> bool {
+    matches!(action, "write" | "delete")
 }
 
 pub async fn cause_outages(mut session: Session) {

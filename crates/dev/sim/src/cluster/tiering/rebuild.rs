@@ -1,0 +1,83 @@
+//! The operator's remedy for lost metadata: the leaders list the store's segments again, as for `ottla tier rebuild`.
+
+use ottla_model::ErrorCode;
+use ottla_protocol::api::rebuild_tier::{REGISTER, RebuildOutline, RebuildPartition, RebuildTierRequest};
+
+use super::TOPICS;
+use super::counts::Event;
+use super::observer::is_tiered;
+use super::operator::delete_below;
+use super::state::{Session, Switch, Tiering, partition};
+use crate::cluster::run::Run;
+use crate::cluster::session::error_code;
+
+/// Leaves most holes open until the faults end.
+const BETWEEN_ATTEMPTS_MS_MAX: i64 = 5_000;
+
+/// Tries to rebuild a random topic now and then during the faults, once metadata is lost.
+pub async fn rebuild_during_faults(mut session: Session) {
+    while session.pause_during_faults(BETWEEN_ATTEMPTS_MS_MAX).await {
+        if session.state().segments.has_lost_records() {
+            let topic = session.pick(&TOPICS);
+            let _ = register(&mut session, topic).await;
+        }
+    }
+}
+
+impl Run<'_, Tiering> {
+    /// Rebuilds each tiered topic once, as soon as all hosts run and the operator has stopped switching tiering.
+    pub(super) fn rebuild(&mut self) -> Result<(), String> {
+        self.wait(|world, state| {
+            let down = world.hosts.iter().find(|host| host.node().is_none());
+            let switching =
+                || (state.switch == Switch::Requested).then(|| "tiering is being switched".into());
+            down.map(|host| format!("host {} is down", host.id)).or_else(switching)
+        })?;
+        let controller = self.world.hosts.last().and_then(|host| host.node()).ok_or("no controller runs")?;
+        let topics: Vec<_> = TOPICS.into_iter().filter(|it| is_tiered(&controller.image(), it)).collect();
+        drop(controller);
+        self.complete(|session| rebuild_all(session, topics))
+    }
+}
+
+/// Repeats the request for each topic until it succeeds. Meanwhile `unsettled` names the obstacle.
+async fn rebuild_all(mut session: Session, topics: Vec<&'static str>) {
+    for topic in topics {
+        while session.state().exists(topic)
+            && let Err(error) = rebuild_topic(&mut session, topic).await
+        {
+            session.state().unsettled = Some(format!("the rebuild of {topic} fails with {}", error.name()));
+            session.back_off(partition(topic), error).await;
+        }
+    }
+    session.state().unsettled = None;
+}
+
+/// Rebuilds a topic, and gives up the offsets that the store lacks too. The observer checks that they were deletable.
+///
+/// A restart can lose an increase of the log start offset. If the records of the deletion are lost as well, the leader
+/// has a hole, or segments without objects. A rebuild reports only the former.
+async fn rebuild_topic(session: &mut Session, topic: &'static str) -> Result<(), ErrorCode> {
+    loop {
+        let plan = register(session, topic).await?;
+        let revived_end =
+            session.state().segments.revived().filter(|it| &*it.topic == topic).map(|it| it.end.0).max();
+        let missing_end = plan.hole_end_offset.max(revived_end.unwrap_or(0));
+        if missing_end <= plan.log_start_offset {
+            return Ok(());
+        }
+        delete_below(session, topic, missing_end).await?;
+        session.state().history.count(Event::HoleGivenUp);
+    }
+}
+
+async fn register(session: &mut Session, topic: &'static str) -> Result<RebuildOutline, ErrorCode> {
+    let host = Some(session.leader(partition(topic)).node).filter(|host| *host > 0);
+    let host = host.ok_or(ErrorCode::LeaderNotAvailable)?;
+    let partitions = vec![RebuildPartition { topic_id: session.topic_id(topic), ..Default::default() }];
+    let response = session.client.ask_private(host, &RebuildTierRequest { step: REGISTER, partitions }).await;
+    let result = response.and_then(|mut it| it.partitions.pop()).ok_or(ErrorCode::NetworkException)?;
+    let plan = result.plan.ok_or(error_code(result.error_code))?;
+    session.note(format!("host {host} has rebuilt {topic}: {plan:?}"));
+    Ok(plan)
+}
