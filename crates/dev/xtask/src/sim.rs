@@ -28,7 +28,7 @@ pub fn run_fresh_seeds() -> Result<()> {
         "--world=cluster --seeds=4 --seconds=60",
         "--world=transactions --seeds=6 --seconds=20",
         "--world=groups --seeds=1 --seconds=15",
-        "--world=tiering --seeds=2 --seconds=20",
+        "--world=tiering --seeds=3 --seconds=20",
         "--world=remote-replication --seeds=2 --seconds=15",
         "--world=balancing --seeds=2 --seconds=20",
         "--world=mirroring --seeds=2 --seconds=15",
