@@ -55,7 +55,7 @@ enum Happening {
     Sync {
         node: i32,
         life: u64,
-        job: SyncJob,
+        job: Box<SyncJob>,
     },
     Work,
     Fault,
@@ -249,7 +249,7 @@ impl World {
                 let node = self.node(id);
                 if node.life == life && node.runs(now) {
                     if let Some(process) = &node.process {
-                        process.sync(job);
+                        process.sync(*job);
                     }
                     self.pass(id)?;
                 } else if node.life == life && node.process.is_some() {
@@ -363,7 +363,7 @@ impl World {
         let (life, skew) = (node.life, node.skew_ms);
         if let Some(job) = sync {
             let delay = self.random.below(self.disk_ms_max + 1);
-            self.later(delay, Happening::Sync { node: id, life, job });
+            self.later(delay, Happening::Sync { node: id, life, job: Box::new(job) });
         }
         for outgoing in requests {
             self.request(id, outgoing);
