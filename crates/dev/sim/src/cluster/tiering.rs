@@ -100,9 +100,7 @@ impl Run<'_, Tiering> {
 
     fn heal_and_audit_tiering(&mut self) -> Result<Report, String> {
         self.heal();
-        if self.shared.lock().segments.has_lost_records() {
-            self.rebuild()?;
-        }
+        self.rebuild()?;
         let ends = TOPICS.map(|topic| (topic, self.shared.lock().history.committed_end(topic)));
         self.wait(|_, state| {
             let is_stalled =

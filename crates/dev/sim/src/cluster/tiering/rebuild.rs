@@ -1,7 +1,9 @@
 //! The operator's remedy for lost metadata: the leaders list the store's segments again, as for `ottla tier rebuild`.
 
 use ottla_model::ErrorCode;
-use ottla_protocol::api::rebuild_tier::{REGISTER, RebuildOutline, RebuildPartition, RebuildTierRequest};
+use ottla_protocol::api::rebuild_tier::{
+    PREVIEW, REGISTER, RebuildOutline, RebuildPartition, RebuildTierRequest,
+};
 
 use super::TOPICS;
 use super::counts::Event;
@@ -19,14 +21,21 @@ pub async fn rebuild_during_faults(mut session: Session) {
     while session.pause_during_faults(BETWEEN_ATTEMPTS_MS_MAX).await {
         if session.state().segments.has_lost_records() {
             let topic = session.pick(&TOPICS);
-            let _ = register(&mut session, topic).await;
+            let _ = request(&mut session, topic, REGISTER).await;
         }
     }
 }
 
 impl Run<'_, Tiering> {
     /// Rebuilds each tiered topic once, as soon as all hosts run and the operator has stopped switching tiering.
+    ///
+    /// After a wipe, it only previews the rebuild to find the holes. After other slips, it does nothing.
     pub(super) fn rebuild(&mut self) -> Result<(), String> {
+        let step = match &*self.shared.lock() {
+            state if state.segments.has_lost_records() => REGISTER,
+            state if TOPICS.iter().any(|topic| state.history.wipes(topic) > 0) => PREVIEW,
+            _ => return Ok(()),
+        };
         self.wait(|world, state| {
             let down = world.hosts.iter().find(|host| host.node().is_none());
             let switching =
@@ -36,15 +45,15 @@ impl Run<'_, Tiering> {
         let controller = self.world.hosts.last().and_then(|host| host.node()).ok_or("no controller runs")?;
         let topics: Vec<_> = TOPICS.into_iter().filter(|it| is_tiered(&controller.image(), it)).collect();
         drop(controller);
-        self.complete(|session| rebuild_all(session, topics))
+        self.complete(|session| rebuild_all(session, topics, step))
     }
 }
 
 /// Repeats the request for each topic until it succeeds. Meanwhile `unsettled` names the obstacle.
-async fn rebuild_all(mut session: Session, topics: Vec<&'static str>) {
+async fn rebuild_all(mut session: Session, topics: Vec<&'static str>, step: i8) {
     for topic in topics {
         while session.state().exists(topic)
-            && let Err(error) = rebuild_topic(&mut session, topic).await
+            && let Err(error) = rebuild_topic(&mut session, topic, step).await
         {
             session.state().unsettled = Some(format!("the rebuild of {topic} fails with {}", error.name()));
             session.back_off(partition(topic), error).await;
@@ -56,10 +65,11 @@ async fn rebuild_all(mut session: Session, topics: Vec<&'static str>) {
 /// Rebuilds a topic, and gives up the offsets that the store lacks too. The observer checks that they were deletable.
 ///
 /// A restart can lose an increase of the log start offset. If the records of the deletion are lost as well, the leader
-/// has a hole, or segments without objects. A rebuild reports only the former.
-async fn rebuild_topic(session: &mut Session, topic: &'static str) -> Result<(), ErrorCode> {
+/// has a hole, or segments without objects. A rebuild reports only the former. A wipe loses the log start offset too,
+/// and no record shows that retention has deleted segments which were never copied.
+async fn rebuild_topic(session: &mut Session, topic: &'static str, step: i8) -> Result<(), ErrorCode> {
     loop {
-        let plan = register(session, topic).await?;
+        let plan = request(session, topic, step).await?;
         let revived_end =
             session.state().segments.revived().filter(|it| &*it.topic == topic).map(|it| it.end.0).max();
         let missing_end = plan.hole_end_offset.max(revived_end.unwrap_or(0));
@@ -71,13 +81,13 @@ async fn rebuild_topic(session: &mut Session, topic: &'static str) -> Result<(),
     }
 }
 
-async fn register(session: &mut Session, topic: &'static str) -> Result<RebuildOutline, ErrorCode> {
+async fn request(session: &mut Session, topic: &'static str, step: i8) -> Result<RebuildOutline, ErrorCode> {
     let host = Some(session.leader(partition(topic)).node).filter(|host| *host > 0);
     let host = host.ok_or(ErrorCode::LeaderNotAvailable)?;
     let partitions = vec![RebuildPartition { topic_id: session.topic_id(topic), ..Default::default() }];
-    let response = session.client.ask_private(host, &RebuildTierRequest { step: REGISTER, partitions }).await;
+    let response = session.client.ask_private(host, &RebuildTierRequest { step, partitions }).await;
     let result = response.and_then(|mut it| it.partitions.pop()).ok_or(ErrorCode::NetworkException)?;
     let plan = result.plan.ok_or(error_code(result.error_code))?;
-    session.note(format!("host {host} has rebuilt {topic}: {plan:?}"));
+    session.note(format!("host {host} has run step {step} of the rebuild of {topic}: {plan:?}"));
     Ok(plan)
 }
