@@ -136,9 +136,8 @@ async fn segments_below_a_backed_up_log_start_are_never_marked_for_deletion() {
         let starts = [((topic_id("orders"), 0), LogStart { epoch: EPOCH, offset: Offset(offset) })];
         bucket.put(cluster, Series::LogStarts(NodeId(1)), Version(1, 1), &LogStarts(starts.into()));
     };
-    let listed = |plan: &Plan| {
-        let advises =
-            |it: &String| it.contains("from 0 to 9") && it.contains("tier rebuild --lower-log-start");
+    let listed = |plan: &Plan, left_out: &str| {
+        let advises = |it: &String| it.contains(left_out) && it.contains("tier rebuild --lower-log-start");
         assert!(plan.warnings.iter().any(advises), "{:?}", plan.warnings);
         let disk = SimDisk::new();
         restore(&disk, &node(1), plan, NOW).unwrap();
@@ -146,14 +145,17 @@ async fn segments_below_a_backed_up_log_start_are_never_marked_for_deletion() {
     };
     raise(CLUSTER, 10);
     let first = bucket.plan().await;
-    assert_eq!(listed(&first), [(20, SegmentState::CopyFinished), (30, SegmentState::CopyFinished)]);
+    assert_eq!(
+        listed(&first, "from 0 to 9"),
+        [(20, SegmentState::CopyFinished), (30, SegmentState::CopyFinished)]
+    );
 
     // A backup of this version may have inherited its log start offset.
     bucket.put_image(&first.cluster_id, metadata());
     raise(&first.cluster_id, 20);
     let source = bucket.source(Some(&first.cluster_id)).await.unwrap();
     let second = Plan::new(&Contents::read(&source, &|_| true).await.unwrap(), &[NodeId(1)]).unwrap();
-    assert_eq!(listed(&second), [(30, SegmentState::CopyFinished)]);
+    assert_eq!(listed(&second, "from 0 to 19"), [(30, SegmentState::CopyFinished)]);
 }
 
 #[tokio::test]
