@@ -21,6 +21,7 @@ use ottla_protocol::api::diagnose::DiagnoseRequest;
 use ottla_protocol::{PrivateKey, Request};
 
 use crate::certificates::ExpiringCertificate;
+use crate::internal_topics::TIER_METADATA;
 use crate::load::diagnose;
 use crate::quorum::{self, QuorumView};
 use crate::survey::within;
@@ -56,6 +57,8 @@ pub struct Health {
     pub tiers: Tiers,
     /// The certificates of `nodes` with less than 30 days left, by node.
     pub certificates: Vec<ExpiringCertificate>,
+    /// The brokers without tiered storage, each with a tiered topic of which it has a replica.
+    untiering: BTreeMap<NodeId, String>,
     /// The number of brokers that tier and have not reported on that.
     tiers_pending: usize,
     /// Whether `metadata` is from an earlier call, because no node has sent any in time.
@@ -179,6 +182,7 @@ impl Health {
             under_min_isr,
             tiers: Tiers::default(),
             certificates: Vec::new(),
+            untiering: BTreeMap::new(),
             tiers_pending: 0,
             is_metadata_old: true,
             lacks_fenced: peers == Peers::Brokers,
@@ -290,6 +294,12 @@ impl Health {
                 problems.push((Status::Degraded, text));
             }
         }
+        for (id, topic) in &self.untiering {
+            let text = format!(
+                "broker {id} has a replica of the tiered topic {topic}, but no remote.log.storage.system.enable"
+            );
+            problems.push((Status::Degraded, text));
+        }
         for (id, backup) in &self.tiers.backups {
             // The store's problem is the cause.
             let is_explained = stores.get(id).is_some_and(|store| store.outage.is_some());
@@ -375,6 +385,8 @@ impl Probe<'_> {
         let tiering = async {
             if has_tiering {
                 self.tiering(id).await;
+            } else if has_diagnose {
+                self.tiered_replicas(id).await;
             }
         };
         let certificates = async {
@@ -423,6 +435,26 @@ impl Probe<'_> {
         }
     }
 
+    /// Looks for a tiered topic on an Ottla broker that cannot tier.
+    async fn tiered_replicas(&self, node: NodeId) {
+        let metadata = self.health().metadata.clone();
+        if metadata.topic(TIER_METADATA).is_none() {
+            return;
+        }
+        let held = metadata
+            .topics
+            .values()
+            .filter(|topic| topic.partitions.iter().any(|it| it.replicas.contains(&node)));
+        let request = topic_configs(held.map(|topic| &*topic.name), tiering::ENABLE);
+        let Ok(response) = self.call(node, Lane::Main, request).await else { return };
+        let tiered = response
+            .results
+            .iter()
+            .filter(|it| it.configs.iter().any(|it| it.value.as_deref() == Some("true")));
+        let first = tiered.map(|it| it.resource_name.as_str()).min();
+        self.health().untiering.extend(first.map(|topic| (node, topic.to_owned())));
+    }
+
     async fn quorum(&self, node: NodeId) {
         let quorum = match self.call(node, QUORUM_LANE, quorum::request()).await {
             Err(error) if error.is_unsupported() => {
@@ -462,12 +494,7 @@ impl Probe<'_> {
         if topics.is_empty() {
             return;
         }
-        let resources = topics.iter().map(|topic| DescribeConfigsResource {
-            resource_type: ConfigResourceType::Topic as i8,
-            resource_name: (&**topic).into(),
-            configuration_keys: Some(vec!["min.insync.replicas".into()]),
-        });
-        let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+        let request = topic_configs(topics.iter().map(|topic| &**topic), "min.insync.replicas");
         let Ok(response) = self.call(node, Lane::Main, request).await else { return };
         let minimums = response.results.iter().filter_map(|result| {
             Some((result.resource_name.as_str(), result.configs.first()?.value.as_ref()?.parse().ok()?))
@@ -480,6 +507,16 @@ impl Probe<'_> {
         let under_min_isr = health.under_replicated.iter().filter(is_under).cloned().collect();
         health.under_min_isr = under_min_isr;
     }
+}
+
+/// Returns the request for one config of each topic.
+fn topic_configs<'a>(topics: impl Iterator<Item = &'a str>, name: &str) -> DescribeConfigsRequest {
+    let resources = topics.map(|topic| DescribeConfigsResource {
+        resource_type: ConfigResourceType::Topic as i8,
+        resource_name: topic.into(),
+        configuration_keys: Some(vec![name.into()]),
+    });
+    DescribeConfigsRequest { resources: resources.collect(), ..Default::default() }
 }
 
 fn address(host: &str, port: i32) -> String {

@@ -15,6 +15,8 @@ use crate::plan::{PartitionPlan, Plan};
 const POLICY: &str = "cleanup.policy";
 const MS: &str = "retention.ms";
 const BYTES: &str = "retention.bytes";
+/// How long a running cluster may keep a segment that is past its retention.
+const EXPIRY_DELAY_MS: i64 = 3_600_000;
 
 /// What the configs of one broker do to the restored records.
 #[derive(Debug, Default)]
@@ -48,11 +50,11 @@ impl RetentionReview {
         let name = &topic.partitions[0].name.topic;
         let new = Cleanup::of(|name| topic.layers.topic(&topic.own, name));
         let old = Cleanup::of(|name| topic.former(name));
-        let (deleted, stricter) = (topic.deleted(new), topic.stricter(old, new));
+        let (deleted, stricter) = (topic.deleted(new, topic.now), topic.stricter(old, new));
         let inherited = stricter.iter().map(|name| topic.describe(name)).collect::<Vec<_>>().join(" and ");
         let hides_tier = topic.has_segments && new.compacts;
         let is_known = stricter.iter().any(|name| topic.backed_up(name).is_some());
-        if hides_tier || is_known || deleted > topic.deleted(old) {
+        if hides_tier || is_known || deleted > topic.deleted(old, topic.now) {
             let effect = match deleted.describe() {
                 _ if hides_tier => "makes its tiered records unreadable".to_owned(),
                 Some(deleted) => format!("deletes {deleted} right after the start"),
@@ -60,6 +62,18 @@ impl RetentionReview {
             };
             self.conflicts.push(format!("topic {name} inherits {inherited}, which {effect}"));
             self.remedies.extend(stricter.iter().filter_map(|name| topic.remedy(name)));
+            return;
+        }
+        // The backup has only its writer's defaults, and a leader's own file may have had a longer retention.
+        let long_before = topic.contents.last_seen_at + -EXPIRY_DELAY_MS;
+        if topic.is_from_file(MS)
+            && let Some(kept) = topic.deleted(Cleanup { bytes: None, ..new }, long_before).describe()
+        {
+            self.conflicts.push(format!(
+                "topic {name} inherits {MS}={}, which deletes {kept} that the old cluster had kept for longer",
+                new.ms.unwrap_or(-1)
+            ));
+            self.remedies.insert(format!("log.{MS}=-1"));
             return;
         }
         if !stricter.is_empty() {
@@ -139,14 +153,14 @@ impl Topic<'_> {
         })
     }
 
-    /// Returns what the first check of the retention deletes.
-    fn deleted(&self, cleanup: Cleanup) -> Deleted {
+    /// Returns what a check of the retention at `now` deletes.
+    fn deleted(&self, cleanup: Cleanup, now: Millis) -> Deleted {
         let restored_segments = self.partitions.iter().map(|it| it.segments.len()).sum();
         let mut deleted = Deleted { restored_segments, ..Deleted::default() };
         if !cleanup.deletes {
             return deleted;
         }
-        let is_past = |time: Millis| cleanup.ms.is_some_and(|ms| self.now.0.saturating_sub(time.0) > ms);
+        let is_past = |time: Millis| cleanup.ms.is_some_and(|ms| now.0.saturating_sub(time.0) > ms);
         // A rebuilt log is one segment, whose last records have this time.
         deleted.is_whole_log = !self.has_segments && is_past(self.contents.last_seen_at);
         for partition in self.partitions {

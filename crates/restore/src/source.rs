@@ -12,8 +12,6 @@ use tokio::time::{Instant, sleep};
 use crate::clusters;
 use crate::error::Error;
 
-/// Added to the two beats that a watch lasts, for a slow write.
-const WATCH_SLACK: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often an object is looked up again because a running broker has replaced it, as in a dry run.
 const REPLACEMENTS_MAX: usize = 5;
@@ -89,8 +87,7 @@ impl Source {
 
     /// Returns how long [`Self::watch`] takes: two beats, or no time if every broker has stopped cleanly.
     pub fn watch_time(&self) -> Duration {
-        let beat = self.heartbeats.values().map(|(beat, _)| beat.next_in).max().unwrap_or_default();
-        if beat.is_zero() { beat } else { 2 * beat + WATCH_SLACK }
+        self.heartbeats.values().map(|(beat, _)| beat.silence_max()).max().unwrap_or_default()
     }
 
     /// Watches the heartbeats of the cluster, of those that it was restored from, and of others restored from them.

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_client::admin::NewTopic;
 
 use crate::topics::{PartitionView, TopicView};
-use crate::units;
+use crate::{tiering, units};
 
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
+const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 const POLICY: &str = "cleanup.policy";
 /// The most topics that a risk names.
 const NAMED_MAX: usize = 5;
@@ -32,11 +33,7 @@ const CHOICES: [(&str, &str, &str); 4] = [
     ),
     ("unclean.leader.election.enable", "true", "an election can lose acknowledged records"),
     ("acks.durability", "kafka", "a power failure of all replicas can lose acknowledged records"),
-    (
-        "remote.log.delete.on.disable",
-        "true",
-        "tiered records will be deleted when tiered storage is disabled",
-    ),
+    (DELETE_ON_DISABLE, "true", "tiered records will be deleted when tiered storage is disabled"),
 ];
 
 /// The known values in effect, by name.
@@ -77,6 +74,12 @@ impl Transition {
         for (name, _, consequence) in CHOICES.into_iter().filter(|(name, value, _)| self.chooses(name, value))
         {
             add(name, consequence);
+        }
+        if topic.is_some()
+            && self.chooses(tiering::ENABLE, "false")
+            && has(&self.new, DELETE_ON_DISABLE, "true") != Some(false)
+        {
+            add(tiering::ENABLE, "the records that are only in the object store will be deleted");
         }
         if let Some(min) = limit(&self.new, MIN_ISR).filter(|new| Some(*new) > limit(&self.old, MIN_ISR)) {
             risks.extend(min_isr_risks(min as usize, topics));
@@ -185,6 +188,12 @@ mod tests {
             ("cleanup.policy=compact", "cleanup.policy=delete retention.ms=-1", &[]),
             ("", "cleanup.policy=compact", &["latest record of each key"]),
             ("", "cleanup.policy=", &[]),
+            (
+                "remote.log.delete.on.disable=true",
+                "remote.storage.enable=false",
+                &["only in the object store"],
+            ),
+            ("remote.log.delete.on.disable=false", "remote.storage.enable=false", &[]),
             ("", "unclean.leader.election.enable=TRUE", &["can lose"]),
             ("", "max.message.bytes=100", &["larger than 100 B"]),
             ("", "min.insync.replicas=2", &[]),

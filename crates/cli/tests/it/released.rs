@@ -100,7 +100,16 @@ fn backup_of_43a12a8_restores_a_node_with_the_tiered_records() {
     for subject in ["acls", "users", "quotas"] {
         assert_eq!(run(&node, &[subject, "list"])[0], expected[subject]);
     }
+    until("the takeover", || {
+        let mut names = fs::read_dir(home.path().join("tier")).unwrap().map(|it| it.unwrap().file_name());
+        names.any(|name| name.to_string_lossy().ends_with(".AAAAAAAAAAAAAAAAAAAAAA"))
+    });
     assert!(node.stop(Signal::TERM).success() && !node.log.contains("ERROR"), "{}", node.log);
+
+    // The old disks come back, without a marker that could have been revoked.
+    let ((old, _), store) = (unpack_tiered(), |home: &Home| format!("{}/tier", home.path().display()));
+    replace(&old.path().join("server.properties"), &store(&old), &store(&home));
+    start(&old).wait_for("has taken it over");
 }
 
 #[test]

@@ -161,16 +161,11 @@ impl RemoteStorage {
         self.store.delete(&self.keys(segment).of(object)).await
     }
 
-    /// Returns whether the store has the manifest of a segment, which is written last and deleted first.
+    /// Returns whether the store has all objects of a segment.
     pub async fn has(&self, segment: &RemoteSegment) -> Result<bool, StoreError> {
-        self.has_object(segment, SegmentObject::Manifest).await
-    }
-
-    /// As [`Self::has`], for an upload during which the store may have been another.
-    pub async fn has_all_objects(&self, segment: &RemoteSegment) -> Result<bool, StoreError> {
-        Ok(self.has_object(segment, SegmentObject::Log).await?
+        Ok(self.has_object(segment, SegmentObject::Manifest).await?
             && self.has_object(segment, SegmentObject::Indexes).await?
-            && self.has(segment).await?)
+            && self.has_object(segment, SegmentObject::Log).await?)
     }
 
     async fn has_object(&self, segment: &RemoteSegment, object: SegmentObject) -> Result<bool, StoreError> {

@@ -5,7 +5,7 @@
 //! own history.
 
 use ottla_metadata::MetadataImage;
-use ottla_model::{Offset, Uuid};
+use ottla_model::Offset;
 
 use crate::image::ImageBackup;
 use crate::object::ObjectError;
@@ -22,11 +22,11 @@ pub enum Authorship {
     Ahead,
     /// It comes from the same cluster, after the state from which this one has continued.
     Diverged,
-    /// The cluster has recorded [`Self::Diverged`] by starting a new generation.
-    FormerGeneration,
+    /// As [`Self::Diverged`], by evidence that does not fade when offsets grow and brokers restart.
+    KnownDiverged,
 }
 
-/// Returns the relation of `backup`, which was written at the metadata offset `offset`, to the cluster that has `image`.
+/// Returns the relation of `backup`, written at the metadata offset `offset`, to the cluster that has `image`.
 pub fn authorship(
     backup: &ImageBackup,
     offset: Offset,
@@ -48,8 +48,15 @@ pub fn authorship(
         let mut registered = image.cluster.brokers().filter(|it| it.epoch.0 < offset.0);
         registered.any(|it| !origin.incarnations.contains(&(it.id, it.incarnation)))
     };
-    Ok(if origin.map_or(Uuid::ZERO, |it| it.generation) != owner.generation {
-        Authorship::FormerGeneration
+    // Whatever has deleted the marker's config has deleted the receipts too.
+    let receipt = origin.filter(|it| Some(it.marker) == owner.marker).and_then(|it| it.receipt);
+    let is_recorded = receipt.and_then(|(writer, id)| image.configs.receipts(writer).has(offset, id));
+    let was_found = owner.diverged.is_some_and(|first| offset >= first)
+        && origin.and_then(|it| it.diverged) != owner.diverged;
+    Ok(if is_recorded == Some(true) && offset <= image.provenance.offset {
+        Authorship::Own
+    } else if is_recorded == Some(false) || was_found {
+        Authorship::KnownDiverged
     } else if offset > image.provenance.offset {
         Authorship::Ahead
     } else if origin.is_some_and(lacks_a_broker) {
@@ -57,4 +64,119 @@ pub fn authorship(
     } else {
         Authorship::Own
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_metadata::configs::ownership::{DIVERGED, MARKER, Receipts};
+    use ottla_metadata::features::{METADATA_VERSION, MetadataVersion};
+    use ottla_metadata::{MetadataDelta, Provenance};
+    use ottla_model::{ConfigResourceType, NodeId, Uuid};
+    use ottla_protocol::records::metadata::{
+        ConfigRecord, FeatureLevelRecord, MetadataRecord, RegisterBrokerRecord, TopicRecord,
+    };
+
+    use super::*;
+
+    fn hidden(name: &str, value: impl ToString) -> MetadataRecord {
+        let (resource_type, value) = (ConfigResourceType::Broker as i8, Some(value.to_string().into()));
+        ConfigRecord { resource_type, resource_name: "".into(), name: name.into(), value }.into()
+    }
+
+    fn marker(id: u128) -> MetadataRecord {
+        hidden(MARKER, Uuid::from_u128(id))
+    }
+
+    fn topic(id: u128) -> MetadataRecord {
+        TopicRecord { name: "orders".into(), topic_id: Uuid::from_u128(id) }.into()
+    }
+
+    fn process(id: u128, broker_epoch: i64) -> MetadataRecord {
+        RegisterBrokerRecord {
+            broker_id: 1,
+            incarnation_id: Uuid::from_u128(id),
+            broker_epoch,
+            ..Default::default()
+        }
+        .into()
+    }
+
+    fn image(offset: i64, records: impl IntoIterator<Item = MetadataRecord>) -> MetadataImage {
+        let level =
+            FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level: MetadataVersion::LATEST.0 };
+        let mut delta = MetadataDelta::new(&MetadataImage::default());
+        [level.into()].into_iter().chain(records).for_each(|record| delta.replay(&record).unwrap());
+        delta.apply(Provenance { offset: Offset(offset), ..Provenance::NONE })
+    }
+
+    /// Returns the relation of a backup at offset 100, with topic 500 and process 700, to `image`.
+    fn relation(has_origin: bool, image: &MetadataImage) -> Authorship {
+        relation_with(has_origin, None, image)
+    }
+
+    fn relation_with(has_origin: bool, receipt: Option<Uuid>, image: &MetadataImage) -> Authorship {
+        let written = self::image(100, [marker(600), topic(500), process(700, 10)]);
+        let mut backup = ImageBackup::of(&written).unwrap();
+        backup.origin = has_origin.then(|| Origin {
+            marker: Uuid::from_u128(600),
+            diverged: None,
+            receipt: receipt.map(|id| (NodeId(1), id)),
+            incarnations: written.cluster.brokers().map(|it| (it.id, it.incarnation)).collect(),
+            defaults: Vec::new(),
+        });
+        authorship(&backup, Offset(100), image).unwrap()
+    }
+
+    #[test]
+    fn cluster_owns_its_backup_after_a_restart_and_after_the_loss_of_either_its_topics_or_its_marker() {
+        for records in [[marker(600), process(701, 150)], [topic(500), process(700, 10)]] {
+            assert_eq!(relation(true, &image(200, records)), Authorship::Own);
+        }
+    }
+
+    #[test]
+    fn backup_is_foreign_to_a_new_cluster_at_any_offset() {
+        for (has_origin, offset) in [(true, 50), (true, 200), (false, 50), (false, 200)] {
+            let empty = image(offset, [marker(601), topic(501), process(701, 10)]);
+            assert_eq!(relation(has_origin, &empty), Authorship::Foreign);
+        }
+    }
+
+    #[test]
+    fn backup_without_an_origin_belongs_to_the_cluster_that_has_one_of_its_topic_ids() {
+        assert_eq!(relation(false, &image(200, [marker(601), topic(500)])), Authorship::Own);
+    }
+
+    #[test]
+    fn nodes_from_an_older_copy_do_not_own_the_backup_when_they_have_passed_its_offset() {
+        let copy = || [marker(600), topic(500), process(701, 60)];
+        assert_eq!(relation(true, &image(70, copy())), Authorship::Ahead);
+        assert_eq!(relation(true, &image(200, copy())), Authorship::Diverged);
+        let recorded = image(200, [marker(600), process(701, 150), hidden(DIVERGED, 100)]);
+        assert_eq!(relation(true, &recorded), Authorship::KnownDiverged);
+    }
+
+    #[test]
+    fn divergence_of_a_later_image_does_not_concern_an_earlier_one() {
+        assert_eq!(relation(true, &image(200, [marker(600), hidden(DIVERGED, 101)])), Authorship::Own);
+    }
+
+    #[test]
+    fn image_is_not_the_clusters_without_its_receipt_unless_that_may_have_been_dropped() {
+        let with_receipts = |offsets: std::ops::Range<i64>| {
+            let entries: Vec<_> =
+                offsets.map(|it| format!("{it}:{}", Uuid::from_u128(800 + it as u128))).collect();
+            let receipts = hidden(&Receipts::name(NodeId(1)), entries.join(","));
+            relation_with(
+                true,
+                Some(Uuid::from_u128(899)),
+                &image(200, [marker(600), process(701, 150), receipts]),
+            )
+        };
+        assert_eq!(with_receipts(90..100), Authorship::Own);
+        assert_eq!(with_receipts(101..117), Authorship::Own);
+        for offsets in [0..0, 90..99, 83..99, 101..116] {
+            assert_eq!(with_receipts(offsets), Authorship::KnownDiverged);
+        }
+    }
 }

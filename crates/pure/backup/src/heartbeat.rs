@@ -22,6 +22,11 @@ pub struct Heartbeat {
 impl Heartbeat {
     /// The last beat of a broker that will not touch the store again.
     pub const STOPPED: Self = Self { sequence: -1, next_in: Duration::ZERO };
+
+    /// Returns the time without a further beat after which the broker counts as stopped.
+    pub fn silence_max(&self) -> Duration {
+        if self.next_in.is_zero() { Duration::ZERO } else { 2 * self.next_in + Duration::from_secs(1) }
+    }
 }
 
 impl Content for Heartbeat {

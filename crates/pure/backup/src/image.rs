@@ -63,7 +63,7 @@ impl ImageBackup {
         Ok(Self { brokers: brokers.into_iter().collect(), values, origin: None })
     }
 
-    /// Returns a hash of everything except the writer's defaults. It is valid only in this process.
+    /// Returns a hash of everything except the writer's defaults and receipt. It is valid only in this process.
     pub fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         let origin = self.origin.as_ref().map(|it| (it.marker, &it.incarnations));

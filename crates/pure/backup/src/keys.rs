@@ -47,7 +47,12 @@ impl BackupKeys {
     }
 
     pub fn heartbeat(&self, broker: NodeId) -> String {
-        format!("{}heartbeats/{broker}", self.0)
+        format!("{}{broker}", self.heartbeats())
+    }
+
+    /// Returns the start of the keys of all heartbeats.
+    pub fn heartbeats(&self) -> String {
+        format!("{}heartbeats/", self.0)
     }
 
     /// Returns the start of the keys of a series.

@@ -12,7 +12,7 @@ use crate::object::{Content, ObjectError, read_text, write_bytes};
 /// The content of a marker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Marker {
-    /// The id of the restored cluster that has taken the store over.
+    /// The id of the cluster that has taken the store over.
     pub successor: Option<String>,
 }
 
@@ -25,6 +25,11 @@ impl Marker {
     /// Returns the start of the keys of the markers of all incarnations of a cluster.
     pub fn of_cluster(prefix: &str, cluster_id: &str) -> String {
         format!("{}{}.", Self::root(prefix), escape(cluster_id))
+    }
+
+    /// Returns the key of the object that names the successor to a cluster that has not recorded a marker.
+    pub fn notice(prefix: &str, cluster_id: &str) -> String {
+        Self::key(prefix, cluster_id, Uuid::ZERO)
     }
 
     pub fn key(prefix: &str, cluster_id: &str, id: Uuid) -> String {

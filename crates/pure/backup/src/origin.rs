@@ -4,7 +4,7 @@ use bytes::BufMut;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::ownership::StoreOwner;
 use ottla_metadata::configs::{ConfigMap, Layers};
-use ottla_model::{NodeId, Uuid};
+use ottla_model::{NodeId, Offset, Uuid};
 use ottla_protocol::Decoder;
 
 use crate::object::{ObjectError, read_list, read_text, write_bytes};
@@ -17,7 +17,10 @@ const RETENTION_CONFIGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "rete
 pub struct Origin {
     /// The id of the cluster's marker in the store.
     pub marker: Uuid,
-    pub generation: Uuid,
+    /// See [`StoreOwner::diverged`].
+    pub diverged: Option<Offset>,
+    /// The writer, and the id that it has recorded for this image. `None` if it could not reach the controller.
+    pub receipt: Option<(NodeId, Uuid)>,
     /// The random id of the process of each registered broker.
     pub incarnations: Vec<(NodeId, Uuid)>,
     /// The values of `cleanup.policy`, `retention.bytes` and `retention.ms` that topics inherit on the writer.
@@ -25,14 +28,15 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// Describes a broker with the configs `layers`.
+    /// Describes a broker with the configs `layers`, without a receipt.
     pub fn of(image: &MetadataImage, layers: &Layers) -> Self {
-        let StoreOwner { marker, generation, .. } = image.configs.store_owner();
+        let StoreOwner { marker, diverged, .. } = image.configs.store_owner();
         let default =
             |name: &str| Some((name.to_owned(), layers.topic(&ConfigMap::new(), name)?.to_string()));
         Self {
             marker: marker.unwrap_or_default(),
-            generation,
+            diverged,
+            receipt: None,
             incarnations: image.cluster.brokers().map(|it| (it.id, it.incarnation)).collect(),
             defaults: RETENTION_CONFIGS.into_iter().filter_map(default).collect(),
         }
@@ -40,7 +44,10 @@ impl Origin {
 
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         out.put_slice(&self.marker.0);
-        out.put_slice(&self.generation.0);
+        out.put_i64(self.diverged.map_or(-1, |offset| offset.0));
+        let (writer, receipt) = self.receipt.unwrap_or((NodeId(-1), Uuid::ZERO));
+        out.put_i32(writer.0);
+        out.put_slice(&receipt.0);
         out.put_u32(self.incarnations.len() as u32);
         for (broker, incarnation) in &self.incarnations {
             out.put_i32(broker.0);
@@ -56,7 +63,8 @@ impl Origin {
     pub(crate) fn read(d: &mut Decoder) -> Result<Self, ObjectError> {
         Ok(Self {
             marker: Uuid(d.array()?),
-            generation: Uuid(d.array()?),
+            diverged: Some(Offset(d.i64()?)).filter(|offset| *offset >= Offset::ZERO),
+            receipt: Some((NodeId(d.i32()?), Uuid(d.array()?))).filter(|(_, id)| !id.is_zero()),
             incarnations: read_list(d, |d| Ok((NodeId(d.i32()?), Uuid(d.array()?))))?,
             defaults: read_list(d, |d| Ok((read_text(d)?.to_string(), read_text(d)?.to_string())))?,
         })

@@ -3,6 +3,7 @@
 //! Each decision has a reason, and is a function of the [`Facts`] alone. The step that raises or deletes evaluates it
 //! again on the facts of that moment.
 
+use std::fmt;
 use std::sync::Arc;
 
 use ottla_model::{Millis, Offset};
@@ -41,6 +42,16 @@ pub enum StartReason {
     Size,
     /// Every segment below it is past `retention.ms`.
     Time,
+}
+
+impl fmt::Display for StartReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::AlreadyDeleted => "an earlier deletion",
+            Self::Size => "retention.bytes",
+            Self::Time => "retention.ms",
+        })
+    }
 }
 
 /// Why a leader deletes a segment.

@@ -1,6 +1,6 @@
 //! What the defaults of a new broker would do to the restored records.
 
-use ottla_backup::{SchemaLog, Series, Version};
+use ottla_backup::{Heartbeat, SchemaLog, Series, Version};
 use ottla_model::ConfigResourceType::{Broker, Topic};
 use ottla_model::{Millis, NodeId, Offset};
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -79,6 +79,15 @@ async fn each_stricter_default_is_a_conflict_that_its_remedy_ends() {
         let repaired = review(&bucket, &kept.chain([remedy]).collect::<Vec<_>>().join(" ")).await;
         assert_only_warns(&repaired, &[]);
     }
+}
+
+#[tokio::test]
+async fn default_is_a_conflict_if_a_leader_has_kept_segments_far_past_it() {
+    let bucket = bucket(Some("retention.ms=985"), []);
+    bucket.beat(CLUSTER, Heartbeat::STOPPED, 3_601_000);
+    let words =
+        "deletes 1 of its 3 segments (7 bytes) from the store that the old cluster had kept for longer";
+    assert_conflict(&review(&bucket, "log.retention.ms=985").await, words, &["log.retention.ms=-1"]);
 }
 
 #[tokio::test]

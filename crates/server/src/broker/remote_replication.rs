@@ -51,7 +51,7 @@ impl RemoteReplication {
         Arc::new(Self { shared: Arc::new(Shared::new(broker, access)), led })
     }
 
-    /// Starts the tasks, once the broker has joined its cluster. If it tiers, its store must be confirmed for deletions.
+    /// Starts the tasks, once the broker has joined its cluster. If it tiers, deletions need a confirmed store.
     pub fn start(&self, tiering: Option<Arc<Tiering>>) -> RemoteReplicationTasks {
         let workers = &self.shared.workers;
         workers.resume();

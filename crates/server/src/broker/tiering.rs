@@ -25,8 +25,10 @@ mod release;
 mod replica;
 mod restart;
 mod shared;
+mod sharing;
 mod snapshot;
 mod store_watch;
+mod takeover;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -42,6 +44,7 @@ use ottla_tier::PartitionId;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
+use tracing::debug;
 
 use self::backup::Backup;
 pub use self::backup::{BackupStatus, Part as BackupPart};
@@ -54,6 +57,7 @@ use self::replica::TieredReplica;
 pub use self::restart::{Restart, RestartFrom};
 pub use self::shared::TierError;
 use self::shared::{Shared, partition_id};
+use self::sharing::Sharing;
 use super::auto_topics::AutoTopics;
 use super::context::BrokerContext;
 use super::leadership::{LeadershipListener, ReplicaRole};
@@ -80,6 +84,7 @@ impl StoreAccess {
 pub struct Tiering {
     shared: Arc<Shared>,
     backup: Arc<Backup>,
+    sharing: Sharing,
     replicas: Mutex<BTreeMap<PartitionId, Arc<TieredReplica>>>,
 }
 
@@ -99,6 +104,7 @@ impl Tiering {
         let shared = Shared::new(broker, partitions, network, auto_topics, (store, workers, metadata));
         Arc::new(Self {
             backup: Backup::new(shared.config.backup_interval),
+            sharing: Sharing::default(),
             shared,
             replicas: Mutex::default(),
         })
@@ -123,7 +129,12 @@ impl Tiering {
     pub fn store_problem(&self) -> Option<String> {
         match self.shared.ownership.problem() {
             Some(Doubt::Wrong(problem)) => Some(problem),
-            unknown => self.storage().store().outage().or(unknown.map(|doubt| doubt.to_string())),
+            unknown => self
+                .storage()
+                .store()
+                .outage()
+                .or(unknown.map(|doubt| doubt.to_string()))
+                .or(self.sharing.problem()),
         }
     }
 
@@ -162,8 +173,10 @@ impl Tiering {
         statuses.collect()
     }
 
-    /// Returns how many of a sample of the cluster's segments this broker's store has. Call it in [`Self::run`].
+    /// Returns how many of a sample of the cluster's segments this broker's store has, unless it cannot be adopted.
+    /// Call it in [`Self::run`].
     pub async fn survey_store(&self) -> Result<Survey, TierError> {
+        claim::check_adoption(&self.shared).await?;
         claim::survey(&self.shared).await
     }
 
@@ -255,7 +268,7 @@ impl Tiering {
     async fn clean_up(self: Arc<Self>) {
         let mut orphans = Orphans::default();
         loop {
-            let began = Instant::now();
+            let (began, reads_all) = (Instant::now(), orphans.reads_all());
             copier::delete_abandoned(&self.shared).await;
             for id in orphans.clean_up(&self.shared).await {
                 if !self.replicas.lock().contains_key(&id)
@@ -264,6 +277,9 @@ impl Tiering {
                 {
                     self.visit(&handle);
                 }
+            }
+            if reads_all && let Err(error) = self.sharing.check(&self.shared).await {
+                debug!(%error, "cannot look up the copies of other brokers");
             }
             sleep(self.shared.config.task_interval.saturating_sub(began.elapsed())).await;
         }

@@ -1,6 +1,9 @@
-//! An operator's slips with a tier or a backup. Each must delete nothing, show in `cluster health`, and have a way back.
+//! An operator's slips with a tier or a backup. Each deletes nothing, shows in `cluster health`, and can be undone.
 
 use std::collections::BTreeMap;
+
+use ottla_backup::{BackupKeys, Heartbeat, Object};
+use ottla_model::NodeId;
 
 use super::*;
 use crate::commands::remarks;
@@ -36,6 +39,18 @@ impl Cluster {
         fs::write(&path, fs::read_to_string(&path).unwrap() + lines + "\n").unwrap();
     }
 
+    fn use_store(&self, id: i32, store: &Path) {
+        self.append_config(id, &format!("remote.storage.url=file://{}", store.display()));
+    }
+
+    /// Waits until broker 1 has a heartbeat other than that of a stop.
+    fn await_beat(&self, store: &Path) {
+        let id = json(&self.bootstrap(), "cluster id")["cluster_id"].take();
+        let key = BackupKeys::new("", id.as_str().unwrap()).heartbeat(NodeId(1));
+        let read = || Object::decode::<Heartbeat>(fs::read(store.join(&key)).ok()?.into()).ok();
+        until(|| read().filter(|(beat, _)| *beat != Heartbeat::STOPPED));
+    }
+
     fn stop_all(&mut self) {
         self.nodes.iter_mut().filter_map(|it| it.process.take()).for_each(|it| drop(terminate(it)));
     }
@@ -43,6 +58,10 @@ impl Cluster {
     /// Starts the nodes, and waits until health is degraded with `problem`.
     fn start_degraded(&mut self, problem: &str) {
         self.spawn();
+        self.await_degraded(problem);
+    }
+
+    fn await_degraded(&self, problem: &str) {
         until(|| {
             let output = run(&self.bootstrap(), "cluster health");
             (stdout(&output).starts_with("status       degraded\n") && stdout(&output).contains(problem))
@@ -218,7 +237,7 @@ fn other_store_is_left_untouched_until_it_is_adopted() {
     let (store, staging) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut cluster = Cluster::with_tier(store.path(), &[1]);
     cluster.stop_all();
-    cluster.append_config(1, &format!("remote.storage.url=file://{}", staging.path().display()));
+    cluster.use_store(1, staging.path());
     cluster.start_degraded("it is not this cluster's store");
     cluster.produce("orders", "e f");
     remarks(&cluster.bootstrap(), "tier adopt 1 --yes", 1, "only 0 of the 3 segments");
@@ -255,25 +274,190 @@ fn empty_cluster_with_the_old_id_keeps_the_backup_and_reports_the_clash() {
 
 #[test]
 fn node_from_an_older_copy_keeps_the_newer_backup_and_tier_also_after_a_restart() {
-    let store = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::with_tier(store.path(), &[1]);
-    cluster.stop_all();
-    let (data, saved) = (cluster.path(1, "data"), cluster.path(1, "saved"));
-    copy(&data, &saved);
-    cluster.start();
-    cluster.run(&format!("topics create later -p 1 {TIERED}"));
-    cluster.produce("later", "x y");
-    cluster.await_backup("", &["later-0 0..1", "orders-0 0..3"], 0);
-    cluster.stop_all();
+    let (store, then) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut cluster = older_copy(store.path(), then.path());
     let before = files(store.path());
-    fs::remove_dir_all(&data).unwrap();
-    fs::rename(&saved, &data).unwrap();
     cluster.start_degraded("the nodes have come back from an older copy");
     cluster.run("topics create filler -p 100");
     cluster.run("topics delete orders --yes");
     cluster.stop_all();
     cluster.start_degraded("the nodes have come back from an older copy");
     assert!(files(store.path()) == before);
+}
+
+/// Returns a stopped cluster whose disks are from before the topic `later`. `then` gets the store from that time.
+fn older_copy(store: &Path, then: &Path) -> Cluster {
+    let mut cluster = Cluster::with_tier(store, &[1]);
+    cluster.stop_all();
+    let (data, saved) = (cluster.path(1, "data"), cluster.path(1, "saved"));
+    copy(&data, &saved);
+    copy(store, then);
+    cluster.start();
+    cluster.run(&format!("topics create later -p 1 {TIERED}"));
+    cluster.produce("later", "x y");
+    cluster.await_backup("", &["later-0 0..1", "orders-0 0..3"], 0);
+    cluster.stop_all();
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&saved, &data).unwrap();
+    cluster
+}
+
+#[test]
+fn older_copy_is_found_after_a_start_without_its_store_and_without_a_backup_of_its_own() {
+    let disk = tempfile::tempdir().unwrap();
+    let [store, then, away] = ["store", "then", "away"].map(|name| disk.path().join(name));
+    let mut cluster = older_copy(&store, &then);
+    fs::rename(&store, &away).unwrap();
+    cluster.start_degraded("does not exist");
+    cluster.run("topics create filler -p 100");
+    cluster.stop_all();
+    fs::rename(&away, &store).unwrap();
+    replace(&cluster.path(1, "properties"), "remote.backup.interval.ms=200\n", "");
+    cluster.start_degraded("the nodes have come back from an older copy");
+    remarks(&cluster.bootstrap(), "tier adopt 1 --yes", 1, "the nodes have come back from an older copy");
+}
+
+#[test]
+fn older_copy_continues_with_the_store_from_the_same_time() {
+    let (store, then) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut cluster = older_copy(store.path(), then.path());
+    cluster.start_degraded("the nodes have come back from an older copy");
+    cluster.stop_all();
+    cluster.use_store(1, then.path());
+    cluster.start();
+    cluster.produce("orders", "e");
+    cluster.await_local_start(4);
+}
+
+#[test]
+fn restored_cluster_takes_no_store_from_a_running_cluster_and_can_lose_it_again() {
+    let store = tempfile::tempdir().unwrap();
+    let mut old = Cluster::with_tier(store.path(), &[1]);
+    old.await_backup("", &["orders-0 0..3"], 0);
+    old.stop_all();
+    let mut new = Cluster::new(store.path(), "voters", &[(1, COMBINED)]);
+    new.restored(1, "");
+    // Its beats count for long enough on a busy machine.
+    for cluster in [&old, &new] {
+        cluster.append_config(1, "remote.backup.interval.ms=10000");
+    }
+    old.start();
+    old.await_beat(store.path());
+    new.start_degraded("is running with this store");
+    remarks(&new.bootstrap(), "tier adopt 1 --dry-run", 1, "is running with this store");
+    old.stop_all();
+    new.run("cluster health --wait 60s");
+    new.await_beat(store.path());
+    old.start_degraded("has taken it over");
+    remarks(&old.bootstrap(), "tier adopt 1 --yes", 1, "is running with this store");
+    new.stop_all();
+    old.run("tier adopt 1 --yes");
+    old.run("cluster health --wait 60s");
+    new.start_degraded("has taken it over");
+}
+
+#[test]
+fn lost_disk_waits_for_a_missing_store_and_then_continues_after_the_tier() {
+    let disk = tempfile::tempdir().unwrap();
+    let [store, away] = ["store", "away"].map(|name| disk.path().join(name));
+    let mut cluster = Cluster::with_tier(&store, &[1]);
+    cluster.stop_all();
+    cluster.lose_metadata();
+    fs::remove_dir_all(cluster.directory(1, "orders-0")).unwrap();
+    fs::rename(&store, &away).unwrap();
+    fs::create_dir(&store).unwrap();
+    cluster.start_degraded("its log is lost, and only the store can show where it ended");
+    fs::remove_dir(&store).unwrap();
+    fs::rename(&away, &store).unwrap();
+    cluster.produce("orders", "x");
+    cluster.rebuild("");
+    assert_eq!(cluster.consume("orders"), "0:a 1:b 2:c 3:x");
+}
+
+/// Returns a stopped cluster whose log and tier metadata end at offset 4, although its store has the offsets up to 5.
+fn older_logs(store: &Path) -> Cluster {
+    let mut cluster = Cluster::with_tier(store, &[1]);
+    cluster.stop_all();
+    let names = ["orders-0".to_owned()].into_iter().chain((0..3).map(|index| format!("{METADATA}-{index}")));
+    let logs: Vec<_> = names.map(|name| (cluster.directory(1, &name), cluster.path(1, &name))).collect();
+    logs.iter().for_each(|(log, saved)| copy(log, saved));
+    cluster.start();
+    cluster.produce("orders", "e f g");
+    cluster.await_local_start(6);
+    cluster.stop_all();
+    for (log, saved) in logs {
+        fs::remove_dir_all(&log).unwrap();
+        fs::rename(saved, log).unwrap();
+    }
+    cluster
+}
+
+#[test]
+fn older_log_and_metadata_continue_after_the_store() {
+    let store = tempfile::tempdir().unwrap();
+    let mut cluster = older_logs(store.path());
+    cluster.start_degraded("the offsets 3 to 5 are neither");
+    cluster.produce("orders", "x");
+    cluster.rebuild("");
+    assert_eq!(cluster.consume("orders"), format!("{ALL} 4:e 5:f 6:x"));
+}
+
+#[test]
+fn older_log_that_has_reused_tiered_offsets_copies_nothing() {
+    let disk = tempfile::tempdir().unwrap();
+    let [store, away] = ["store", "away"].map(|name| disk.path().join(name));
+    let mut cluster = older_logs(&store);
+    fs::rename(&store, &away).unwrap();
+    cluster.start_degraded("does not exist");
+    cluster.produce("orders", "x y z");
+    cluster.stop_all();
+    fs::rename(&away, &store).unwrap();
+    cluster.start_degraded("the store has the offsets up to 5 of an earlier log");
+    cluster.await_backup("", &["orders-0 0..6"], 0);
+}
+
+#[test]
+fn local_segment_stays_if_the_store_has_lost_an_object_of_its_copy() {
+    let store = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::with_tier(store.path(), &[1]);
+    cluster.run("topics set orders local.retention.bytes=-2 --yes");
+    cluster.produce("orders", "e");
+    until(|| (cluster.partition()["last_tiered"] == 3).then_some(()));
+    cluster.stop_all();
+    let logs = files(store.path()).into_keys().filter(|it| it.extension().is_some_and(|it| it == "log"));
+    fs::remove_file(logs.max().unwrap()).unwrap();
+    cluster.start();
+    cluster.run("topics set orders local.retention.bytes=1 --yes");
+    cluster.await_degraded("lacks an object of the segment");
+    assert_eq!(cluster.consume("orders"), format!("{ALL} 4:e"));
+}
+
+#[test]
+fn broker_that_keeps_the_old_url_after_a_move_is_reported() {
+    let (store, moved) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut cluster = Cluster::with_tier(store.path(), &[1, 2]);
+    cluster.stop_all();
+    copy(store.path(), moved.path());
+    cluster.use_store(1, moved.path());
+    cluster.start();
+    cluster.run(&format!("topics create single -p 1 --replication 1 {TIERED}"));
+    cluster.produce("single", "x y");
+    cluster.await_degraded("If the two brokers use different copies of the store");
+}
+
+#[test]
+fn broker_without_the_configs_of_tiering_is_reported() {
+    let store = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::with_tier(store.path(), &[1]);
+    cluster.stop_all();
+    let path = cluster.path(1, "properties");
+    let text = fs::read_to_string(&path).unwrap();
+    fs::write(
+        path,
+        text.split_inclusive('\n').filter(|line| !line.starts_with("remote.")).collect::<String>(),
+    )
+    .unwrap();
+    cluster.start_degraded("broker 1 has a replica of the tiered topic orders");
 }
 
 #[test]

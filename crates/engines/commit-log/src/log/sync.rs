@@ -305,8 +305,8 @@ impl Log {
         self.new_sync_job(kind, false)
     }
 
-    /// Returns a checkpoint of only the closed segments, unless those up to `end` have had one. It does not wait for the
-    /// active segment, so appends do not wait for it either.
+    /// Returns a checkpoint of only the closed segments, unless those up to `end` have had one. It does not wait for
+    /// the active segment, so appends do not wait for it either.
     pub fn closed_sync_job(&mut self, end: Offset) -> Option<SyncJob> {
         let active_base = self.active.segment.base_offset;
         if self.recovery_point() > end.min(active_base) || self.closed_synced_offset >= end.min(active_base) {

@@ -3,22 +3,24 @@
 //! They are state that brokers write, not options. They are configs only because Apache Kafka keeps a broker config
 //! that it does not know, so [`Layers`](super::Layers), events and backups omit them.
 
-use ottla_model::Uuid;
+use ottla_model::{NodeId, Offset, Uuid};
 
 use super::effective::ConfigMap;
 
 /// The random id of the marker object that the cluster's store has. It is set once.
 pub const MARKER: &str = "remote.storage.owner.marker";
-/// A random id that is set when the cluster finds that the backup in its store comes from a later state of itself.
-pub const GENERATION: &str = "remote.storage.owner.generation";
+/// The metadata offset of the last backed-up image that has been found to come from a later state of the cluster.
+pub const DIVERGED: &str = "remote.storage.owner.diverged";
 /// The comma-separated ids of the clusters from which a restored cluster takes its store over.
 pub const REPLACES: &str = "remote.storage.owner.replaces";
 
-pub(crate) const ALL: [&str; 3] = [MARKER, GENERATION, REPLACES];
+const PREFIX: &str = "remote.storage.owner.";
+/// The number of [`Receipts`] that are kept of each broker.
+const RECEIPTS_MAX: usize = 16;
 
 /// Returns whether `name` is one of these configs.
 pub fn is_hidden(name: &str) -> bool {
-    ALL.contains(&name)
+    name.starts_with(PREFIX)
 }
 
 /// The values of these configs.
@@ -26,20 +28,50 @@ pub fn is_hidden(name: &str) -> bool {
 pub struct StoreOwner {
     /// `None` until a broker has claimed a store.
     pub marker: Option<Uuid>,
-    /// Zero unless [`GENERATION`] is set.
-    pub generation: Uuid,
+    /// See [`DIVERGED`].
+    pub diverged: Option<Offset>,
     pub replaces: Vec<String>,
 }
 
 impl StoreOwner {
     pub(crate) fn from_configs(configs: &ConfigMap) -> Self {
-        let id = |name: &str| configs.get(name).and_then(|value| value.parse().ok());
         let replaces = configs.get(REPLACES).into_iter().flat_map(|ids| ids.split(','));
         Self {
-            marker: id(MARKER),
-            generation: id(GENERATION).unwrap_or_default(),
+            marker: configs.get(MARKER).and_then(|value| value.parse().ok()),
+            diverged: configs.get(DIVERGED).and_then(|value| value.parse().ok()).map(Offset),
             replaces: replaces.filter(|id| !id.is_empty()).map(str::to_owned).collect(),
         }
+    }
+}
+
+/// The random ids that one broker has recorded for its last images before it wrote them, each with the metadata offset
+/// at that time, oldest first. A copy of the nodes that was made earlier lacks them.
+#[derive(Clone, Debug, Default)]
+pub struct Receipts(Vec<(Offset, Uuid)>);
+
+impl Receipts {
+    /// Returns the name of a broker's config. Each has its own, so that no change overwrites another.
+    pub fn name(broker: NodeId) -> String {
+        format!("{PREFIX}images.{broker}")
+    }
+
+    pub(crate) fn from_configs(configs: &ConfigMap, broker: NodeId) -> Self {
+        let entries = configs.get(Self::name(broker).as_str()).into_iter().flat_map(|it| it.split(','));
+        let parse = |(offset, id): (&str, &str)| Some((Offset(offset.parse().ok()?), id.parse().ok()?));
+        Self(entries.filter_map(|entry| parse(entry.split_once(':')?)).collect())
+    }
+
+    /// Returns the value of the config with one more id.
+    pub fn with(mut self, offset: Offset, id: Uuid) -> String {
+        self.0.push((offset, id));
+        let kept = &self.0[self.0.len().saturating_sub(RECEIPTS_MAX)..];
+        kept.iter().map(|(offset, id)| format!("{offset}:{id}")).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns whether an image with this offset and id was recorded, or `None` if its entry may have been dropped.
+    pub fn has(&self, offset: Offset, id: Uuid) -> Option<bool> {
+        let is_listed = self.0.iter().any(|(_, known)| *known == id);
+        (is_listed || self.0.len() < RECEIPTS_MAX || self.0[0].0 < offset).then_some(is_listed)
     }
 }
 
@@ -47,7 +79,7 @@ impl StoreOwner {
 /// fails.
 pub fn check_change(name: &str, before: Option<&str>, after: Option<&str>) -> Result<(), String> {
     match (name, before, after) {
-        (MARKER | GENERATION, _, Some(after)) if after.parse::<Uuid>().is_err() => {
+        (MARKER, _, Some(after)) if after.parse::<Uuid>().is_err() => {
             Err(format!("{name} is set by the brokers, and must be an id."))
         }
         (MARKER, Some(before), Some(after)) if before != after => {

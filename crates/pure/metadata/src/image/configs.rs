@@ -71,11 +71,16 @@ impl ConfigsImage {
         configs::ownership::StoreOwner::from_configs(&self.of(&ConfigResource::default_broker()))
     }
 
+    /// Returns what a broker has recorded of the images that it has backed up.
+    pub fn receipts(&self, broker: NodeId) -> configs::ownership::Receipts {
+        configs::ownership::Receipts::from_configs(&self.of(&ConfigResource::default_broker()), broker)
+    }
+
     /// Returns a broker's config layers: its static config, and the valid dynamic configs for it and for all brokers.
     pub fn layers(&self, broker: NodeId, static_broker: ConfigMap) -> Layers {
         let applied = |target, resource| configs::without_ignored(target, self.of(&resource));
         let mut dynamic_default = applied(BrokerTarget::AllBrokers, ConfigResource::default_broker());
-        for name in configs::ownership::ALL {
+        for name in dynamic_default.clone().keys().filter(|name| configs::ownership::is_hidden(name)) {
             dynamic_default.remove(name);
         }
         Layers {

@@ -15,6 +15,7 @@ use tracing::info;
 
 use super::ownership::Doubt;
 use super::shared::{Shared, TierError, partition_id};
+use super::takeover::{Takeover, successor};
 
 /// The most segments that are looked up in a store.
 const SAMPLES_MAX: usize = 32;
@@ -80,9 +81,19 @@ impl Claim {
                  up. Check the URL, its prefix and the mount. To use this store from now on, run `ottla tier adopt`"
             )));
         }
+        // A new cluster that merely has the id of a replaced one shares no segment with the successor.
+        if checked > 0
+            && let Some(successor) = successor(shared).await.map_err(Doubt::unknown)?
+        {
+            return Err(Doubt::taken_over(&successor));
+        }
+        let takeover = Takeover::check(shared, None).await.map_err(|error| match error {
+            TierError::InUse(_) => Doubt::Wrong(error.to_string()),
+            _ => Doubt::unknown(error),
+        })?;
         self.is_written = true;
-        write_marker(shared, self.id).await.map_err(Doubt::unknown)?;
-        let recorded = shared.set_hidden_config(MARKER, self.id).await;
+        write_marker(shared, self.id, &takeover).await.map_err(Doubt::unknown)?;
+        let recorded = shared.set_hidden_config(MARKER, self.id.to_string()).await;
         match shared.broker.image().configs.store_owner().marker {
             Some(id) if id == self.id => {
                 info!(marker = %id, segments = found, "claimed the object store for this cluster")
@@ -98,13 +109,20 @@ impl Claim {
 pub async fn adopt(shared: &Shared) -> Result<(), TierError> {
     let known = shared.broker.image().configs.store_owner().marker;
     let id = known.unwrap_or_else(random::uuid);
-    write_marker(shared, id).await?;
+    write_marker(shared, id, &check_adoption(shared).await?).await?;
     if known.is_none() {
-        shared.set_hidden_config(MARKER, id).await?;
+        shared.set_hidden_config(MARKER, id.to_string()).await?;
     }
     info!(marker = %id, "adopted the object store on an operator's request");
     shared.ownership.check_marker().await?;
     Ok(())
+}
+
+/// Fails if an adoption would take the store from a running cluster, or if the backup shows that this cluster is an
+/// older copy.
+pub async fn check_adoption(shared: &Shared) -> Result<Takeover, TierError> {
+    shared.ownership.check_history()?;
+    Takeover::check(shared, successor(shared).await?).await
 }
 
 /// Looks up segments from all over the catalog. If that is empty, looks for the records that replicas no longer have.
@@ -129,18 +147,10 @@ pub async fn survey(shared: &Shared) -> Result<Survey, TierError> {
     Ok(survey)
 }
 
-/// Writes a marker, after those of the clusters that this one was restored from have been revoked.
-async fn write_marker(shared: &Shared, id: Uuid) -> Result<(), StoreError> {
-    let (store, cluster_id) = (shared.storage.store(), &*shared.broker.cluster_id);
-    let encode = |successor: Option<&str>| {
-        Object::of(&Marker { successor: successor.map(str::to_owned) }).encode(clock::now())
-    };
+/// Writes a marker, after those of the related clusters have been revoked.
+async fn write_marker(shared: &Shared, id: Uuid, takeover: &Takeover) -> Result<(), StoreError> {
+    let store = shared.storage.store();
     store.create().await?;
-    let replaces = shared.broker.image().configs.store_owner().replaces;
-    for former in replaces.iter().filter(|former| *former != cluster_id) {
-        for (key, _) in store.list(&Marker::of_cluster(shared.storage.prefix(), former)).await? {
-            store.put(&key, encode(Some(cluster_id))).await?;
-        }
-    }
-    store.put(&shared.ownership.marker_key(id), encode(None)).await
+    takeover.revoke(shared).await?;
+    store.put(&shared.ownership.marker_key(id), Object::of(&Marker::default()).encode(clock::now())).await
 }

@@ -2,18 +2,21 @@
 //!
 //! A leader that has lost its log, or that an unclean election has chosen, would otherwise reuse the offsets of tiered
 //! records. Such a replica [waits for this check](PartitionHandle::awaited_epoch) before it serves anything.
+//! Every other leader [compares](compare) its log with the store before it copies.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::LeaderEpoch;
-use ottla_tier::{RemoteSegment, continuation};
+use ottla_store::StoreErrorKind;
+use ottla_tier::{ObjectKeys, RemoteSegment, SegmentObject, continuation, overwritten};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::metadata_topic::MetadataError;
 use super::shared::{Shared, TierError, partition_id};
 use super::snapshot::Snapshot;
+use super::takeover;
 use crate::broker::partition::PartitionHandle;
 
 /// How long the check waits for the catalog, and then for the store. Requests wait longer for both.
@@ -37,9 +40,18 @@ pub async fn check(shared: &Shared, handle: &PartitionHandle, epoch: LeaderEpoch
     if loaded.is_err() || segments.is_empty() {
         let known: Vec<_> = snapshot.listed.segments.iter().map(|it| it.segment.clone()).collect();
         let inventory = shared.storage.inventory((&handle.name.topic, id), &known, NEWEST_MAX);
+        // An empty log is real if it has had a leader epoch, or if a leader had nothing to replicate.
+        let is_lost = snapshot.local.log.epochs.is_empty() && !handle.has_followed();
         match timeout(SOURCE_TIMEOUT, inventory).await {
-            Ok(Ok(stored)) if loaded.is_ok() || shared.ownership.is_confirmed() => {
+            Ok(Ok(stored))
+                if shared.ownership.is_confirmed()
+                    || loaded.is_ok() && !(is_lost && stored.segments.is_empty()) =>
+            {
                 segments.extend(stored.segments)
+            }
+            // The catalog may have been on the same disk.
+            _ if is_lost && loaded.is_ok() && snapshot.listed.deleted_ends.is_empty() => {
+                return Err(TierError::LostLog);
             }
             // An outage of the store must not stop a partition that has never been copied.
             _ => loaded?,
@@ -61,6 +73,47 @@ pub async fn check_unwritten(
     let segments = readable(snapshot);
     let Some(last) = last_missing(&segments, snapshot, epoch) else { return Ok(false) };
     lead(shared, handle, epoch, Some(last), snapshot).await.map(|()| true)
+}
+
+/// Compares a leader's log with the store, because the catalog may be as stale as the log. Returns whether the leader
+/// was behind, and now continues after the tier.
+///
+/// Errors: [`TierError::EarlierLog`] if it has appended already.
+pub async fn compare(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    epoch: LeaderEpoch,
+) -> Result<bool, TierError> {
+    if epoch == LeaderEpoch(0) || handle.mirror().is_some() {
+        return Ok(false);
+    }
+    // The semaphore is never closed.
+    let (id, _permit) = (partition_id(handle), shared.comparisons.acquire().await);
+    shared.ownership.last_check()?;
+    let known: Vec<_> = shared.metadata.segments(id).into_iter().map(|it| it.segment).collect();
+    let mut unlisted = match shared.storage.inventory((&handle.name.topic, id), &known, NEWEST_MAX).await {
+        // Tiering needs no right to list, and copies delete nothing.
+        Err(error) if error.kind == StoreErrorKind::Denied => return Ok(false),
+        inventory => inventory?.segments,
+    };
+    if !unlisted.is_empty()
+        && let Some(taken_over_at) = takeover::time(shared).await?
+    {
+        // A restore leaves segments out on purpose.
+        unlisted.retain(|it| it.copied_at > taken_over_at);
+    }
+    shared.ownership.confirm().await?;
+    let snapshot = Snapshot::take(shared, handle).await?;
+    handle.check_leader_epoch(epoch)?;
+    let (listed, log) = (readable(&snapshot), &snapshot.local.log);
+    let Some(last) = overwritten(&listed, unlisted.iter().filter(|it| it.last_epoch() < epoch), log) else {
+        return Ok(false);
+    };
+    if log.log_end == handle.epoch_start() && continuation([last], log).is_some() {
+        return lead(shared, handle, epoch, Some(last), &snapshot).await.map(|()| true);
+    }
+    let key = ObjectKeys::new(shared.storage.prefix(), last).of(SegmentObject::Manifest);
+    Err(TierError::EarlierLog { last: last.end + -1, key })
 }
 
 /// A segment of this epoch or a later one is no part of the history of this leader, which is stale or has been reset.

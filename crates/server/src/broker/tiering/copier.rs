@@ -106,7 +106,7 @@ impl Copier {
         });
         let segment = attempt.segment.clone();
         shared.metadata.advance(std::slice::from_ref(&segment), SegmentState::CopyStarted).await?;
-        let uploaded = match attempt.is_sent && shared.storage.has_all_objects(&segment).await? {
+        let uploaded = match attempt.is_sent && shared.storage.has(&segment).await? {
             true => Ok(()),
             false => shared.storage.upload(&segment, local).await,
         };

@@ -44,7 +44,10 @@ impl Failures {
         let delay = match error {
             // The broker reports these once for all partitions. They neither begin nor end a problem of this one.
             TierError::Unconfirmed(_) | TierError::Outage => return config.task_interval,
-            TierError::Storage(_) | TierError::Damaged(_) | TierError::Hole { .. } => Duration::ZERO,
+            TierError::Storage(_)
+            | TierError::Damaged(_)
+            | TierError::Hole { .. }
+            | TierError::EarlierLog { .. } => Duration::ZERO,
             _ => REPORT_AFTER,
         };
         if state.since.get_or_insert_with(Instant::now).elapsed() >= delay {
@@ -52,7 +55,7 @@ impl Failures {
             if state.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                 state.logged_at = Some(Instant::now());
                 match error {
-                    TierError::Hole { .. } => error!(%partition, "{error}"),
+                    TierError::Hole { .. } | TierError::EarlierLog { .. } => error!(%partition, "{error}"),
                     _ => warn!(%partition, %error, "cannot tier the partition; retrying"),
                 }
             }

@@ -26,7 +26,7 @@ pub async fn apply_retention(
     });
     let has_risen = raised.await?;
     if has_risen {
-        info!(partition = %handle.name, %log_start, ?reason, "raised the log start offset of a tiered partition");
+        info!(partition = %handle.name, %log_start, %reason, "raised the log start offset of a tiered partition");
     }
     Ok(has_risen)
 }

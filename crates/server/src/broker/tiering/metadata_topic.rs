@@ -147,15 +147,16 @@ impl MetadataTopic {
         for index in topic.partitions.keys().copied().collect::<Vec<_>>() {
             self.read(&topic, index, Some(began), Offset::ZERO).await?;
         }
+        let readable = self.readable();
+        Ok(readable.iter().step_by(readable.len().div_ceil(count).max(1)).cloned().collect())
+    }
+
+    /// Returns the readable segments in the partitions that have been read.
+    pub fn readable(&self) -> Vec<Arc<RemoteSegment>> {
         let state = self.state.lock();
         let entries =
             state.catalogs.values().flat_map(|it| it.partitions().flat_map(|(id, _)| it.segments(id)));
-        let readable: Vec<_> = entries.filter(|it| it.is_readable()).collect();
-        Ok(readable
-            .iter()
-            .step_by(readable.len().div_ceil(count).max(1))
-            .map(|it| it.segment.clone())
-            .collect())
+        entries.filter(|it| it.is_readable()).map(|it| it.segment.clone()).collect()
     }
 
     /// Makes the catalog include the records of `partition` that were committed at `since`.

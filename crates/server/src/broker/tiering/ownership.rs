@@ -51,6 +51,10 @@ impl Doubt {
     pub fn unknown(cause: impl ToString) -> Self {
         Self::Unknown(cause.to_string())
     }
+
+    pub fn taken_over(successor: &str) -> Self {
+        Self::Wrong(format!("the cluster {} has taken it over. Stop this cluster", successor.escape_debug()))
+    }
 }
 
 impl Ownership {
@@ -100,10 +104,7 @@ impl Ownership {
         let key = self.marker_key(id.ok_or_else(|| Doubt::unknown("the cluster has not recorded a store"))?);
         let problem = match self.storage.store().get(&key, None).await.map(Object::decode::<Marker>) {
             Ok(Ok((Marker { successor: None }, _))) => return Ok(()),
-            Ok(Ok((Marker { successor: Some(successor) }, _))) => format!(
-                "the restored cluster {} has taken it over. Stop this cluster",
-                successor.escape_debug()
-            ),
+            Ok(Ok((Marker { successor: Some(successor) }, _))) => return Err(Doubt::taken_over(&successor)),
             Ok(Err(error)) => {
                 format!("its marker {key} is damaged: {error}. Run `ottla tier adopt` to replace it")
             }
@@ -127,6 +128,14 @@ impl Ownership {
     /// Returns whether the backup has shown no other history of this cluster.
     pub fn has_own_history(&self) -> bool {
         self.state.lock().history.is_ok()
+    }
+
+    /// Fails if the backup has shown another history of this cluster.
+    pub fn check_history(&self) -> Result<(), Doubt> {
+        match &self.state.lock().history {
+            Err(doubt @ Doubt::Wrong(_)) => Err(doubt.clone()),
+            _ => Ok(()),
+        }
     }
 
     fn update(&self, change: impl FnOnce(&mut State)) {

@@ -1,7 +1,7 @@
 //! Lets local retention delete the segments that are in the tier.
 //!
 //! The catalog alone is not enough: it does not say which store a leader has copied to. A replica releases a segment
-//! only if its tier has no hole, its store is confirmed, and it has found the copy there itself.
+//! only if its tier has no hole, its store is confirmed, and it has just found the copy there itself.
 
 use std::collections::BTreeSet;
 
@@ -15,12 +15,12 @@ use super::shared::{Shared, TierError};
 use super::snapshot::Snapshot;
 use crate::broker::partition::PartitionHandle;
 
-/// The copies of a replica's local segments that it has found in its store.
+/// The copies of a replica's local segments that it has found in its store since retention needs them.
 #[derive(Default)]
 pub struct Release(Mutex<BTreeSet<Uuid>>);
 
 impl Release {
-    /// Records a copy that this broker has made.
+    /// Records a copy that this broker has made. That counts only for the next update.
     pub fn add(&self, segment: Uuid) {
         self.0.lock().insert(segment);
     }
@@ -61,23 +61,20 @@ impl Release {
     ) -> Result<(), TierError> {
         let copies = tier.segments_from(local.log.local_start());
         let copies = &copies[..copies.partition_point(|it| it.end <= tier.pending_offset())];
-        let ids: BTreeSet<_> = copies.iter().map(|it| it.id).collect();
-        self.0.lock().retain(|id| ids.contains(id));
+        let mut found = std::mem::take(&mut *self.0.lock());
         let next_round = clock::now() + shared.config.task_interval.as_millis() as i64;
         let needed = handle
             .run(move |it| it.log.locally_expired_offset(next_round).map_err(|error| error.error_code()));
         let needed = if copies.is_empty() { Offset::ZERO } else { needed.await? };
         *end = local.log.local_start();
         for copy in copies {
-            if !self.0.lock().contains(&copy.id) {
-                if *end >= needed {
-                    break;
-                } else if !shared.storage.has(copy).await? {
-                    let key = ObjectKeys::new(shared.storage.prefix(), copy).of(SegmentObject::Manifest);
-                    return Err(TierError::NotInStore(key));
-                }
-                self.add(copy.id);
+            if *end >= needed {
+                break;
+            } else if !found.remove(&copy.id) && !shared.storage.has(copy).await? {
+                let key = ObjectKeys::new(shared.storage.prefix(), copy).of(SegmentObject::Manifest);
+                return Err(TierError::NotInStore(key));
             }
+            self.add(copy.id);
             *end = copy.end;
         }
         Ok(())

@@ -43,6 +43,8 @@ pub struct TieredReplica {
     deletion_backlog: AtomicUsize,
     /// See [`TierStatus::untiered_ms_max`]. It is negative for none.
     untiered_ms_max: AtomicI64,
+    /// Whether this replica has passed [`continuation::compare`].
+    is_compared: AtomicBool,
     has_ended: AtomicBool,
 }
 
@@ -85,6 +87,7 @@ impl TieredReplica {
             deletions: Activity::default(),
             deletion_backlog: AtomicUsize::default(),
             untiered_ms_max: AtomicI64::new(-1),
+            is_compared: AtomicBool::default(),
             has_ended: AtomicBool::default(),
         })
     }
@@ -184,10 +187,17 @@ impl TieredReplica {
         {
             snapshot = self.refresh(shared).await?;
         }
+        let mut compared = Ok(false);
+        if let Some(epoch) = snapshot.local.leader_epoch.filter(|_| !self.is_compared.load(Ordering::Relaxed))
+        {
+            compared = continuation::compare(shared, handle, epoch).await;
+            self.is_compared.store(compared.is_ok(), Ordering::Relaxed);
+            snapshot = self.refresh(shared).await?;
+        }
         self.plan_activities(shared, &snapshot);
         let released = self.release.update(shared, handle, &snapshot).await;
         settled?;
-        let Some(hole) = snapshot.tier.hole() else { return released.map(|()| true) };
+        let Some(hole) = snapshot.tier.hole() else { return compared.and(released).map(|()| true) };
         let cause = match shared.metadata.is_misplaced(partition_id(handle)) {
             true => "whose number of partitions has changed",
             false => "which may have lost records",
@@ -259,7 +269,9 @@ impl TieredReplica {
 
     /// Returns whether a segment has been copied.
     async fn copy_next(&self, shared: &Shared, copier: &mut Copier) -> Result<bool, TierError> {
-        let may_copy = self.handle.leadership().leads && self.handle.view().is_tiered();
+        let may_copy = self.handle.leadership().leads
+            && self.handle.view().is_tiered()
+            && self.is_compared.load(Ordering::Relaxed);
         let Some(lag) = may_copy.then(|| self.copy_lag(shared)).flatten() else {
             copier.abandon(shared);
             return Ok(false);

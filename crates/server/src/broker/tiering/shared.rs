@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_commit_log::StorageError;
 use ottla_metadata::MetadataImage;
-use ottla_model::{ConfigResourceType, ErrorCode, Offset, Uuid};
+use ottla_model::{ConfigResourceType, ErrorCode, Offset};
 use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -30,6 +30,8 @@ use crate::metadata::MetadataHandle;
 
 /// The most deletions of objects in flight. It leaves half of a directory store's threads to copies and reads.
 const DELETION_REQUESTS_MAX: usize = 16;
+/// The most folders that new leaders list at once.
+const COMPARISONS_MAX: usize = 8;
 const IMAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Shared {
@@ -47,6 +49,7 @@ pub struct Shared {
     pub abandoned: Mutex<Vec<Arc<RemoteSegment>>>,
     pub deletion_batches: Semaphore,
     pub deletion_requests: Semaphore,
+    pub comparisons: Semaphore,
     pub images: MetadataHandle,
 }
 
@@ -79,10 +82,22 @@ pub enum TierError {
     )]
     Hole { first: Offset, last: Offset, cause: &'static str },
     #[error(
-        "this broker's store lacks the segment {0}, so its local records are kept. Check that all brokers have the \
-         same store"
+        "the store has the offsets up to {last} of an earlier log, which this leader has lost and has used again. \
+         Nothing is copied. To get them back, stop the cluster and run `ottla restore`. To give them up, move the \
+         segments that {METADATA_TOPIC} does not list out of the store, beginning with {key}"
+    )]
+    EarlierLog { last: Offset, key: String },
+    #[error("its log is lost, and only the store can show where it ended")]
+    LostLog,
+    #[error(
+        "this broker's store lacks an object of the segment {0}, so its local records are kept. Check that all \
+         brokers have the same store, and that nothing else deletes objects there"
     )]
     NotInStore(String),
+    #[error(
+        "the related cluster {0} is running with this store. Stop it, or give this cluster a copy of the store"
+    )]
+    InUse(String),
     #[error("cannot record the store's owner in the cluster metadata: {0}")]
     Unrecorded(String),
     #[error("the partition's leader returned {0}")]
@@ -98,6 +113,7 @@ impl TierError {
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Partition(error) => *error,
+            Self::InUse(_) => ErrorCode::PolicyViolation,
             Self::Metadata(_) | Self::StaleImage => ErrorCode::ReplicaNotAvailable,
             _ => ErrorCode::KafkaStorageError,
         }
@@ -140,6 +156,7 @@ impl Shared {
             abandoned: Mutex::default(),
             deletion_batches: Semaphore::new(pool("remote.log.manager.expiration.thread.pool.size")),
             deletion_requests: Semaphore::new(DELETION_REQUESTS_MAX),
+            comparisons: Semaphore::new(COMPARISONS_MAX),
             broker,
             config,
             partitions,
@@ -167,11 +184,10 @@ impl Shared {
         value.and_then(|it| it.as_bool()) == Some(true)
     }
 
-    /// Sets one of the [configs that name the store's owner](ottla_metadata::configs::ownership). Returns when the image
-    /// has the outcome, also that of another broker's attempt.
-    pub async fn set_hidden_config(&self, name: &str, id: Uuid) -> Result<(), TierError> {
-        let config =
-            AlterableConfig { name: name.into(), value: Some(id.to_string().into()), ..Default::default() };
+    /// Sets one of the [configs that name the store's owner](ottla_metadata::configs::ownership). Returns when the
+    /// image has the outcome, also that of another broker's attempt.
+    pub async fn set_hidden_config(&self, name: &str, value: String) -> Result<(), TierError> {
+        let config = AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
         let resource = AlterConfigsResource {
             resource_type: ConfigResourceType::Broker as i8,
             configs: vec![config],

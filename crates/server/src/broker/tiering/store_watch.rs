@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_model::Backoff;
 use ottla_runtime::log_limit::LogLimit;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info};
 
 use super::backup::Backup;
@@ -18,6 +18,8 @@ use super::shared::Shared;
 const TICK: Duration = Duration::from_secs(5);
 /// The least time between a check and one that a failed call has asked for.
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
+/// A broker that writes no backup still reads that of its cluster, once in this many ticks.
+const INSPECTION_TICKS: u32 = 12;
 const LOG_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Checks the store periodically and after failed calls. Calls `on_change` when it has become usable or unusable.
@@ -27,8 +29,13 @@ pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, on_change: impl Fn())
     let mut pauses = Backoff::new(PAUSE.min(tick), tick).pauses();
     let (mut claim, errors) = (Claim::new(), LogLimit::new(LOG_INTERVAL));
     let (mut needs_probe, mut was_usable) = (true, (false, true));
+    let mut inspected_at = Instant::now();
     loop {
-        let is_confirmed = confirm(&shared, &backup, &mut claim).await.is_ok();
+        let inspects = config.backup_interval.is_none() && inspected_at.elapsed() >= tick * INSPECTION_TICKS;
+        if inspects {
+            inspected_at = Instant::now();
+        }
+        let is_confirmed = confirm(&shared, &backup, &mut claim, inspects).await.is_ok();
         if is_confirmed && (needs_probe || storage.store().outage().is_some()) {
             storage.probe(broker.node_id).await;
             needs_probe = false;
@@ -64,16 +71,16 @@ pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, on_change: impl Fn())
     }
 }
 
-async fn confirm(shared: &Shared, backup: &Backup, claim: &mut Claim) -> Result<(), Doubt> {
+async fn confirm(shared: &Shared, backup: &Backup, claim: &mut Claim, inspects: bool) -> Result<(), Doubt> {
     let ownership = &shared.ownership;
     claim.ensure(shared).await.inspect_err(|doubt| ownership.set_marker(Err(doubt.clone())))?;
     ownership.check_marker().await?;
-    let has_diverged = !shared.broker.image().configs.store_owner().generation.is_zero();
-    if ownership.has_own_history() {
-        // The backup's writer keeps checking.
-    } else if shared.config.backup_interval.is_none() && !has_diverged {
-        ownership.set_history(Ok(()));
-    } else if backup.images.inspect(shared).await.is_err_and(|error| error.is_inconclusive()) && !has_diverged
+    let has_diverged = shared.broker.image().configs.store_owner().diverged.is_some();
+    // After the first time, the backup's writer keeps checking.
+    if (inspects || !ownership.has_own_history())
+        && backup.images.inspect(shared).await.is_err_and(|error| error.is_inconclusive())
+        && !has_diverged
+        && ownership.check_history().is_ok()
     {
         // A backup that cannot be read must not stop tiering.
         ownership.set_history(Ok(()));

@@ -7,7 +7,7 @@ use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_commit_log::{
     Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget,
 };
-use ottla_model::PartitionEpoch;
+use ottla_model::{PartitionEpoch, TopicPartition};
 use ottla_record::validate::{self, ValidBatch};
 use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch};
 use ottla_replication::EpochEnd;

@@ -16,6 +16,11 @@ impl PartitionHandle {
     pub fn awaited_epoch(&self) -> Option<LeaderEpoch> {
         self.awaits_tier.load(Ordering::Acquire).then(|| self.leadership().epoch)
     }
+
+    /// Returns whether another broker has been the leader since this replica was opened.
+    pub fn has_followed(&self) -> bool {
+        self.has_followed.load(Ordering::Relaxed)
+    }
 }
 
 impl Partition {
@@ -28,6 +33,9 @@ impl Partition {
         now: Millis,
     ) {
         let (log, epoch) = (&self.log, registration.leader_epoch);
+        if registration.leader.is_some() && registration.leader != self.context.node_id {
+            self.handle.has_followed.store(true, Ordering::Relaxed);
+        }
         let has_led = log.latest_epoch().is_some_and(|latest| latest.epoch >= epoch);
         let is_suspect =
             log.log_start_offset() == log.log_end_offset() || recovery == LeaderRecoveryState::Recovering;

@@ -3,13 +3,14 @@
 //! The designated broker writes an image when its content has changed. Every other broker compares too, and writes the
 //! image itself if that does not happen.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_backup::{Authorship, BackupKeys, ImageBackup, Object, Origin, Series, Version, authorship};
 use ottla_metadata::MetadataImage;
-use ottla_metadata::configs::ownership::{GENERATION, StoreOwner};
-use ottla_model::Offset;
+use ottla_metadata::configs::ownership::{DIVERGED, Receipts, StoreOwner};
+use ottla_model::{Offset, Uuid};
 use ottla_runtime::{clock, loops, random};
 use ottla_store::Store;
 use tokio::sync::Mutex;
@@ -24,6 +25,8 @@ use crate::broker::tiering::shared::Shared;
 const IMAGES_KEPT: usize = 16;
 /// How long a broker waits for its own image to reach one that another broker has just written.
 const IMAGE_LAG_MAX: Duration = Duration::from_secs(1);
+/// How long an image waits for the controller to record its receipt.
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub struct Images {
@@ -40,12 +43,15 @@ struct State {
     removals: u64,
     /// Since when the newest image has differed from this broker's.
     outdated_since: Option<Instant>,
+    /// The id for the next image, from the first attempt to record it until that image is written.
+    receipt: Option<Uuid>,
 }
 
 /// What is known of the newest readable image.
 struct Newest {
     /// The last key at the time, and the cluster's configs for which `authorship` holds.
     checked: (String, StoreOwner),
+    offset: Offset,
     authorship: Authorship,
     /// `None` if a newer image cannot be read.
     fingerprint: Option<u64>,
@@ -76,7 +82,7 @@ impl Images {
         outcome.map(|()| state.removals)
     }
 
-    /// Writes `image` unless the newest one equals it, after a successful inspection. Returns whether it is backed up.
+    /// Writes an image unless the newest equals `image`, after an inspection. Returns whether `image` is backed up.
     pub async fn write(
         &self,
         shared: &Shared,
@@ -84,10 +90,7 @@ impl Images {
         beat: Duration,
     ) -> Result<bool, BackupError> {
         let (state, broker) = (&mut *self.state.lock().await, &shared.broker);
-        let origin = Origin::of(image, &broker.layers_of(image));
-        let (defaults, mut backup) =
-            (origin.defaults.clone(), loops::run_long_here(|| ImageBackup::of(image))?);
-        backup.origin = Some(origin);
+        let (backup, defaults) = encode(shared, image, None)?;
         let (fingerprint, is_designated) = (Some(backup.fingerprint()), broker.is_designated());
         let newest = state.newest.as_ref();
         // The defaults come from each broker's own file.
@@ -103,6 +106,12 @@ impl Images {
         {
             return Ok(false);
         }
+        let receipt = *state.receipt.get_or_insert_with(random::uuid);
+        record(shared, receipt).await;
+        let image = &*Arc::clone(&broker.image());
+        let (backup, defaults) =
+            encode(shared, image, Some(receipt).filter(|id| is_recorded(shared, image, *id)))?;
+        let fingerprint = Some(backup.fingerprint());
         let (store, key) =
             (shared.storage.store(), keys(shared).key(Series::Image, Version(image.provenance.offset.0, 0)));
         if state.keys.last().is_some_and(|last| *last > key) {
@@ -111,10 +120,13 @@ impl Images {
         // A write that fails may take effect all the same.
         state.newest = None;
         store.put(&key, Object::of(&backup).encode(clock::now())).await?;
+        state.receipt = None;
         state.keys.retain(|known| *known != key);
         state.keys.push(key.clone());
         let (checked, authorship) = ((key, image.configs.store_owner()), Authorship::Own);
-        state.newest = Some(Newest { checked, authorship, fingerprint, defaults, is_written_here: true });
+        let offset = image.provenance.offset;
+        state.newest =
+            Some(Newest { checked, offset, authorship, fingerprint, defaults, is_written_here: true });
         state.outdated_since = None;
         for old in &state.keys[..state.keys.len().saturating_sub(IMAGES_KEPT)] {
             store.delete(old).await?;
@@ -140,14 +152,40 @@ impl State {
         match newest.authorship {
             Authorship::Own => Ok(()),
             Authorship::Foreign => Err(BackupError::Foreign(folder)),
-            Authorship::FormerGeneration => Err(BackupError::Diverged(folder)),
+            Authorship::KnownDiverged => Err(BackupError::Diverged(folder)),
             Authorship::Ahead | Authorship::Diverged => {
                 // The evidence fades as offsets grow and brokers restart. After a failure, the next call stores it.
-                let _ = shared.set_hidden_config(GENERATION, random::uuid()).await;
+                let _ = shared.set_hidden_config(DIVERGED, newest.offset.to_string()).await;
                 Err(BackupError::Diverged(folder))
             }
         }
     }
+}
+
+/// Returns the backup of `image`, and the defaults in it.
+fn encode(
+    shared: &Shared,
+    image: &MetadataImage,
+    receipt: Option<Uuid>,
+) -> Result<(ImageBackup, Vec<(String, String)>), BackupError> {
+    let receipt = receipt.map(|id| (shared.broker.node_id, id));
+    let origin = Origin { receipt, ..Origin::of(image, &shared.broker.layers_of(image)) };
+    let (defaults, mut backup) = (origin.defaults.clone(), loops::run_long_here(|| ImageBackup::of(image))?);
+    backup.origin = Some(origin);
+    Ok((backup, defaults))
+}
+
+/// Tries to record a receipt in the metadata. The loss of the quorum must not keep its last changes from the backup.
+async fn record(shared: &Shared, receipt: Uuid) {
+    let (broker, image) = (shared.broker.node_id, Arc::clone(&shared.broker.image()));
+    if !is_recorded(shared, &image, receipt) {
+        let value = image.configs.receipts(broker).with(image.provenance.offset, receipt);
+        let _ = timeout(RECEIPT_TIMEOUT, shared.set_hidden_config(&Receipts::name(broker), value)).await;
+    }
+}
+
+fn is_recorded(shared: &Shared, image: &MetadataImage, receipt: Uuid) -> bool {
+    image.configs.receipts(shared.broker.node_id).has(image.provenance.offset, receipt) == Some(true)
 }
 
 /// Reads the last of `keys` that is intact.
@@ -174,7 +212,14 @@ async fn read_newest(
             Ok((authorship, backup)) => {
                 let fingerprint = first_error.is_none().then(|| backup.fingerprint());
                 let defaults = backup.origin.map(|it| it.defaults).unwrap_or_default();
-                return Ok(Newest { checked, authorship, fingerprint, defaults, is_written_here: false });
+                return Ok(Newest {
+                    checked,
+                    offset,
+                    authorship,
+                    fingerprint,
+                    defaults,
+                    is_written_here: false,
+                });
             }
             Err(error) => _ = first_error.get_or_insert_with(|| format!("{key}: {error}")),
         }
