@@ -301,14 +301,16 @@ impl TieredReplica {
     fn copy_lag(&self, shared: &Shared) -> Option<CopyLag> {
         let image = shared.broker.image();
         let (layers, own) = (shared.broker.layers_of(&image), image.configs.topic(&self.handle.name.topic));
-        let lag = |unit: &str| {
-            let long =
-                |prefix: &str| layers.topic(&own, &format!("{prefix}.{unit}")).and_then(|it| it.as_i64());
-            // A lag of -1 stands for the local retention, and one of -2 there for the total retention.
-            let local = || long("local.retention").filter(|it| *it != -2).or_else(|| long("retention"));
-            long("remote.copy.lag").filter(|it| *it >= 0).or_else(local).unwrap_or(-1)
+        let long = |name: &str| layers.topic(&own, name).and_then(|it| it.as_i64());
+        // A lag of -1 stands for the local retention, and one of -2 there for the total retention.
+        let lag = |lag, local, total| {
+            let local = || long(local).filter(|it| *it != -2).or_else(|| long(total));
+            long(lag).filter(|it| *it >= 0).or_else(local).unwrap_or(-1)
         };
-        let Retention { ms, bytes } = limits(lag("ms"), lag("bytes"));
+        let Retention { ms, bytes } = limits(
+            lag("remote.copy.lag.ms", "local.retention.ms", "retention.ms"),
+            lag("remote.copy.lag.bytes", "local.retention.bytes", "retention.bytes"),
+        );
         self.is_copying(shared).then_some(CopyLag { ms, bytes })
     }
 
