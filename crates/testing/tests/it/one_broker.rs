@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
@@ -30,19 +32,24 @@ async fn it_starts_at_once_and_keeps_what_it_was_given_over_kills_and_stops() {
     }
 }
 
-/// The best of some starts, as the machine may be busy with other tests.
+/// A start waits for nothing, so its time is that of the processor. It is therefore compared with a computation that
+/// takes 10 to 15 ms without optimization. Each figure is the best of some rounds, as the machine may be busy.
 #[tokio::test]
 async fn starting_takes_milliseconds() {
-    let (mut best, tried) = (Duration::MAX, Instant::now());
-    while best >= Duration::from_millis(10) && tried.elapsed() < Duration::from_secs(20) {
+    let (mut best, mut reference, tried) = (Duration::MAX, Duration::MAX, Instant::now());
+    for round in 1.. {
         let began = Instant::now();
         let broker = TestBroker::start().await;
         best = best.min(began.elapsed());
         drop(broker);
+        let (began, mut set) = (Instant::now(), BTreeSet::new());
+        (0..5_000).for_each(|number| _ = black_box(set.insert(number.to_string())));
+        reference = reference.min(began.elapsed());
+        if round >= 20 && best < reference.max(Duration::from_millis(10)) {
+            return;
+        }
+        assert!(tried.elapsed() < Duration::from_secs(20), "{best:?} beside {reference:?}");
     }
-    println!("started in {best:?}");
-    // Without optimization and beside other tests; a release build takes a fraction of it.
-    assert!(best < Duration::from_millis(10), "{best:?}");
 }
 
 /// Half an hour of silence takes no time.
