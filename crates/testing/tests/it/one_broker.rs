@@ -36,6 +36,10 @@ async fn it_starts_at_once_and_keeps_what_it_was_given_over_kills_and_stops() {
 /// takes 10 to 15 ms without optimization. Each figure is the best of some rounds, as the machine may be busy.
 #[tokio::test]
 async fn starting_takes_milliseconds() {
+    // With a common type, the set's code could be the optimized copy of a dependency.
+    #[derive(PartialEq, Eq, PartialOrd, Ord)]
+    struct Key(u32);
+
     let (mut best, mut reference, tried) = (Duration::MAX, Duration::MAX, Instant::now());
     for round in 1.. {
         let began = Instant::now();
@@ -43,10 +47,10 @@ async fn starting_takes_milliseconds() {
         best = best.min(began.elapsed());
         drop(broker);
         let (began, mut set) = (Instant::now(), BTreeSet::new());
-        (0..5_000).for_each(|number| _ = black_box(set.insert(number.to_string())));
+        (0..14_000).for_each(|number| _ = black_box(set.insert(Key(number))));
         reference = reference.min(began.elapsed());
         if round >= 20 && best < reference.max(Duration::from_millis(10)) {
-            return;
+            return println!("started in {best:?}, and computed in {reference:?}");
         }
         assert!(tried.elapsed() < Duration::from_secs(20), "{best:?} beside {reference:?}");
     }
