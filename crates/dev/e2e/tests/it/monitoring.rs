@@ -38,7 +38,7 @@ const CONFIGS: &str = "broker.session.timeout.ms=4000\nbroker.heartbeat.interval
     offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n\
     share.coordinator.state.topic.num.partitions=3\ngroup.share.min.heartbeat.interval.ms=200\n\
     remote.log.storage.system.enable=true\nremote.log.manager.task.interval.ms=500\n\
-    rlmm.config.remote.log.metadata.topic.num.partitions=1\n\
+    rlmm.config.remote.log.metadata.topic.num.partitions=1\nremote.backup.interval.ms=1000\n\
     group.share.heartbeat.interval.ms=200\nsasl.enabled.mechanisms=PLAIN\n\
     listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT,SSL:SSL\n\
     listener.name.sasl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
