@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tracing::info;
 
 use crate::node::{Node, Orders, all_mirrors, state_of};
-use crate::plan::{Commit, NewTopic, Plan, TopicChange};
 use crate::read::{Findings, REQUEST_TIMEOUT, run_all};
+use ottla_mirroring::{Commit, NewTopic, Plan, TopicChange};
 
 /// The most ACLs in one request.
 const ACLS_PER_REQUEST_MAX: usize = 1000;

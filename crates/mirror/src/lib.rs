@@ -1,7 +1,7 @@
 //! The sync loop of cluster mirroring. It copies everything but the records, which the partition leaders fetch.
 //!
-//! A round reads the source and then the destination into [snapshots](snapshot), compares them in the pure function
-//! [`plan()`], and applies the changes as a client. Every change is safe to repeat, because two brokers can briefly
+//! A round reads the source and then the destination into snapshots, compares them in the pure function
+//! [`ottla_mirroring::plan()`], and applies the changes as a client. Every change is safe to repeat, because two brokers can briefly
 //! both run the loop.
 
 #![warn(missing_docs)]
@@ -9,14 +9,10 @@
 mod apply;
 mod check;
 mod node;
-mod plan;
 mod read;
 mod round;
 mod service;
-pub mod snapshot;
 
 pub use node::{Node, has_mirrors};
-pub use ottla_admin::mirrors::patterns::Selection;
-pub use plan::{Commit, Memory, NewTopic, Plan, TopicChange, plan};
 pub use round::SyncStatus;
 pub use service::{Statuses, run};

@@ -20,7 +20,7 @@ use ottla_model::ErrorCode;
 use parking_lot::Mutex;
 
 use crate::node::{Orders, state_of};
-use crate::snapshot::{Destination, Group, GroupOffset, LocalTopic, Reading, Source, SourceTopic};
+use ottla_mirroring::snapshot::{Destination, Group, GroupOffset, LocalTopic, Reading, Source, SourceTopic};
 
 /// How long a request to either cluster is retried.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

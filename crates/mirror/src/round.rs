@@ -22,9 +22,9 @@ use tracing::{info, warn};
 use crate::apply::Applier;
 use crate::check::check;
 use crate::node::{Node, Orders, all_mirrors};
-use crate::plan::{Memory, plan};
 use crate::read::{self, Findings, REQUEST_TIMEOUT, SourceReader};
-use crate::snapshot::{Destination, Source};
+use ottla_mirroring::snapshot::{Destination, Source};
+use ottla_mirroring::{Memory, plan};
 
 /// How long a round reads the source. It then continues with what it has.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);

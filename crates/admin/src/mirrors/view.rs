@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::{Admin, Client, Target};
 use ottla_metadata::mirrors::{self, MirrorState};
+use ottla_mirroring::snapshot::TopicConfigs;
 use ottla_model::{ErrorCode, TopicPartition};
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
@@ -362,9 +363,6 @@ pub async fn read_only_topics(
         Err(error) => Err(error.into()),
     }
 }
-
-/// The effective configs of a topic by name, each with whether it is set on the topic itself.
-pub type TopicConfigs = BTreeMap<String, (String, bool)>;
 
 /// Describes the configs of many topics with few requests.
 pub async fn describe_topic_configs(

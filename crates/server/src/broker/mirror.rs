@@ -5,17 +5,14 @@
 //! router, and is compared with the source again before anything is appended.
 //!
 //! Nothing is stored. The state of a topic comes with its leader epoch, and each leader derives the rest from its log.
-//! The decisions are in `ids`, `compare` and `search`, which do no I/O.
+//! The decisions are in `ottla-mirroring`, which does no I/O.
 
 mod aligner;
-mod compare;
 mod fetcher;
-mod ids;
 mod led;
 mod local;
 mod position;
 mod router;
-mod search;
 mod source;
 mod throttle;
 
@@ -25,6 +22,7 @@ use std::time::Duration;
 
 use ottla_coordinator::ImageUpdate;
 use ottla_metadata::mirrors::{MirrorConfigs, MirrorState};
+use ottla_mirroring::ids::IdMask;
 use ottla_model::{ConfigResourceType, LeaderEpoch, Uuid};
 use ottla_protocol::api::mirrors::MirrorPartition;
 use parking_lot::Mutex;
@@ -97,7 +95,7 @@ impl Mirrors {
 
     /// Returns a message if the producer ids of a source with this cluster id would collide with the local ones.
     pub fn check_source_id(&self, id: &str) -> Result<(), String> {
-        match ids::IdMask::between(id, &self.broker.cluster_id) {
+        match IdMask::between(id, &self.broker.cluster_id) {
             Some(_) => Ok(()),
             None if id == &*self.broker.cluster_id => Err(format!(
                 "it has the same cluster id as this cluster, {id}, so their producer ids would collide"

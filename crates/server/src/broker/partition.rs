@@ -34,8 +34,8 @@ pub use releases::SharedReleases;
 #[cfg(test)]
 pub(crate) use replica::tests;
 pub use replica::{
-    Cut, IsrChangeSink, MirrorWriteError, Partition, PartitionHandle, ReplicaContext, Shard, ShardState,
-    Syncer, write_rejection,
+    IsrChangeSink, MirrorWriteError, Partition, PartitionHandle, ReplicaContext, Shard, ShardState, Syncer,
+    write_rejection,
 };
 pub use settings::{Side, TopicSettings};
 pub use shard::Slot;

@@ -13,14 +13,14 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
 
-use super::compare;
 use super::led::{LedPartition, Problem, Returns, offsets_of};
 use super::local::{self, Compaction};
 use super::position::write;
-use super::search::{Alignment, Search};
 use super::source::{Link, Route, Source, Wanted, batches_of, rejected};
-use crate::broker::partition::{Cut, PartitionHandle};
+use crate::broker::partition::PartitionHandle;
 use crate::broker::producer::checked;
+use ottla_mirroring::compare;
+use ottla_mirroring::search::{Alignment, Cut, Search};
 
 /// The bytes that one probe reads of each log.
 const PROBE_BYTES: usize = 256 << 10;

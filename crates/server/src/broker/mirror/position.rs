@@ -13,14 +13,14 @@ use ottla_runtime::clock;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::compare::{self, Verdict};
-use super::ids::IdMask;
 use super::led::{Failure, LedPartition, Problem};
 use super::local::{self, Compaction};
 use super::source::{Route, batches_of, rejected};
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::{MirrorWriteError, Partition};
 use crate::broker::producer::checked;
+use ottla_mirroring::compare::{self, Verdict};
+use ottla_mirroring::ids::IdMask;
 
 /// How long a log may grow without its followers reaching the end. They would leave the ISR if they never did.
 const UNCOMMITTED_MAX: Duration = Duration::from_secs(1);

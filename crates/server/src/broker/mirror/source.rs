@@ -23,11 +23,11 @@ use ottla_transport::BufferPool;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::ids::IdMask;
 use super::led::{Failure, Problem};
 use crate::broker::context::BrokerContext;
 use crate::broker::producer::checked;
 use crate::security::mirrors;
+use ottla_mirroring::ids::IdMask;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -453,8 +453,20 @@ pub fn batches_of(records: Option<Records>, offset: Offset) -> Result<Vec<Batch>
 
 #[cfg(test)]
 mod tests {
-    use super::super::compare::tests::batch;
+    use ottla_model::Millis;
+    use ottla_record::BatchBuilder;
+
     use super::*;
+
+    /// Returns a batch of two offsets with the first `count` of its records.
+    fn batch(base: i64, count: usize) -> Batch {
+        let mut builder = BatchBuilder::default().base_offset(Offset(base));
+        [b"a", b"b"].iter().for_each(|value| builder.append(Millis(1), None, Some(*value)));
+        let whole = Batch::parse(&builder.build()).unwrap();
+        let mut kept = BatchBuilder::like(&whole.header);
+        whole.records().unwrap().take(count).for_each(|it| kept.append_record(&it.unwrap()));
+        Batch::parse(&kept.build()).unwrap()
+    }
 
     fn bases(parts: &[&[u8]], offset: i64) -> Result<Vec<i64>, Problem> {
         let batches = batches_of(Some(Records::Bytes(parts.concat().into())), Offset(offset))?;
@@ -463,7 +475,7 @@ mod tests {
 
     #[test]
     fn response_ends_before_an_incomplete_or_invalid_batch() {
-        let (first, second) = (batch(0, "ab").bytes, batch(7, "..").bytes);
+        let (first, second) = (batch(0, 2).bytes, batch(7, 0).bytes);
         let mut corrupt = first.to_vec();
         *corrupt.last_mut().unwrap() ^= 1;
         assert_eq!(bases(&[&first, &second, &first[..30]], 1), Ok(vec![0, 7]));
@@ -475,7 +487,7 @@ mod tests {
 
     #[test]
     fn old_message_format_fails_the_partition() {
-        let mut old = batch(3, "a").bytes.to_vec();
+        let mut old = batch(3, 1).bytes.to_vec();
         old[16] = 1;
         assert_eq!(bases(&[&old], 3), Err(Failure::OldFormat { magic: 1, offset: Offset(3) }.into()));
     }

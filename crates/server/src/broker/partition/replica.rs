@@ -27,7 +27,7 @@ use ottla_runtime::clock;
 use parking_lot::Mutex;
 
 pub use self::handle::PartitionHandle;
-pub use self::mirror::{Cut, MirrorWriteError, write_rejection};
+pub use self::mirror::{MirrorWriteError, write_rejection};
 use super::append::{Acks, AppendOutcome, Appended, Completion, Durability, StagedAppend};
 use super::follower_task::{FollowError, FollowerLog, FollowerTask};
 use super::leadership::{LeadershipState, ReplicaSets};

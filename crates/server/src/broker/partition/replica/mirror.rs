@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use ottla_commit_log::{AppendError, AppendOrigin, StorageError};
 use ottla_metadata::mirrors::{MirrorState, TopicMirror};
+use ottla_mirroring::search::Cut;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerId};
 use ottla_record::control::{EndTxnMarker, TransactionResult};
 use ottla_record::{Batch, ValidBatch};
@@ -18,15 +19,6 @@ use ottla_runtime::clock;
 use super::{Partition, PartitionHandle, Role};
 use crate::broker::partition::append::{AppendOutcome, Appended, Completion};
 use crate::broker::partition::waiters::Change;
-
-/// What an alignment does to a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cut {
-    /// Removes the records from this offset on.
-    At(Offset),
-    /// Removes all records, and starts the log at this offset.
-    Restart(Offset),
-}
 
 /// Why a mirror could not change a log.
 #[derive(Debug, thiserror::Error)]

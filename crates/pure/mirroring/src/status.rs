@@ -2,8 +2,6 @@
 //!
 //! The commands write [`HELD`], [`REQUEST`] and [`UNCHECKED`]. The loop writes [`SERVED`] and the findings.
 
-use super::some_of;
-
 /// The expressions of `topics.include` that wait for a `start`, because the mirror is new or was stopped.
 pub const HELD: &str = "status.held";
 /// The last [`SyncRequest`].
@@ -35,7 +33,8 @@ impl SyncRequest {
         Self { number: number.parse().unwrap_or(0), inspected: inspected.to_owned() }
     }
 
-    pub(super) fn encode(&self) -> String {
+    /// Returns the value of [`REQUEST`].
+    pub fn encode(&self) -> String {
         format!("{} {}", self.number, self.inspected).trim_end().to_owned()
     }
 }
@@ -134,6 +133,17 @@ impl Items {
     /// Returns whether this item is listed.
     pub fn has(&self, item: &str) -> bool {
         self.listed.iter().any(|listed| listed == item)
+    }
+}
+
+/// Joins the first few names, and counts the others.
+pub fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String {
+    const SHOWN_MAX: usize = 10;
+    let mut names = names.into_iter();
+    let shown: Vec<_> = names.by_ref().take(SHOWN_MAX).map(|name| name.to_string()).collect();
+    match names.count() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
     }
 }
 

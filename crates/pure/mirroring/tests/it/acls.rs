@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_client::admin::{AclBinding, Operation, PatternType, PermissionType, ResourceType};
+use ottla_auth::acl::{AclBinding, Operation, PatternType, PermissionType, ResourceType};
 
 use super::*;
 

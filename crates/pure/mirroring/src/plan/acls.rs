@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::mirrors::patterns::INTERNAL;
-use ottla_admin::mirrors::status::Finding;
-use ottla_client::admin::{AclBinding, Operation, PatternType, PermissionType, ResourceType};
+use crate::patterns::INTERNAL;
+use crate::status::Finding;
+use ottla_auth::acl::{AclBinding, Operation, PatternType, PermissionType, ResourceType};
 
 use super::{OwnTopic, Planner};
 use crate::snapshot::{Reading, Source};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_auth::JavaPattern;
 
-use super::status::HELD;
+use crate::status::HELD;
 
 /// The key with the topics to mirror.
 pub const TOPICS_INCLUDE: &str = "topics.include";
@@ -82,7 +82,7 @@ pub fn of_arguments(arguments: &[String]) -> Vec<String> {
 }
 
 /// Returns the only name that an expression matches, if that is evident.
-pub(super) fn literal(expression: &str) -> Option<String> {
+pub fn literal(expression: &str) -> Option<String> {
     let name = expression.replace("\\.", ".");
     (is_topic_name(&name) && name.replace('.', "\\.") == expression).then_some(name)
 }

@@ -1,6 +1,6 @@
 //! Topics, their configs and their states.
 
-use ottla_admin::mirrors::MirrorState;
+use ottla_metadata::mirrors::MirrorState;
 
 use super::*;
 

@@ -6,10 +6,10 @@ mod topics;
 
 use std::collections::BTreeMap;
 
-use ottla_admin::mirrors::patterns::Patterns;
-use ottla_admin::mirrors::status::Finding;
-use ottla_mirror::snapshot::{Destination, LocalTopic, Reading, Source, SourceTopic};
-use ottla_mirror::{Memory, Plan, Selection};
+use ottla_mirroring::patterns::{Patterns, Selection};
+use ottla_mirroring::snapshot::{Destination, LocalTopic, Reading, Source, SourceTopic};
+use ottla_mirroring::status::Finding;
+use ottla_mirroring::{Memory, Plan};
 use ottla_model::{Millis, Uuid};
 use ottla_protocol::api::mirrors::MirrorPartition;
 
@@ -98,7 +98,14 @@ impl World {
     fn plan_inspecting(&self, inspected: &[&str]) -> Plan {
         let selection = Selection::new(|key| self.configs.get(key).copied()).unwrap();
         let expressions = (&selection, &Patterns::new(inspected).unwrap());
-        ottla_mirror::plan("m", expressions, self.source.as_ref(), &self.destination, &self.memory, self.now)
+        ottla_mirroring::plan(
+            "m",
+            expressions,
+            self.source.as_ref(),
+            &self.destination,
+            &self.memory,
+            self.now,
+        )
     }
 }
 

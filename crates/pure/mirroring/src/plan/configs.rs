@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::mirrors::TopicConfigs;
-use ottla_admin::mirrors::status::Finding;
+use crate::status::Finding;
 use ottla_metadata::configs;
 use ottla_metadata::mirrors::{CAUGHT_UP_TIMESTAMP, MirrorState};
 
 use super::{Planner, TopicChange};
-use crate::snapshot::{LocalTopic, Reading, SourceTopic};
+use crate::snapshot::{LocalTopic, Reading, SourceTopic, TopicConfigs};
 
 /// The configs whose effective values are copied, because the two clusters' defaults can differ.
 const EFFECTIVE: [&str; 13] = [

@@ -6,8 +6,16 @@ use std::ops::Range;
 
 use ottla_model::Offset;
 
-use super::compare::Findings;
-use crate::broker::partition::Cut;
+use crate::compare::Findings;
+
+/// What an alignment does to a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cut {
+    /// Removes the records from this offset on.
+    At(Offset),
+    /// Removes all records, and starts the log at this offset.
+    Restart(Offset),
+}
 
 /// The state of one search.
 #[derive(Debug)]
@@ -79,9 +87,9 @@ impl Alignment {
 mod tests {
     use ottla_record::Batch;
 
-    use super::super::compare::{self, tests::batch};
-    use super::super::ids::IdMask;
     use super::*;
+    use crate::compare::{self, tests::batch};
+    use crate::ids::IdMask;
 
     /// Returns a log with one batch for each word. A word of dots is a batch that compaction has removed.
     fn log(words: &str) -> (Vec<Batch>, Range<Offset>) {

@@ -1,6 +1,6 @@
 //! The offsets of groups.
 
-use ottla_mirror::snapshot::{Group, GroupOffset};
+use ottla_mirroring::snapshot::{Group, GroupOffset};
 use ottla_model::TopicPartition;
 
 use super::*;

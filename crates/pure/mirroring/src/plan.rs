@@ -8,9 +8,9 @@ mod offsets;
 
 use std::collections::BTreeMap;
 
-use ottla_admin::mirrors::patterns::{Patterns, Selection};
-use ottla_admin::mirrors::status::Finding;
-use ottla_client::admin::AclBinding;
+use crate::patterns::{Patterns, Selection};
+use crate::status::Finding;
+use ottla_auth::acl::AclBinding;
 use ottla_metadata::mirrors::{self, MirrorState};
 use ottla_model::{Millis, TopicPartition};
 

@@ -6,7 +6,7 @@
 use ottla_model::Offset;
 use ottla_record::{Batch, BatchError, BatchHeader, Record};
 
-use super::ids::IdMask;
+use crate::ids::IdMask;
 
 /// The most bytes to which a batch is decompressed. Any producer of the source decides that size, and the comparison
 /// runs on a network thread, outside the memory budgets.
@@ -107,7 +107,7 @@ pub fn has_gaps(batches: &[Batch], from: Offset) -> bool {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use ottla_model::{Millis, ProducerId};
     use ottla_record::{BatchBuilder, Codec, Compression};
 

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::mirrors::TopicConfigs;
-use ottla_client::admin::AclBinding;
+use ottla_auth::acl::AclBinding;
 use ottla_metadata::mirrors::{self, MirrorState};
 use ottla_model::{TopicPartition, Uuid};
 use ottla_protocol::api::mirrors::MirrorPartition;
+
+/// The effective configs of a topic by name, each with whether it is set on the topic itself.
+pub type TopicConfigs = BTreeMap<String, (String, bool)>;
 
 /// Something that a cluster may not reveal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,7 +81,8 @@ impl LocalTopic {
         MirrorState::parse(self.get(mirrors::STATE)?).filter(|_| self.get(mirrors::NAME) == Some(mirror))
     }
 
-    pub(crate) fn is_step_done(&self) -> bool {
+    /// Returns whether all leaders have finished the work of `LOG_ALIGNMENT` or `STOPPING`.
+    pub fn is_step_done(&self) -> bool {
         let is_done = |report: &Option<MirrorPartition>| report.as_ref().is_some_and(|it| it.is_step_done);
         !self.partitions.is_empty() && self.partitions.iter().all(is_done)
     }

@@ -1,0 +1,15 @@
+//! The decisions of cluster mirroring, without I/O or a clock.
+//!
+//! A partition's leader maps producer [`ids`], uses [`compare`] on its batches and the source's, and finds their common
+//! prefix with a [`search`]. The sync loop reads both clusters into [snapshots](snapshot), gets its changes from
+//! [`plan()`], and publishes its [`status`].
+
+pub mod compare;
+pub mod ids;
+pub mod patterns;
+mod plan;
+pub mod search;
+pub mod snapshot;
+pub mod status;
+
+pub use plan::{Commit, Memory, NewTopic, Plan, TopicChange, plan};
