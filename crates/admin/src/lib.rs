@@ -22,7 +22,7 @@ pub mod internal_topics;
 pub mod json;
 pub mod load;
 pub mod login;
-pub mod mirrors;
+pub mod mirror_topics;
 pub mod offsets;
 pub mod partition_file;
 pub mod pattern;

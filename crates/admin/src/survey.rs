@@ -33,7 +33,7 @@ pub type Offsets = HashMap<TopicPartition, i64>;
 type ByGroup = HashMap<String, Vec<(TopicPartition, Option<i64>)>>;
 
 /// Returns the result of `future`, or a timeout error after `timeout`.
-pub(crate) fn within<T>(
+pub fn within<T>(
     client: &Client,
     timeout: Duration,
     what: &str,
@@ -51,7 +51,7 @@ pub(crate) fn within<T>(
 }
 
 /// Returns the request whose response also lists the APIs that a node advertises only to Ottla's client.
-pub(crate) fn api_versions_request() -> ApiVersionsRequest {
+pub fn api_versions_request() -> ApiVersionsRequest {
     let (client_software_name, client_software_version) = ("ottla".into(), env!("CARGO_PKG_VERSION").into());
     ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() }
 }

@@ -12,7 +12,7 @@ use ottla_client::admin::{
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, ProducerId, TopicPartition};
 
 use crate::pattern::{self, Glob};
-use crate::{Error, Result, mirrors, selection};
+use crate::{Error, Result, mirror_topics, selection};
 
 /// The state of a transaction that is neither committed nor aborted yet.
 pub const ONGOING: &str = "Ongoing";
@@ -140,7 +140,7 @@ pub async fn hanging(admin: &Admin, mut candidates: Vec<Open>, broker: Option<No
     }
     // The coordinators of a mirror topic's transactions are in its source.
     let topics: BTreeSet<_> = candidates.iter().map(|open| &*open.partition.topic).collect();
-    let mirrored = mirrors::read_only_topics(admin, &Vec::from_iter(topics)).await?;
+    let mirrored = mirror_topics::read_only_topics(admin, &Vec::from_iter(topics)).await?;
     candidates.retain(|open| !mirrored.contains_key(&*open.partition.topic));
     let before = coordinator_epochs(admin).await?;
     let producers: BTreeSet<_> = candidates.iter().map(|open| open.producer.id).collect();

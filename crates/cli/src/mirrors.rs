@@ -7,10 +7,10 @@ mod switch;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use ottla_admin::mirrors::configs::{Checked, SOURCE_CLUSTER_ID};
-use ottla_admin::mirrors::status::Finding;
-use ottla_admin::mirrors::{self, Mirror};
 use ottla_client::Admin;
+use ottla_mirror::Mirror;
+use ottla_mirror::configs::{Checked, SOURCE_CLUSTER_ID};
+use ottla_mirror::status::Finding;
 
 use crate::confirm::Consent;
 use crate::connect::Actions;
@@ -97,31 +97,33 @@ pub fn run(args: Args) -> Result<()> {
         Action::Stop(args) => switch::stop(&admin, &args, format).await,
         Action::List => show::list(&Mirror::list(&admin).await?, format),
         Action::Pause(Topics { name, topics }) => {
-            let outcomes = mirrors::pause(&admin, &Mirror::fetch(&admin, &name).await?, &topics).await?;
+            let outcomes = ottla_mirror::pause(&admin, &Mirror::fetch(&admin, &name).await?, &topics).await?;
             topic_outcomes(outcomes, "paused").print_or(format, "no topic is being mirrored")
         }
         Action::Resume(Topics { name, topics }) => {
-            let outcomes = mirrors::resume(&admin, &Mirror::fetch(&admin, &name).await?, &topics).await?;
+            let outcomes =
+                ottla_mirror::resume(&admin, &Mirror::fetch(&admin, &name).await?, &topics).await?;
             topic_outcomes(outcomes, "resumed").print_or(format, "no topic is paused")
         }
         Action::Recover { topics, consent } => switch::recover(&admin, &topics, &consent, format).await,
         Action::Set { name, configs, mirror_config, delete } => {
             let checked = read_configs(mirror_config.as_deref(), &configs)?;
-            let mirror = mirrors::set(&admin, &Mirror::fetch(&admin, &name).await?, checked, &delete).await?;
+            let mirror =
+                ottla_mirror::set(&admin, &Mirror::fetch(&admin, &name).await?, checked, &delete).await?;
             warn_of(&mirror, Finding::Source);
             done(&name, "changed", format)
         }
         Action::Delete { name, consent } => {
-            mirrors::require_stopped(&Mirror::fetch(&admin, &name).await?)?;
+            ottla_mirror::require_stopped(&Mirror::fetch(&admin, &name).await?)?;
             consent.confirm(&format!("delete mirror {name}"))?;
-            mirrors::delete(&admin, &name).await?;
+            ottla_mirror::delete(&admin, &name).await?;
             done(&name, "deleted", format)
         }
     })
 }
 
 async fn create(admin: &Admin, name: &str, file: &Path, format: Format) -> Result<()> {
-    let created = mirrors::create(admin, name, read_configs(Some(file), &[])?).await;
+    let created = ottla_mirror::create(admin, name, read_configs(Some(file), &[])?).await;
     let mirror = created
         .map_err(|error| anyhow::Error::from(error).context(format!("mirror {name} was not created")))?;
     for missing in mirror.finding(Finding::Rights).unwrap_or_default().listed {

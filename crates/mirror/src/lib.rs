@@ -1,18 +1,23 @@
-//! The sync loop of cluster mirroring. It copies everything but the records, which the partition leaders fetch.
+//! Cluster mirroring through the client: the view of mirrors, the steps of `ottla mirrors`, and the [`sync`] loop.
+//! The decisions are in `ottla-mirroring`.
 //!
-//! A round reads the source and then the destination into snapshots, compares them in the pure function
-//! [`ottla_mirroring::plan()`], and applies the changes as a client. Every change is safe to repeat, because two brokers can briefly
-//! both run the loop.
+//! Only the loop connects to a source, because only the brokers have its credentials. To learn something about a
+//! source, a command requests a round of the loop, and reads the [findings](status) that the loop publishes.
 
 #![warn(missing_docs)]
 
-mod apply;
-mod check;
-mod node;
-mod read;
-mod round;
-mod service;
+mod changes;
+pub mod configs;
+pub mod start;
+pub mod stop;
+pub mod sync;
+mod view;
 
-pub use node::{Node, has_mirrors};
-pub use round::SyncStatus;
-pub use service::{Statuses, run};
+pub use changes::{create, delete, pause, require_stopped, resume, set};
+pub use ottla_metadata::mirrors::MirrorState;
+pub use ottla_mirroring::status::{self, some_of};
+pub use view::{Mirror, Partition, Topic};
+
+fn rejected<T>(reason: impl Into<String>) -> ottla_admin::Result<T> {
+    Err(ottla_admin::Error::Mirror(reason.into()))
+}

@@ -8,7 +8,7 @@ use ottla_client::ClientConfig;
 use ottla_http::metrics::{Labels, Page};
 use ottla_metadata::ConfigsImage;
 use ottla_metadata::mirrors::MirrorConfigs;
-use ottla_mirror::{Node, Statuses};
+use ottla_mirror::sync::{Node, Statuses};
 use ottla_server::services::{ClusterWatch, NodeAccess, Service};
 
 /// Returns the service, which every broker has.
@@ -19,9 +19,10 @@ pub fn service() -> Service {
             let statuses = statuses.clone();
             http.add_series(move |page| write_series(page, &statuses));
         }
-        let work =
-            move |cluster| ottla_mirror::run(Host { cluster, access: access.clone() }, statuses.clone());
-        let has_work = |cluster: &ClusterWatch| ottla_mirror::has_mirrors(&cluster.configs());
+        let work = move |cluster| {
+            ottla_mirror::sync::run(Host { cluster, access: access.clone() }, statuses.clone())
+        };
+        let has_work = |cluster: &ClusterWatch| ottla_mirror::sync::has_mirrors(&cluster.configs());
         Ok(context.cluster.run_on_one_broker(context.stop, has_work, work))
     })
 }

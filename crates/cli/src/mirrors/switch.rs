@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use ottla_admin::Error;
-use ottla_admin::mirrors::start::{Existing, StartPlan};
-use ottla_admin::mirrors::status::Finding;
-use ottla_admin::mirrors::stop::{self, Obstacle, Stopped};
-use ottla_admin::mirrors::{Mirror, some_of};
 use ottla_admin::units::{self, plural};
 use ottla_admin::utc::{self, Timestamp};
 use ottla_client::Admin;
+use ottla_mirror::start::{Existing, StartPlan};
+use ottla_mirror::status::Finding;
+use ottla_mirror::stop::{self, Obstacle, Stopped};
+use ottla_mirror::{Mirror, some_of};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::mirrors::configs::{BOOTSTRAP_SERVERS, SOURCE_CLUSTER_ID};
-use ottla_admin::mirrors::status::Finding;
-use ottla_admin::mirrors::{self, Mirror, MirrorState};
+use ottla_admin::mirror_topics::read_only_topics;
 use ottla_admin::units;
+use ottla_mirror::configs::{BOOTSTRAP_SERVERS, SOURCE_CLUSTER_ID};
+use ottla_mirror::status::Finding;
+use ottla_mirror::{Mirror, MirrorState, some_of};
 
 use crate::failure::Failure;
 use crate::ui::blocks::{Empty, Figures, Notes, Notice};
@@ -103,8 +104,7 @@ fn problems(mirror: &Mirror) -> Option<Notice> {
     }
     let more = errors.len().saturating_sub(ERRORS_MAX);
     let errors = errors.into_iter().take(ERRORS_MAX);
-    let mut lines: Vec<_> =
-        errors.map(|((_, error), all)| format!("in {}: {error}", mirrors::some_of(all))).collect();
+    let mut lines: Vec<_> = errors.map(|((_, error), all)| format!("in {}: {error}", some_of(all))).collect();
     lines.extend(
         (more > 0).then(|| format!("`ottla mirrors describe` shows {}", units::plural(more, "more error"))),
     );
@@ -170,8 +170,7 @@ pub async fn page(visit: &Visit) -> Outcome {
 /// Returns the notice for a topic that only its mirror may write to.
 pub async fn topic_notice(visit: &Visit, topic: &str) -> Option<Notice> {
     let topics = [topic];
-    let found =
-        tokio::time::timeout(visit.detail_timeout(), mirrors::read_only_topics(visit.admin(), &topics)).await;
+    let found = tokio::time::timeout(visit.detail_timeout(), read_only_topics(visit.admin(), &topics)).await;
     let (mirror, state) = found.ok()?.ok()?.remove(topic)?;
     let text = format!(
         "Mirror {mirror} copies it from another cluster ({state}). It accepts writes once it is stopped."

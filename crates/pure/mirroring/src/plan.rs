@@ -8,13 +8,13 @@ mod offsets;
 
 use std::collections::BTreeMap;
 
-use crate::patterns::{Patterns, Selection};
-use crate::status::Finding;
 use ottla_auth::acl::AclBinding;
 use ottla_metadata::mirrors::{self, MirrorState};
 use ottla_model::{Millis, TopicPartition};
 
+use crate::patterns::{Patterns, Selection};
 use crate::snapshot::{Destination, GroupOffset, LocalTopic, Reading, Source, SourceTopic};
+use crate::status::Finding;
 
 /// The time after which unchanged offsets are committed again, so that they do not expire.
 const RECOMMIT_INTERVAL_MS: i64 = 24 * 60 * 60 * 1000;

@@ -8,7 +8,7 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use ottla_admin::mirrors::MirrorState;
+use ottla_admin::mirror_topics::MirrorState;
 use ottla_client::admin::{ConfigResourceType, OffsetSpec, Resource};
 use ottla_client::consumer::EncodedBatch;
 use ottla_client::{Admin, ClientConfig, Consumer, Error};

@@ -10,12 +10,13 @@ const ONLY: &[(&str, &str)] = &[
     ("protocol", "model protocol-derive"),
     ("metadata controller coordinator", "model protocol metadata auth assignor"),
     ("lag", "model protocol record"),
+    ("mirroring", "model protocol record metadata auth"),
     ("znodes", "record zk-protocol"),
     // Storage knows no network.
     ("commit-log", "model record"),
     ("quorum", "model protocol record raft commit-log"),
     // The console reaches a cluster only through the client.
-    ("console", "model client admin auth login http schemas balancer"),
+    ("console", "model client admin auth login http schemas balancer mirror"),
 ];
 
 /// Crates, and the crates that they must not pull in, not even through others.

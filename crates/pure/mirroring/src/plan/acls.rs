@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::patterns::INTERNAL;
-use crate::status::Finding;
 use ottla_auth::acl::{AclBinding, Operation, PatternType, PermissionType, ResourceType};
 
 use super::{OwnTopic, Planner};
+use crate::patterns::INTERNAL;
 use crate::snapshot::{Reading, Source};
+use crate::status::Finding;
 
 impl Planner<'_> {
     pub(super) fn copy_acls(&mut self, source: &Source, topics: &BTreeMap<&str, OwnTopic<'_>>) {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::status::Finding;
 use ottla_metadata::configs;
 use ottla_metadata::mirrors::{CAUGHT_UP_TIMESTAMP, MirrorState};
 
 use super::{Planner, TopicChange};
 use crate::snapshot::{LocalTopic, Reading, SourceTopic, TopicConfigs};
+use crate::status::Finding;
 
 /// The configs whose effective values are copied, because the two clusters' defaults can differ.
 const EFFECTIVE: [&str; 13] = [

@@ -5,6 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_mirroring::compare;
+use ottla_mirroring::search::{Alignment, Cut, Search};
 use ottla_model::{Millis, Offset};
 use ottla_protocol::api::mirrors::MirrorPartition;
 use ottla_record::Batch;
@@ -19,8 +21,6 @@ use super::position::write;
 use super::source::{Link, Route, Source, Wanted, batches_of, rejected};
 use crate::broker::partition::PartitionHandle;
 use crate::broker::producer::checked;
-use ottla_mirroring::compare;
-use ottla_mirroring::search::{Alignment, Cut, Search};
 
 /// The bytes that one probe reads of each log.
 const PROBE_BYTES: usize = 256 << 10;

@@ -6,6 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_mirroring::compare::{self, Verdict};
+use ottla_mirroring::ids::IdMask;
 use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::api::fetch::PartitionData;
 use ottla_record::Batch;
@@ -19,8 +21,6 @@ use super::source::{Route, batches_of, rejected};
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::{MirrorWriteError, Partition};
 use crate::broker::producer::checked;
-use ottla_mirroring::compare::{self, Verdict};
-use ottla_mirroring::ids::IdMask;
 
 /// How long a log may grow without its followers reaching the end. They would leave the ISR if they never did.
 const UNCOMMITTED_MAX: Duration = Duration::from_secs(1);

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use ottla_login::SystemProperties;
 use ottla_metadata::ConfigResource;
 use ottla_metadata::mirrors::MirrorConfigs;
+use ottla_mirroring::ids::IdMask;
 use ottla_model::{Address, ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -27,7 +28,6 @@ use super::led::{Failure, Problem};
 use crate::broker::context::BrokerContext;
 use crate::broker::producer::checked;
 use crate::security::mirrors;
-use ottla_mirroring::ids::IdMask;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);

@@ -5,18 +5,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_admin::mirror_topics::everything;
+use ottla_admin::{Error, Result, selection};
 use ottla_client::Admin;
 use ottla_metadata::mirrors::{self, MirrorState};
+use ottla_mirroring::patterns::{self, Patterns, TOPICS_INCLUDE};
+use ottla_mirroring::status::some_of;
+use ottla_mirroring::status::{Finding, HELD, Items};
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest};
 use tokio::time::{Instant, sleep};
 
-use super::changes::{change_state, list_edit, request_round, sync_after};
-use super::patterns::{self, Patterns, TOPICS_INCLUDE};
-use super::status::{Finding, HELD, Items};
-use super::view::{Mirror, Partition, Topic, describe, everything};
-use super::{rejected, some_of};
-use crate::{Error, Result, selection};
+use crate::changes::{change_state, list_edit, request_round, sync_after};
+use crate::rejected;
+use crate::view::{Mirror, Partition, Topic, describe};
 
 /// How long a preview is repeated while a leader on either side is unavailable.
 const PREVIEW_RETRY_TIMEOUT: Duration = Duration::from_secs(10);

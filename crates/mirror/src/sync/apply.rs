@@ -5,20 +5,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::mirrors::configs::BOOTSTRAP_SERVERS;
-use ottla_admin::mirrors::status::{Finding, HELD};
-use ottla_admin::mirrors::{MirrorState, change_state, set_topic_configs};
 use ottla_client::admin::{self, Committed};
 use ottla_client::{Admin, Error, Target};
 use ottla_metadata::mirrors::{PATTERN_KEYS, is_topic_config};
+use ottla_mirroring::status::{Finding, HELD};
+use ottla_mirroring::{Commit, NewTopic, Plan, TopicChange};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::mirrors::{MirrorPartitionCount, MirrorsRequest};
 use parking_lot::Mutex;
 use tracing::info;
 
-use crate::node::{Node, Orders, all_mirrors, state_of};
-use crate::read::{Findings, REQUEST_TIMEOUT, run_all};
-use ottla_mirroring::{Commit, NewTopic, Plan, TopicChange};
+use super::node::{Node, Orders, all_mirrors, state_of};
+use super::read::{Findings, REQUEST_TIMEOUT, run_all};
+use crate::MirrorState;
+use crate::changes::{change_state, set_topic_configs};
+use crate::configs::BOOTSTRAP_SERVERS;
 
 /// The most ACLs in one request.
 const ACLS_PER_REQUEST_MAX: usize = 1000;

@@ -6,8 +6,8 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::node::{Node, all_mirrors};
-use crate::round::{Rounds, SyncStatus};
+use super::node::{Node, all_mirrors};
+use super::round::{Rounds, SyncStatus};
 
 type Slot = Mutex<Option<SyncStatus>>;
 

@@ -6,21 +6,22 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use ottla_admin::mirrors::configs::SOURCE_CLUSTER_ID;
-use ottla_admin::mirrors::patterns::Selection;
-use ottla_admin::mirrors::status::Finding;
-use ottla_admin::mirrors::{Mirror, describe_topic_configs};
+use ottla_admin::mirror_topics::describe_topic_configs;
 use ottla_admin::reach::Coordinated;
 use ottla_client::admin::{AclFilter, GroupListing, GroupType};
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, Error};
 use ottla_metadata::ConfigsImage;
 use ottla_metadata::mirrors::STATE;
+use ottla_mirroring::patterns::Selection;
+use ottla_mirroring::snapshot::{Destination, Group, GroupOffset, LocalTopic, Reading, Source, SourceTopic};
+use ottla_mirroring::status::Finding;
 use ottla_model::ErrorCode;
 use parking_lot::Mutex;
 
-use crate::node::{Orders, state_of};
-use ottla_mirroring::snapshot::{Destination, Group, GroupOffset, LocalTopic, Reading, Source, SourceTopic};
+use super::node::{Orders, state_of};
+use crate::Mirror;
+use crate::configs::SOURCE_CLUSTER_ID;
 
 /// How long a request to either cluster is retried.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

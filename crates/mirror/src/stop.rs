@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_admin::units::plural;
+use ottla_admin::{Error, Result};
 use ottla_client::Admin;
 use ottla_metadata::mirrors::{MirrorState, SOURCE_TOPIC_ID};
+use ottla_mirroring::patterns::{self, Patterns, TOPICS_INCLUDE};
+use ottla_mirroring::status::{Finding, HELD};
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorTransaction};
 use tokio::time::{Instant, sleep};
 
-use super::changes::{change_state, list_edit, set_configs, sync};
-use super::patterns::{self, Patterns, TOPICS_INCLUDE};
-use super::rejected;
-use super::status::{Finding, HELD};
-use super::view::{Mirror, POLL_INTERVAL, Topic};
-use crate::units::plural;
-use crate::{Error, Result};
+use crate::changes::{change_state, list_edit, set_configs, sync};
+use crate::rejected;
+use crate::view::{Mirror, POLL_INTERVAL, Topic};
 
 /// For how long the source's end offsets must not change before a planned switch.
 const STILL_FOR: Duration = Duration::from_secs(5);

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_admin::mirrors::configs::BOOTSTRAP_SERVERS;
-use ottla_admin::mirrors::status::{Finding, SERVED};
 use ottla_client::ClientConfig;
 use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState};
 use ottla_metadata::{ConfigResource, ConfigsImage};
+use ottla_mirroring::status::{Finding, SERVED};
 use ottla_model::ConfigResourceType;
+
+use crate::configs::BOOTSTRAP_SERVERS;
 
 /// The broker that runs the loop. Each clone tracks which changes it has seen.
 pub trait Node: Clone + Send + Sync + 'static {

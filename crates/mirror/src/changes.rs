@@ -4,19 +4,20 @@
 
 use std::time::Duration;
 
+use ottla_admin::utc::Timestamp;
+use ottla_admin::{Error, Result};
 use ottla_client::admin::{ConfigChange, ConfigResourceType, Resource};
 use ottla_client::{Admin, Target};
 use ottla_metadata::mirrors::{self, MirrorState, NAME_BYTES_MAX};
+use ottla_mirroring::patterns::TOPICS_INCLUDE;
+use ottla_mirroring::status::some_of;
+use ottla_mirroring::status::{Finding, HELD, REQUEST, SERVED, SyncRequest, UNCHECKED};
 use ottla_protocol::PrivateKey;
 use tokio::time::{Instant, sleep};
 
-use super::configs::{BOOTSTRAP_SERVERS, Checked, SOURCE_CLUSTER_ID};
-use super::patterns::TOPICS_INCLUDE;
-use super::status::{Finding, HELD, REQUEST, SERVED, SyncRequest, UNCHECKED};
-use super::view::{Mirror, POLL_INTERVAL};
-use super::{rejected, some_of};
-use crate::utc::Timestamp;
-use crate::{Error, Result};
+use crate::configs::{BOOTSTRAP_SERVERS, Checked, SOURCE_CLUSTER_ID};
+use crate::rejected;
+use crate::view::{Mirror, POLL_INTERVAL};
 
 /// How long the sync loop may take for a requested round, after the round in progress.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(180);
@@ -65,7 +66,7 @@ async fn alter(
 }
 
 /// Returns the edit that stores a list of expressions, or removes an empty one.
-pub(super) fn list_edit(key: &str, expressions: &[String]) -> (String, Option<String>) {
+pub(crate) fn list_edit(key: &str, expressions: &[String]) -> (String, Option<String>) {
     (key.to_owned(), (!expressions.is_empty()).then(|| expressions.join(",")))
 }
 
@@ -75,7 +76,7 @@ pub async fn sync(admin: &Admin, mirror: &Mirror) -> Result<Mirror> {
 }
 
 /// As [`sync`], for a round that sees `edits` and reports on the topics that `inspected` matches.
-pub(super) async fn sync_after(
+pub(crate) async fn sync_after(
     admin: &Admin,
     mirror: &Mirror,
     edits: Edits,
@@ -85,7 +86,7 @@ pub(super) async fn sync_after(
     await_round(admin, &mirror.name, number).await
 }
 
-pub(super) async fn request_round(
+pub(crate) async fn request_round(
     admin: &Admin,
     mirror: &Mirror,
     mut edits: Edits,
@@ -145,7 +146,7 @@ pub async fn create(admin: &Admin, name: &str, Checked { mut configs, .. }: Chec
 
 /// Fails if a broker is Apache Kafka, which would accept writes to a mirror topic.
 async fn require_ottla(admin: &Admin) -> Result<()> {
-    let request = crate::survey::api_versions_request();
+    let request = ottla_admin::survey::api_versions_request();
     for id in admin.metadata().await?.brokers.keys() {
         // The controller rejects what an unreachable broker could not do.
         let Ok(response) = admin.client().call(Target::Node(*id), request.clone()).await else { continue };

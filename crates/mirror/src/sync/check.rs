@@ -2,16 +2,17 @@
 //!
 //! It sends the requests that need the rights, because older brokers do not report authorized operations.
 
-use ottla_admin::mirrors::patterns::Selection;
-use ottla_admin::mirrors::{describe_topic_configs, some_of};
+use ottla_admin::mirror_topics::describe_topic_configs;
 use ottla_client::admin::AclFilter;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Error, Target};
+use ottla_mirroring::patterns::Selection;
+use ottla_mirroring::status::some_of;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 
-use crate::read::REQUEST_TIMEOUT;
+use super::read::REQUEST_TIMEOUT;
 
 /// The last version of Fetch that names topics.
 const FETCH_VERSION_MAX: i16 = 12;

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use ottla_client::config::{refusal, setting};
 use ottla_client::{ClientConfig, ConfigError};
 use ottla_metadata::mirrors::{PATTERN_KEYS, is_public};
-
-use super::patterns::Selection;
+use ottla_mirroring::patterns::Selection;
 
 /// The key with the id of the source, which every connection is checked against.
 pub const SOURCE_CLUSTER_ID: &str = "source.cluster.id";

@@ -7,24 +7,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join3;
-use ottla_admin::mirrors::configs::{SOURCE_CLUSTER_ID, is_connection_key};
-use ottla_admin::mirrors::patterns::{self, Patterns, Selection};
-use ottla_admin::mirrors::status::{Finding, Items, REQUEST, SERVED, SyncRequest, UNCHECKED};
-use ottla_admin::mirrors::{Mirror, MirrorState, set_configs};
 use ottla_admin::utc::Timestamp;
 use ottla_client::{Admin, ClientConfig};
 use ottla_metadata::mirrors::{MirrorConfigs, STATE};
+use ottla_mirroring::patterns::{self, Patterns, Selection};
+use ottla_mirroring::snapshot::{Destination, Source};
+use ottla_mirroring::status::{Finding, Items, REQUEST, SERVED, SyncRequest, UNCHECKED};
+use ottla_mirroring::{Memory, plan};
 use ottla_model::Millis;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
-use crate::apply::Applier;
-use crate::check::check;
-use crate::node::{Node, Orders, all_mirrors};
-use crate::read::{self, Findings, REQUEST_TIMEOUT, SourceReader};
-use ottla_mirroring::snapshot::{Destination, Source};
-use ottla_mirroring::{Memory, plan};
+use super::apply::Applier;
+use super::check::check;
+use super::node::{Node, Orders, all_mirrors};
+use super::read::{self, Findings, REQUEST_TIMEOUT, SourceReader};
+use crate::changes::set_configs;
+use crate::configs::{SOURCE_CLUSTER_ID, is_connection_key};
+use crate::{Mirror, MirrorState};
 
 /// How long a round reads the source. It then continues with what it has.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);

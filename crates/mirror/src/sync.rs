@@ -1,0 +1,16 @@
+//! The sync loop. It copies everything but the records, which the partition leaders fetch.
+//!
+//! A round reads the source and then the destination into snapshots, compares them in the pure function
+//! [`ottla_mirroring::plan()`], and applies the changes as a client. Every change is safe to repeat, because two
+//! brokers can briefly both run the loop.
+
+mod apply;
+mod check;
+mod node;
+mod read;
+mod round;
+mod service;
+
+pub use node::{Node, has_mirrors};
+pub use round::SyncStatus;
+pub use service::{Statuses, run};
