@@ -2,9 +2,11 @@
 //!
 //! No message contains the value of a mirror's config, which may be a credential.
 
+use std::ops::Bound;
+
 use ottla_metadata::ConfigResource;
 use ottla_metadata::configs::ConfigMap;
-use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState, TopicMirror};
+use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState, PartitionSet, TopicMirror};
 use ottla_model::{ConfigResourceType, ErrorCode, Uuid};
 use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
 
@@ -32,8 +34,8 @@ pub(crate) fn next_state<'a>(current: Option<&str>, value: &'a str) -> Result<&'
     }
 }
 
-/// Checks a change of a topic's configs. If it changes the topic's [`TopicMirror`], returns the records that give each
-/// partition a new leader epoch, which fences the writes of the previous state.
+/// Checks a change of a topic's configs. Returns the records that remove an outdated status, and those that give a
+/// partition whose [`TopicMirror`] changes a new leader epoch, which fences the writes of the previous state.
 pub(crate) fn change_topic(
     state: State<'_>,
     topic: &str,
@@ -49,11 +51,23 @@ pub(crate) fn change_topic(
             mirrors::SOURCE_TOPIC_ID
         ));
     }
-    let (old, new) = (TopicMirror::of(before), TopicMirror::of(after));
-    if old == new {
-        return Ok(Vec::new());
+    if let Some(set) = after.get(mirrors::WRITABLE).filter(|set| PartitionSet::parse(set).is_none()) {
+        return invalid(format!(
+            "Invalid value {set} for {}: it is no set of partitions.",
+            mirrors::WRITABLE
+        ));
     }
-    match (old.filter(|old| old.state.is_read_only()), new) {
+    let (old, new) = (TopicMirror::of(before), TopicMirror::of(after));
+    let outdated = mirrors::outdated_status(old.as_ref().map(|it| it.state), new.as_ref().map(|it| it.state));
+    let deletion = |name| config_record(ConfigResourceType::Topic, topic, name, None);
+    let mut records: Vec<_> = outdated.filter(|name| after.contains_key(*name)).map(deletion).collect();
+    if old == new {
+        return Ok(records);
+    }
+    if new.as_ref().is_none_or(|new| old.as_ref().is_none_or(|old| old.name != new.name)) {
+        records.extend(remember_stopped(state, topic));
+    }
+    match (old.as_ref().filter(|old| old.state.is_read_only()), &new) {
         (Some(old), Some(new)) if old.name == new.name => {
             if old.state != new.state && !old.state.may_become(new.state) {
                 return invalid(format!("Topic {topic} cannot change from {} to {}.", old.state, new.state));
@@ -63,33 +77,81 @@ pub(crate) fn change_topic(
             return invalid(format!("Topic {topic} must be stopped before it leaves mirror {}.", old.name));
         }
         (None, Some(new)) if new.state.is_read_only() || !before.contains_key(mirrors::NAME) => {
-            check_start(state, topic, &new)?;
+            records.extend(check_start(state, topic, new)?);
         }
         (None, _) => {}
     }
-    let partitions = state.topic(topic).into_iter().flat_map(|known| {
-        known.partitions.iter().map(|(&partition_id, partition)| PartitionChangeRecord {
-            topic_id: known.id,
-            partition_id,
-            leader: partition.leader.0,
-            ..Default::default()
-        })
-    });
-    Ok(partitions.map(MetadataRecord::PartitionChange).collect())
+    let Some(known) = state.topic(topic) else { return Ok(records) };
+    for (&partition_id, partition) in known.partitions.iter() {
+        let [was, is] = [&old, &new].map(|mirror| mirror.as_ref().map(|it| it.of_partition(partition_id)));
+        let states = was.as_ref().zip(is.as_ref()).map(|(was, is)| (was.state, is.state));
+        if states == Some((MirrorState::Stopped, MirrorState::Stopping)) {
+            return invalid(format!("Partition {partition_id} of topic {topic} accepts writes already."));
+        } else if was != is {
+            let (topic_id, leader) = (known.id, partition.leader.0);
+            records
+                .push(PartitionChangeRecord { topic_id, partition_id, leader, ..Default::default() }.into());
+        }
+    }
+    Ok(records)
 }
 
-/// Checks that a new, ordinary or stopped topic may begin to be mirrored.
-fn check_start(state: State<'_>, topic: &str, new: &TopicMirror) -> Result<(), Rejection> {
+fn config_record(
+    kind: ConfigResourceType,
+    resource: &str,
+    name: &str,
+    value: Option<&str>,
+) -> MetadataRecord {
+    let (resource_name, name, value) = (resource.into(), name.into(), value.map(Into::into));
+    MetadataRecord::Config(ConfigRecord { resource_type: kind as i8, resource_name, name, value })
+}
+
+fn stopped_name(mirror: &str, topic: &str) -> String {
+    mirrors::config_name(mirror, &format!("{}{topic}", mirrors::STOPPED_PREFIX))
+}
+
+fn exists(state: State<'_>, mirror: &str) -> bool {
+    let (configs, prefix) =
+        (state.image.configs.of(&ConfigResource::default_broker()), mirrors::config_name(mirror, ""));
+    configs
+        .range::<_, str>((Bound::Included(&*prefix), Bound::Unbounded))
+        .next()
+        .is_some_and(|it| it.0.starts_with(&prefix))
+}
+
+/// Returns the record with which a mirror remembers a stopped topic that is being deleted, or is leaving it. The mirror
+/// would otherwise copy it again, over the name that applications now write to.
+pub(crate) fn remember_stopped(state: State<'_>, topic: &str) -> Option<MetadataRecord> {
+    let mirror = TopicMirror::of(&state.image.configs.topic(topic))?;
+    (matches!(mirror.state, MirrorState::Stopping | MirrorState::Stopped) && exists(state, &mirror.name))
+        .then(|| {
+            config_record(ConfigResourceType::Broker, "", &stopped_name(&mirror.name, topic), Some("true"))
+        })
+}
+
+/// Checks that a new, ordinary or stopped topic may begin to be mirrored. Returns the record with which the mirror
+/// forgets that an adopted topic was stopped.
+fn check_start(
+    state: State<'_>,
+    topic: &str,
+    new: &TopicMirror,
+) -> Result<Option<MetadataRecord>, Rejection> {
     if BROKERS_TOPICS.contains(&topic) {
         return invalid(format!("The internal topic {topic} cannot be mirrored."));
     }
-    if !MirrorConfigs::all_in(&state.image.configs.of(&ConfigResource::default_broker()))
-        .contains_key(&*new.name)
-    {
+    if !exists(state, &new.name) {
         return invalid(format!("Mirror {} does not exist.", new.name));
     }
+    let stopped = stopped_name(&new.name, topic);
+    let was_stopped = state.image.configs.of(&ConfigResource::default_broker()).contains_key(&*stopped);
     match (new.state, state.topic(topic)) {
-        (MirrorState::LogAlignment, _) | (MirrorState::Mirroring, None) => Ok(()),
+        (_, None) if was_stopped => invalid(format!(
+            "Mirror {} has stopped topic {topic}, and copies it again only after a start that names it.",
+            new.name
+        )),
+        (MirrorState::LogAlignment, _) | (MirrorState::Mirroring, None) => {
+            Ok(was_stopped.then(|| config_record(ConfigResourceType::Broker, "", &stopped, None)))
+        }
         (other, None) => {
             invalid(format!("A topic is created in LOG_ALIGNMENT or MIRRORING, not in {other}."))
         }
@@ -140,13 +202,7 @@ pub(crate) fn change_mirrors(
     let deleted = new.iter().filter(|(_, configs)| configs.0.keys().all(is_status));
     let names =
         deleted.flat_map(|(name, configs)| configs.0.keys().map(|key| mirrors::config_name(name, key)));
-    let deletion = |name: String| ConfigRecord {
-        resource_type: ConfigResourceType::Broker as i8,
-        name: name.into(),
-        value: None,
-        ..Default::default()
-    };
-    Ok(names.map(deletion).map(MetadataRecord::Config).collect())
+    Ok(names.map(|name| config_record(ConfigResourceType::Broker, "", &name, None)).collect())
 }
 
 fn check_value(state: State<'_>, broker: &str, name: &str, value: &str) -> Result<(), Rejection> {

@@ -19,7 +19,9 @@ use crate::full_disks::FullDisks;
 use crate::outcome::{RECORDS_PER_REQUEST_MAX, code_and_message, each_once};
 use crate::partition_change::ids;
 use crate::topic_names::MetricNames;
-use crate::{MutationBudget, Outcome, Random, Rejection, State, placement, tier_guard, topic_names};
+use crate::{
+    MutationBudget, Outcome, Random, Rejection, State, mirror_configs, placement, tier_guard, topic_names,
+};
 
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -340,6 +342,7 @@ impl TopicControl<'_> {
             let admitted =
                 tier_guard::check_deletion(self.state, &name).and_then(|()| self.budget.spend(partitions));
             if admitted.is_ok() {
+                deletion.records.extend(mirror_configs::remember_stopped(self.state, &name));
                 deletion.records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
             }
             deletion.respond(Some(name), topic_id, &admitted);

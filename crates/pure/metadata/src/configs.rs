@@ -29,6 +29,11 @@ pub use value::{ConfigType, Valid};
 
 use ottla_model::ConfigResourceType;
 
+/// Returns whether a config is state that the brokers keep for themselves. DescribeConfigs and events omit it.
+pub fn is_hidden(name: &str) -> bool {
+    ownership::is_hidden(name) || crate::mirrors::is_status(name)
+}
+
 /// The definition of a node's config, by its name without listener prefix. All options of the store share one.
 pub fn broker(name: &str) -> Option<&'static ConfigDef> {
     let name = if name.starts_with("remote.storage.option.") { "remote.storage.option.<key>" } else { name };

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ottla_model::Uuid;
@@ -24,6 +25,22 @@ pub const SOURCE_TOPIC_ID: &str = "mirror.source.topic.id";
 pub const CAUGHT_UP_TIMESTAMP: &str = "mirror.caught.up.timestamp";
 /// The topic config that lets a diverged topic be aligned without an operator.
 pub const UNCLEAN_ELECTION: &str = "mirror.unclean.leader.election.enable";
+
+/// The start of the topic configs in which the leaders and the sync loop keep their state.
+pub const TOPIC_STATUS_PREFIX: &str = "mirror.status.";
+/// The topic config that lists the failed partitions with their causes.
+pub const FAILED: &str = "mirror.status.failed";
+/// The topic config that lists how many offsets the source deleted before they were copied.
+pub const SKIPPED: &str = "mirror.status.skipped";
+/// The topic config that lists the transactions that `STOPPING` has aborted.
+pub const ABORTED: &str = "mirror.status.aborted";
+/// The topic config with the [`PartitionSet`] that is `STOPPED` already while the topic is `STOPPING`.
+pub const WRITABLE: &str = "mirror.status.writable";
+/// The topic config that is set while a group's offset may be outside the log of a `STOPPED` topic.
+pub const OFFSETS_PENDING: &str = "mirror.status.offsets.pending";
+
+/// The start of the ids of the groups in which mirrors record the offsets that they have committed.
+pub const RECEIPTS_PREFIX: &str = "__mirror_receipts.";
 
 /// The longest name of a mirror.
 pub const NAME_BYTES_MAX: usize = 100;
@@ -95,12 +112,74 @@ impl fmt::Display for MirrorState {
     }
 }
 
-/// The configs that make a topic a mirror topic. Every change of them gives each partition a new leader epoch.
+/// Returns the status configs that a topic loses when its state changes from `old` to `new`, or is set again.
+pub fn outdated_status(
+    old: Option<MirrorState>,
+    new: Option<MirrorState>,
+) -> impl Iterator<Item = &'static str> {
+    use MirrorState::{LogAlignment, Mirroring, Stopped, Stopping};
+    let is_new = new.is_none() || (new == Some(LogAlignment) && old.is_none_or(|it| it == Stopped));
+    let is_aligned = (old, new) == (Some(LogAlignment), Some(Mirroring));
+    let outdated = [
+        (FAILED, is_aligned || new == Some(Stopped)),
+        (SKIPPED, false),
+        (ABORTED, !matches!(new, Some(Stopping | Stopped))),
+        (WRITABLE, new != Some(Stopping)),
+        (OFFSETS_PENDING, new != Some(Stopped)),
+    ];
+    outdated.into_iter().filter(move |(_, is_outdated)| is_new || *is_outdated).map(|(name, _)| name)
+}
+
+/// Partition numbers, written as ranges such as `0-4,7`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionSet(Vec<RangeInclusive<i32>>);
+
+impl PartitionSet {
+    /// Reads a set, or returns `None` unless the text has only numbers and ranges.
+    pub fn parse(text: &str) -> Option<Self> {
+        let range = |item: &str| {
+            let (first, last) = item.split_once('-').unwrap_or((item, item));
+            Some(first.parse().ok()?..=last.parse().ok()?)
+        };
+        text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(range).collect::<Option<_>>().map(Self)
+    }
+
+    pub fn contains(&self, partition: i32) -> bool {
+        self.0.iter().any(|range| range.contains(&partition))
+    }
+}
+
+/// Collects ascending numbers.
+impl FromIterator<i32> for PartitionSet {
+    fn from_iter<I: IntoIterator<Item = i32>>(partitions: I) -> Self {
+        let mut ranges = Vec::<RangeInclusive<i32>>::new();
+        for partition in partitions {
+            let before = ranges.pop_if(|last| last.end().checked_add(1) == Some(partition));
+            ranges.push(before.map_or(partition, |it| *it.start())..=partition);
+        }
+        Self(ranges)
+    }
+}
+
+impl fmt::Display for PartitionSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let item = |it: &RangeInclusive<i32>| match it.start() == it.end() {
+            true => it.start().to_string(),
+            false => format!("{}-{}", it.start(), it.end()),
+        };
+        f.write_str(&self.0.iter().map(item).collect::<Vec<_>>().join(","))
+    }
+}
+
+/// The configs that make a topic a mirror topic. A partition gets a new leader epoch whenever its own view of them,
+/// [`Self::of_partition`], changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicMirror {
     pub name: Arc<str>,
     pub state: MirrorState,
     pub source_topic_id: Option<Uuid>,
+    /// The partitions that are `STOPPED` already while the topic is `STOPPING`.
+    pub writable: PartitionSet,
 }
 
 impl TopicMirror {
@@ -108,7 +187,16 @@ impl TopicMirror {
     pub fn of(configs: &ConfigMap) -> Option<Self> {
         let (name, state) = (configs.get(NAME)?.trim().into(), MirrorState::parse(configs.get(STATE)?)?);
         let id = configs.get(SOURCE_TOPIC_ID).and_then(|id| id.trim().parse::<Uuid>().ok());
-        Some(Self { name, state, source_topic_id: id.filter(|id| !id.is_zero()) })
+        let writable = configs.get(WRITABLE).filter(|_| state == MirrorState::Stopping);
+        let writable = writable.and_then(|it| PartitionSet::parse(it)).unwrap_or_default();
+        Some(Self { name, state, source_topic_id: id.filter(|id| !id.is_zero()), writable })
+    }
+
+    /// Returns the configs as they apply to one partition.
+    #[must_use]
+    pub fn of_partition(&self, partition: i32) -> Self {
+        let state = if self.writable.contains(partition) { MirrorState::Stopped } else { self.state };
+        Self { name: self.name.clone(), state, writable: PartitionSet::default(), ..*self }
     }
 
     /// As [`Self::of`], but also returns `None` for a stopped topic.
@@ -179,6 +267,21 @@ pub const PATTERN_KEYS: [&str; 7] = [
 /// The start of the keys in which the sync loop publishes what it has found.
 pub const STATUS_PREFIX: &str = "status.";
 
+/// The start of a mirror's key for each stopped topic that has been deleted, or has left the mirror in another way. The
+/// controller sets it, and does not let the mirror create the topic again.
+pub const STOPPED_PREFIX: &str = "status.stopped.";
+
+/// Returns whether a change of this config is routine work of a mirror, which events and the audit log omit.
+pub fn is_routine(name: &str) -> bool {
+    is_status(name) || name == CAUGHT_UP_TIMESTAMP
+}
+
+/// Returns whether a config of a topic or of all brokers is the state of a mirror, and no option.
+pub fn is_status(name: &str) -> bool {
+    name.starts_with(TOPIC_STATUS_PREFIX)
+        || split_config_name(name).is_some_and(|(_, key)| key.starts_with(STATUS_PREFIX))
+}
+
 /// Returns whether the value of a mirror's key may be shown. Any other value may contain a credential.
 pub fn is_public(key: &str) -> bool {
     const PUBLIC: [&str; 5] =
@@ -189,6 +292,7 @@ pub fn is_public(key: &str) -> bool {
 /// Returns whether a topic config belongs to mirroring, so that changing it needs ALTER on the cluster.
 pub fn is_topic_config(name: &str) -> bool {
     [NAME, STATE, SOURCE_TOPIC_ID, CAUGHT_UP_TIMESTAMP, UNCLEAN_ELECTION].contains(&name)
+        || name.starts_with(TOPIC_STATUS_PREFIX)
 }
 
 /// Returns whether a config is one of a mirror, or one for which [`is_topic_config`] holds.
@@ -213,6 +317,16 @@ mod tests {
     fn stopped_topic_is_aligned_before_it_is_mirrored_again() {
         let next = MirrorState::ALL.into_iter().filter(|next| MirrorState::Stopped.may_become(*next));
         assert_eq!(next.collect::<Vec<_>>(), [MirrorState::LogAlignment]);
+    }
+
+    #[test]
+    fn partition_set_is_written_as_ranges() {
+        let set = PartitionSet::from_iter([0, 1, 2, 5, 7, 8]);
+        assert_eq!(
+            (set.to_string(), set.contains(1), set.contains(6)),
+            ("0-2,5,7-8".to_owned(), true, false)
+        );
+        assert_eq!((PartitionSet::parse("0-2,5,7-8"), PartitionSet::parse("1,x")), (Some(set), None));
     }
 
     #[test]

@@ -531,7 +531,8 @@ impl Reconciler {
         };
         let is_withdrawn = |id: &NodeId| registration.directory(*id).is_some_and(full_directory::is_id);
         let withdrawn = registration.replicas.iter().copied().filter(is_withdrawn).collect();
-        let (mirror, recovery) = (settings.mirror.clone(), registration.leader_recovery_state);
+        let mirror = settings.mirror.as_ref().map(|it| Arc::new(it.of_partition(handle.name.partition)));
+        let recovery = registration.leader_recovery_state;
         handle.run_blocking(move |partition| {
             partition.set_mirror(mirror);
             partition.apply_or_await_tier(known, recovery, clock::steady());

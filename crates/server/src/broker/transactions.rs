@@ -140,10 +140,13 @@ impl Transactions {
             }
             let exists =
                 image.topics.by_name(topic).is_some_and(|known| known.partitions.contains_key(index));
-            let read_only = || TopicMirror::unless_stopped(&image.configs.topic(topic));
+            let read_only = || {
+                let state = TopicMirror::of(&image.configs.topic(topic))?.of_partition(*index).state;
+                state.is_read_only().then_some(state)
+            };
             (!exists)
                 .then_some(ErrorCode::UnknownTopicOrPartition)
-                .or_else(|| Some(partition::write_rejection(read_only()?.state)))
+                .or_else(|| Some(partition::write_rejection(read_only()?)))
         };
         partitions.iter().find_map(error)?;
         Some(results(by_topic(partitions), |partition| {

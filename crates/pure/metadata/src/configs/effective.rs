@@ -193,6 +193,7 @@ impl Layers {
     /// Describes all configs of a topic that are not internal.
     pub fn describe_topic_configs(&self, overrides: &ConfigMap) -> Vec<Described> {
         let listed = all_topic().filter(|def| !def.internal || overrides.contains_key(def.name));
+        let listed = listed.filter(|def| !def.internal || !super::is_hidden(def.name));
         listed.map(|def| self.describe_topic(overrides, def)).collect()
     }
 

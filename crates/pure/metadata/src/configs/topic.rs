@@ -19,6 +19,11 @@ config_table! {
     String "mirror.name" = none, NonEmptyString, [] internal, Honoured, "The mirror to which the topic belongs. `ottla mirrors start` sets it.";
     String "mirror.source.topic.id" = none, Any, [] internal, Honoured, "The id of the topic in the mirror's source. The mirror sets it.";
     String "mirror.state" = none, OneOf(&["LOG_ALIGNMENT", "MIRRORING", "PAUSED", "STOPPING", "STOPPED"]), [] internal, Honoured, "What the mirror does with the topic. Only a `STOPPED` topic accepts writes. `ottla mirrors` changes it.";
+    List "mirror.status.aborted" = none, Any, [] internal, Honoured, "The transactions that were aborted when the mirror topic was stopped. Its leaders set it.";
+    List "mirror.status.failed" = none, Any, [] internal, Honoured, "The failed partitions of a mirror topic, with their causes. Its leaders set it.";
+    Boolean "mirror.status.offsets.pending" = none, Any, [] internal, Honoured, "Whether a group's offset may be outside the log of a stopped mirror topic. The mirror sets it.";
+    List "mirror.status.skipped" = none, Any, [] internal, Honoured, "The numbers of offsets that the source deleted before they were mirrored. The leaders set it.";
+    String "mirror.status.writable" = none, Any, [] internal, Honoured, "The partitions of a `STOPPING` mirror topic that accept writes already. The mirror sets it.";
     Boolean "mirror.unclean.leader.election.enable" = "false", Any, [] internal, Honoured, "Whether a mirror topic that has diverged from its source is truncated without an operator.";
     Boolean "remote.replication.enable" = "false", Any, [same("log.remote.replication.enable")], Honoured, "Whether followers in other racks copy the records through the object store. It needs `remote.storage.url`, and treats `acks=1` as `acks=all`.";
     Boolean "schema.validation.payload" = "false", Any, [], Honoured, "Whether validation also decodes each record with its schema.";

@@ -80,7 +80,7 @@ impl ConfigsImage {
     pub fn layers(&self, broker: NodeId, static_broker: ConfigMap) -> Layers {
         let applied = |target, resource| configs::without_ignored(target, self.of(&resource));
         let mut dynamic_default = applied(BrokerTarget::AllBrokers, ConfigResource::default_broker());
-        for name in dynamic_default.clone().keys().filter(|name| configs::ownership::is_hidden(name)) {
+        for name in dynamic_default.clone().keys().filter(|name| configs::is_hidden(name)) {
             dynamic_default.remove(name);
         }
         Layers {
