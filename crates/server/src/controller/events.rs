@@ -3,6 +3,7 @@
 //! Nothing is read or kept until the first request. That request reads the whole retained log, so the events survive a
 //! restart. Later ones read only what has been committed since.
 
+mod mirrors;
 mod replay;
 
 use std::io;

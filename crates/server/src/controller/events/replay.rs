@@ -4,9 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use ottla_metadata::{configs, mirrors};
 use ottla_model::{ConfigResourceType, LeaderEpoch, Millis, NodeId, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
+
+use super::mirrors::MirrorEvents;
 
 const EVENTS_MAX: usize = 10_000;
 /// The length at which a message is cut off. Users choose the names of configs and groups.
@@ -33,6 +36,7 @@ pub struct Replay {
     time_ms: i64,
     topics: BTreeMap<Uuid, Topic>,
     unfenced: BTreeSet<i32>,
+    mirrors: MirrorEvents,
     /// The number of events in the open metadata transaction, which may still be aborted.
     in_transaction: Option<usize>,
 }
@@ -99,7 +103,13 @@ impl Replay {
         let mut summary = Summary::default();
         records.for_each(|record| self.record(record, &mut summary));
         for ((kind, name), records) in summary.configs {
-            self.configs_changed(kind, name, &records);
+            let is_created = kind == ConfigResourceType::Topic as i8 && summary.created.contains(name);
+            if !is_created {
+                self.configs_changed(kind, name, &records);
+            }
+            for (kind, topic, message) in self.mirrors.changed(kind, name, &records) {
+                self.push(kind, Event { topic, message, ..Event::default() });
+            }
         }
         self.leaders_changed(&summary.elections);
     }
@@ -127,7 +137,9 @@ impl Replay {
             }
             MetadataRecord::RemoveTopic(it) => {
                 self.push_of_topic("topic_deleted", it.topic_id, |name| format!("topic {name} was deleted"));
-                self.topics.remove(&it.topic_id);
+                if let Some(name) = self.topics.remove(&it.topic_id).and_then(|topic| topic.name) {
+                    self.mirrors.forget(&name);
+                }
             }
             MetadataRecord::Partition(it) => {
                 let (is_adding, is_removing) =
@@ -136,12 +148,9 @@ impl Replay {
                 self.topics.entry(it.topic_id).or_default().partitions.insert(it.partition_id, partition);
             }
             MetadataRecord::PartitionChange(it) => self.partition_changed(it, summary),
-            MetadataRecord::Config(it) if ottla_metadata::configs::ownership::is_hidden(&it.name) => {}
+            MetadataRecord::Config(it) if configs::is_hidden(&it.name) || mirrors::is_routine(&it.name) => {}
             MetadataRecord::Config(it) => {
-                let (kind, name) = (it.resource_type, it.resource_name.as_str());
-                if kind != ConfigResourceType::Topic as i8 || !summary.created.contains(name) {
-                    summary.configs.entry((kind, name)).or_default().push(it);
-                }
+                summary.configs.entry((it.resource_type, it.resource_name.as_str())).or_default().push(it);
             }
             MetadataRecord::BeginTransaction(_) => self.in_transaction = Some(0),
             MetadataRecord::EndTransaction(_) => self.in_transaction = None,

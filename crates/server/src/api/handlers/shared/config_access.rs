@@ -72,13 +72,20 @@ pub async fn decide<R: ConfigChanges>(
     Ok(results)
 }
 
-/// Returns whether a broker records the owner of the object store, for which CLUSTER_ACTION is enough. AlterConfigs
-/// would delete the other configs.
+/// Returns whether a broker records the owner of the object store, or the evidence of its mirror partitions, for which
+/// CLUSTER_ACTION is enough. AlterConfigs would delete the other configs.
 fn is_claim_of_broker<R: ConfigChanges>(resource: &R::Resource, access: Access<'_>) -> bool {
+    let (kind, name) = R::key(resource);
+    let is_own = |config: &str| match ConfigResourceType::from_number(kind) {
+        Some(ConfigResourceType::Broker) => name.is_empty() && ownership::is_hidden(config),
+        Some(ConfigResourceType::Topic) => {
+            [mirrors::ABORTED, mirrors::FAILED, mirrors::SKIPPED].contains(&config)
+        }
+        _ => false,
+    };
     R::KEY == ApiKey::IncrementalAlterConfigs
-        && R::key(resource) == (ConfigResourceType::Broker as i8, Str::default())
         && R::names(resource).next().is_some()
-        && R::names(resource).all(ownership::is_hidden)
+        && R::names(resource).all(is_own)
         && access.quiet().allows_cluster(Operation::ClusterAction)
 }
 
@@ -119,7 +126,8 @@ pub fn audit_change(
     operation: i8,
     (name, value): (&str, Option<&str>),
 ) {
-    let Some(kind) = ConfigResourceType::from_number(resource_type) else { return };
+    let kind = ConfigResourceType::from_number(resource_type);
+    let Some(kind) = kind.filter(|_| !mirrors::is_routine(name)) else { return };
     let def = match kind {
         ConfigResourceType::Topic => configs::topic(name),
         ConfigResourceType::Group => configs::group(name),
