@@ -1,10 +1,11 @@
 //! The comparison of local batches with the source's. Each side may have been compacted differently.
 //!
 //! Compaction keeps the offsets and the producer of a batch, and removes records or the whole batch. A record that only
-//! one side has is therefore no evidence, and a different record at the same offset is.
+//! one side has is therefore no evidence, and a different record at the same offset is. Other bounds are no evidence
+//! either, because some services build their batches at each fetch.
 
 use ottla_model::Offset;
-use ottla_record::{Batch, BatchError, BatchHeader, Record};
+use ottla_record::{Batch, BatchBuilder, BatchError, BatchHeader};
 
 use crate::ids::IdMask;
 
@@ -32,12 +33,40 @@ pub struct Findings {
     pub compared_end: Offset,
 }
 
-/// Compares a local batch with an unchanged batch of the source.
-pub fn batches(local: &Batch, source: &Batch, mask: IdMask) -> Verdict {
-    let identity = |it: &BatchHeader| {
-        let kind = (it.is_transactional(), it.is_control());
-        (it.base_offset, it.last_offset_delta, it.producer_epoch, it.base_sequence, kind)
+/// Compares a local batch with those of the source's unchanged batches that overlap it. It is not `Equal` unless they
+/// reach its end.
+pub fn batch(local: &Batch, source: &[Batch], mask: IdMask) -> Verdict {
+    let ours = &local.header;
+    let from = source.partition_point(|it| it.header.last_offset() < ours.base_offset);
+    let overlapping = &source[from..source.partition_point(|it| it.header.base_offset <= ours.last_offset())];
+    let bounds = |it: &BatchHeader| (it.base_offset, it.last_offset_delta);
+    let verdict = match overlapping {
+        [] => Verdict::Unknown,
+        [theirs] if bounds(ours) == bounds(&theirs.header) => with_same_bounds(local, theirs, mask),
+        _ => {
+            // No service builds an empty batch, so that one has kept the bounds with which it was written.
+            let contradicts = |it: &BatchHeader| {
+                let has_ids = ours.has_producer_id() && it.has_producer_id();
+                it.record_count == 0
+                    || ours.is_control() != it.is_control()
+                    || has_ids && ours.producer_id != mask.map(it.producer_id)
+            };
+            match overlapping.iter().any(|it| contradicts(&it.header)) {
+                true => Verdict::Different,
+                false => match records(local, overlapping) {
+                    Err(BatchError::TooLarge { .. }) => Verdict::Unknown,
+                    verdict => verdict.unwrap_or(Verdict::Different),
+                },
+            }
+        }
     };
+    let is_reached = source.last().is_some_and(|it| it.header.last_offset() >= ours.last_offset());
+    if verdict == Verdict::Equal && !is_reached { Verdict::Unknown } else { verdict }
+}
+
+fn with_same_bounds(local: &Batch, source: &Batch, mask: IdMask) -> Verdict {
+    let identity =
+        |it: &BatchHeader| (it.producer_epoch, it.base_sequence, it.is_transactional(), it.is_control());
     let content = |it: &BatchHeader| (it.attributes, it.base_timestamp, it.max_timestamp, it.record_count);
     let (ours, theirs) = (&local.header, &source.header);
     if identity(ours) != identity(theirs) || ours.producer_id != mask.map(theirs.producer_id) {
@@ -50,32 +79,51 @@ pub fn batches(local: &Batch, source: &Batch, mask: IdMask) -> Verdict {
         // The cleaner rewrites a batch only to remove records, or to add a delete horizon.
         let is_cleaned =
             |it: &BatchHeader| it.record_count <= it.last_offset_delta || it.delete_horizon().is_some();
-        match records(local, source) {
+        match records(local, std::slice::from_ref(source)) {
             Err(BatchError::TooLarge { .. }) if is_cleaned(ours) || is_cleaned(theirs) => Verdict::Unknown,
             verdict => verdict.unwrap_or(Verdict::Different),
         }
     }
 }
 
-/// Compares the records that both batches have.
-fn records(local: &Batch, source: &Batch) -> Result<Verdict, BatchError> {
-    let (mut theirs, mut verdict) = (source.records_within(DECOMPRESSED_BYTES_MAX)?, Verdict::Unknown);
-    let mut next: Option<Record> = theirs.next().transpose()?;
-    for ours in local.records_within(DECOMPRESSED_BYTES_MAX)? {
-        let ours = ours?;
-        while next.as_ref().is_some_and(|it| it.offset < ours.offset) {
-            next = theirs.next().transpose()?;
-        }
-        if let Some(other) = next.as_ref().filter(|it| it.offset == ours.offset) {
-            let is_equal =
-                (ours.timestamp, &ours.key, &ours.value) == (other.timestamp, &other.key, &other.value);
-            if !is_equal || !ours.headers.iter().eq(other.headers.iter()) {
-                return Ok(Verdict::Different);
+/// Compares the records that both sides have.
+fn records(local: &Batch, source: &[Batch]) -> Result<Verdict, BatchError> {
+    let (mut ours, mut verdict) = (local.records_within(DECOMPRESSED_BYTES_MAX)?, Verdict::Unknown);
+    let mut next = ours.next().transpose()?;
+    for batch in source {
+        for theirs in batch.records_within(DECOMPRESSED_BYTES_MAX)? {
+            let theirs = theirs?;
+            while next.as_ref().is_some_and(|it| it.offset < theirs.offset) {
+                next = ours.next().transpose()?;
             }
-            verdict = Verdict::Equal;
+            if let Some(own) = next.as_ref().filter(|it| it.offset == theirs.offset) {
+                let is_equal =
+                    (own.timestamp, &own.key, &own.value) == (theirs.timestamp, &theirs.key, &theirs.value);
+                if !is_equal || !own.headers.iter().eq(theirs.headers.iter()) {
+                    return Ok(Verdict::Different);
+                }
+                verdict = Verdict::Equal;
+            }
         }
     }
     Ok(verdict)
+}
+
+/// Returns the part of a batch from `from` on, which is inside it.
+pub fn tail(batch: &Batch, from: Offset) -> Result<Batch, BatchError> {
+    let (mut header, dropped) = (batch.header, (from - batch.header.base_offset) as i32);
+    (header.base_offset, header.last_offset_delta) = (from, header.last_offset_delta - dropped);
+    if header.base_sequence >= 0 {
+        header.base_sequence = header.base_sequence.wrapping_add(dropped) & i32::MAX;
+    }
+    let mut builder = BatchBuilder::like(&header);
+    for record in batch.records_within(DECOMPRESSED_BYTES_MAX)? {
+        let record = record?;
+        if record.offset >= from {
+            builder.append_record(&record);
+        }
+    }
+    Batch::parse(&builder.build())
 }
 
 /// Compares the local batches that begin below `end` with the source's. Both runs were read from the same offset.
@@ -85,10 +133,7 @@ pub fn runs(local: &[Batch], source: &[Batch], end: Offset, mask: IdMask) -> Fin
         if local.is_empty() || source.is_empty() { Offset::MAX } else { reach(local).min(reach(source)) };
     let mut findings = Findings { equal_end: None, different: None, compared_end };
     for ours in local.iter().take_while(|it| it.header.base_offset < end) {
-        let theirs =
-            source.get(source.partition_point(|it| it.header.last_offset() < ours.header.base_offset));
-        let overlapping = theirs.filter(|it| it.header.base_offset <= ours.header.last_offset());
-        match overlapping.map_or(Verdict::Unknown, |theirs| batches(ours, theirs, mask)) {
+        match batch(ours, source, mask) {
             Verdict::Equal => findings.equal_end = Some(ours.header.next_offset()),
             Verdict::Different => return Findings { different: Some(ours.header.base_offset), ..findings },
             Verdict::Unknown => {}
@@ -113,6 +158,10 @@ pub(crate) mod tests {
 
     use super::*;
 
+    fn batches(local: &Batch, source: &Batch, mask: IdMask) -> Verdict {
+        super::batch(local, std::slice::from_ref(source), mask)
+    }
+
     /// Returns a batch from `base` on with one record for each letter. A dot is a record that compaction has removed.
     pub fn batch(base: i64, values: &str) -> Batch {
         let mut builder = BatchBuilder::default().base_offset(Offset(base));
@@ -129,7 +178,9 @@ pub(crate) mod tests {
         for (local, source, verdict) in [
             ("abc", "abc", Verdict::Equal),
             ("abc", "abx", Verdict::Different),
-            ("abc", "ab", Verdict::Different),
+            ("abc", "ab", Verdict::Unknown),
+            ("abc", "ax", Verdict::Different),
+            ("abc", "..", Verdict::Different),
             ("ab.", ".bc", Verdict::Equal),
             ("ab.", ".xc", Verdict::Different),
             ("a..", "..c", Verdict::Unknown),
@@ -141,6 +192,29 @@ pub(crate) mod tests {
                 "{local} {source}"
             );
         }
+    }
+
+    #[test]
+    fn rebuilt_batches_are_compared_by_their_records() {
+        for (source, verdict) in [
+            (vec![batch(4, "e")], Verdict::Equal),
+            (vec![batch(4, "efg")], Verdict::Equal),
+            (vec![batch(0, "ab"), batch(2, "cdef")], Verdict::Equal),
+            (vec![batch(0, "ab"), batch(2, "cxe")], Verdict::Different),
+            (vec![batch(4, "x")], Verdict::Different),
+        ] {
+            assert_eq!(super::batch(&batch(0, "abcde"), &source, IdMask::NONE), verdict, "{source:?}");
+        }
+    }
+
+    #[test]
+    fn tail_has_the_later_records_with_their_offsets_and_sequence_numbers() {
+        let mut whole = batch(4, "efg");
+        whole.header.base_sequence = i32::MAX;
+        let mut rest = tail(&whole, Offset(5)).unwrap();
+        assert_eq!(std::mem::replace(&mut rest.header.base_sequence, -1), 0);
+        assert_eq!((rest.header.base_offset, rest.header.record_count), (Offset(5), 2));
+        assert_eq!(batches(&rest, &batch(5, "fg"), IdMask::NONE), Verdict::Equal);
     }
 
     #[test]

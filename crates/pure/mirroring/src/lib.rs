@@ -5,6 +5,9 @@
 //! [`plan()`], and publishes its [`status`].
 
 pub mod compare;
+pub mod configs;
+pub mod evidence;
+pub mod failure;
 pub mod ids;
 pub mod patterns;
 mod plan;

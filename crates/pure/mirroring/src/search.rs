@@ -22,6 +22,8 @@ pub enum Cut {
 pub struct Search {
     /// The end of the last equal batch so far.
     equal_end: Option<Offset>,
+    /// The first local batch that has been found to differ.
+    different: Option<Offset>,
     /// The offsets at which a later equal batch may be.
     open: Range<Offset>,
     /// The offset from which the current probe has found no evidence, up to `next`.
@@ -32,7 +34,7 @@ pub struct Search {
 impl Search {
     pub fn new(local: &Range<Offset>, source: &Range<Offset>) -> Self {
         let open = local.start.max(source.start)..local.end.min(source.end);
-        Self { equal_end: None, probed: open.end + -1, next: open.end + -1, open }
+        Self { equal_end: None, different: None, probed: open.end + -1, next: open.end + -1, open }
     }
 
     /// Returns the offsets to compare next, of which a prefix suffices, or `None` when the search has ended.
@@ -41,6 +43,7 @@ impl Search {
     }
 
     pub fn record(&mut self, findings: Findings) {
+        self.different = self.different.into_iter().chain(findings.different).min();
         match (findings.equal_end, findings.different) {
             (Some(end), Some(_)) => (self.equal_end, self.open) = (Some(end), end..end),
             (Some(end), None) => (self.equal_end, self.open.start) = (Some(end), end),
@@ -55,6 +58,11 @@ impl Search {
     pub fn equal_end(&self) -> Option<Offset> {
         self.equal_end
     }
+
+    /// Returns the offset of a batch that differs. A search that has ended finds one if any follows the last equal one.
+    pub fn different(&self) -> Option<Offset> {
+        self.different
+    }
 }
 
 /// What decides whether a log keeps its common prefix.
@@ -67,7 +75,8 @@ pub struct Alignment {
     /// The offset after the last record in the local tier.
     pub tiered_end: Offset,
     pub is_compacted: bool,
-    /// Whether the source may have dropped tombstones or markers that the log has not received.
+    /// Whether the source may have dropped tombstones or markers that the log has not received: the log has been behind
+    /// for too long, and the source has a gap after it.
     pub is_stale: bool,
 }
 
@@ -121,7 +130,9 @@ mod tests {
             ("ab c de", "ab c de fg", Some(5)),
             ("ab c de fg", "ab c", Some(3)),
             ("ab c de fg", "ab c xy z", Some(3)),
-            ("ab c def", "ab c d ef", Some(3)),
+            ("ab c def", "ab c d ef", Some(6)),
+            ("ab c def", "ab c d ex", Some(3)),
+            ("ab c def", "ab c de", Some(3)),
             ("ab c de fg h", "ab . .. .. x", Some(2)),
             ("a. . d. fg h", ".b c .e .g x", Some(7)),
             ("a . c . e .", ". b . d . f", None),

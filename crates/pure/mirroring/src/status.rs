@@ -1,6 +1,11 @@
 //! The `status.` keys of a mirror, through which the commands and the sync loop communicate.
 //!
-//! The commands write [`HELD`], [`REQUEST`] and [`UNCHECKED`]. The loop writes [`SERVED`] and the findings.
+//! The commands write [`HELD`], [`REQUEST`], [`VERIFY`] and [`UNCHECKED`]. The loop writes [`SERVED`], [`VERIFIED`] and
+//! the findings. A broker adds keys about single topics when it describes a mirror; those are not stored.
+
+use ottla_metadata::mirrors::PartitionSet;
+
+use crate::snapshot::TopicConfigs;
 
 /// The expressions of `topics.include` that wait for a `start`, because the mirror is new or was stopped.
 pub const HELD: &str = "status.held";
@@ -8,13 +13,53 @@ pub const HELD: &str = "status.held";
 pub const REQUEST: &str = "status.request";
 /// The number of the last request for which the loop has finished a round.
 pub const SERVED: &str = "status.served";
+/// The expressions of the topics for which the last request needs a [`Verification`].
+pub const VERIFY: &str = "status.verify";
+/// The last [`Verification`], with the number of its request.
+pub const VERIFIED: &str = "status.verified";
 /// Set until the loop has checked the source's login, cluster id and rights.
 pub const UNCHECKED: &str = "status.unchecked";
+
+/// With a topic's name: the partitions that accept writes while the topic is `STOPPING`.
+pub const WRITABLE_PREFIX: &str = "status.writable.";
+/// With a topic's name: set while a group's offset may be outside the log of the stopped topic.
+pub const OFFSETS_PENDING_PREFIX: &str = "status.offsets.pending.";
+/// With a topic's name, in a preview: the source's configs that decide about deletions.
+pub const SOURCE_CONFIGS_PREFIX: &str = "status.source.configs.";
+const DENIED: &str = "denied";
 
 /// The most bytes of the items of one finding. The rest is counted.
 pub const FINDING_BYTES_MAX: usize = 4096;
 /// The most characters of an item.
 const ITEM_CHARS_MAX: usize = 600;
+
+/// Returns the keys and values that describe a topic beyond its state.
+pub fn topic_entries(
+    topic: &str,
+    writable: &PartitionSet,
+    has_pending_offsets: bool,
+) -> Vec<(String, String)> {
+    let is_partial = *writable != PartitionSet::default();
+    let writable = is_partial.then(|| (format!("{WRITABLE_PREFIX}{topic}"), writable.to_string()));
+    let pending =
+        has_pending_offsets.then(|| (format!("{OFFSETS_PENDING_PREFIX}{topic}"), "true".to_owned()));
+    writable.into_iter().chain(pending).collect()
+}
+
+/// Returns the key and the value for a topic's configs in the source, which are `None` if it denies them.
+pub fn source_configs_entry(topic: &str, configs: Option<&TopicConfigs>) -> (String, String) {
+    let line =
+        |(name, (value, _)): (&String, &(String, bool))| format!("{name}={}\n", value.replace('\n', " "));
+    let value = configs.map_or(DENIED.to_owned(), |configs| configs.iter().map(line).collect());
+    (format!("{SOURCE_CONFIGS_PREFIX}{topic}"), value)
+}
+
+/// Reads the value of [`source_configs_entry`].
+pub fn parse_source_configs(value: &str) -> Option<TopicConfigs> {
+    let entries = value.lines().filter_map(|line| line.split_once('='));
+    (value != DENIED)
+        .then(|| entries.map(|(name, value)| (name.to_owned(), (value.to_owned(), false))).collect())
+}
 
 /// A request for a round of the sync loop.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,6 +81,39 @@ impl SyncRequest {
     /// Returns the value of [`REQUEST`].
     pub fn encode(&self) -> String {
         format!("{} {}", self.number, self.inspected).trim_end().to_owned()
+    }
+}
+
+/// What one round has found between the two clusters, in the topics that an operator is about to stop.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Verification {
+    /// The differences that only an operator can remove.
+    pub obstacles: Vec<String>,
+    /// What differed or was unknown when the round read it, and may be equal in a later round.
+    pub differences: Vec<String>,
+    /// The groups that still have members in the source.
+    pub active_groups: Vec<String>,
+}
+
+impl Verification {
+    const SEPARATOR: &str = "\u{1e}";
+
+    /// Returns the value of [`VERIFIED`] for the request with this number.
+    pub fn encode(&self, number: i64) -> String {
+        let lists = [&self.obstacles, &self.differences, &self.active_groups].map(|it| Items::encode(it));
+        format!("{number}{}{}.", Self::SEPARATOR, lists.join(Self::SEPARATOR))
+    }
+
+    /// Reads the value of [`VERIFIED`]. Returns `None` unless it is the result of the request with this number.
+    pub fn parse(value: &str, number: i64) -> Option<Self> {
+        let mut parts = value.strip_suffix('.')?.split(Self::SEPARATOR);
+        parts.next().filter(|it| it.parse() == Ok(number))?;
+        let mut list = || {
+            let Items { mut listed, omitted } = Items::parse(parts.next()?);
+            listed.extend((omitted > 0).then(|| format!("{omitted} others")));
+            Some(listed)
+        };
+        Some(Self { obstacles: list()?, differences: list()?, active_groups: list()? })
     }
 }
 
@@ -75,10 +153,16 @@ findings! {
     TopicsConflicting "topics.conflicting" "these topics already exist here, and need `start --truncate`",
     TopicsMissing "topics.missing" "the source does not have these topics, or denies DESCRIBE on them",
     TopicsRecreated "topics.recreated" "the source has re-created these topics, so they need `recover` or `stop --force`",
-    ConfigsDenied "configs.denied" "the source denies DescribeConfigs (DESCRIBE_CONFIGS), so check the retention and \
-        the cleanup policy of these topics yourself",
-    ConfigsInvalid "configs.invalid" "these configs of the source are not valid here, and are not copied",
+    TopicsShrunk "topics.shrunk" "these topics have fewer partitions in the source, and partitions cannot be removed; \
+        keep their records with `stop --force`, or delete the topics here to copy them again",
+    ConfigsDenied "configs.denied" "the source denies DescribeConfigs (DESCRIBE_CONFIGS), so these topics keep all \
+        records until you set their retention and cleanup policy",
+    ConfigsInvalid "configs.invalid" "these configs of the source are not valid here, and are not copied; without a \
+        valid retention and cleanup policy, a topic keeps all records until you set them",
     GroupsDenied "groups.denied" "the source denies DESCRIBE on these groups, so their offsets are not copied",
+    GroupsHidden "groups.hidden" "the source may have groups that it does not list, so name all groups in \
+        groups.include, or give the mirror's user this right",
+    GroupsSkipped "groups.skipped" "the offsets of these groups differ, and cannot be changed",
     AclsUnavailable "acls.unavailable" "ACLs are not copied",
     AclsSkipped "acls.skipped" "these ACLs of the source are not copied",
     AclsRevoked "acls.revoked" "these ACLs were revoked in the source or added here, and are still in force",
@@ -150,6 +234,18 @@ pub fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn verification_counts_only_for_its_own_request() {
+        let found = Verification { differences: vec!["a\u{1e}b".into(), "c".into()], ..Default::default() };
+        let parsed = Verification::parse(&found.encode(7), 7).unwrap();
+        assert_eq!(
+            parsed,
+            Verification { differences: vec!["a?b".into(), "c".into()], ..Default::default() }
+        );
+        assert_eq!(Verification::parse(&Verification::default().encode(7), 7), Some(Verification::default()));
+        assert_eq!((Verification::parse(&found.encode(7), 8), Verification::parse("7", 7)), (None, None));
+    }
 
     #[test]
     fn items_are_bounded_and_cannot_add_lines() {

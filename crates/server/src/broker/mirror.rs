@@ -4,14 +4,15 @@
 //! to a `fetcher` in `MIRRORING`, and to an `aligner` in `LOG_ALIGNMENT`. After any error the partition returns to the
 //! router, and is compared with the source again before anything is appended.
 //!
-//! Nothing is stored. The state of a topic comes with its leader epoch, and each leader derives the rest from its log.
-//! The decisions are in `ottla-mirroring`, which does no I/O.
+//! The state of a topic comes with its leader epoch. The `recorder` stores the evidence that a later leader could not
+//! derive from its log. The decisions are in `ottla-mirroring`, which does no I/O.
 
 mod aligner;
 mod fetcher;
 mod led;
 mod local;
 mod position;
+mod recorder;
 mod router;
 mod source;
 mod throttle;
@@ -22,17 +23,21 @@ use std::time::Duration;
 
 use ottla_coordinator::ImageUpdate;
 use ottla_metadata::mirrors::{MirrorConfigs, MirrorState};
+use ottla_mirroring::evidence::Evidence;
+use ottla_mirroring::failure::Failure;
 use ottla_mirroring::ids::IdMask;
 use ottla_model::{ConfigResourceType, LeaderEpoch, Uuid};
 use ottla_protocol::api::mirrors::MirrorPartition;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::time::{Instant, sleep};
 
 pub use self::led::LedPartition;
+use self::led::Unrecorded;
 use self::router::Router;
 pub use self::source::MirrorAccess;
-use self::source::{Settings, Source};
+use self::source::{Settings, Source, SourceConfigs};
 use self::throttle::Throttle;
 use super::context::BrokerContext;
 use super::leadership::{LeadershipListener, ReplicaRole};
@@ -58,6 +63,8 @@ struct State {
     led: BTreeMap<(Uuid, i32), Arc<LedPartition>>,
     /// The mirrors that have tasks, by name.
     routers: BTreeMap<Arc<str>, Router>,
+    /// The queue of the recorder, which starts with the first mirror partition.
+    recorder: Option<UnboundedSender<Unrecorded>>,
     /// Whether a router may have lost its last partition.
     has_released: bool,
     is_stopped: bool,
@@ -81,8 +88,12 @@ impl Mirrors {
         state.led.range((topic_id, 0)..=(topic_id, i32::MAX)).map(|(_, led)| led.clone()).collect()
     }
 
-    /// Compares logs with the source of `mirror`, and reports for each where an alignment would cut it.
-    pub async fn preview(&self, mirror: &str, handles: &[Arc<PartitionHandle>]) -> Vec<MirrorPartition> {
+    /// Compares logs with the source of `mirror`, and reports for each what mirroring it would delete.
+    pub async fn preview(
+        &self,
+        mirror: &str,
+        handles: &[Arc<PartitionHandle>],
+    ) -> (Vec<MirrorPartition>, SourceConfigs) {
         let source = self.source(mirror, Settings::of(&self.broker, mirror));
         aligner::preview(&source, handles, Instant::now() + PREVIEW_TIMEOUT).await
     }
@@ -100,7 +111,7 @@ impl Mirrors {
             None if id == &*self.broker.cluster_id => Err(format!(
                 "it has the same cluster id as this cluster, {id}, so their producer ids would collide"
             )),
-            None => Err(led::Failure::SimilarClusterIds.to_string()),
+            None => Err(Failure::SimilarClusterIds.to_string()),
         }
     }
 
@@ -127,7 +138,15 @@ impl Mirrors {
         }
         let earlier = state.release(key);
         let Some(mirror) = handle.mirror().filter(|_| !state.is_stopped) else { return };
-        let led = LedPartition::new(handle.clone(), epoch, mirror, earlier.as_deref());
+        let configs = self.broker.image().configs.topic(&handle.name.topic);
+        let stored = Evidence::read(|name| configs.get(name).map(|value| &**value), key.1);
+        let recorder = state.recorder.get_or_insert_with(|| {
+            let (sender, inbox) = mpsc::unbounded_channel();
+            self.runtime.spawn(recorder::run(self.broker.clone(), inbox));
+            sender
+        });
+        let led =
+            LedPartition::new(handle.clone(), epoch, mirror, (earlier.as_deref(), stored), recorder.clone());
         state.led.insert(key, led.clone());
         if led.needs_source() {
             let name = &led.mirror.name;

@@ -3,7 +3,9 @@
 mod configs;
 mod copying;
 mod divergence;
+mod evidence;
 mod replicated;
+mod services;
 mod switching;
 
 use std::net::SocketAddr;

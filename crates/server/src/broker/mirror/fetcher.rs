@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::led::{Problem, Returns};
 use super::position::Position;
-use super::source::{Link, SentFetch, Source, Wanted};
+use super::source::{Fetched, Link, SentFetch, Source, Wanted};
 use super::throttle::Throttle;
 
 const IN_FLIGHT_MAX: usize = 2;
@@ -151,7 +151,11 @@ impl Fetcher {
     /// Receives the oldest response, and appends its records.
     async fn receive(&mut self, link: &mut Link) -> Result<(), Problem> {
         let Some(oldest) = self.in_flight.front() else { return Ok(()) };
-        let response = link.receive_fetch(&oldest.sent).await?;
+        let Fetched { partitions: response, throttle } = link.receive_fetch(&oldest.sent).await?;
+        if !throttle.is_zero() {
+            let sent = self.in_flight.iter().flat_map(|it| &it.entries).map(|(_, entry)| entry);
+            self.ready.values().chain(sent).for_each(|entry| entry.position.led.note_throttle(throttle));
+        }
         let Some(InFlight { sent_at, entries, .. }) = self.in_flight.pop_front() else { return Ok(()) };
         let size = |data: &PartitionData| data.records.as_ref().map_or(0, Records::len);
         let (bytes, now) = (response.iter().flatten().map(size).sum(), Instant::now());

@@ -5,18 +5,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_metadata::mirrors::{MirrorState, TopicMirror};
+use ottla_mirroring::evidence::Evidence;
+use ottla_mirroring::failure::Failure;
 use ottla_model::{Backoff, LeaderEpoch, Millis, Offset, ProducerId, Uuid};
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorTransaction};
 use ottla_runtime::clock;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::time::Instant;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 use tracing::{debug, error, info, warn};
 
-use crate::broker::partition::PartitionHandle;
+use crate::broker::partition::{MirrorWriteError, PartitionHandle};
 
 /// The age at which the source's end offset counts as unknown, although no request has failed yet.
 const RESPONSE_AGE_MAX: Duration = Duration::from_secs(5);
+/// How long abort markers wait for the list of their transactions to be stored.
+const RECORDING_WAIT_MAX: Duration = Duration::from_secs(2);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 /// The number of consecutive errors at which they are logged. An election in the source causes fewer.
 const LOGGED_AT_ERRORS: u32 = 8;
@@ -28,33 +33,25 @@ pub struct LedPartition {
     pub mirror: Arc<TopicMirror>,
     is_retired: AtomicBool,
     status: Mutex<Status>,
+    recorder: UnboundedSender<Unrecorded>,
 }
 
-/// Why a partition is `FAILED`. Its log stays as it is.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
-    #[error("{address} belongs to cluster {found}, but the mirror's source.cluster.id is {expected}")]
-    OtherCluster { address: String, found: String, expected: String },
-    #[error("the ids of the source cluster and of this one are too similar to keep their producer ids apart")]
-    SimilarClusterIds,
-    #[error("the topic was re-created in the source: its id is {found} instead of {expected}; {KEPT}")]
-    Recreated { expected: Uuid, found: Uuid },
-    #[error("the source has diverged: its batch at offset {0} differs from the local one; {KEPT}")]
-    Diverged(Offset),
-    #[error(
-        "the source has lost records: its log ends at offset {source_end}, and the local one at {end}; {KEPT}"
-    )]
-    Shorter { source_end: Offset, end: Offset },
-    #[error(
-        "the mirror was behind for longer than delete.retention.ms ({0} ms), so the source may have dropped \
-         tombstones or transaction markers that were not copied; {KEPT}"
-    )]
-    Stale(i64),
-    #[error("the source has message format {magic} at offset {offset}, and only format 2 can be mirrored")]
-    OldFormat { magic: i8, offset: Offset },
+/// A partition with new evidence to store.
+pub struct Unrecorded {
+    pub led: Arc<LedPartition>,
+    attempted: oneshot::Sender<()>,
 }
 
-const KEPT: &str = "the local records are kept until `ottla mirrors recover` or `ottla mirrors stop --force`";
+impl Unrecorded {
+    /// Reports that the evidence is stored, or that the first attempt has failed.
+    pub fn finish(self) {
+        let mut status = self.led.status();
+        status.unrecorded -= 1;
+        status.is_failure_withheld &= status.unrecorded > 0;
+        // Most callers do not wait.
+        let _ = self.attempted.send(());
+    }
+}
 
 /// Why a partition returns to its router.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -62,6 +59,9 @@ pub enum Problem {
     /// It may pass without an operator.
     #[error("{0}")]
     Transient(String),
+    /// The aligner must compare the earlier batches.
+    #[error("the source no longer has the last local batch")]
+    Uncompared,
     #[error(transparent)]
     Failed(#[from] Failure),
 }
@@ -76,6 +76,15 @@ impl Problem {
 #[derive(Default)]
 pub(super) struct Status {
     failure: Option<Failure>,
+    /// Whether the failure is not reported yet, because it is being stored.
+    is_failure_withheld: bool,
+    /// Whether this leader has found the logs equal after a failure.
+    has_refuted: bool,
+    /// The number of this partition's entries in the recorder's queue.
+    unrecorded: usize,
+    pub comparison: Comparison,
+    /// Until when the source delays the fetches, and how long that delay is.
+    throttle: Option<(Instant, Duration)>,
     error: Option<String>,
     /// The number of problems since the last success.
     errors: u32,
@@ -87,6 +96,16 @@ pub(super) struct Status {
     /// The largest timestamp of the last local batch.
     pub last_timestamp: Option<Millis>,
     pub history: History,
+}
+
+/// The comparison of the earlier batches, for a log whose last one the source no longer has.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Comparison {
+    #[default]
+    None,
+    Needed,
+    /// No batch of the log with this end differs from those of the source's leader in this epoch.
+    Passed(Offset, LeaderEpoch),
 }
 
 /// The part of a [`Status`] that a broker keeps from one leader epoch to its next.
@@ -113,16 +132,56 @@ impl LedPartition {
         handle: Arc<PartitionHandle>,
         epoch: LeaderEpoch,
         mirror: Arc<TopicMirror>,
-        earlier: Option<&Self>,
+        (earlier, stored): (Option<&Self>, Evidence),
+        recorder: UnboundedSender<Unrecorded>,
     ) -> Arc<Self> {
         // Between two epochs that are not consecutive, the topic may have been in any state.
         let earlier = earlier.filter(|it| (0..=1).contains(&(epoch.0 - it.epoch.0)));
         let mut history = earlier.map(|it| it.status().history.clone()).unwrap_or_default();
         if mirror.state == MirrorState::LogAlignment {
-            history = History { skipped_offsets: history.skipped_offsets, ..History::default() };
+            history = History::default();
         }
-        let status = Mutex::new(Status { history, ..Status::default() });
-        Arc::new(Self { handle, epoch, mirror, is_retired: AtomicBool::new(false), status })
+        history.skipped_offsets = history.skipped_offsets.max(stored.skipped_offsets);
+        add_missing(&mut history.aborted, &stored.aborted);
+        // A failure that is still on its way to the controller is as valid as a stored one.
+        let unstored = earlier.filter(|it| it.is_following()).and_then(|it| it.status().failure.clone());
+        let unstored = unstored.filter(|it| it.is_divergence() && stored.failure.is_none());
+        let is_following = matches!(mirror.state, MirrorState::Mirroring | MirrorState::Paused);
+        let failure = stored.failure.or(unstored.clone()).filter(|_| is_following);
+        let topic_id =
+            if let Some(Failure::Recreated { expected, .. }) = failure { Some(expected) } else { None };
+        let status = Mutex::new(Status { failure, topic_id, history, ..Status::default() });
+        let led =
+            Arc::new(Self { handle, epoch, mirror, is_retired: AtomicBool::new(false), status, recorder });
+        if unstored.is_some() {
+            led.store(&mut led.status());
+        }
+        led
+    }
+
+    /// Returns whether the log counts as a prefix of the source's, unless the partition has failed.
+    fn is_following(&self) -> bool {
+        matches!(self.mirror.state, MirrorState::Mirroring | MirrorState::Paused)
+    }
+
+    /// Has the recorder store the partition's evidence. The result completes after its first attempt.
+    pub(super) fn store(self: &Arc<Self>, status: &mut Status) -> oneshot::Receiver<()> {
+        let (attempted, receiver) = oneshot::channel();
+        status.unrecorded +=
+            usize::from(self.recorder.send(Unrecorded { led: self.clone(), attempted }).is_ok());
+        receiver
+    }
+
+    /// Returns what should be stored. An earlier leader may have added to `stored` after this one began.
+    pub(super) fn evidence(&self, mut stored: Evidence) -> Evidence {
+        let status = self.status();
+        if self.is_following() {
+            let own = status.failure.clone().filter(Failure::is_stored);
+            stored.failure = own.or(stored.failure.filter(|_| !status.has_refuted));
+        }
+        stored.skipped_offsets = stored.skipped_offsets.max(status.history.skipped_offsets);
+        add_missing(&mut stored.aborted, &status.history.aborted);
+        stored
     }
 
     pub(super) fn status(&self) -> MutexGuard<'_, Status> {
@@ -142,17 +201,19 @@ impl LedPartition {
         matches!(self.mirror.state, MirrorState::LogAlignment | MirrorState::Mirroring)
     }
 
-    /// Returns whether only a new leader epoch can end the partition's failure.
+    pub(super) fn has_enough_replicas(&self) -> bool {
+        let replicas = self.handle.replicas.load();
+        replicas.in_sync.len() >= self.handle.min_in_sync().min(replicas.all.len())
+    }
+
+    /// Returns whether no response of the source can end the partition's failure.
     pub(super) fn has_failed_for_good(&self) -> bool {
-        matches!(self.status().failure, Some(Failure::Stale(_) | Failure::OldFormat { .. }))
+        self.status().failure.as_ref().is_some_and(Failure::is_final)
     }
 
     /// Returns the failure that the comparison of the logs has found. Only an equal last batch refutes it.
     pub(super) fn divergence(&self) -> Option<Failure> {
-        self.status()
-            .failure
-            .clone()
-            .filter(|it| matches!(it, Failure::Diverged(_) | Failure::Shorter { .. }))
+        self.status().failure.clone().filter(Failure::is_divergence)
     }
 
     /// Checks the id that the topic has in the source, which is zero before Apache Kafka 2.8.
@@ -168,21 +229,29 @@ impl LedPartition {
     }
 
     /// Records a problem, and returns the delay before the next attempt.
-    pub(super) fn record(&self, problem: Problem) -> Duration {
-        let (is_diverged, partition, mirror) =
-            (self.divergence().is_some(), &self.handle.name, &*self.mirror.name);
+    pub(super) fn record(self: &Arc<Self>, problem: Problem) -> Duration {
+        let (divergence, partition, mirror) = (self.divergence(), &self.handle.name, &*self.mirror.name);
         let mut status = self.status();
+        if problem == Problem::Uncompared {
+            status.comparison = Comparison::Needed;
+            return BACKOFF.pause(status.errors);
+        }
         (status.confirmed_at, status.errors) = (None, status.errors.saturating_add(1));
         match problem {
-            // The first evidence stays, because a later failure may be easier to refute.
-            Problem::Failed(_) if is_diverged => {}
+            // A divergence stays, because another failure may be easier to refute.
+            Problem::Failed(failure) if divergence.is_some_and(|it| !failure.supersedes(&it)) => {}
             Problem::Failed(failure) => {
                 if status.failure.is_none() {
                     error!(%partition, mirror, "the mirror partition has failed: {failure}");
                 }
+                if failure.is_stored() && status.failure.as_ref() != Some(&failure) && self.is_following() {
+                    self.store(&mut status);
+                    status.is_failure_withheld |= status.failure.is_none() && status.unrecorded > 0;
+                }
                 status.failure = Some(failure);
             }
-            Problem::Transient(error) => {
+            problem => {
+                let error = problem.to_string();
                 match status.errors {
                     LOGGED_AT_ERRORS => {
                         warn!(%partition, mirror, "cannot mirror the partition; retrying: {error}")
@@ -196,9 +265,14 @@ impl LedPartition {
     }
 
     /// Records that the log is a prefix of the source's, which ends at `source_end`. `hindrance` is why it cannot grow.
-    pub(super) fn confirm(&self, source_end: Offset, hindrance: Option<String>) {
+    pub(super) fn confirm(self: &Arc<Self>, source_end: Offset, hindrance: Option<String>) {
         let (mut status, now) = (self.status(), clock::now());
-        if status.failure.take().is_some() || status.errors >= LOGGED_AT_ERRORS {
+        let had_failed = status.failure.take().is_some();
+        if had_failed {
+            status.has_refuted = true;
+            self.store(&mut status);
+        }
+        if had_failed || status.errors >= LOGGED_AT_ERRORS {
             info!(partition = %self.handle.name, mirror = &*self.mirror.name, "mirroring has resumed");
         }
         (status.error, status.errors, status.confirmed_at) = (hindrance, 0, Some(Instant::now()));
@@ -213,16 +287,30 @@ impl LedPartition {
         self.status().history.responded(source_end, clock::now());
     }
 
+    /// Records that the source delays the next fetch, because the mirror's user has exceeded a quota.
+    pub(super) fn note_throttle(&self, delay: Duration) {
+        self.status().throttle = Some((Instant::now() + delay, delay));
+    }
+
     /// Appends the markers of `STOPPING`. Returns whether no transaction is open any more.
     pub(super) async fn abort_transactions(self: &Arc<Self>) -> bool {
+        // Once the markers are written, no later leader could tell them from the source's.
+        let open = self.handle.run(|partition| Ok(partition.open_transactions())).await.unwrap_or_default();
+        if !open.is_empty() {
+            let attempted = {
+                let mut status = self.status();
+                add_missing(&mut status.history.aborted, &open);
+                self.store(&mut status)
+            };
+            // A failover must not depend on the list.
+            let _ = timeout(RECORDING_WAIT_MAX, attempted).await;
+        }
         let led = self.clone();
-        // The list changes inside the shard, so that no report has the step done and the list incomplete.
         let result = self.handle.run(move |partition| {
             let (before, result) = (partition.open_transactions(), partition.abort_open_transactions(led.epoch));
             let (after, mut status) = (partition.open_transactions(), led.status());
             for (producer_id, first_offset) in before.into_iter().filter(|it| !after.contains(it)) {
                 info!(partition = %led.handle.name, %producer_id, %first_offset, "aborted a mirrored transaction");
-                status.history.aborted.push((producer_id, first_offset));
             }
             status.error = result.err().map(|error| format!("cannot abort the open transactions: {error}"));
             Ok(status.error.is_none())
@@ -234,26 +322,32 @@ impl LedPartition {
     pub fn report(&self) -> MirrorPartition {
         let (status, offsets) = (self.status(), offsets_of(&self.handle, self.epoch));
         let history = &status.history;
-        let is_known = self.mirror.state == MirrorState::Mirroring
-            && status.confirmed_at.is_some_and(|at| at.elapsed() <= RESPONSE_AGE_MAX);
-        let source_end = history.source_end.filter(|_| is_known);
+        let is_recent = |at: Instant| at.elapsed() <= RESPONSE_AGE_MAX;
+        let throttle = status.throttle.filter(|(until, _)| is_recent(*until)).map(|(_, delay)| {
+            format!("the source throttles the mirror's user for {} ms, because of a quota", delay.as_millis())
+        });
+        // A source that throttles still responds, so its last end offset stays the best that is known.
+        let confirmed_at = status.confirmed_at.filter(|at| is_recent(*at) || throttle.is_some());
+        let source_end = history
+            .source_end
+            .filter(|_| self.mirror.state == MirrorState::Mirroring && confirmed_at.is_some());
+        let failure = status.failure.as_ref().filter(|_| !status.is_failure_withheld);
         // A record's timestamp in the future would pass for a lag near 0.
         let last_written = status.last_timestamp.filter(|at| (Millis(0)..=clock::now()).contains(at));
         let behind_since = history.caught_up_at.or(last_written);
         MirrorPartition {
-            is_failed: status.failure.is_some(),
-            error: status
-                .failure
-                .as_ref()
+            is_failed: failure.is_some(),
+            error: failure
                 .map(Failure::to_string)
                 .or_else(|| status.error.clone())
+                .or(throttle)
                 .map(Into::into),
             source_end_offset: source_end.unwrap_or(Offset::NONE).0,
             last_known_source_end_offset: history.source_end.unwrap_or(Offset::NONE).0,
             last_response_time_ms: history.responded_at.unwrap_or(Millis::NONE).0,
             lag_ms: match source_end {
                 None => -1,
-                Some(end) if offsets.high_watermark >= end.0 => 0,
+                Some(end) if offsets.high_watermark >= end.0 && confirmed_at.is_some_and(is_recent) => 0,
                 Some(_) => behind_since.map_or(-1, |since| (clock::now() - since).max(1)),
             },
             skipped_offsets: history.skipped_offsets,
@@ -273,7 +367,13 @@ impl LedPartition {
                 _ => false,
             };
             let is_step_done = has_finished && partition.is_replicated(led.epoch);
-            Ok(MirrorPartition { is_step_done, open_transactions: transactions(&open), ..led.report() })
+            let mut report =
+                MirrorPartition { is_step_done, open_transactions: transactions(&open), ..led.report() };
+            if has_finished && !is_step_done && !led.has_enough_replicas() {
+                let cause = MirrorWriteError::NotEnoughReplicas;
+                report.error = Some(format!("the end of the log cannot be committed: {cause}").into());
+            }
+            Ok(report)
         });
         described.await.ok()
     }
@@ -291,6 +391,12 @@ pub fn offsets_of(handle: &PartitionHandle, epoch: LeaderEpoch) -> MirrorPartiti
         log_end_offset: view.log_end_offset().0,
         ..Default::default()
     }
+}
+
+fn add_missing(known: &mut Vec<(ProducerId, Offset)>, more: &[(ProducerId, Offset)]) {
+    known.extend(more);
+    known.sort_unstable_by_key(|(id, first)| (*first, *id));
+    known.dedup();
 }
 
 fn transactions(all: &[(ProducerId, Offset)]) -> Vec<MirrorTransaction> {

@@ -36,20 +36,24 @@ pub fn read(
 /// The configs of a compacted topic that limit how long it may be behind.
 #[derive(Clone, Copy, Debug)]
 pub struct Compaction {
+    /// Whether the local topic is compacted. Otherwise the source's `cleanup.policy` is unknown, or is not copied.
+    pub is_local: bool,
     pub delete_retention_ms: i64,
     /// `mirror.caught.up.timestamp`
     pub caught_up_at: Option<Millis>,
 }
 
 impl Compaction {
-    /// Returns `None` if the topic is not compacted.
+    /// Returns `None` if the topic is compacted in neither cluster.
     pub fn of(broker: &BrokerContext, topic: &str) -> Option<Self> {
         let image = broker.image();
         let (layers, own) = (broker.layers_of(&image), image.configs.topic(topic));
         let long = |name| layers.topic(&own, name).and_then(|it| it.as_i64());
-        layers.topic(&own, "cleanup.policy")?.as_list()?.iter().find(|policy| *policy == "compact")?;
-        let delete_retention_ms = long("delete.retention.ms")?;
-        Some(Self { delete_retention_ms, caught_up_at: long(CAUGHT_UP_TIMESTAMP).map(Millis) })
+        let is_local =
+            layers.topic(&own, "cleanup.policy")?.as_list()?.iter().any(|policy| policy == "compact");
+        let (delete_retention_ms, caught_up_at) =
+            (long("delete.retention.ms")?, long(CAUGHT_UP_TIMESTAMP).map(Millis));
+        (is_local || caught_up_at.is_some()).then_some(Self { is_local, delete_retention_ms, caught_up_at })
     }
 
     /// Returns whether the source may have dropped a tombstone or marker that was written after `caught_up_at`.

@@ -1,12 +1,14 @@
 //! A partition on one connection to one leader of the source: its next offset, and the handling of its responses.
 //!
 //! The first fetch repeats the last local batch. Until that has been compared, the source changes nothing in the log.
+//! If the source no longer has that batch, the aligner compares the earlier ones.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_mirroring::compare::{self, Verdict};
+use ottla_mirroring::failure::Failure;
 use ottla_mirroring::ids::IdMask;
 use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::api::fetch::PartitionData;
@@ -15,7 +17,7 @@ use ottla_runtime::clock;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::led::{Failure, LedPartition, Problem};
+use super::led::{Comparison, LedPartition, Problem};
 use super::local::{self, Compaction};
 use super::source::{Route, batches_of, rejected};
 use crate::broker::context::BrokerContext;
@@ -35,8 +37,12 @@ pub struct Position {
     end: Offset,
     /// The last local batch, until it has been compared.
     unverified: Option<Batch>,
+    /// Whether the aligner has just compared the earlier batches.
+    is_compared: bool,
     /// Whether a response has been accepted on this connection.
     has_started: bool,
+    /// Whether the log has been empty or complete on this connection.
+    has_caught_up: bool,
     /// Whether the last response had records, and the source has more.
     pub has_more: bool,
     /// Whether the source's offsets must be listed before the next fetch.
@@ -55,13 +61,17 @@ impl Position {
         let unverified =
             last.ok_or_else(|| Problem::of("the last local batch is being read from the tier"))?.pop();
         led.status().last_timestamp = unverified.as_ref().map(|it| it.header.max_timestamp);
+        let is_compared =
+            std::mem::take(&mut led.status().comparison) == Comparison::Passed(end, route.leader_epoch);
         let committed_at = Instant::now();
         Ok(Self {
             led,
             route,
             end,
             unverified,
+            is_compared,
             has_started: false,
+            has_caught_up: false,
             has_more: false,
             needs_range: false,
             is_held: false,
@@ -76,7 +86,7 @@ impl Position {
     /// Decides whether the partition waits for its replicas, so that the records of its next fetch are not appended.
     pub fn check_held(&mut self, now: Instant) -> bool {
         self.note_commit(now);
-        self.is_held = now - self.committed_at > UNCOMMITTED_MAX || !self.has_enough_replicas();
+        self.is_held = now - self.committed_at > UNCOMMITTED_MAX || !self.led.has_enough_replicas();
         self.is_held
     }
 
@@ -84,11 +94,6 @@ impl Position {
         if self.led.handle.view().high_watermark() >= self.end {
             self.committed_at = now;
         }
-    }
-
-    fn has_enough_replicas(&self) -> bool {
-        let replicas = self.led.handle.replicas.load();
-        replicas.in_sync.len() >= self.led.handle.min_in_sync().min(replicas.all.len())
     }
 
     /// Applies the partition's part of a response. `is_full` says whether a size limit may have kept records out of it.
@@ -115,16 +120,24 @@ impl Position {
         if self.unverified.is_some() && batches.is_empty() {
             // The batch did not fit, is being read from the source's tier, or was the last and has been compacted away.
             if !is_full && self.led.divergence().is_none() {
+                self.require_compared()?;
                 self.led.confirm(source_end, None);
             }
             return Ok(());
         }
         self.verify(&batches, mask).inspect_err(|_| self.led.note_source_end(source_end))?;
         batches.retain(|it| it.header.last_offset() >= self.end);
+        let is_empty = self.led.handle.log_start_offset() == self.end;
+        // A source that builds its batches at each fetch may repeat records that the log has.
+        if let Some(first) = batches.first_mut().filter(|it| it.header.base_offset < self.end && !is_empty) {
+            let unsplit =
+                |error| Problem::of(format_args!("cannot split the batch at offset {}: {error}", self.end));
+            *first = compare::tail(first, self.end).map_err(unsplit)?;
+        }
         self.check_compaction(broker, &batches, source_end)
             .inspect_err(|_| self.led.note_source_end(source_end))?;
         self.note_commit(Instant::now());
-        if self.is_held || !self.has_enough_replicas() {
+        if self.is_held || !self.led.has_enough_replicas() {
             batches.clear();
         }
         let has_records = !batches.is_empty();
@@ -132,26 +145,36 @@ impl Position {
             self.append(batches, mask, source_start).await?;
         }
         (self.has_started, self.has_more) = (true, has_records && source_end > self.end);
+        self.has_caught_up |= is_empty || source_end == self.end;
         let hindrance =
-            (!self.has_enough_replicas()).then(|| MirrorWriteError::NotEnoughReplicas.to_string());
+            (!self.led.has_enough_replicas()).then(|| MirrorWriteError::NotEnoughReplicas.to_string());
         self.led.confirm(source_end, hindrance);
         Ok(())
     }
 
     /// Compares the last local batch with the source's batch at its last offset, unless that has been done.
     fn verify(&mut self, batches: &[Batch], mask: IdMask) -> Result<(), Problem> {
-        let theirs = batches.first().filter(|it| it.header.base_offset < self.end);
-        let pair = self.unverified.as_ref().zip(theirs);
-        match pair.map(|(ours, theirs)| (compare::batches(ours, theirs, mask), ours.header.base_offset)) {
+        match self
+            .unverified
+            .as_ref()
+            .map(|ours| (compare::batch(ours, batches, mask), ours.header.base_offset))
+        {
             Some((Verdict::Different, offset)) => return Err(Failure::Diverged(offset).into()),
             Some((Verdict::Equal, _)) => {}
             _ if self.has_started => {}
             // An empty log matches any source.
             _ if self.unverified.is_none() && self.led.handle.log_start_offset() == self.end => {}
-            _ => self.led.divergence().map_or(Ok(()), Err)?,
+            _ => {
+                self.led.divergence().map_or(Ok(()), Err)?;
+                self.require_compared()?;
+            }
         }
         self.unverified = None;
         Ok(())
+    }
+
+    fn require_compared(&self) -> Result<(), Problem> {
+        if self.is_compared { Ok(()) } else { Err(Problem::Uncompared) }
     }
 
     /// Checks that a compacted source cannot have dropped a tombstone or a marker that the log needs.
@@ -165,14 +188,14 @@ impl Position {
             self.led.status().history.began_at = Some(clock::now());
             return Ok(());
         }
-        // While the copy runs, batches without gaps prove that nothing was dropped.
-        if source_end == self.end || self.has_started && !compare::has_gaps(batches, self.end) {
+        // Batches without gaps prove that nothing was dropped, however long ago the log was complete.
+        if source_end == self.end || !compare::has_gaps(batches, self.end) {
             return Ok(());
         }
         let Some(compaction) = Compaction::of(broker, &self.route.name.topic) else { return Ok(()) };
         let history = &self.led.status().history;
         let since = compaction.caught_up_at.max(history.caught_up_at).max(history.began_at);
-        let grace_ms = if self.has_started { COMPACTION_GRACE_MS } else { 0 };
+        let grace_ms = if self.has_caught_up { COMPACTION_GRACE_MS } else { 0 };
         match since.is_some_and(|since| compaction.has_expired(since) && clock::now() - since > grace_ms) {
             true => Err(Failure::Stale(compaction.delete_retention_ms).into()),
             false => Ok(()),
@@ -206,7 +229,7 @@ impl Position {
         }
         // The source has nothing left to compare, which must not end a failure: the local records would be deleted.
         self.led.divergence().map_or(Ok(()), Err)?;
-        self.unverified = None;
+        (self.unverified, self.is_compared) = (None, true);
         if source.start > self.end {
             self.skip_to(source.start).await?;
         }
@@ -217,10 +240,11 @@ impl Position {
         let (epoch, end) = (self.led.epoch, self.end);
         write(&self.led, move |partition| partition.skip_mirrored((epoch, end), start)).await?;
         self.end = start;
-        let history = &mut self.led.status().history;
+        let mut status = self.led.status();
         // A new partition misses nothing by beginning where its source does.
-        if end > Offset::ZERO || history.caught_up_at.is_some() {
-            history.skipped_offsets += start - end;
+        if end > Offset::ZERO || status.history.caught_up_at.is_some() {
+            status.history.skipped_offsets += start - end;
+            self.led.store(&mut status);
             let (partition, mirror) = (&self.route.name, &*self.led.mirror.name);
             warn!(%partition, mirror, from = %end, to = %start, "the source deleted records before they were mirrored");
         }

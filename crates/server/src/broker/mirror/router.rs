@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_metadata::mirrors::MirrorState;
+use ottla_mirroring::failure::Failure;
 use ottla_runtime::threads::Seat;
 use ottla_runtime::watch;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
@@ -12,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::aligner;
 use super::fetcher::Fetcher;
-use super::led::{LedPartition, Problem, Returns};
+use super::led::{Comparison, LedPartition, Problem, Returns};
 use super::position::Position;
 use super::source::{Link, Route, Settings, Source};
 use super::throttle::Throttle;
@@ -131,11 +132,15 @@ impl Task {
     }
 
     fn pass_on(&mut self, led: &Arc<LedPartition>, route: Route) -> Result<(), Problem> {
-        led.check_topic_id(route.topic_id)?;
+        led.check_topic_id(route.topic_id).map_err(|failure| {
+            let image = self.source.broker.image();
+            let count = image.topics.by_id(led.handle.topic_id).map_or(0, |it| it.partitions.len() as i32);
+            if route.partition_count < count { Failure::Shrunk(route.partition_count) } else { failure }
+        })?;
         let Self { source, throttle, returns, running, .. } = self;
         let address = route.leader.clone();
         // The receivers end only together with this task.
-        if led.mirror.state == MirrorState::LogAlignment {
+        if led.mirror.state == MirrorState::LogAlignment || led.status().comparison == Comparison::Needed {
             let aligner = self.aligners.entry(address.to_string()).or_insert_with(|| {
                 let (sender, inbox) = mpsc::unbounded_channel();
                 spawn(

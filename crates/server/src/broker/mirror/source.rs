@@ -5,14 +5,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_login::SystemProperties;
 use ottla_metadata::ConfigResource;
 use ottla_metadata::mirrors::MirrorConfigs;
+use ottla_mirroring::configs::DELETING;
+use ottla_mirroring::failure::Failure;
 use ottla_mirroring::ids::IdMask;
-use ottla_model::{Address, ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
+use ottla_mirroring::snapshot::TopicConfigs;
+use ottla_model::{Address, ConfigResourceType, ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
+use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
@@ -24,7 +29,7 @@ use ottla_transport::BufferPool;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::led::{Failure, Problem};
+use super::led::Problem;
 use crate::broker::context::BrokerContext;
 use crate::broker::producer::checked;
 use crate::security::mirrors;
@@ -38,6 +43,8 @@ const FETCH_BYTES_MAX: usize = 100 << 20;
 
 /// The first version of Fetch that names topics by id.
 const FETCH_BY_ID_VERSION: i16 = 13;
+/// The first version of Fetch with which a leader may refer a consumer to another replica.
+const REDIRECT_VERSION: i16 = 11;
 /// Earlier versions of Metadata can report a stale leader epoch during a reassignment (KAFKA-9212).
 const RELIABLE_EPOCH_VERSION: i16 = 9;
 const LATEST: i64 = -1;
@@ -123,6 +130,8 @@ pub struct Source {
     login: Mutex<Option<Arc<Login>>>,
     /// The brokers of the last metadata, and the number of the address to try next.
     known: Mutex<(Vec<NodeAddress>, usize)>,
+    /// Whether a leader has responded with a preferred read replica instead of records.
+    redirects: Arc<AtomicBool>,
 }
 
 struct Login {
@@ -136,6 +145,7 @@ pub struct Route {
     pub name: TopicPartition,
     /// Zero if the source has no topic ids.
     pub topic_id: Uuid,
+    pub partition_count: i32,
     pub leader: NodeAddress,
     /// The source rejects the requests of another epoch. -1 if it is unknown.
     pub leader_epoch: LeaderEpoch,
@@ -157,6 +167,7 @@ impl Source {
             access,
             login: Mutex::default(),
             known: Mutex::default(),
+            redirects: Arc::default(),
         }
     }
 
@@ -188,7 +199,7 @@ impl Source {
             self.login.lock().take_if(|_| error.is_authentication());
             Problem::of(format_args!("cannot connect to the source at {address}: {error}"))
         })?;
-        let mut link = Link { client, address: address.clone(), mask };
+        let mut link = Link { client, address: address.clone(), mask, redirects: self.redirects.clone() };
         let found = link.metadata(Vec::new()).await?.cluster_id.unwrap_or_default();
         if *found != *expected {
             let (address, found) = (address.to_string(), found.to_string());
@@ -247,7 +258,14 @@ impl Source {
             let leader = brokers.get(&partition.leader_id).ok_or(ErrorCode::LeaderNotAvailable)?.clone();
             let leader_epoch =
                 if has_epochs { LeaderEpoch(partition.leader_epoch) } else { LeaderEpoch::NONE };
-            Ok(Route { name: (*name).clone(), topic_id: topic.topic_id, leader, leader_epoch })
+            let partition_count = partitions.len() as i32;
+            Ok(Route {
+                name: (*name).clone(),
+                topic_id: topic.topic_id,
+                partition_count,
+                leader,
+                leader_epoch,
+            })
         };
         Ok(names.iter().map(|name| route(name).map_err(rejected)).collect())
     }
@@ -293,6 +311,7 @@ pub struct Link {
     client: NodeClient,
     address: NodeAddress,
     pub mask: IdMask,
+    redirects: Arc<AtomicBool>,
 }
 
 /// One partition of a fetch.
@@ -301,6 +320,17 @@ pub struct Wanted<'a> {
     pub offset: Offset,
     pub max_bytes: usize,
 }
+
+/// The response to a fetch.
+pub struct Fetched {
+    /// In the order of the request. A throttled response lacks partitions.
+    pub partitions: Vec<Option<PartitionData>>,
+    /// How long the source delays the next request.
+    pub throttle: Duration,
+}
+
+/// The result of [`Link::deleting_configs`], by topic.
+pub type SourceConfigs = BTreeMap<String, Option<TopicConfigs>>;
 
 /// A fetch that has been sent. It finds the position of each partition of its response in the request.
 pub struct SentFetch(BTreeMap<(Uuid, Str, i32), usize>);
@@ -369,6 +399,10 @@ impl Link {
         if wanted.iter().any(|it| it.route.topic_id.is_zero()) {
             version = version.min(FETCH_BY_ID_VERSION - 1);
         }
+        // Only the leader knows the end of the log, which a planned switch depends on.
+        if self.redirects.load(Ordering::Relaxed) {
+            version = version.min(REDIRECT_VERSION - 1);
+        }
         let (mut topics, mut positions) = (Vec::<FetchTopic>::new(), BTreeMap::new());
         for (position, Wanted { route, offset, max_bytes }) in wanted.iter().enumerate() {
             let (topic_id, topic) = match version {
@@ -395,20 +429,47 @@ impl Link {
         Ok(SentFetch(positions))
     }
 
-    /// Receives the response to the oldest fetch, in the order of its request. A throttled one lacks partitions.
-    pub async fn receive_fetch(&mut self, sent: &SentFetch) -> Result<Vec<Option<PartitionData>>, Problem> {
+    /// Receives the response to the oldest fetch.
+    pub async fn receive_fetch(&mut self, sent: &SentFetch) -> Result<Fetched, Problem> {
         let response = self.client.receive::<FetchRequest>().await.map_err(|error| self.broken(error))?;
         checked(response.error_code).map_err(|error| self.broken(error))?;
         let mut ordered = vec![None; sent.0.len()];
         for topic in response.responses {
             for data in topic.partitions {
                 let position = sent.0.get(&(topic.topic_id, topic.topic.clone(), data.partition_index));
-                if let Some(slot) = position.and_then(|position| ordered.get_mut(*position)) {
+                if data.preferred_read_replica >= 0 && data.records.as_ref().is_none_or(|it| it.len() == 0) {
+                    self.redirects.store(true, Ordering::Relaxed);
+                } else if let Some(slot) = position.and_then(|position| ordered.get_mut(*position)) {
                     *slot = Some(data);
                 }
             }
         }
-        Ok(ordered)
+        let throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64);
+        Ok(Fetched { partitions: ordered, throttle })
+    }
+
+    /// Describes the configs of topics that decide about deletions. A topic is missing if a later request may succeed,
+    /// and has `None` if the source rejects the request.
+    pub async fn deleting_configs(&mut self, topics: BTreeSet<&str>) -> Result<SourceConfigs, Problem> {
+        let resource = |name: &str| DescribeConfigsResource {
+            resource_type: ConfigResourceType::Topic as i8,
+            resource_name: name.into(),
+            configuration_keys: Some(DELETING.map(Str::from).into()),
+        };
+        let request = DescribeConfigsRequest {
+            resources: topics.into_iter().map(resource).collect(),
+            ..Default::default()
+        };
+        let results = self.call(&request).await?.results.into_iter().filter_map(|result| {
+            let configs = result.configs.iter().filter(|it| DELETING.contains(&&*it.name));
+            let configs = configs
+                .filter_map(|it| Some((it.name.to_string(), (it.value.as_deref()?.to_owned(), false))));
+            match checked(result.error_code) {
+                Err(error) if error.is_retriable() => None,
+                checked => Some((result.resource_name.to_string(), checked.ok().map(|()| configs.collect()))),
+            }
+        });
+        Ok(results.collect())
     }
 }
 

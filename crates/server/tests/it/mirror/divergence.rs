@@ -10,8 +10,8 @@ use super::{MIRRORING, Pair, Site, large, until};
 use crate::node::TestNode;
 use crate::tiering::{self, TIERED, await_local_start};
 
-const CLEANER: &str = "log.cleaner.backoff.ms=20\n";
-const COMPACTED: [(&str, &str); 3] =
+pub const CLEANER: &str = "log.cleaner.backoff.ms=20\n";
+pub const COMPACTED: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), ("internal.segment.bytes", "100")];
 
 #[tokio::test(flavor = "multi_thread")]

@@ -103,3 +103,28 @@ async fn copy_waits_with_a_known_lag_while_the_isr_is_below_its_minimum() {
     cluster.launch(node % 3 + 1).await;
     assert_eq!(site.await_end(3).await.error, None);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partition_says_why_it_cannot_stop_and_accepts_writes_before_its_topic_is_stopped() {
+    let (source_node, mut cluster) =
+        tokio::join!(TestNode::start(UNVERIFIED), Cluster::start(3, Voters::Static, CONFIGS));
+    let (source, any) = (Site::of(&source_node.running), Site::of(cluster.node(1)));
+    source.create(&[]).await.unwrap();
+    source.produce(batch(of_producer(1, 0).transactional(), "a")).await.unwrap();
+    any.create_mirror(&source, &[]).await;
+    any.create(&[&MIRRORING[..], &[("min.insync.replicas", "3")]].concat()).await.unwrap();
+    let (node, site) = leader(&cluster).await;
+    site.await_end(1).await;
+    cluster.stop(node % 3 + 1).await;
+    site.enter("STOPPING").await;
+    assert!(!site.await_error("the end of the log cannot be committed").await.is_step_done);
+    cluster.launch(node % 3 + 1).await;
+    let epoch = site.await_report(|it| it.is_step_done).await.leader_epoch;
+
+    site.configure(&[("mirror.status.writable", "0")]).await.unwrap();
+    site.await_report(|it| it.leader_epoch > epoch).await;
+    site.write("b").await;
+    let (_, message) = site.configure(&[("mirror.status.writable", "1")]).await.unwrap_err();
+    assert_eq!(message, "Partition 0 of topic t accepts writes already.");
+    assert_eq!(site.enter("STOPPED").await.leader_epoch, epoch + 1);
+}

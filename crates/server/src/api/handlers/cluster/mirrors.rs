@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ottla_auth::acl::Operation;
 use ottla_metadata::mirrors::{self, MirrorConfigs, TopicMirror};
 use ottla_metadata::{ConfigResource, MetadataImage, TopicImage};
+use ottla_mirroring::status;
 use ottla_model::{ConfigResourceType, ErrorCode};
 use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_protocol::api::mirrors::{
@@ -23,6 +24,7 @@ use crate::api::context::RequestContext;
 use crate::api::forwarding;
 use crate::api::handlers::topics::create_partitions::{self, MIRROR_CLIENT_ID};
 use crate::broker::Broker;
+use crate::broker::mirror::LedPartition;
 use crate::broker::partition::PartitionHandle;
 use crate::roles::Node;
 
@@ -47,20 +49,30 @@ pub async fn handle(node: &Node, context: &RequestContext, request: MirrorsReque
     let mut topics: Vec<_> =
         selected.iter().map(|(topic, mirror)| topic_of(topic, mirror.as_ref())).collect();
     if request.preview_alignment {
-        let Some(name) = mirrors.keys().next() else {
+        let Some((name, described)) = mirrors.iter_mut().next() else {
             let message = format!("Mirror {} does not exist.", request.mirror.unwrap_or_default());
             return failed(ErrorCode::InvalidRequest, message);
         };
         let handles: Vec<_> = selected.iter().map(|(topic, _)| led_partitions(broker, topic)).collect();
-        let mut previews = broker.mirrors.preview(name, &handles.concat()).await.into_iter();
+        let (previews, configs) = broker.mirrors.preview(name, &handles.concat()).await;
+        described.0.extend(
+            configs.iter().map(|(topic, configs)| status::source_configs_entry(topic, configs.as_ref())),
+        );
+        let mut previews = previews.into_iter();
         for (topic, handles) in topics.iter_mut().zip(&handles) {
             topic.partitions.extend(previews.by_ref().take(handles.len()));
         }
     } else {
         for (described, (topic, mirror)) in topics.iter_mut().zip(&selected) {
-            for led in
-                broker.mirrors.led_of(topic.id).iter().filter(|led| Some(&*led.mirror) == mirror.as_ref())
-            {
+            let Some(mirror) = mirror else { continue };
+            if let Some(configs) = mirrors.get_mut(&*mirror.name) {
+                let has_pending_offsets =
+                    image.configs.topic(&topic.name).contains_key(mirrors::OFFSETS_PENDING);
+                configs.0.extend(status::topic_entries(&topic.name, &mirror.writable, has_pending_offsets));
+            }
+            let is_current =
+                |led: &&Arc<LedPartition>| *led.mirror == mirror.of_partition(led.handle.name.partition);
+            for led in broker.mirrors.led_of(topic.id).iter().filter(is_current) {
                 // The image may have returned to this state in a later epoch.
                 let known = topic.partitions.get(&led.handle.name.partition);
                 if known.is_some_and(|known| known.leader_epoch == led.epoch) {
