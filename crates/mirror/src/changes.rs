@@ -2,17 +2,25 @@
 //!
 //! A change returns when all brokers show it, so that the next command finds it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_admin::utc::Timestamp;
 use ottla_admin::{Error, Result};
 use ottla_client::admin::{ConfigChange, ConfigResourceType, Resource};
 use ottla_client::{Admin, Target};
+use ottla_metadata::configs::AlterOperation;
 use ottla_metadata::mirrors::{self, MirrorState, NAME_BYTES_MAX};
 use ottla_mirroring::patterns::TOPICS_INCLUDE;
 use ottla_mirroring::status::some_of;
-use ottla_mirroring::status::{Finding, HELD, REQUEST, SERVED, SyncRequest, UNCHECKED};
+use ottla_mirroring::status::{
+    Finding, HELD, REQUEST, SERVED, SyncRequest, UNCHECKED, VERIFIED, VERIFY, Verification,
+};
+use ottla_model::ErrorCode;
 use ottla_protocol::PrivateKey;
+use ottla_protocol::api::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::configs::{BOOTSTRAP_SERVERS, Checked, SOURCE_CLUSTER_ID};
@@ -24,45 +32,93 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long a committed change may take to reach all brokers.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The metadata records that one request may cause. The controller accepts 10,000.
+const RECORDS_MAX: usize = 4000;
+
 /// The keys to set, or with `None` to remove.
 type Edits = Vec<(String, Option<String>)>;
 
 /// Sets and removes keys of a mirror, all at once.
 pub async fn set_configs(admin: &Admin, mirror: &str, edits: Edits) -> ottla_client::Result<()> {
-    let edits = edits.into_iter().map(|(key, value)| (mirrors::config_name(mirror, &key), value));
-    alter(admin, ConfigResourceType::Broker, "", edits.collect()).await
-}
-
-/// Sets and removes configs of a topic, all at once.
-pub async fn set_topic_configs(admin: &Admin, topic: &str, edits: Edits) -> ottla_client::Result<()> {
-    if edits.is_empty() { Ok(()) } else { alter(admin, ConfigResourceType::Topic, topic, edits).await }
-}
-
-/// Changes a topic's `mirror.state`, and other configs with it. `from` is `None` for an ordinary topic. The
-/// controller rejects the change if the topic has left the state `from`.
-pub async fn change_state(
-    admin: &Admin,
-    topic: &str,
-    (from, to): (Option<MirrorState>, MirrorState),
-    mut edits: Edits,
-) -> ottla_client::Result<()> {
-    edits.push((
-        mirrors::STATE.to_owned(),
-        Some(from.map_or(to.to_string(), |from| from.conditional_change(to))),
-    ));
-    set_topic_configs(admin, topic, edits).await
-}
-
-async fn alter(
-    admin: &Admin,
-    kind: ConfigResourceType,
-    name: &str,
-    edits: Edits,
-) -> ottla_client::Result<()> {
-    let change =
-        |(name, value): (_, Option<_>)| (name, value.map_or(ConfigChange::Delete, ConfigChange::Set));
+    let change = |(key, value): (String, Option<_>)| {
+        (mirrors::config_name(mirror, &key), value.map_or(ConfigChange::Delete, ConfigChange::Set))
+    };
     let changes: Vec<_> = edits.into_iter().map(change).collect();
-    admin.alter_configs(&Resource { kind, name: name.to_owned() }, &changes).await
+    admin.alter_configs(&Resource { kind: ConfigResourceType::Broker, name: String::new() }, &changes).await
+}
+
+/// Configs of one topic that are set and removed all at once.
+pub struct TopicEdit {
+    topic: String,
+    /// The number of partitions, each of which may get a new leader epoch.
+    partition_count: usize,
+    configs: Edits,
+}
+
+impl TopicEdit {
+    pub fn new(topic: &str, partition_count: usize, configs: Edits) -> Self {
+        Self { topic: topic.to_owned(), partition_count, configs }
+    }
+
+    /// Also changes `mirror.state`. `from` is `None` for an ordinary topic. The controller rejects the whole edit if
+    /// the topic has left the state `from`.
+    pub fn with_state(mut self, from: Option<MirrorState>, to: MirrorState) -> Self {
+        let value = from.map_or(to.to_string(), |from| from.conditional_change(to));
+        self.configs.push((mirrors::STATE.to_owned(), Some(value)));
+        self
+    }
+
+    fn into_resource(self) -> AlterConfigsResource {
+        let config = |(name, value): (String, Option<String>)| AlterableConfig {
+            name: name.into(),
+            config_operation: if value.is_some() { AlterOperation::Set } else { AlterOperation::Delete }
+                as i8,
+            value: value.map(Into::into),
+        };
+        let configs = self.configs.into_iter().map(config).collect();
+        AlterConfigsResource {
+            resource_type: ConfigResourceType::Topic as i8,
+            resource_name: self.topic.into(),
+            configs,
+        }
+    }
+}
+
+/// Applies the edits with few requests, and returns the result for each topic that has any.
+pub async fn edit_topics(admin: &Admin, edits: Vec<TopicEdit>) -> BTreeMap<String, ottla_client::Result<()>> {
+    let (mut edits, mut results) =
+        (edits.into_iter().filter(|it| !it.configs.is_empty()).peekable(), BTreeMap::new());
+    while edits.peek().is_some() {
+        let (mut request, mut records) = (IncrementalAlterConfigsRequest::default(), 0);
+        while let Some(edit) = edits.next_if(|it| records == 0 || records + it.partition_count < RECORDS_MAX)
+        {
+            records += edit.partition_count + edit.configs.len();
+            request.resources.push(edit.into_resource());
+        }
+        let attempt = |_| async {
+            let response = admin.client().call(Target::Any, request.clone()).await?;
+            let results = response.responses.into_iter().map(|it| {
+                (
+                    it.resource_name.to_string(),
+                    ottla_client::Error::check(it.error_code, it.error_message.as_deref()),
+                )
+            });
+            let results: BTreeMap<_, _> = results.collect();
+            let mut errors = results.values().filter_map(|result| result.as_ref().err());
+            let retriable =
+                errors.find(|it| it.is_retriable() && it.code() != Some(ErrorCode::UnknownTopicOrPartition));
+            retriable.cloned().map_or(Ok(results), Err)
+        };
+        match admin.client().retry(admin.client().api_timeout(), "changing configs", attempt).await {
+            Ok(found) => results.extend(found),
+            Err(error) => {
+                results.extend(
+                    request.resources.iter().map(|it| (it.resource_name.to_string(), Err(error.clone()))),
+                );
+            }
+        }
+    }
+    results
 }
 
 /// Returns the edit that stores a list of expressions, or removes an empty one.
@@ -70,12 +126,27 @@ pub(crate) fn list_edit(key: &str, expressions: &[String]) -> (String, Option<St
     (key.to_owned(), (!expressions.is_empty()).then(|| expressions.join(",")))
 }
 
-/// Has the sync loop run a round now, and returns the mirror after it.
-pub async fn sync(admin: &Admin, mirror: &Mirror) -> Result<Mirror> {
-    sync_after(admin, mirror, Edits::new(), String::new()).await
+/// Has the sync loop run a round that verifies the topics that `expressions` match, and returns the mirror after it.
+pub(crate) async fn verify(
+    admin: &Admin,
+    mirror: &Mirror,
+    expressions: String,
+) -> Result<(Mirror, Verification)> {
+    let edits = vec![(VERIFY.to_owned(), Some(expressions))];
+    let number = request_round(admin, mirror, edits, String::new()).await?;
+    let mirror = await_round(admin, &mirror.name, number).await?;
+    let missing = || {
+        let cause = "the sync loop has not verified the offsets, because another command has replaced the request, or \
+                     the broker with the lowest id runs an older version";
+        Verification { differences: vec![cause.to_owned()], ..Verification::default() }
+    };
+    let verification =
+        mirror.get(VERIFIED).and_then(|it| Verification::parse(it, number)).unwrap_or_else(missing);
+    Ok((mirror, verification))
 }
 
-/// As [`sync`], for a round that sees `edits` and reports on the topics that `inspected` matches.
+/// Has the sync loop run a round that sees `edits` and reports on the topics that `inspected` matches, and returns the
+/// mirror after it.
 pub(crate) async fn sync_after(
     admin: &Admin,
     mirror: &Mirror,
@@ -93,6 +164,9 @@ pub(crate) async fn request_round(
     inspected: String,
 ) -> Result<i64> {
     let number = Timestamp::now().0.max(SyncRequest::parse(mirror.get(REQUEST)).number.saturating_add(1));
+    if edits.iter().all(|(key, _)| key != VERIFY) {
+        edits.push((VERIFY.to_owned(), None));
+    }
     edits.push((REQUEST.to_owned(), Some(SyncRequest { number, inspected }.encode())));
     set_configs(admin, &mirror.name, edits).await?;
     Ok(number)
@@ -202,13 +276,15 @@ pub async fn delete(admin: &Admin, name: &str) -> Result<()> {
     let mirror = Mirror::fetch(admin, name).await?;
     require_stopped(&mirror)?;
     let own = [mirrors::NAME, mirrors::STATE, mirrors::SOURCE_TOPIC_ID, mirrors::CAUGHT_UP_TIMESTAMP];
-    for topic in mirror.topics.keys() {
-        set_topic_configs(admin, topic, own.map(|name| (name.to_owned(), None)).into()).await?;
-    }
-    remove(admin, name, mirror.configs.into_keys().collect()).await
+    let removals = own.map(|name| (name.to_owned(), None));
+    let edits =
+        mirror.topics.iter().map(|(name, it)| TopicEdit::new(name, it.partitions.len(), removals.to_vec()));
+    edit_topics(admin, edits.collect()).await.into_values().collect::<Result<(), _>>()?;
+    let keys = mirror.configs.into_keys().filter(|key| !key.starts_with(mirrors::STATUS_PREFIX));
+    remove(admin, name, keys.collect()).await
 }
 
-/// Removes all keys of a mirror. The controller removes the status that the sync loop has added since they were read.
+/// Removes the keys of a mirror. The controller removes its status with them.
 async fn remove(admin: &Admin, name: &str, mut keys: Vec<String>) -> Result<()> {
     if !keys.iter().any(|key| key == SOURCE_CLUSTER_ID) {
         keys.push(SOURCE_CLUSTER_ID.to_owned());
@@ -242,19 +318,24 @@ async fn switch(
     from: MirrorState,
     to: MirrorState,
 ) -> Result<Vec<(String, Result<bool>)>> {
-    let mut outcomes = Vec::new();
+    let (mut outcomes, mut edits) = (BTreeMap::new(), Vec::new());
     for (name, topic) in mirror.choose(arguments)? {
-        let outcome = match topic.state {
-            state if state == to => Ok(false),
-            state if state == from => change_state(admin, name, (Some(from), to), Edits::new())
-                .await
-                .map(|()| true)
-                .map_err(Error::from),
-            MirrorState::Stopped if !arguments.iter().any(|argument| argument == name) => continue,
-            state => rejected(format!("the topic is {state}, not {from}")),
-        };
-        outcomes.push((name.to_owned(), outcome));
+        match topic.state {
+            state if state == to => drop(outcomes.insert(name.to_owned(), Ok(false))),
+            state if state == from => {
+                edits.push(
+                    TopicEdit::new(name, topic.partitions.len(), Edits::new()).with_state(Some(from), to),
+                );
+            }
+            MirrorState::Stopped if !arguments.iter().any(|argument| argument == name) => {}
+            state => {
+                drop(outcomes.insert(name.to_owned(), rejected(format!("the topic is {state}, not {from}"))))
+            }
+        }
     }
+    let results = edit_topics(admin, edits).await.into_iter();
+    outcomes.extend(results.map(|(name, result)| (name, result.map(|()| true).map_err(Error::from))));
+    let outcomes = Vec::from_iter(outcomes);
     let is_shown = |mirror: &Mirror| {
         let mut changed = outcomes.iter().filter(|(_, outcome)| *outcome == Ok(true));
         changed.all(|(name, _)| mirror.topics.get(name).is_none_or(|topic| topic.state != from))

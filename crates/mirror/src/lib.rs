@@ -8,6 +8,9 @@
 
 mod changes;
 pub mod configs;
+pub mod drain;
+mod groups;
+pub mod preview;
 pub mod start;
 pub mod stop;
 pub mod sync;

@@ -5,24 +5,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_admin::mirror_topics::everything;
 use ottla_admin::{Error, Result, selection};
 use ottla_client::Admin;
 use ottla_metadata::mirrors::{self, MirrorState};
 use ottla_mirroring::patterns::{self, Patterns, TOPICS_INCLUDE};
 use ottla_mirroring::status::some_of;
 use ottla_mirroring::status::{Finding, HELD, Items};
-use ottla_model::TopicPartition;
-use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest};
-use tokio::time::{Instant, sleep};
 
-use crate::changes::{change_state, list_edit, request_round, sync_after};
+use crate::changes::{TopicEdit, edit_topics, list_edit, request_round, sync_after};
+use crate::preview::Preview;
 use crate::rejected;
-use crate::view::{Mirror, Partition, Topic, describe};
+use crate::view::{Mirror, Partition, Topic};
 
-/// How long a preview is repeated while a leader on either side is unavailable.
-const PREVIEW_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
-const PREVIEW_BACKOFF: Duration = Duration::from_millis(500);
 /// How long a command waits for its topics to be `MIRRORING`.
 const ALIGNMENT_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -35,17 +29,6 @@ pub enum Existing {
     Truncate,
 }
 
-/// What an alignment would do to a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
-    /// The partition.
-    pub of: TopicPartition,
-    /// The first offset to delete.
-    pub offset: i64,
-    /// The log end offset.
-    pub end: i64,
-}
-
 /// The topics that a `start` or a `recover` selects.
 #[derive(Clone, Debug)]
 pub struct StartPlan {
@@ -56,8 +39,10 @@ pub struct StartPlan {
     pub aligned: BTreeMap<String, Option<MirrorState>>,
     /// The topics that the source has re-created.
     recreated: Items,
-    /// One for each partition of those topics.
-    pub cuts: Vec<Cut>,
+    /// What mirroring those topics would delete.
+    pub preview: Preview,
+    /// The stopped topics that have been deleted here, and that the mirror is to copy again.
+    revived: Vec<String>,
 }
 
 /// The result of a [`StartPlan`].
@@ -107,12 +92,16 @@ impl StartPlan {
                 None => {}
             }
         }
+        let is_revived =
+            |it: &&str| chosen.names().contains(*it) || existing == Existing::Truncate && chosen.matches(it);
+        let revived = stopped_names(mirror).filter(is_revived).map(str::to_owned).collect();
         let mut plan = Self {
             mirror: mirror.clone(),
+            revived,
             expressions,
             aligned,
             recreated: Items::default(),
-            cuts: Vec::new(),
+            preview: Preview::default(),
         };
         if !plan.aligned.is_empty() {
             let missing = plan.inspect(admin, plan.expressions.join(",")).await?;
@@ -120,7 +109,7 @@ impl StartPlan {
                 return rejected(Finding::TopicsMissing.about([topic]));
             }
             plan.aligned.retain(|topic, _| !missing.contains(topic));
-            plan.preview(admin).await?;
+            plan.preview = plan.compare(admin).await?;
         }
         Ok(plan)
     }
@@ -135,6 +124,9 @@ impl StartPlan {
                     aligned.insert(name.to_owned(), Some(topic.state));
                 }
                 MirrorState::Mirroring => {}
+                MirrorState::Paused if topic.has_failed() => {
+                    return rejected(format!("topic {name} is PAUSED; resume it, and then recover it"));
+                }
                 state if topic.has_failed() || arguments.iter().any(|argument| argument == name) => {
                     return rejected(format!(
                         "topic {name} is {state}; only a MIRRORING topic can be recovered"
@@ -143,8 +135,8 @@ impl StartPlan {
                 _ => {}
             }
         }
-        let mut plan =
-            Self { mirror, expressions: Vec::new(), aligned, recreated: Items::default(), cuts: Vec::new() };
+        let (expressions, recreated, preview, revived) = Default::default();
+        let mut plan = Self { mirror, expressions, aligned, recreated, preview, revived };
         if !plan.aligned.is_empty() {
             let missing = plan.inspect(admin, String::new()).await?;
             if !missing.is_empty() {
@@ -152,7 +144,7 @@ impl StartPlan {
                     Finding::TopicsMissing.about(missing) + "; `stop --force` keeps their records",
                 );
             }
-            plan.preview(admin).await?;
+            plan.preview = plan.compare(admin).await?;
         }
         Ok(plan)
     }
@@ -169,60 +161,38 @@ impl StartPlan {
         if looped.omitted > 0 || self.aligned.keys().any(|topic| looped.has(topic)) {
             return rejected(Finding::TopicsLooped.describe(&looped) + "; stop them in the source first");
         }
+        let shrunk = mirror.finding(Finding::TopicsShrunk).unwrap_or_default();
+        if self.aligned.keys().any(|topic| shrunk.has(topic)) {
+            return rejected(
+                Finding::TopicsShrunk.about(self.aligned.keys().filter(|topic| shrunk.has(topic))),
+            );
+        }
         self.recreated = mirror.finding(Finding::TopicsRecreated).unwrap_or_default();
         let missing = mirror.finding(Finding::TopicsMissing).unwrap_or_default();
         Ok(self.aligned.keys().filter(|topic| missing.has(topic)).cloned().collect())
     }
 
-    /// Has the leaders compare their logs with the source.
-    async fn preview(&mut self, admin: &Admin) -> Result<()> {
-        let topics = Some(self.aligned.keys().map(|name| name.as_str().into()).collect());
-        let mirror = Some(self.mirror.name.as_str().into());
-        let request = MirrorsRequest { mirror, topics, preview_alignment: true, ..everything() };
-        let began = Instant::now();
-        while !self.aligned.is_empty() {
-            let metadata = admin.metadata().await?;
-            let mut reports = BTreeMap::<TopicPartition, Option<MirrorPartition>>::new();
-            for name in self.aligned.keys() {
-                reports.extend(
-                    selection::partitions_of(selection::topic(&metadata, name)?).map(|of| (of, None)),
-                );
-            }
-            let responses = describe(admin, &request, admin.client().api_timeout()).await?;
-            for topic in responses.into_iter().flat_map(|response| response.topics) {
-                for report in topic.partitions {
-                    reports.insert(
-                        TopicPartition::new(topic.name.as_str(), report.partition_index),
-                        Some(report),
-                    );
-                }
-            }
-            let cuts = reports.into_iter().map(|(of, report)| match report {
-                Some(it) if it.alignment_offset >= 0 => {
-                    Ok(Cut { of, offset: it.alignment_offset.min(it.log_end_offset), end: it.log_end_offset })
-                }
-                report => {
-                    let cause = report
-                        .and_then(|it| it.error)
-                        .unwrap_or_else(|| "its leader does not respond".into());
-                    Err(format!("cannot compare {of} with the source: {}", cause.as_str()))
-                }
-            });
-            match cuts.collect() {
-                Ok(cuts) => {
-                    self.cuts = cuts;
-                    break;
-                }
-                Err(reason) if began.elapsed() > PREVIEW_RETRY_TIMEOUT => return rejected(reason),
-                Err(_) => sleep(PREVIEW_BACKOFF).await,
-            }
+    async fn compare(&self, admin: &Admin) -> Result<Preview> {
+        let topics: Vec<_> = self.aligned.keys().map(String::as_str).collect();
+        let preview = Preview::of(admin, &self.mirror, &topics).await?;
+        preview.require_idle_groups(admin).await.map(|()| preview)
+    }
+
+    /// Fails if the plan would now delete more than its preview has shown.
+    pub async fn require_current(&self, admin: &Admin) -> Result<()> {
+        match self.preview.covers(&self.compare(admin).await?) {
+            true => Ok(()),
+            false => rejected(
+                "more would be deleted now than was shown, so nothing was changed; stop the producers of these topics \
+                 here, or pass --yes",
+            ),
         }
-        Ok(())
     }
 
     /// Applies the plan, and waits until its topics are `MIRRORING` or have failed.
     pub async fn apply(self, admin: &Admin) -> Result<Started> {
         let (name, mut started) = (&self.mirror.name, Started::default());
+        let (metadata, mut adoptions) = (admin.client().metadata(), Vec::new());
         for (topic, state) in &self.aligned {
             let mut edits = Vec::new();
             let is_recreated = self.recreated.has(topic) || self.recreated.omitted > 0;
@@ -233,9 +203,13 @@ impl StartPlan {
                     (mirrors::SOURCE_TOPIC_ID.to_owned(), None),
                 ];
             }
-            let changed = change_state(admin, topic, (*state, MirrorState::LogAlignment), edits).await;
-            started.topics.insert(topic.clone(), changed.map(|()| true).map_err(Error::from));
+            let count = metadata.topic(topic).map_or(1, |it| it.partitions.len());
+            adoptions.push(TopicEdit::new(topic, count, edits).with_state(*state, MirrorState::LogAlignment));
         }
+        let results = edit_topics(admin, adoptions).await.into_iter();
+        started
+            .topics
+            .extend(results.map(|(topic, result)| (topic, result.map(|()| true).map_err(Error::from))));
         let synced = self.include(admin).await?;
         let chosen = Patterns::new(&self.expressions).map_err(Error::Mirror)?;
         let is_chosen = |topic: &str| chosen.matches(topic) || self.aligned.contains_key(topic);
@@ -292,6 +266,13 @@ impl StartPlan {
                 false => started.warnings.push(finding.about(topics)),
             }
         }
+        let stopped: Vec<_> = stopped_names(&mirror).filter(|topic| is_chosen(topic)).collect();
+        if !stopped.is_empty() {
+            let names = some_of(stopped);
+            started
+                .warnings
+                .push(format!("these topics were stopped, and are copied again only if named: {names}"));
+        }
         let mut rows = mirror.partitions().filter(|it| is_chosen(&it.of.topic) && !it.is_failed);
         started
             .warnings
@@ -313,7 +294,10 @@ impl StartPlan {
                 self.expressions.iter().filter(|it| !included.contains(it)).cloned().collect();
             included.extend(added);
             held.retain(|it| !self.expressions.contains(it));
-            let edits = vec![list_edit(TOPICS_INCLUDE, &included), list_edit(HELD, &held)];
+            let mut edits = vec![list_edit(TOPICS_INCLUDE, &included), list_edit(HELD, &held)];
+            edits.extend(
+                self.revived.iter().map(|topic| (format!("{}{topic}", mirrors::STOPPED_PREFIX), None)),
+            );
             mirror = sync_after(admin, &mirror, edits, String::new()).await?;
             let (included, held) = (mirror.expressions(TOPICS_INCLUDE), mirror.expressions(HELD));
             if self.expressions.iter().all(|it| included.contains(it) && !held.contains(it)) {
@@ -322,4 +306,9 @@ impl StartPlan {
         }
         Err(Error::ListContended(TOPICS_INCLUDE))
     }
+}
+
+/// Returns the stopped topics that have been deleted here, or have left the mirror in another way.
+fn stopped_names(mirror: &Mirror) -> impl Iterator<Item = &str> {
+    mirror.configs.keys().filter_map(|key| key.strip_prefix(mirrors::STOPPED_PREFIX))
 }

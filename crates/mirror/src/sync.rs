@@ -6,6 +6,7 @@
 
 mod apply;
 mod check;
+mod groups;
 mod node;
 mod read;
 mod round;

@@ -8,9 +8,9 @@ use ottla_admin::mirror_topics::{call, everything};
 use ottla_admin::survey::within;
 use ottla_admin::{Error, Result};
 use ottla_client::{Admin, Target};
-use ottla_metadata::mirrors::MirrorState;
+use ottla_metadata::mirrors::{MirrorState, PartitionSet};
 use ottla_mirroring::patterns::{self, Patterns, Selection};
-use ottla_mirroring::status::{Finding, Items};
+use ottla_mirroring::status::{Finding, Items, OFFSETS_PENDING_PREFIX, WRITABLE_PREFIX, some_of};
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
 use tokio::time::{Instant, sleep};
@@ -43,6 +43,8 @@ pub struct Topic {
     pub state: MirrorState,
     /// What each partition's leader reports about this state, if it has responded.
     pub partitions: Vec<Option<MirrorPartition>>,
+    /// The partitions that are `STOPPED` already while the topic is `STOPPING`.
+    pub writable: PartitionSet,
 }
 
 /// A partition as operators see it. `None` is unknown.
@@ -58,7 +60,7 @@ pub struct Partition {
     pub lag: Option<i64>,
     /// How long ago the copy last had all of the source's records.
     pub lag_ms: Option<i64>,
-    /// The topic's `mirror.state`.
+    /// The topic's `mirror.state`, or `STOPPED` if only other partitions are still `STOPPING`.
     pub topic_state: MirrorState,
     /// Whether the partition waits for an operator.
     pub is_failed: bool,
@@ -74,9 +76,12 @@ impl Partition {
 }
 
 impl Topic {
-    /// Returns whether all leaders have finished the work of `LOG_ALIGNMENT` or `STOPPING`.
-    pub fn is_step_done(&self) -> bool {
-        self.partitions.iter().all(|report| report.as_ref().is_some_and(|it| it.is_step_done))
+    /// Returns whether the sync loop can end `LOG_ALIGNMENT`, or let a partition in `STOPPING` accept writes.
+    pub(crate) fn can_advance(&self) -> bool {
+        let mut waiting = (0..).zip(&self.partitions).filter(|(index, _)| !self.writable.contains(*index));
+        let is_done =
+            |(_, report): (_, &Option<MirrorPartition>)| report.as_ref().is_some_and(|it| it.is_step_done);
+        if self.state == MirrorState::Stopping { waiting.any(is_done) } else { waiting.all(is_done) }
     }
 
     /// Returns whether a partition is `FAILED`.
@@ -96,7 +101,8 @@ impl Topic {
                 |figure: fn(&MirrorPartition) -> i64| report.as_ref().map(figure).filter(|it| *it >= 0);
             let is_failed = report.as_ref().is_some_and(|it| it.is_failed);
             let is_copying = self.state == MirrorState::Mirroring && !is_failed;
-            let source_offset = known(|it| it.source_end_offset).filter(|_| self.state.is_read_only());
+            let state = if self.writable.contains(index) { MirrorState::Stopped } else { self.state };
+            let source_offset = known(|it| it.source_end_offset).filter(|_| state.is_read_only());
             let destination_offset = known(|it| it.high_watermark);
             let lag = source_offset.zip(destination_offset).filter(|_| is_copying);
             let error = match report {
@@ -109,7 +115,7 @@ impl Topic {
                 destination_offset,
                 lag: lag.map(|(source, destination)| (source - destination).max(0)),
                 lag_ms: lag.and(known(|it| it.lag_ms)),
-                topic_state: self.state,
+                topic_state: state,
                 is_failed,
                 error,
             }
@@ -170,6 +176,11 @@ impl Mirror {
                 is_everywhere && mirror.configs == view.configs && mirror.states() == view.states();
             for (name, topic) in &mut mirror.topics {
                 let other = view.topics.get(name).filter(|other| other.state == topic.state);
+                if let Some(other) = other.filter(|other| other.writable != topic.writable) {
+                    let is_writable =
+                        |index: &i32| topic.writable.contains(*index) || other.writable.contains(*index);
+                    topic.writable = (0..topic.partitions.len() as i32).filter(is_writable).collect();
+                }
                 for (known, report) in
                     topic.partitions.iter_mut().zip(other.iter().flat_map(|it| &it.partitions))
                 {
@@ -188,6 +199,9 @@ impl Mirror {
 
     fn of_broker(response: &MirrorsResponse) -> Vec<Self> {
         let mirrors = response.mirrors.iter().map(|mirror| {
+            let configs =
+                mirror.configs.iter().map(|it| (it.key.to_string(), it.value.as_deref().map(str::to_owned)));
+            let configs: BTreeMap<_, _> = configs.collect();
             let own = response.topics.iter().filter(|topic| topic.mirror.as_ref() == Some(&mirror.name));
             let topics = own.filter_map(|topic| {
                 let mut partitions = vec![None; usize::try_from(topic.partition_count).ok()?];
@@ -196,14 +210,13 @@ impl Mirror {
                         Some(report.clone());
                 }
                 let state = MirrorState::parse(topic.state.as_deref()?)?;
-                Some((topic.name.as_str().to_owned(), Topic { state, partitions }))
+                let writable = configs.get(&format!("{WRITABLE_PREFIX}{}", topic.name));
+                let writable =
+                    writable.and_then(|it| PartitionSet::parse(it.as_deref()?)).unwrap_or_default();
+                Some((topic.name.as_str().to_owned(), Topic { state, partitions, writable }))
             });
-            let configs = mirror
-                .configs
-                .iter()
-                .map(|it| (it.key.as_str().to_owned(), it.value.as_deref().map(str::to_owned)));
-            let name = mirror.name.as_str().to_owned();
-            Self { name, configs: configs.collect(), topics: topics.collect(), is_settled: true }
+            let (name, topics) = (mirror.name.as_str().to_owned(), topics.collect());
+            Self { name, configs, topics, is_settled: true }
         });
         mirrors.filter(|mirror| mirror.configs.contains_key(BOOTSTRAP_SERVERS)).collect()
     }
@@ -232,9 +245,29 @@ impl Mirror {
         self.finding(finding).map_or(Ok(()), |items| rejected(finding.describe(&items)))
     }
 
-    /// Returns a line for each finding of the sync loop.
+    /// Returns a line for each finding of the sync loop, and one about the records that could not be copied.
     pub fn findings(&self) -> Vec<String> {
-        Finding::ALL.iter().filter_map(|finding| Some(finding.describe(&self.finding(*finding)?))).collect()
+        let found =
+            Finding::ALL.iter().filter_map(|finding| Some(finding.describe(&self.finding(*finding)?)));
+        found.chain(self.skipped_offsets()).collect()
+    }
+
+    /// Returns a line about the offsets that the source deleted before they were copied, in read-only topics.
+    pub fn skipped_offsets(&self) -> Option<String> {
+        let topics = self.topics.iter().filter(|(_, topic)| topic.state.is_read_only());
+        let reports =
+            topics.flat_map(|(name, topic)| topic.partitions.iter().flatten().map(move |it| (name, it)));
+        let skipped = reports.filter(|(_, it)| it.skipped_offsets > 0);
+        let skipped = some_of(
+            skipped.map(|(name, it)| format!("{} of {name}-{}", it.skipped_offsets, it.partition_index)),
+        );
+        (!skipped.is_empty())
+            .then(|| format!("the source deleted offsets before they were copied: {skipped}"))
+    }
+
+    /// Returns whether a group's offset may still be outside the log of a stopped topic.
+    pub(crate) fn has_pending_offsets(&self, topic: &str) -> bool {
+        self.configs.contains_key(&format!("{OFFSETS_PENDING_PREFIX}{topic}"))
     }
 
     /// Returns the number of topics in each state that has any.

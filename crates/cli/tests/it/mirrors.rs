@@ -1,5 +1,8 @@
 //! `ottla mirrors` and the sync loop, between real nodes.
 
+mod deletions;
+mod offsets;
+
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Output, Stdio};
@@ -18,23 +21,41 @@ use crate::node::{Home, Node};
 use crate::registry::{call, register};
 use crate::{stderr, stdout};
 
+const ON_DEMAND: &str = "mirror.metadata.refresh.interval.ms=3600000";
+
 /// A node of the real binary, because only that has the sync loop.
 struct Site {
     node: Node,
     at: String,
     registry: String,
     http: String,
-    _home: Home,
+    home: Home,
 }
 
 impl Site {
     /// Starts a node that syncs only when a command requests it, or a state changes.
     fn start() -> Self {
-        Self::with(&["mirror.metadata.refresh.interval.ms=3600000"])
+        Self::with(&[ON_DEMAND])
     }
 
     fn with(overrides: &[&str]) -> Self {
-        let (home, mut arguments) = (Home::new(), vec!["--ephemeral", "--port", "0"]);
+        Self::launch(Home::new(), &["--ephemeral"], overrides)
+    }
+
+    /// As [`Self::start`], for a node that keeps its data.
+    fn durable() -> Self {
+        Self::launch(Home::new(), &["--data", "data"], &[ON_DEMAND])
+    }
+
+    /// Kills the node, and starts it again on other ports.
+    fn restart(mut self, while_stopped: impl FnOnce()) -> Self {
+        self.node.stop(Signal::KILL);
+        while_stopped();
+        Self::launch(self.home, &["--data", "data"], &[ON_DEMAND])
+    }
+
+    fn launch(home: Home, storage: &[&str], overrides: &[&str]) -> Self {
+        let mut arguments = [storage, &["--port", "0"]].concat();
         arguments.extend(overrides.iter().flat_map(|it| ["--override", it]));
         let mut node = home.dev(&arguments);
         node.wait_for("the console is at ");
@@ -43,7 +64,7 @@ impl Site {
             rest.split_whitespace().next().unwrap().to_owned()
         };
         let (registry, http) = (url("the schema registry is at "), url("the console is at "));
-        Self { at: node.address().to_owned(), node, registry, http, _home: home }
+        Self { at: node.address().to_owned(), node, registry, http, home }
     }
 
     /// Creates the mirror `m`.
@@ -103,6 +124,21 @@ fn committed(at: &str, group: &str) -> Option<Committed> {
 
 fn offset(at: &str, group: &str) -> Option<i64> {
     committed(at, group).map(|it| it.offset.0)
+}
+
+/// Runs a round of the sync loop.
+fn sync(site: &Site) {
+    prints(&site.at, "mirrors set m fetch.max.bytes=1000000");
+}
+
+/// Creates a topic with one partition and this many records.
+fn fill(at: &str, topic: &str, count: usize) {
+    prints(at, &format!("topics create {topic} -p 1"));
+    produce(at, &format!("produce {topic}"), &"x\n".repeat(count));
+}
+
+fn delete_records(at: &str, before: i64) {
+    block_on(admin(at).delete_records(&TopicPartition::new("t", 0), Some(Offset(before)))).unwrap();
 }
 
 fn records(at: &str) -> String {
@@ -335,4 +371,31 @@ fn mirrored_schemas_are_read_only_until_the_stop_and_reloaded_after_a_truncation
     assert_eq!(register(&new.registry, "a").unwrap().1["id"], 1);
     prints(&new.at, "mirrors stop m --force --yes");
     assert_eq!(register(&new.registry, "c").unwrap().1["id"], 2);
+}
+
+#[test]
+fn events_name_the_creation_start_and_stop_and_nothing_shows_the_status() {
+    let (source, mut site) = (broker(), Site::start());
+    let (from, to) = (&source.bootstrap_servers(), &site.at.clone());
+    prints(from, "topics create t -p 1 --config cleanup.policy=compact");
+    site.mirror(from);
+    prints(to, "mirrors start m t absent");
+    let mut seen =
+        prints(to, "configs describe broker default") + &prints(to, "configs describe broker 1 --all");
+    prints(to, "mirrors stop m --yes");
+    seen += &prints(to, "configs describe topic t");
+    prints(to, "mirrors delete m --yes");
+    let events = json(to, "cluster events");
+    let own =
+        events.as_array().unwrap().iter().filter(|it| it["kind"].as_str().unwrap().starts_with("mirror_"));
+    let expected = [
+        "mirror m was created",
+        "mirror m was started for topic t",
+        "mirror m was stopped for topic t",
+        "mirror m was deleted",
+    ];
+    assert_eq!(own.map(|it| it["message"].as_str().unwrap()).collect::<Vec<_>>(), expected);
+    site.node.stop(Signal::TERM);
+    seen += &(events.to_string() + &site.node.log);
+    assert!(site.node.log.contains("SET mirrors.m.topics.include") && !seen.contains("status."), "{seen}");
 }

@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::admin::{self, Committed};
+use ottla_client::admin::{self, AclBinding, Committed};
 use ottla_client::{Admin, Error, Target};
 use ottla_metadata::mirrors::{PATTERN_KEYS, is_topic_config};
+use ottla_mirroring::receipts::{self, Receipt};
+use ottla_mirroring::snapshot::GroupOffset;
 use ottla_mirroring::status::{Finding, HELD};
 use ottla_mirroring::{Commit, NewTopic, Plan, TopicChange};
-use ottla_model::{ErrorCode, LeaderEpoch, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use ottla_protocol::api::mirrors::{MirrorPartitionCount, MirrorsRequest};
 use parking_lot::Mutex;
 use tracing::info;
@@ -18,7 +20,7 @@ use tracing::info;
 use super::node::{Node, Orders, all_mirrors, state_of};
 use super::read::{Findings, REQUEST_TIMEOUT, run_all};
 use crate::MirrorState;
-use crate::changes::{change_state, set_topic_configs};
+use crate::changes::{TopicEdit, edit_topics};
 use crate::configs::BOOTSTRAP_SERVERS;
 
 /// The most ACLs in one request.
@@ -36,43 +38,36 @@ pub struct Applier<'a, N> {
 impl<N: Node> Applier<'_, N> {
     /// Applies all that it can, and reports the rest. Returns the topics that have a new state.
     pub async fn apply(&self, plan: &Plan) -> BTreeSet<String> {
+        let has_denials = self.add_acls(&plan.new_denials).await;
         let mut creations = Vec::new();
         for topic in &plan.new_topics {
             creations.push(self.create(topic));
         }
         run_all(creations).await;
         self.add_partitions(&plan.new_partitions).await;
-        self.add_acls(plan).await;
+        // A grant must not be in force without the denials that limit it.
+        if has_denials {
+            self.add_acls(&plan.new_grants).await;
+        }
         let (uncommitted, mut commits) = (Mutex::new(BTreeSet::new()), Vec::new());
         for commit in &plan.commits {
             let uncommitted = &uncommitted;
             commits.push(async move {
                 if let Err(error) = self.commit(commit).await {
                     self.findings.failed(format_args!("commit the offsets of group {}", commit.group), error);
-                    uncommitted.lock().extend(commit.offsets.keys().map(|of| of.topic.clone()));
+                    uncommitted.lock().extend(
+                        commit.offsets.keys().chain(commit.receipts.keys()).map(|of| of.topic.clone()),
+                    );
                 }
             });
         }
         run_all(commits).await;
-        let (uncommitted, moved, mut changes) =
-            (uncommitted.into_inner(), Mutex::new(BTreeSet::new()), Vec::new());
-        for (topic, change) in &plan.changes {
-            let moved = &moved;
-            // An offset that stays past the cut would make its group skip the records that are copied next.
-            if change.from != MirrorState::LogAlignment || !uncommitted.contains(&**topic) {
-                changes.push(async move {
-                    match self.change(topic, change).await {
-                        Ok(true) => drop(moved.lock().insert(topic.clone())),
-                        Err(error) if self.is_current(topic) => {
-                            self.findings.failed(format_args!("change the configs of topic {topic}"), error);
-                        }
-                        _ => {}
-                    }
-                });
-            }
-        }
-        run_all(changes).await;
-        moved.into_inner()
+        // An offset that stays past the cut would make its group skip the records that are copied next.
+        let uncommitted = uncommitted.into_inner();
+        let is_due = |(topic, change): &(&String, &TopicChange)| {
+            change.from != MirrorState::LogAlignment || !uncommitted.contains(topic.as_str())
+        };
+        self.change(plan.changes.iter().filter(is_due).collect()).await
     }
 
     fn is_current(&self, topic: &str) -> bool {
@@ -122,77 +117,108 @@ impl<N: Node> Applier<'_, N> {
         }
     }
 
-    async fn add_acls(&self, plan: &Plan) {
-        for acls in plan.new_acls.chunks(ACLS_PER_REQUEST_MAX) {
+    /// Returns whether all ACLs have been created.
+    async fn add_acls(&self, all: &[AclBinding]) -> bool {
+        let mut has_all = true;
+        for acls in all.chunks(ACLS_PER_REQUEST_MAX) {
             if !self.has_same_configs() {
-                return;
+                return false;
             }
-            let results = match self.admin.create_acls(acls).await {
-                Ok(results) => results,
-                Err(error) => return self.findings.failed("create ACLs", error),
+            let results = self.admin.create_acls(acls).await;
+            let Ok(results) = results.map_err(|error| self.findings.failed("create ACLs", error)) else {
+                return false;
             };
             for (acl, result) in acls.iter().zip(results) {
+                has_all &= result.is_ok();
                 match result {
                     Ok(()) => {
                         info!(mirror = self.mirror, "copied the ACL {}", acl.to_string().escape_debug())
                     }
-                    Err(error) => self.findings.add(Finding::AclsSkipped, format!("{acl}: {error}")),
+                    Err(error) => self.findings.failed(format_args!("create the ACL {acl}"), error),
                 }
             }
         }
+        has_all
     }
 
-    async fn commit(&self, Commit { group, is_share, offsets }: &Commit) -> Result<(), Error> {
+    async fn commit(&self, commit: &Commit) -> Result<(), Error> {
         use ErrorCode::{
             IllegalGeneration, NonEmptyGroup, RebalanceInProgress, StaleMemberEpoch, UnknownMemberId,
         };
-        let mut offsets = offsets.clone();
-        offsets.retain(|of, _| self.is_current(&of.topic));
-        let committed = if offsets.is_empty() {
-            Ok(())
-        } else if *is_share {
-            let starts = offsets.into_iter().map(|(of, it)| (of, Offset(it.offset))).collect();
-            self.admin.alter_share_offsets(group, &starts).await.and_then(|all| all.into_values().collect())
-        } else {
-            // A Java consumer stalls on a committed epoch above the partition's.
-            let leader_epoch = LeaderEpoch::NONE;
-            let committed = offsets
-                .into_iter()
-                .map(|(of, it)| {
-                    (of, Committed { offset: Offset(it.offset), leader_epoch, metadata: it.metadata })
-                })
-                .collect();
-            self.admin.commit_offsets(group, &committed).await
+        let Commit { group, is_share, receipts, offsets, confirmations } = commit;
+        let encoded = |all: &BTreeMap<TopicPartition, Receipt>| {
+            all.iter().map(|(of, it)| (of.clone(), it.encode())).collect::<BTreeMap<_, _>>()
+        };
+        let receipts_group = receipts::group_of(group);
+        self.commit_offsets(&receipts_group, encoded(receipts)).await?;
+        let committed = match is_share {
+            true => {
+                let current = offsets.iter().filter(|(of, _)| self.is_current(&of.topic));
+                match BTreeMap::from_iter(current.map(|(of, it)| (of.clone(), Offset(it.offset)))) {
+                    starts if starts.is_empty() => Ok(()),
+                    starts => self
+                        .admin
+                        .alter_share_offsets(group, &starts)
+                        .await
+                        .and_then(|it| it.into_values().collect()),
+                }
+            }
+            false => self.commit_offsets(group, offsets.clone()).await,
         };
         match committed.as_ref().err().and_then(Error::code) {
-            // A member has joined since the group was read.
+            // A member has joined since the group was read. The receipts keep the commit pending.
             Some(
                 UnknownMemberId | NonEmptyGroup | RebalanceInProgress | IllegalGeneration | StaleMemberEpoch,
             ) => Ok(()),
-            _ => committed,
+            _ if committed.is_err() => committed,
+            _ => self.commit_offsets(&receipts_group, encoded(confirmations)).await,
         }
     }
 
-    /// Returns whether the topic has a new state.
-    async fn change(
+    async fn commit_offsets(
         &self,
-        topic: &str,
-        TopicChange { from, to, configs }: &TopicChange,
-    ) -> Result<bool, Error> {
-        if !self.is_current(topic) {
-            return Ok(false);
+        group: &str,
+        offsets: BTreeMap<TopicPartition, GroupOffset>,
+    ) -> Result<(), Error> {
+        // A Java consumer stalls on a committed epoch above the partition's.
+        let leader_epoch = LeaderEpoch::NONE;
+        let committed =
+            |it: GroupOffset| Committed { offset: Offset(it.offset), leader_epoch, metadata: it.metadata };
+        let current = offsets.into_iter().filter(|(of, _)| self.is_current(&of.topic));
+        match BTreeMap::from_iter(current.map(|(of, it)| (of, committed(it)))) {
+            offsets if offsets.is_empty() => Ok(()),
+            offsets => self.admin.commit_offsets(group, &offsets).await,
         }
-        // The source's configs may not suit this cluster, which must not keep the topic from changing its state.
-        let (own, copied): (Vec<_>, Vec<_>) =
-            configs.clone().into_iter().partition(|(name, _)| is_topic_config(name));
-        let copied = set_topic_configs(self.admin, topic, copied).await;
-        match to {
-            Some(to) => {
-                change_state(self.admin, topic, (Some(*from), *to), own).await?;
-                info!(mirror = self.mirror, topic, "the mirror topic is now {to}");
+    }
+
+    /// Returns the topics that have a new state.
+    async fn change(&self, mut changes: BTreeMap<&String, &TopicChange>) -> BTreeSet<String> {
+        changes.retain(|topic, _| self.is_current(topic));
+        let (metadata, mut copies, mut steps) = (self.admin.client().metadata(), Vec::new(), Vec::new());
+        for (topic, TopicChange { from, to, configs }) in &changes {
+            // The source's configs may not suit this cluster, which must not keep the topic from changing its state.
+            // Those of a stop are not the source's, and keep its records.
+            let is_stopping = *from == MirrorState::Stopping;
+            let (own, copied) =
+                configs.clone().into_iter().partition(|(name, _)| is_stopping || is_topic_config(name));
+            copies.push(TopicEdit::new(topic, 0, copied));
+            let step = TopicEdit::new(topic, metadata.topic(topic).map_or(1, |it| it.partitions.len()), own);
+            steps.push(match to.or(is_stopping.then_some(*from)) {
+                Some(to) => step.with_state(Some(*from), to),
+                None => step,
+            });
+        }
+        let (copied, stepped) = (edit_topics(self.admin, copies).await, edit_topics(self.admin, steps).await);
+        for (topic, result) in copied.iter().chain(&stepped) {
+            if let Some(error) = result.as_ref().err().filter(|_| self.is_current(topic)) {
+                self.findings.failed(format_args!("change the configs of topic {topic}"), error);
             }
-            None => set_topic_configs(self.admin, topic, own).await?,
         }
-        copied.map(|()| to.is_some())
+        let moved = changes.iter().filter_map(|(topic, change)| {
+            let to = change.to.filter(|_| stepped.get(*topic).is_some_and(Result::is_ok))?;
+            info!(mirror = self.mirror, topic, "the mirror topic is now {to}");
+            Some((*topic).clone())
+        });
+        moved.collect()
     }
 }

@@ -96,7 +96,8 @@ async fn missing_rights(
     Ok((required, optional))
 }
 
-async fn undescribable(source: &Admin, topics: &[&str]) -> Result<Vec<String>, Error> {
+/// Returns those of `topics` that the user may not describe.
+pub async fn undescribable(source: &Admin, topics: &[&str]) -> Result<Vec<String>, Error> {
     let topic = |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
     let topics = Some(topics.iter().map(topic).collect());
     let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };

@@ -1,12 +1,12 @@
 //! What the loop needs from the broker that runs it, and one mirror's part of that broker's metadata.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_client::ClientConfig;
 use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState};
 use ottla_metadata::{ConfigResource, ConfigsImage};
-use ottla_mirroring::status::{Finding, SERVED};
+use ottla_mirroring::status::{Finding, SERVED, VERIFIED};
 use ottla_model::ConfigResourceType;
 
 use crate::configs::BOOTSTRAP_SERVERS;
@@ -58,6 +58,8 @@ pub(crate) struct Orders {
     /// The mirror's configs, without those in which the loop publishes its results.
     pub configs: MirrorConfigs,
     pub states: BTreeMap<String, MirrorState>,
+    /// The stopped topics in which a group's offset may still need a correction.
+    pub pending: BTreeSet<String>,
     pub interval: Duration,
 }
 
@@ -65,15 +67,16 @@ impl Orders {
     pub fn read(node: &impl Node, mirror: &str) -> Self {
         let image = node.configs();
         let mut configs = all_mirrors(&image).remove(mirror).unwrap_or_default();
-        configs.0.retain(|key, _| key != SERVED && Finding::ALL.iter().all(|finding| finding.key() != key));
-        let topics = image.iter().filter(|(resource, _)| resource.kind == ConfigResourceType::Topic);
-        let states =
-            topics.filter_map(|(it, _)| Some((state_of(&image, mirror, &it.name)?, it.name.to_string())));
-        Self {
-            configs,
-            states: states.map(|(state, name)| (name, state)).collect(),
-            interval: node.refresh_interval(),
+        let is_result =
+            |key: &str| [SERVED, VERIFIED].contains(&key) || Finding::ALL.iter().any(|it| it.key() == key);
+        configs.0.retain(|key, _| !is_result(key));
+        let mut orders = Self { configs, interval: node.refresh_interval(), ..Self::default() };
+        for (topic, own) in image.iter().filter(|(resource, _)| resource.kind == ConfigResourceType::Topic) {
+            let Some(state) = state_of(&image, mirror, &topic.name) else { continue };
+            orders.states.insert(topic.name.to_string(), state);
+            orders.pending.extend(own.contains_key(mirrors::OFFSETS_PENDING).then(|| topic.name.to_string()));
         }
+        orders
     }
 
     /// Returns whether the mirror has a source.

@@ -7,24 +7,27 @@ use std::time::Duration;
 use futures_util::future::join;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use ottla_admin::mirror_topics::describe_topic_configs;
-use ottla_admin::reach::Coordinated;
-use ottla_client::admin::{AclFilter, GroupListing, GroupType};
+use ottla_client::Admin;
+use ottla_client::admin::AclFilter;
 use ottla_client::metadata::Metadata;
-use ottla_client::{Admin, Error};
 use ottla_metadata::ConfigsImage;
-use ottla_metadata::mirrors::STATE;
-use ottla_mirroring::patterns::Selection;
-use ottla_mirroring::snapshot::{Destination, Group, GroupOffset, LocalTopic, Reading, Source, SourceTopic};
+use ottla_metadata::mirrors::{MirrorState, STATE};
+use ottla_mirroring::snapshot::{Destination, Group, LocalTopic, Reading, Source, SourceTopic};
 use ottla_mirroring::status::Finding;
 use ottla_model::ErrorCode;
 use parking_lot::Mutex;
 
+use super::groups;
 use super::node::{Orders, state_of};
 use crate::Mirror;
 use crate::configs::SOURCE_CLUSTER_ID;
 
 /// How long a request to either cluster is retried.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a request for a group may take while a topic waits to accept writes.
+const STOPPING_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many times as long as one group all groups may take.
+const TIMEOUTS_FOR_ALL_GROUPS: u32 = 4;
 /// The most groups whose offsets are requested or committed at a time.
 const GROUPS_IN_FLIGHT_MAX: usize = 64;
 
@@ -134,59 +137,6 @@ impl SourceReader<'_> {
         };
         self.snapshot.lock().acls = acls;
     }
-
-    pub async fn groups(&self, selection: &Selection) {
-        let listed = match self.admin.list_groups().await {
-            Ok(listed) => listed,
-            Err(error) => return self.findings.failed("list the source's groups", error),
-        };
-        let mut reads = Vec::new();
-        for listing in listed.iter().filter(|it| selection.has_group(&it.id)) {
-            reads.push(async move {
-                match read_group(self.admin, &listing.id, is_share(listing)).await {
-                    Ok(group) => drop(self.snapshot.lock().groups.insert(listing.id.clone(), group)),
-                    Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
-                        self.findings.add(Finding::GroupsDenied, &listing.id);
-                    }
-                    Err(error) => {
-                        self.findings.failed(format_args!("read the source's group {}", listing.id), error)
-                    }
-                }
-            });
-        }
-        run_all(reads).await;
-    }
-}
-
-fn is_share(listing: &GroupListing) -> bool {
-    listing.group_type() == Some(GroupType::Share)
-}
-
-async fn read_group(admin: &Admin, id: &str, is_share: bool) -> Result<Group, Error> {
-    let offsets = match is_share {
-        true => admin.share_offsets(id).await.and_then(|offsets| {
-            let starts = offsets.into_iter().filter_map(|(of, offset)| match offset {
-                Ok(offset) => {
-                    Some(Ok((of, GroupOffset { offset: offset.start?.0, metadata: String::new() })))
-                }
-                // Taking an offset that cannot be read for a missing one could lower it.
-                Err(error) if error.code() != Some(ErrorCode::UnknownTopicOrPartition) => Some(Err(error)),
-                Err(_) => None,
-            });
-            starts.collect()
-        }),
-        false => admin.committed_offsets(id).await.map(|offsets| {
-            let committed = offsets.into_iter().filter(|(_, it)| it.offset.0 >= 0);
-            committed
-                .map(|(of, it)| (of, GroupOffset { offset: it.offset.0, metadata: it.metadata }))
-                .collect()
-        }),
-    };
-    let offsets = match offsets {
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
-        offsets => offsets?,
-    };
-    Ok(Group { is_share, has_members: false, offsets })
 }
 
 /// Reads the destination's topics, with what the leaders report about the mirror's own.
@@ -198,14 +148,22 @@ pub async fn local_topics(
     let metadata = admin.metadata().await?;
     let mut reported = Mirror::fetch(admin, mirror).await?.topics;
     let topics = metadata.topics.values().map(|topic| {
-        let mut local = LocalTopic { id: topic.id, ..LocalTopic::default() };
+        let mut local = LocalTopic {
+            id: topic.id,
+            partitions: vec![None; topic.partitions.len()],
+            ..LocalTopic::default()
+        };
         if let Some(state) = state_of(configs, mirror, &topic.name) {
             let own = configs.topic(&topic.name);
             local.configs = own.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-            local.partitions = match reported.remove(&*topic.name).filter(|it| it.state == state) {
-                Some(reported) => reported.partitions,
-                None => vec![None; topic.partitions.len()],
-            };
+            if let Some(reported) = reported.remove(&*topic.name).filter(|it| it.state == state) {
+                let writable = local.writable();
+                // A log that has local writes must not pass for one that is still a copy.
+                let current = |(index, report): (i32, Option<_>)| {
+                    report.filter(|_| reported.writable.contains(index) == writable.contains(index))
+                };
+                local.partitions = (0..).zip(reported.partitions).map(current).collect();
+            }
             for (report, known) in local.partitions.iter_mut().zip(&topic.partitions) {
                 report.take_if(|report| report.leader_epoch < known.leader_epoch.0);
             }
@@ -215,19 +173,15 @@ pub async fn local_topics(
     Ok(topics.collect())
 }
 
-/// Adds the groups and ACLs with which `source` is compared. `needs_all_groups` while an alignment ends.
+/// Adds the destination's groups, and the ACLs with which those of `source` are compared.
 pub async fn local_details(
     admin: &Admin,
-    (source, orders): (&Source, &Orders),
-    needs_all_groups: bool,
+    (source, orders): (Option<&Source>, &Orders),
     destination: &mut Destination,
     findings: &Findings,
 ) {
-    let copied =
-        source.groups.iter().filter(|(_, it)| it.offsets.keys().any(|of| orders.is_synced(&of.topic)));
-    let wanted: BTreeMap<_, _> = copied.map(|(id, group)| (id.clone(), (group.is_share, false))).collect();
     let acls = async {
-        if !matches!(source.acls, Reading::Known(_)) {
+        if !source.is_some_and(|it| matches!(it.acls, Reading::Known(_))) {
             return Reading::Unknown;
         }
         match admin.describe_acls(&AclFilter::default()).await {
@@ -239,53 +193,36 @@ pub async fn local_details(
             }
         }
     };
-    let ((groups, is_complete), acls) =
-        join(local_groups(admin, wanted, needs_all_groups, findings), acls).await;
-    (destination.groups, destination.has_all_groups, destination.acls) =
-        (groups, is_complete && needs_all_groups, acls);
+    let ((groups, has_all_groups), acls) = join(local_groups(admin, (source, orders), findings), acls).await;
+    (destination.groups, destination.has_all_groups, destination.acls) = (groups, has_all_groups, acls);
 }
 
-/// Reads the `wanted` groups, each given with whether it is a share group and has members. Also returns whether all
-/// could be read.
+/// Reads all groups of the destination, and those that it would get from the source. Also returns whether none is
+/// missing.
 async fn local_groups(
     admin: &Admin,
-    mut wanted: BTreeMap<String, (bool, bool)>,
-    needs_all: bool,
+    (source, orders): (Option<&Source>, &Orders),
     findings: &Findings,
 ) -> (BTreeMap<String, Group>, bool) {
-    if wanted.is_empty() && !needs_all {
+    let topics = orders.states.keys().filter(|it| orders.is_synced(it)).chain(&orders.pending);
+    let topics: BTreeSet<_> = topics.map(String::as_str).collect();
+    if topics.is_empty() {
         return Default::default();
     }
-    let listed = match admin.list_groups().await {
-        Ok(listed) => listed,
-        Err(error) => {
-            findings.failed("list this cluster's groups", error);
-            return Default::default();
-        }
-    };
-    for listing in listed {
-        if needs_all || wanted.contains_key(&listing.id) {
-            let has_members = !["Empty", "Dead"].contains(&&*listing.state);
-            wanted.insert(listing.id.clone(), (is_share(&listing), has_members));
+    // A failover does not wait for a coordinator. The offsets that it misses are corrected afterwards.
+    let timeout = if orders.has(MirrorState::Stopping) { STOPPING_TIMEOUT } else { REQUEST_TIMEOUT };
+    let (mut wanted, is_listed) = groups::list_local(admin, timeout, findings).await;
+    for (id, remote) in source.iter().flat_map(|it| &it.groups) {
+        if remote.offsets.keys().any(|of| topics.contains(&*of.topic)) {
+            wanted.entry(id.clone()).or_insert(Group { is_share: remote.is_share, ..Group::default() });
         }
     }
-    let (groups, mut reads) = (Mutex::new(BTreeMap::new()), Vec::new());
-    for (id, &(is_share, has_members)) in &wanted {
-        let groups = &groups;
-        reads.push(async move {
-            let group = match has_members {
-                true => Ok(Group { is_share, has_members, offsets: BTreeMap::new() }),
-                false => read_group(admin, id, is_share).await,
-            };
-            match group {
-                Ok(group) => drop(groups.lock().insert(id.clone(), group)),
-                Err(error) => findings.failed(format_args!("read this cluster's group {id}"), error),
-            }
-        });
+    let (count, read) = (wanted.len(), Mutex::default());
+    let reading = groups::read_local(admin, (wanted, source), (&topics, timeout), &read, findings);
+    if tokio::time::timeout(timeout * TIMEOUTS_FOR_ALL_GROUPS, reading).await.is_err() {
+        findings.failed("read all of this cluster's groups", "their coordinators respond too slowly");
     }
-    run_all(reads).await;
-    let groups = groups.into_inner();
-    let is_listed_fully = Coordinated::Groups.omission(&admin.client().metadata()).is_none();
-    let is_complete = groups.len() == wanted.len() && is_listed_fully;
-    (groups, is_complete)
+    let read = read.into_inner();
+    let is_complete = is_listed && read.len() == count;
+    (read, is_complete)
 }

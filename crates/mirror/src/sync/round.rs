@@ -10,10 +10,12 @@ use futures_util::future::join3;
 use ottla_admin::utc::Timestamp;
 use ottla_client::{Admin, ClientConfig};
 use ottla_metadata::mirrors::{MirrorConfigs, STATE};
-use ottla_mirroring::patterns::{self, Patterns, Selection};
+use ottla_mirroring::patterns::Patterns;
 use ottla_mirroring::snapshot::{Destination, Source};
-use ottla_mirroring::status::{Finding, Items, REQUEST, SERVED, SyncRequest, UNCHECKED};
-use ottla_mirroring::{Memory, plan};
+use ottla_mirroring::status::{
+    Finding, Items, REQUEST, SERVED, SyncRequest, UNCHECKED, VERIFIED, Verification,
+};
+use ottla_mirroring::{Memory, Scope, plan};
 use ottla_model::Millis;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -21,6 +23,7 @@ use tracing::{info, warn};
 
 use super::apply::Applier;
 use super::check::check;
+use super::groups::SourceGroups;
 use super::node::{Node, Orders, all_mirrors};
 use super::read::{self, Findings, REQUEST_TIMEOUT, SourceReader};
 use crate::changes::set_configs;
@@ -31,6 +34,8 @@ use crate::{Mirror, MirrorState};
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a topic whose markers are committed waits for the last offsets of a source that has not failed.
 const STOPPING_GRACE: Duration = Duration::from_secs(3);
+/// As [`STOPPING_GRACE`], for a source that has not even returned its metadata.
+const STOPPING_CONTACT_GRACE: Duration = Duration::from_secs(1);
 /// The time between two checks whether the leaders have aligned or stopped a topic.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The least time between two rounds that only repeat a failed step, or renew a timestamp.
@@ -94,10 +99,13 @@ impl<N: Node> Rounds<N> {
 
     /// Runs rounds until it is cancelled.
     pub async fn run(mut self) {
-        let (mut watch, mut due) = (self.node.clone(), None);
+        let (mut watch, mut due, mut earlier) = (self.node.clone(), None, Orders::default());
         loop {
             let (orders, findings, name) =
                 (Orders::read(&self.node, &self.name), Findings::default(), self.name.clone());
+            // Orders that have arrived while the last round applied its changes have not had a round yet.
+            due.take_if(|_| earlier != orders);
+            earlier.clone_from(&orders);
             let changed = async {
                 while Orders::read(&watch, &name) == orders {
                     watch.changed().await;
@@ -135,6 +143,12 @@ impl<N: Node> Rounds<N> {
         number(orders.configs.get(REQUEST)) != number(self.stored().get(SERVED))
     }
 
+    /// Returns the scope of a round. Only the round that serves a request verifies topics.
+    fn scope(&self, orders: &Orders) -> Result<Scope, String> {
+        let scope = Scope::new(&orders.configs)?;
+        Ok(if self.is_requested(orders) { scope } else { Scope { verified: Patterns::default(), ..scope } })
+    }
+
     fn local(&mut self) -> Result<Admin, String> {
         if self.local.is_none() {
             self.local = Some(connect(self.node.client())?);
@@ -161,6 +175,10 @@ impl<N: Node> Rounds<N> {
             };
             let _ = tokio::time::timeout_at(due.at, step).await;
         }
+        if !needs_source(orders) && !self.is_requested(orders) {
+            self.source = None;
+            return Ok((admin, Visit::default()));
+        }
         let source = match self.source(orders).await {
             Ok(source) => source,
             Err(reason) => {
@@ -168,20 +186,27 @@ impl<N: Node> Rounds<N> {
                 return Ok((admin, Visit::default()));
             }
         };
-        let has_failed = self.has_source_failed;
+        let (has_failed, snapshot, mut visit) = (self.has_source_failed, Mutex::new(None), Visit::default());
         let stopping = async {
             await_step(&admin, &name, orders, &[MirrorState::Stopping]).await;
             let began = Instant::now();
-            while began.elapsed() < STOPPING_GRACE {
-                sleep(POLL_INTERVAL * 5).await;
-                if has_failed || source.client().metadata_failure().is_some() {
+            loop {
+                sleep(POLL_INTERVAL / 2).await;
+                let grace = match snapshot.lock().is_some() {
+                    true => STOPPING_GRACE,
+                    false if source.client().metadata_failure().is_some() => Duration::ZERO,
+                    false if has_failed => POLL_INTERVAL * 2,
+                    false => STOPPING_CONTACT_GRACE,
+                };
+                if began.elapsed() >= grace {
                     break;
                 }
             }
         };
-        let (snapshot, mut visit) = (Mutex::new(None), Visit::default());
+        let scope = self.scope(orders);
+        let visiting = visit_source((&self.node, &admin), &source, (orders, scope), &snapshot, findings);
         let outcome = tokio::select! {
-            outcome = timeout(SOURCE_TIMEOUT, visit_source((&self.node, &admin), &source, orders, &snapshot, findings)) => outcome.ok(),
+            outcome = timeout(SOURCE_TIMEOUT, visiting) => outcome.ok(),
             () = stopping => None,
         };
         visit.snapshot = snapshot.into_inner().map(|shared: Arc<Mutex<Source>>| take(&mut *shared.lock()));
@@ -246,7 +271,11 @@ impl<N: Node> Rounds<N> {
             edits = vec![(SOURCE_CLUSTER_ID.to_owned(), Some(id)), (UNCHECKED.to_owned(), None)];
         } else {
             match self.sync(admin, orders, visit.snapshot.as_ref(), findings).await {
-                Ok(timestamps) => interval = timestamps.map_or(interval, |it| interval.min(it.max(BACKOFF))),
+                Ok((timestamps, verification)) => {
+                    interval = timestamps.map_or(interval, |it| interval.min(it.max(BACKOFF)));
+                    let number = SyncRequest::parse(orders.configs.get(REQUEST)).number;
+                    edits.extend(verification.map(|it| (VERIFIED.to_owned(), Some(it.encode(number)))));
+                }
                 Err(error) => {
                     // The request stays open, because its findings are missing.
                     warn!(mirror = self.name, "cannot sync the mirror: {error}");
@@ -272,19 +301,18 @@ impl<N: Node> Rounds<N> {
         Due { at: now + interval, step_at: now + if has_failed { BACKOFF } else { POLL_INTERVAL } }
     }
 
-    /// Plans and applies the changes. Returns the interval that the timestamps of compacted topics need.
+    /// Plans and applies the changes. Returns the interval that the timestamps of compacted topics need, and the
+    /// verification if one is requested.
     async fn sync(
         &mut self,
         admin: &Admin,
         orders: &Orders,
         source: Option<&Source>,
         findings: &Findings,
-    ) -> ottla_admin::Result<Option<Duration>> {
+    ) -> ottla_admin::Result<(Option<Duration>, Option<Verification>)> {
         // The topics of a mirror with an invalid expression can still be stopped.
-        let (selection, inspected) = match expressions(orders) {
-            Ok(expressions) => expressions,
-            Err(_) => expressions(&Orders::default()).expect("invariant: the defaults are valid"),
-        };
+        let scope = self.scope(orders).or_else(|_| Scope::new(&MirrorConfigs::default()));
+        let scope = scope.expect("invariant: the defaults are valid");
         let mut topics = read::local_topics(admin, &self.name, &self.node.configs()).await?;
         for (name, topic) in &mut topics {
             // The source must be read after a change of state, so this round treats such a topic as paused.
@@ -293,14 +321,9 @@ impl<N: Node> Rounds<N> {
             }
         }
         let mut destination = Destination { topics, ..Destination::default() };
-        if let Some(source) = source {
-            let mut topics = destination.topics.values();
-            let is_aligned = topics
-                .any(|it| it.state_in(&self.name) == Some(MirrorState::LogAlignment) && it.is_step_done());
-            read::local_details(admin, (source, orders), is_aligned, &mut destination, findings).await;
-        }
+        read::local_details(admin, (source, orders), &mut destination, findings).await;
         let now = Millis(Timestamp::now().0);
-        let mut plan = plan(&self.name, (&selection, &inspected), source, &destination, &self.memory, now);
+        let mut plan = plan(&self.name, &scope, source, &destination, &self.memory, now);
         for (finding, items) in take(&mut plan.findings) {
             findings.0.lock().entry(finding).or_default().extend(items);
         }
@@ -316,7 +339,16 @@ impl<N: Node> Rounds<N> {
         if plan.is_recommit && !findings.0.lock().contains_key(&Finding::Errors) {
             self.memory.recommitted_at = Some(now);
         }
-        Ok(plan.timestamp_interval_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())))
+        let verification = (!scope.verified.is_empty()).then(|| {
+            let (mut verification, found) = (plan.verification, findings.0.lock());
+            let items = |finding| found.get(&finding).into_iter().flatten().cloned();
+            verification.differences.splice(..0, items(Finding::Errors));
+            for finding in [Finding::GroupsDenied, Finding::GroupsHidden] {
+                verification.obstacles.extend(found.get(&finding).map(|all| finding.about(all)));
+            }
+            verification
+        });
+        Ok((plan.timestamp_interval_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())), verification))
     }
 
     /// Writes the findings that have changed, with the number of the request that this round has served.
@@ -336,7 +368,7 @@ impl<N: Node> Rounds<N> {
             let (old, new) = (stored.get(finding.key()), (!items.is_empty()).then(|| Items::encode(&items)));
             let is_error = *finding <= Finding::Errors;
             // Without the source, the other findings of earlier rounds are the best that is known.
-            let is_unknown = found.contains_key(&Finding::Source) && !is_error;
+            let is_unknown = found.contains_key(&Finding::Source) && !is_error && new.is_none();
             if old == new.as_deref()
                 || is_unknown
                 || (is_error && old.is_some() && new.is_some() && !may_reword)
@@ -372,15 +404,15 @@ fn needs_check(orders: &Orders) -> bool {
 
 /// Returns whether the mirror needs rounds that no command has requested.
 fn is_active(orders: &Orders) -> bool {
-    let discovers = || expressions(orders).map_or(true, |(selection, _)| !selection.started.is_empty());
+    needs_source(orders) || (orders.exists() && !orders.pending.is_empty())
+}
+
+/// Returns whether the mirror has topics to sync or to discover.
+fn needs_source(orders: &Orders) -> bool {
+    let discovers = || Scope::new(&orders.configs).map_or(true, |scope| !scope.selection.started.is_empty());
     let is_paused = orders.has(MirrorState::Paused);
     let has_topics = orders.states.keys().any(|topic| orders.is_synced(topic));
     orders.exists() && (has_topics || (!is_paused && discovers()))
-}
-
-fn expressions(orders: &Orders) -> Result<(Selection, Patterns), String> {
-    let inspected = SyncRequest::parse(orders.configs.get(REQUEST)).inspected;
-    Ok((Selection::new(|key| orders.configs.get(key))?, Patterns::new(patterns::split(&inspected))?))
 }
 
 fn connect(config: ClientConfig) -> Result<Admin, String> {
@@ -401,7 +433,7 @@ async fn await_step(admin: &Admin, name: &str, orders: &Orders, states: &[Mirror
     let (began, is_done) = (Instant::now(), |mirror: Mirror| {
         let mut topics =
             mirror.topics.iter().filter(|(name, topic)| orders.states.get(*name) == Some(&topic.state));
-        topics.any(|(_, topic)| states.contains(&topic.state) && topic.is_step_done())
+        topics.any(|(_, topic)| states.contains(&topic.state) && topic.can_advance())
     });
     while !Mirror::fetch(admin, name).await.is_ok_and(is_done) {
         sleep((began.elapsed() / 10).clamp(POLL_INTERVAL / 4, BACKOFF)).await;
@@ -412,11 +444,11 @@ async fn await_step(admin: &Admin, name: &str, orders: &Orders, states: &[Mirror
 async fn visit_source(
     (node, local): (&impl Node, &Admin),
     admin: &Admin,
-    orders: &Orders,
+    (orders, scope): (&Orders, Result<Scope, String>),
     slot: &Mutex<Option<Arc<Mutex<Source>>>>,
     findings: &Findings,
 ) -> Result<Option<String>, String> {
-    let (selection, inspected) = expressions(orders)?;
+    let scope @ Scope { selection, inspected, verified, .. } = &scope?;
     let metadata = read::contact(admin, orders).await?;
     let local_metadata = match local.client().metadata() {
         known if known.cluster_id.is_some() => known,
@@ -425,7 +457,7 @@ async fn visit_source(
     let local_id = local_metadata.cluster_id.as_deref().unwrap_or_default();
     if needs_check(orders) {
         node.check_source_id(metadata.cluster_id.as_deref().unwrap_or_default())?;
-        for missing in check(admin, &metadata, &selection).await? {
+        for missing in check(admin, &metadata, selection).await? {
             findings.add(Finding::Rights, missing);
         }
         return Ok(metadata.cluster_id.as_deref().map(str::to_owned));
@@ -434,12 +466,15 @@ async fn visit_source(
     *slot.lock() = Some(Arc::clone(&snapshot));
     let mut topics: Vec<_> = metadata.topics.keys().map(|name| &**name).collect();
     topics.retain(|name| {
-        let is_selected = selection.started.matches(name) || inspected.matches(name);
+        let is_selected = scope.starts(name) || inspected.matches(name);
         orders.is_synced(name) || (is_selected && !selection.excludes_topic(name))
     });
     if !topics.is_empty() {
         let reader = SourceReader { admin, snapshot: &snapshot, findings };
-        join3(reader.configs(&topics, local_id), reader.groups(&selection), reader.acls()).await;
+        let is_verifying = !verified.is_empty();
+        let groups = SourceGroups { admin, local, selection, snapshot: &snapshot, findings, is_verifying };
+        join3(reader.configs(&topics, local_id), groups.read(), reader.acls()).await;
+        groups.check_rights().await;
     }
     // A new connection may have led to another cluster.
     read::check_id(&admin.client().metadata(), orders).map(|()| None)

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_auth::JavaPattern;
+use ottla_metadata::mirrors::RECEIPTS_PREFIX;
 
 use crate::status::HELD;
 
@@ -127,7 +128,13 @@ impl Selection {
 
     /// Returns whether a group's offsets are copied.
     pub fn has_group(&self, id: &str) -> bool {
-        self.groups[0].matches(id) && !self.groups[1].may_match(id)
+        self.groups[0].matches(id) && !self.groups[1].may_match(id) && !id.starts_with(RECEIPTS_PREFIX)
+    }
+
+    /// Returns the selected groups if `groups.include` spells out all of them.
+    pub fn named_groups(&self) -> Option<impl Iterator<Item = &String>> {
+        let Patterns { names, others } = &self.groups[0];
+        others.is_empty().then(|| names.iter().filter(|id| self.has_group(id)))
     }
 
     /// Returns whether the expressions for ACLs select one with this resource name and principal.

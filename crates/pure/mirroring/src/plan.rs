@@ -1,25 +1,62 @@
 //! Compares the two clusters and returns the changes. It has no I/O and no clock.
 //!
-//! No plan deletes a topic, a partition or an ACL, or touches a topic that is paused or stopped.
+//! No plan deletes a topic, a partition or an ACL, or touches a paused topic. In a stopped one, it only finishes the
+//! correction of offsets.
 
 mod acls;
 mod configs;
 mod offsets;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_auth::acl::AclBinding;
-use ottla_metadata::mirrors::{self, MirrorState};
+use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState, PartitionSet};
 use ottla_model::{Millis, TopicPartition};
 
-use crate::patterns::{Patterns, Selection};
+use crate::configs::follow;
+use crate::patterns::{self, Patterns, Selection};
+use crate::receipts::Receipt;
 use crate::snapshot::{Destination, GroupOffset, LocalTopic, Reading, Source, SourceTopic};
-use crate::status::Finding;
+use crate::status::{Finding, REQUEST, SyncRequest, VERIFY, Verification};
 
 /// The time after which unchanged offsets are committed again, so that they do not expire.
 const RECOMMIT_INTERVAL_MS: i64 = 24 * 60 * 60 * 1000;
 /// The least time between two alignments of a topic without an operator. An alignment does not fix every failure.
 const REALIGN_INTERVAL_MS: i64 = 10_000;
+
+/// What a round looks at.
+#[derive(Clone, Debug)]
+pub struct Scope {
+    pub selection: Selection,
+    /// Further local topics to report on, because an operator is about to adopt them.
+    pub inspected: Patterns,
+    /// The topics that an operator is about to stop, for which the plan has a [`Verification`].
+    pub verified: Patterns,
+    /// The names of stopped topics that have left the mirror. No expression starts them again.
+    pub stopped: BTreeSet<String>,
+}
+
+impl Scope {
+    /// Reads the scope from a mirror's configs, or returns a message that names an invalid expression.
+    pub fn new(configs: &MirrorConfigs) -> Result<Self, String> {
+        let stopped = configs.0.keys().filter_map(|key| key.strip_prefix(mirrors::STOPPED_PREFIX));
+        Ok(Self {
+            selection: Selection::new(|key| configs.get(key))?,
+            inspected: Patterns::new(patterns::split(&SyncRequest::parse(configs.get(REQUEST)).inspected))?,
+            verified: Patterns::new(patterns::split(configs.get(VERIFY).unwrap_or_default()))?,
+            stopped: stopped.map(str::to_owned).collect(),
+        })
+    }
+
+    /// Returns whether the mirror creates this topic if the source has it.
+    pub fn starts(&self, topic: &str) -> bool {
+        self.selection.started.matches(topic) && !self.stopped.contains(topic)
+    }
+
+    fn verifies(&self, topic: &str, state: MirrorState) -> bool {
+        !matches!(state, MirrorState::Stopping | MirrorState::Stopped) && self.verified.may_match(topic)
+    }
+}
 
 /// What a loop remembers between rounds. Losing it only repeats work.
 #[derive(Clone, Debug, Default)]
@@ -33,18 +70,22 @@ pub struct Memory {
 /// The changes of one round, in the order in which to apply them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
+    /// The ACLs to create before the topics that they protect.
+    pub new_denials: Vec<AclBinding>,
     /// The topics to create, with the destination's default replication factor.
     pub new_topics: Vec<NewTopic>,
     /// The new partition counts of topics.
     pub new_partitions: BTreeMap<String, i32>,
-    /// The ACLs to create.
-    pub new_acls: Vec<AclBinding>,
+    /// The ACLs to create, but only if all denials have been created.
+    pub new_grants: Vec<AclBinding>,
     /// The offsets to commit, without a leader epoch.
     pub commits: Vec<Commit>,
     /// The changes of topics' configs. A topic must not leave `LOG_ALIGNMENT` if one of its commits has failed.
     pub changes: BTreeMap<String, TopicChange>,
     /// What operators should know.
     pub findings: BTreeMap<Finding, Vec<String>>,
+    /// What keeps the topics of [`Scope::verified`] from a planned switch.
+    pub verification: Verification,
     /// Whether `commits` includes the unchanged offsets.
     pub is_recommit: bool,
     /// The shortest interval at which a topic needs a new `mirror.caught.up.timestamp`.
@@ -62,15 +103,19 @@ pub struct NewTopic {
     pub configs: BTreeMap<String, String>,
 }
 
-/// Offsets for one group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The commits for one group. Each is sent only if the earlier ones have succeeded.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Commit {
     /// The group id.
     pub group: String,
     /// Whether the offsets are the start offsets of a share group.
     pub is_share: bool,
+    /// The receipts to commit first.
+    pub receipts: BTreeMap<TopicPartition, Receipt>,
     /// The offsets.
     pub offsets: BTreeMap<TopicPartition, GroupOffset>,
+    /// The receipts to commit last.
+    pub confirmations: BTreeMap<TopicPartition, Receipt>,
 }
 
 /// A change of one topic's configs. It is void if the topic is no longer in the state `from`.
@@ -84,58 +129,60 @@ pub struct TopicChange {
     pub configs: BTreeMap<String, Option<String>>,
 }
 
-/// Returns the changes for the mirror `name`. `source` is `None` if the source has not responded. `inspected` selects
-/// further local topics to report on, because an operator is about to adopt them.
+/// Returns the changes for the mirror `name`. `source` is `None` if the source has not responded.
 pub fn plan(
     name: &str,
-    (selection, inspected): (&Selection, &Patterns),
+    scope: &Scope,
     source: Option<&Source>,
     destination: &Destination,
     memory: &Memory,
     now: Millis,
 ) -> Plan {
-    let mut planner = Planner { name, selection, destination, now, plan: Plan::default() };
-    let mut copied = BTreeMap::new();
+    let mut planner = Planner { name, scope, destination, now, plan: Plan::default() };
+    let mut topics = BTreeMap::new();
     for (topic, local) in &destination.topics {
-        let Some(state) = local.state_in(name).filter(|it| it.is_read_only() && *it != MirrorState::Paused)
-        else {
-            continue;
-        };
-        let remote = source.and_then(|source| source.topics.get(topic));
-        let mut own = OwnTopic { name: topic, state, local, remote };
-        match source {
-            Some(_) if remote.is_none() => planner.find(Finding::TopicsMissing, topic),
-            Some(source) if is_loop(source, topic, Some(local)) => {
-                planner.find(Finding::TopicsLooped, topic);
-                own.remote = None;
+        let Some(state) = local.state_in(name) else { continue };
+        let mut own = OwnTopic { name: topic, state, local, remote: None };
+        match state {
+            MirrorState::Stopped if local.get(mirrors::OFFSETS_PENDING).is_some() => {}
+            MirrorState::Stopped => continue,
+            MirrorState::Paused => {
+                if scope.verifies(topic, state) {
+                    planner.plan.verification.differences.push(format!("topic {topic} was not synced"));
+                }
+                continue;
             }
-            _ if own.is_recreated() => planner.find(Finding::TopicsRecreated, topic),
-            _ => {}
+            _ => {
+                own.remote = source.and_then(|source| planner.find_remote(source, &own));
+                planner.update(&own, memory);
+            }
         }
-        planner.update(&own, memory);
-        if own.original().is_some() {
-            copied.insert(&**topic, own);
-        }
+        topics.insert(&**topic, own);
     }
-    if let Some(source) = source {
-        planner.discover(source, inspected);
-        let is_due = |at: Millis| !(0..RECOMMIT_INTERVAL_MS).contains(&(now.0 - at.0));
-        planner.plan.is_recommit = memory.recommitted_at.is_none_or(is_due);
-        planner.copy_offsets(source, &copied);
-        planner.copy_acls(source, &copied);
+    let is_due = |at: Millis| !(0..RECOMMIT_INTERVAL_MS).contains(&(now.0 - at.0));
+    planner.plan.is_recommit = source.is_some() && memory.recommitted_at.is_none_or(is_due);
+    planner.copy_offsets(source, &topics);
+    match source {
+        Some(source) => {
+            planner.discover(source);
+            planner.copy_acls(source, &topics);
+        }
+        None if scope.verified.is_empty() => {}
+        None => planner.plan.verification.differences.push("the source has not responded".to_owned()),
     }
     planner.plan
 }
 
 struct Planner<'a> {
     name: &'a str,
-    selection: &'a Selection,
+    scope: &'a Scope,
     destination: &'a Destination,
     now: Millis,
     plan: Plan,
 }
 
-/// A topic of the mirror that is neither paused nor stopped.
+/// A topic of the mirror for which a round has work.
+#[derive(Clone, Copy)]
 struct OwnTopic<'a> {
     name: &'a str,
     state: MirrorState,
@@ -154,9 +201,15 @@ impl<'a> OwnTopic<'a> {
         self.local.get(mirrors::SOURCE_TOPIC_ID).is_some() && !self.has_same_id()
     }
 
+    /// Returns whether the source's topic has fewer partitions, which only a re-creation can cause.
+    fn has_shrunk(&self) -> bool {
+        self.remote.is_some_and(|remote| self.local.is_larger_than(remote))
+    }
+
     /// Returns the source's topic if the local one is, or is becoming, its copy. A re-created topic is another one.
     fn original(&self) -> Option<&'a SourceTopic> {
         let is_copy = match self.state {
+            _ if self.has_shrunk() => false,
             MirrorState::LogAlignment => !self.is_recreated(),
             _ if self.has_same_id() => true,
             // The source may have been upgraded to a release with topic ids.
@@ -180,9 +233,39 @@ fn is_loop(source: &Source, name: &str, local: Option<&LocalTopic>) -> bool {
         || copied_id.zip(local).is_some_and(|(id, local)| *id == local.id.to_string())
 }
 
+/// Returns the edit that lets the finished partitions of a `STOPPING` topic accept writes, while others cannot finish.
+fn writable_edit(local: &LocalTopic) -> Option<(String, Option<String>)> {
+    let known = local.writable();
+    let all: PartitionSet =
+        (0..local.partitions.len() as i32).filter(|it| local.has_finished(*it, &known)).collect();
+    (all != known && !local.is_step_done()).then(|| (mirrors::WRITABLE.to_owned(), Some(all.to_string())))
+}
+
 impl Planner<'_> {
     fn find(&mut self, finding: Finding, item: impl ToString) {
         self.plan.findings.entry(finding).or_default().push(item.to_string());
+    }
+
+    fn verifies(&self, topic: &str) -> bool {
+        let state = self.destination.topics.get(topic).and_then(|it| it.state_in(self.name));
+        state.is_some_and(|state| self.scope.verifies(topic, state))
+    }
+
+    /// Returns the source's topic with the name of `own`, and reports why it cannot be copied.
+    fn find_remote<'s>(&mut self, source: &'s Source, own: &OwnTopic<'_>) -> Option<&'s SourceTopic> {
+        let remote = source.topics.get(own.name);
+        let own = OwnTopic { remote, ..*own };
+        if remote.is_none() {
+            self.find(Finding::TopicsMissing, own.name);
+        } else if is_loop(source, own.name, Some(own.local)) {
+            self.find(Finding::TopicsLooped, own.name);
+            return None;
+        } else if own.has_shrunk() {
+            self.find(Finding::TopicsShrunk, own.name);
+        } else if own.is_recreated() {
+            self.find(Finding::TopicsRecreated, own.name);
+        }
+        remote
     }
 
     /// Plans the partitions, the configs and the next state of one of the mirror's topics.
@@ -190,21 +273,32 @@ impl Planner<'_> {
         let OwnTopic { name, state, local, .. } = *own;
         let (mut change, original) =
             (TopicChange { from: state, to: None, configs: BTreeMap::new() }, own.original());
+        let mut followed = None;
         if let Some(remote) = original.filter(|_| state != MirrorState::Stopping) {
             if remote.partition_count as usize > local.partitions.len() {
                 self.plan.new_partitions.insert(name.to_owned(), remote.partition_count);
             }
             // A failed topic may hold the only copy of its records, which another cleanup policy could delete.
             if !local.has_failed() {
-                change.configs = self.copy_configs(name, remote, &local.configs);
+                followed = self.copy_configs(name, remote, &local.configs);
             }
+        }
+        let may_be_compacted = followed.as_ref().map(|it| it.may_be_compacted);
+        change.configs = followed.map(|it| it.edits).unwrap_or_default();
+        if self.scope.verifies(name, state) && (may_be_compacted.is_none() || !change.configs.is_empty()) {
+            self.plan.verification.differences.push(format!("the configs of {name} differ or are unknown"));
+        }
+        if state == MirrorState::Stopping {
+            // The retention is about to take effect.
+            change.configs = follow(&self.scope.selection, None, &local.configs).edits;
+            change.configs.extend(writable_edit(local));
         }
         let has_same_id = own.has_same_id();
         let is_rested = |at: &Millis| !(0..REALIGN_INTERVAL_MS).contains(&(self.now.0 - at.0));
         change.to = match state {
             MirrorState::Stopping if local.is_step_done() => Some(MirrorState::Stopped),
-            // This is the only round that may lower offsets, so it needs all local groups. A source that cannot list
-            // its own must not keep its records from being copied.
+            // Only this round sees which offsets are past the cut, so it needs all local groups. A source that cannot
+            // list its own must not keep its records from being copied.
             MirrorState::LogAlignment if local.is_step_done() && original.is_some() => {
                 self.destination.has_all_groups.then_some(MirrorState::Mirroring)
             }
@@ -220,15 +314,16 @@ impl Planner<'_> {
         if let Some(id) = original.and_then(|remote| remote.id).filter(|_| is_copying && !has_same_id) {
             change.configs.insert(mirrors::SOURCE_TOPIC_ID.to_owned(), Some(id.to_string()));
         }
-        self.stamp(local, &mut change);
+        self.stamp(local, may_be_compacted, &mut change);
         if change.to.is_some() || !change.configs.is_empty() {
             self.plan.changes.insert(name.to_owned(), change);
         }
     }
 
     /// Plans the topics that the source has and the destination lacks, and reports those that cannot be mirrored.
-    fn discover(&mut self, source: &Source, inspected: &Patterns) {
-        let (selection, destination, mirror) = (self.selection, self.destination, self.name);
+    fn discover(&mut self, source: &Source) {
+        let (scope @ Scope { selection, inspected, .. }, destination, mirror) =
+            (self.scope, self.destination, self.name);
         let is_active = |name: &str| {
             destination
                 .topics
@@ -237,18 +332,31 @@ impl Planner<'_> {
                 .is_some_and(MirrorState::is_read_only)
         };
         for (name, remote) in source.topics.iter().filter(|(name, _)| !is_active(name)) {
-            let (local, is_started) = (destination.topics.get(name), selection.started.matches(name));
+            let (local, is_started) = (destination.topics.get(name), scope.starts(name));
+            let is_wanted = is_started && local.is_none_or(|it| it.state_in(mirror).is_none());
+            let is_verified = is_wanted && scope.verified.may_match(name);
             match local {
                 _ if !(is_started || inspected.matches(name)) || selection.excludes_topic(name) => {}
+                // The records of such a topic come from this cluster.
                 _ if is_loop(source, name, local) => self.find(Finding::TopicsLooped, name),
-                Some(local) if is_started && local.state_in(mirror).is_none() => {
-                    self.find(Finding::TopicsConflicting, name);
+                Some(local) if inspected.matches(name) && local.is_larger_than(remote) => {
+                    self.find(Finding::TopicsShrunk, name);
                 }
-                None if is_started && remote.partition_count > 0 => self.create(name, remote),
+                Some(_) if is_wanted => {
+                    self.find(Finding::TopicsConflicting, name);
+                    let obstacle = format!("topic {name} is not copied, because it already exists here");
+                    self.plan.verification.obstacles.extend(is_verified.then_some(obstacle));
+                }
+                None if is_wanted => {
+                    self.create(name, remote);
+                    let difference = format!("topic {name} has not been created here");
+                    self.plan.verification.differences.extend(is_verified.then_some(difference));
+                }
                 _ => {}
             }
         }
-        let named = selection.started.names().iter().filter(|name| !inspected.matches(name));
+        let named =
+            selection.started.names().iter().filter(|name| !inspected.matches(name) && scope.starts(name));
         let adoptable = destination.topics.keys().filter(|name| inspected.matches(name));
         for name in adoptable.chain(named) {
             if !source.topics.contains_key(name) && !is_active(name) && !selection.excludes_topic(name) {
@@ -258,14 +366,16 @@ impl Planner<'_> {
     }
 
     fn create(&mut self, name: &str, remote: &SourceTopic) {
-        if remote.configs == Reading::Unknown {
+        if remote.partition_count == 0 {
+            return;
+        }
+        let Some(followed) = self.copy_configs(name, remote, &BTreeMap::new()) else {
             return self
                 .find(Finding::TopicsFailed, format!("{name}: the source has not described its configs"));
-        }
-        let copied = self.copy_configs(name, remote, &BTreeMap::new());
+        };
         let mut configs: BTreeMap<_, _> =
-            copied.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-        if configs::is_compacted(configs.get("cleanup.policy").map(String::as_str)) {
+            followed.edits.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+        if followed.may_be_compacted {
             // An empty log has no key whose tombstone it could have missed.
             configs.insert(mirrors::CAUGHT_UP_TIMESTAMP.to_owned(), self.now.0.to_string());
         }

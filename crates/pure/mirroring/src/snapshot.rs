@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_auth::acl::AclBinding;
-use ottla_metadata::mirrors::{self, MirrorState};
+use ottla_metadata::mirrors::{self, MirrorState, PartitionSet};
 use ottla_model::{TopicPartition, Uuid};
 use ottla_protocol::api::mirrors::MirrorPartition;
+
+use crate::receipts::Receipt;
 
 /// The effective configs of a topic by name, each with whether it is set on the topic itself.
 pub type TopicConfigs = BTreeMap<String, (String, bool)>;
@@ -29,6 +31,8 @@ pub struct Source {
     pub topics: BTreeMap<String, SourceTopic>,
     /// The groups whose offsets were read.
     pub groups: BTreeMap<String, Group>,
+    /// Whether a selected group that is not in `groups` is known not to exist.
+    pub has_all_groups: bool,
     /// All ACLs. A cluster without an authorizer leaves them unknown.
     pub acls: Reading<BTreeSet<AclBinding>>,
     /// The topics that the source is known to mirror from the destination.
@@ -81,10 +85,22 @@ impl LocalTopic {
         MirrorState::parse(self.get(mirrors::STATE)?).filter(|_| self.get(mirrors::NAME) == Some(mirror))
     }
 
-    /// Returns whether all leaders have finished the work of `LOG_ALIGNMENT` or `STOPPING`.
-    pub fn is_step_done(&self) -> bool {
-        let is_done = |report: &Option<MirrorPartition>| report.as_ref().is_some_and(|it| it.is_step_done);
-        !self.partitions.is_empty() && self.partitions.iter().all(is_done)
+    /// Returns the partitions that accept writes although the topic is still `STOPPING`.
+    pub fn writable(&self) -> PartitionSet {
+        self.get(mirrors::WRITABLE).and_then(PartitionSet::parse).unwrap_or_default()
+    }
+
+    pub(crate) fn is_larger_than(&self, remote: &SourceTopic) -> bool {
+        (1..self.partitions.len()).contains(&(remote.partition_count as usize))
+    }
+
+    pub(crate) fn has_finished(&self, index: i32, writable: &PartitionSet) -> bool {
+        writable.contains(index) || self.partitions[index as usize].as_ref().is_some_and(|it| it.is_step_done)
+    }
+
+    pub(crate) fn is_step_done(&self) -> bool {
+        let (count, writable) = (self.partitions.len() as i32, self.writable());
+        count > 0 && (0..count).all(|index| self.has_finished(index, &writable))
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -97,10 +113,14 @@ impl LocalTopic {
 pub struct Group {
     /// Whether it is a share group, whose offsets are start offsets.
     pub is_share: bool,
+    /// Whether the cluster lists it, so that its type is fixed.
+    pub exists: bool,
     /// Whether it has members.
     pub has_members: bool,
     /// Its offsets.
     pub offsets: BTreeMap<TopicPartition, GroupOffset>,
+    /// In the destination: the offsets that mirrors have committed for it.
+    pub receipts: BTreeMap<TopicPartition, Receipt>,
 }
 
 /// A group's offset in one partition. It has no leader epoch, because the two clusters' epochs are unrelated.

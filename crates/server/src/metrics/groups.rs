@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_coordinator::group::GroupSummary;
 use ottla_lag::TimeLag;
 use ottla_metadata::MetadataImage;
+use ottla_metadata::mirrors::RECEIPTS_PREFIX;
 use ottla_model::Uuid;
 use tokio::runtime::Handle;
 
@@ -51,7 +52,8 @@ struct Series {
 pub fn write(page: &mut Page, broker: &Broker, image: &MetadataImage, leaders: &PeerClient) {
     let mut series = Series::default();
     for (_, groups) in broker.groups.inspect(|coordinator| coordinator.summaries()) {
-        groups.iter().for_each(|group| series.add_group(group, image));
+        let is_receipts = |group: &GroupSummary| group.members == 0 && group.id.starts_with(RECEIPTS_PREFIX);
+        groups.iter().filter(|group| !is_receipts(group)).for_each(|group| series.add_group(group, image));
     }
     for (_, partitions) in broker.share_state.coordinators.inspect(|coordinator| coordinator.progress()) {
         for (key, offset, completed) in partitions {

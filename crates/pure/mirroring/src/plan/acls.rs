@@ -1,21 +1,87 @@
 //! The ACLs that name a mirrored topic or group. They are added, and never removed.
+//!
+//! The destination must not allow what the source denies. A grant is therefore copied only together with every denial
+//! that overlaps it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_auth::acl::{AclBinding, Operation, PatternType, PermissionType, ResourceType};
+use ottla_auth::acl::{AclBinding, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
 
 use super::{OwnTopic, Planner};
-use crate::patterns::INTERNAL;
+use crate::patterns::{INTERNAL, Selection};
 use crate::snapshot::{Reading, Source};
 use crate::status::Finding;
 
+const ANY_USER: &str = "User:*";
+
+/// The resources to which copied ACLs may apply.
+struct Resources<'a> {
+    selection: &'a Selection,
+    topics: BTreeSet<&'a str>,
+    groups: BTreeSet<&'a str>,
+    /// The destination's topics that are not mirrored.
+    others: BTreeSet<&'a str>,
+}
+
+fn has_prefix(names: &BTreeSet<&str>, prefix: &str) -> bool {
+    names.range(prefix..).next().is_some_and(|it| it.starts_with(prefix))
+}
+
+impl Resources<'_> {
+    fn is_selected(&self, acl: &AclBinding) -> bool {
+        self.selection.has_acl(&acl.resource_name, &acl.principal)
+    }
+
+    /// Returns whether an ACL names a mirrored topic or group, literally or by a prefix.
+    fn is_named(&self, acl: &AclBinding) -> bool {
+        let name = &*acl.resource_name;
+        match (acl.resource_type, acl.pattern_type) {
+            _ if is_wildcard(acl) => false,
+            (ResourceType::Topic, PatternType::Literal) => self.topics.contains(name),
+            (ResourceType::Topic, PatternType::Prefixed) => has_prefix(&self.topics, name),
+            (ResourceType::Group, PatternType::Literal) => self.selection.has_group(name),
+            (ResourceType::Group, PatternType::Prefixed) => has_prefix(&self.groups, name),
+            _ => false,
+        }
+    }
+
+    /// Returns why an ACL must not be created here, as the end of a sentence.
+    fn objection(&self, acl: &AclBinding) -> Option<&'static str> {
+        let name = &*acl.resource_name;
+        let covers_others = match (acl.resource_type, acl.pattern_type) {
+            _ if is_wildcard(acl) => true,
+            (ResourceType::Topic, PatternType::Prefixed) => has_prefix(&self.others, name),
+            (ResourceType::Topic, _) => self.others.contains(name),
+            (_, PatternType::Literal) => !self.selection.has_group(name),
+            _ => false,
+        };
+        if covers_others {
+            Some("which would also apply to what is not mirrored")
+        } else if !is_user(acl) {
+            Some("whose principal type no login has here")
+        } else if !self.is_selected(acl) {
+            Some("which acls.include and acls.exclude leave out")
+        } else {
+            None
+        }
+    }
+}
+
 impl Planner<'_> {
     pub(super) fn copy_acls(&mut self, source: &Source, topics: &BTreeMap<&str, OwnTopic<'_>>) {
-        let created = self.plan.new_topics.iter().map(|topic| topic.name.as_str());
-        let mut names: Vec<_> = topics.keys().copied().chain(created).map(str::to_owned).collect();
-        names.sort();
+        let (selection, destination) = (&self.scope.selection, self.destination);
+        let created: Vec<_> = self.plan.new_topics.iter().map(|topic| topic.name.clone()).collect();
+        let copied = topics.values().filter(|it| it.original().is_some()).map(|it| it.name);
+        let others = destination.topics.iter().filter(|(_, topic)| topic.state_in(self.name).is_none());
+        let resources = Resources {
+            selection,
+            topics: copied.chain(created.iter().map(String::as_str)).collect(),
+            groups: source.groups.keys().filter(|id| selection.has_group(id)).map(String::as_str).collect(),
+            // A broker may create an internal topic later.
+            others: others.map(|(name, _)| name.as_str()).chain(INTERNAL).collect(),
+        };
         let theirs = match &source.acls {
-            _ if names.is_empty() => return,
+            _ if resources.topics.is_empty() => return,
             Reading::Known(acls) => acls,
             Reading::Denied => {
                 let cause = "the source denies DescribeAcls (DESCRIBE on the cluster)";
@@ -23,84 +89,103 @@ impl Planner<'_> {
             }
             Reading::Unknown => return,
         };
-        let selection = self.selection;
-        let groups: Vec<_> = source.groups.keys().filter(|id| selection.has_group(id)).cloned().collect();
-        let is_selected = |acl: &&AclBinding| selection.has_acl(&acl.resource_name, &acl.principal);
-        let is_named = |acl: &&AclBinding| {
-            let name = &*acl.resource_name;
-            let first_from =
-                |sorted: &[String]| sorted.get(sorted.partition_point(|it| **it < *name)).cloned();
-            match (acl.resource_type, acl.pattern_type) {
-                _ if is_wildcard(acl) => false,
-                (ResourceType::Topic, PatternType::Literal) => {
-                    first_from(&names).is_some_and(|it| it == name)
-                }
-                (ResourceType::Topic, PatternType::Prefixed) => {
-                    first_from(&names).is_some_and(|it| it.starts_with(name))
-                }
-                (ResourceType::Group, PatternType::Literal) => selection.has_group(name),
-                (ResourceType::Group, PatternType::Prefixed) => {
-                    first_from(&groups).is_some_and(|it| it.starts_with(name))
-                }
-                _ => false,
-            }
-        };
-        let ours = match &self.destination.acls {
+        let is_mirrored = |acl: &&AclBinding| resources.is_selected(acl) && resources.is_named(acl);
+        let ours = match &destination.acls {
             Reading::Known(acls) => acls,
-            Reading::Denied if theirs.iter().filter(is_selected).any(|acl| is_named(&acl)) => {
+            Reading::Denied if theirs.iter().any(|acl| is_mirrored(&acl)) => {
                 return self.find(Finding::AclsUnavailable, "this cluster has no authorizer");
             }
             _ => return,
         };
-        // A broker may create an internal topic later.
-        let others = self.destination.topics.iter().filter(|(_, topic)| topic.state_in(self.name).is_none());
-        let others: BTreeSet<&str> = others.map(|(name, _)| name.as_str()).chain(INTERNAL).collect();
-        let covers_others = |acl: &AclBinding| {
-            let prefix = &*acl.resource_name;
-            (acl.resource_type, acl.pattern_type) == (ResourceType::Topic, PatternType::Prefixed)
-                && others.range(prefix..).next().is_some_and(|it| it.starts_with(prefix))
-        };
-        let lacking =
-            theirs.difference(ours).filter(is_selected).filter(|acl| is_wildcard(acl) || is_named(acl));
-        let (wide, narrow): (Vec<_>, Vec<_>) =
-            lacking.partition(|acl| is_wildcard(acl) || covers_others(acl));
-        for acl in &wide {
-            self.find(Finding::AclsSkipped, format!("{acl}, which would also apply to what is not mirrored"));
+        let mut denials = BTreeMap::<&str, Vec<_>>::new();
+        for denial in theirs.iter().filter(|acl| acl.permission_type == PermissionType::Deny) {
+            denials
+                .entry(if is_user(denial) { &denial.principal } else { ANY_USER })
+                .or_default()
+                .push(denial);
         }
-        for acl in narrow {
-            if !acl.principal.starts_with("User:") {
-                self.find(Finding::AclsSkipped, format!("{acl}, whose principal type no login has here"));
-            } else if let Some(denial) = wide.iter().find(|wide| overrides(wide, acl)) {
-                let name = &denial.resource_name;
-                self.find(
-                    Finding::AclsSkipped,
-                    format!("{acl}, which a DENY on {name} restricts in the source"),
-                );
-            } else {
-                self.plan.new_acls.push(acl.clone());
+        let (mut new, mut narrowed) = (BTreeSet::new(), BTreeSet::new());
+        for acl in
+            theirs.iter().filter(|acl| is_mirrored(acl) || is_wildcard(acl) && resources.is_selected(acl))
+        {
+            let is_in_force = ours.contains(acl);
+            if let Some(objection) = resources.objection(acl).filter(|_| !is_in_force) {
+                self.find(Finding::AclsSkipped, format!("{acl}, {objection}"));
+                continue;
+            }
+            let related: Vec<_> = match &*acl.principal {
+                _ if acl.permission_type != PermissionType::Allow || is_wildcard(acl) => Vec::new(),
+                ANY_USER => denials.values().collect(),
+                principal => [principal, ANY_USER].iter().filter_map(|it| denials.get(it)).collect(),
+            };
+            let (mut needed, mut blocking) = (Vec::new(), None);
+            for &denial in related.into_iter().flatten() {
+                let Some(overlap) = overlap(denial, acl).filter(|_| !ours.contains(denial)) else { continue };
+                match resources.objection(denial) {
+                    None => needed.push(denial.clone()),
+                    Some(_) if ours.contains(&overlap) => drop(narrowed.insert(overlap)),
+                    // It is too late to hold the grant back.
+                    Some(_) if is_in_force && is_user(denial) => needed.push(overlap),
+                    Some(objection) => blocking = Some(format!("the source's {denial}, {objection}")),
+                }
+            }
+            match blocking {
+                Some(cause) if !is_in_force => {
+                    self.find(Finding::AclsSkipped, format!("{acl}, because of {cause}"))
+                }
+                blocking => {
+                    new.extend(needed.into_iter().chain((!is_in_force).then(|| acl.clone())));
+                    blocking.into_iter().for_each(|denial| self.find(Finding::AclsSkipped, denial));
+                }
             }
         }
-        // A grant must not be in force before the denial that limits it.
-        self.plan.new_acls.sort_by_key(|acl| acl.permission_type != PermissionType::Deny);
-        for acl in ours.difference(theirs).filter(is_selected).filter(is_named) {
+        (self.plan.new_denials, self.plan.new_grants) =
+            new.into_iter().partition(|acl| acl.permission_type == PermissionType::Deny);
+        for acl in ours.difference(theirs).filter(is_mirrored).filter(|acl| !narrowed.contains(acl)) {
             self.find(Finding::AclsRevoked, acl);
         }
     }
+}
+
+fn is_user(acl: &AclBinding) -> bool {
+    acl.principal.starts_with("User:")
 }
 
 /// Returns whether an ACL applies to all topics, or to all groups.
 fn is_wildcard(acl: &AclBinding) -> bool {
     matches!(acl.resource_type, ResourceType::Topic | ResourceType::Group)
         && acl.pattern_type == PatternType::Literal
-        && &*acl.resource_name == "*"
+        && &*acl.resource_name == WILDCARD
 }
 
-/// Returns whether `wide`, which is on `*` or on a prefix, denies a part of what `acl` allows.
-fn overrides(wide: &AclBinding, acl: &AclBinding) -> bool {
-    let (principals, operations) = ([&*wide.principal, &*acl.principal], [wide.operation, acl.operation]);
-    (wide.permission_type, acl.permission_type) == (PermissionType::Deny, PermissionType::Allow)
-        && wide.resource_type == acl.resource_type
-        && (is_wildcard(wide) || acl.resource_name.starts_with(&*wide.resource_name))
-        && (principals[0] == principals[1] || principals.contains(&"User:*"))
-        && (operations[0] == operations[1] || operations.contains(&Operation::All))
+/// Returns whether `wide` applies to every resource of `narrow`.
+fn includes(wide: &AclBinding, narrow: &AclBinding) -> bool {
+    match wide.pattern_type {
+        _ if is_wildcard(wide) || is_wildcard(narrow) => is_wildcard(wide),
+        PatternType::Prefixed => narrow.resource_name.starts_with(&*wide.resource_name),
+        _ => narrow.pattern_type == PatternType::Literal && narrow.resource_name == wide.resource_name,
+    }
+}
+
+/// Returns `denial` limited to the resources and the user of `grant`, or `None` if it denies nothing that `grant`
+/// allows. The caller has compared their users. A principal of another type may be a group that has the grant's user.
+fn overlap(denial: &AclBinding, grant: &AclBinding) -> Option<AclBinding> {
+    use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+    let shares_operation = match (grant.operation, denial.operation) {
+        (All, _) | (_, All) | (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs) => {
+            true
+        }
+        (allowed, denied) => allowed == denied,
+    };
+    let narrow = match shares_operation && denial.resource_type == grant.resource_type {
+        true if includes(denial, grant) => grant,
+        true if includes(grant, denial) => denial,
+        _ => return None,
+    };
+    Some(AclBinding {
+        resource_name: narrow.resource_name.clone(),
+        pattern_type: narrow.pattern_type,
+        principal: if &*denial.principal == ANY_USER { &grant.principal } else { &denial.principal }.clone(),
+        ..denial.clone()
+    })
 }

@@ -1,72 +1,260 @@
 //! The offsets of consumer and share groups.
 //!
-//! An offset is clamped to the local log. It is never lowered, because consumers often move to the destination first.
-//! The exception is the round that ends an alignment, in which the records below an offset may have been deleted.
+//! An offset that the mirror has copied follows the source in both directions. One that the group's own consumers have
+//! committed here is lowered only if its records have been truncated, because consumers often move first. The
+//! [receipts](crate::receipts) tell the two apart, and keep a correction pending while the group has members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_metadata::mirrors::{MirrorState, SOURCE_TOPIC_ID};
+use ottla_metadata::mirrors::{MirrorState, OFFSETS_PENDING, SOURCE_TOPIC_ID};
 use ottla_model::TopicPartition;
+use ottla_protocol::api::mirrors::MirrorPartition;
 
-use super::{Commit, OwnTopic, Planner};
-use crate::snapshot::{GroupOffset, Source};
+use super::{Commit, OwnTopic, Planner, TopicChange};
+use crate::evidence::Evidence;
+use crate::receipts::{Origin, Receipt};
+use crate::snapshot::{Group, GroupOffset, Source};
+use crate::status::Finding;
+
+/// What a round may do with the offsets in one partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Mirroring,
+    /// The round ends an alignment, which may have removed records.
+    Aligned,
+    /// As `Aligned`, in an adopted or re-created topic. All its offsets are left from other records.
+    Adopted,
+    /// The log is final, and has no local writes yet.
+    Stopping,
+    /// The partition accepts writes, so the source's offsets refer to other records.
+    Writable,
+}
+
+/// One of the mirror's partitions.
+#[derive(Clone, Copy)]
+struct Log<'a> {
+    phase: Phase,
+    report: &'a MirrorPartition,
+    /// Whether an offset refers to the same record in both clusters.
+    is_prefix: bool,
+}
+
+/// What is known about a group in one partition.
+struct Position<'a> {
+    ours: Option<&'a GroupOffset>,
+    /// The source's offset, clamped to the local log.
+    theirs: Option<GroupOffset>,
+    receipt: Option<&'a Receipt>,
+}
+
+impl Position<'_> {
+    /// Returns the receipt whose commit has not happened.
+    fn pending(&self) -> Option<&Receipt> {
+        self.receipt.filter(|it| self.ours.is_some_and(|ours| it.replaces == Some(ours.offset)))
+    }
+
+    fn origin(&self) -> Origin {
+        let Some(ours) = self.ours else { return Origin::Source };
+        match self.receipt.filter(|it| it.offset == ours.offset).or(self.pending()) {
+            Some(receipt) => receipt.origin,
+            None => Origin::Consumers,
+        }
+    }
+
+    /// Returns the offset that the group should have, or `None` if it has none in either cluster.
+    fn wanted(&self, Log { phase, report, .. }: Log<'_>) -> Option<(GroupOffset, Origin)> {
+        let origin = if phase == Phase::Adopted { Origin::Source } else { self.origin() };
+        let Some(ours) = self.ours else { return Some((self.theirs.clone()?, origin)) };
+        // The consumers have seen a copy of the source's offset, unless it has changed since.
+        let overtakes = |theirs: &GroupOffset| match self.receipt {
+            Some(it) => {
+                theirs.offset > ours.offset && (it.origin, it.offset) != (Origin::Source, theirs.offset)
+            }
+            None => theirs.offset >= ours.offset,
+        };
+        if let Some(theirs) = self.theirs.clone().filter(|it| origin == Origin::Source || overtakes(it)) {
+            return Some((theirs, Origin::Source));
+        }
+        let mut offset = self.pending().map_or(ours.offset, |it| it.offset.min(ours.offset));
+        if matches!(phase, Phase::Aligned | Phase::Adopted | Phase::Stopping)
+            && offset > report.log_end_offset
+        {
+            offset = report.high_watermark;
+        }
+        // The default `auto.offset.reset` would skip the whole log.
+        if origin == Origin::Source || matches!(phase, Phase::Stopping | Phase::Writable) {
+            offset = offset.max(report.log_start_offset);
+        }
+        Some((GroupOffset { offset, metadata: ours.metadata.clone() }, origin))
+    }
+}
 
 impl Planner<'_> {
     /// Plans the commits in `topics`, whose state changes are planned already.
-    pub(super) fn copy_offsets(&mut self, source: &Source, topics: &BTreeMap<&str, OwnTopic<'_>>) {
-        for (id, local) in self.destination.groups.iter().filter(|(_, group)| !group.has_members) {
-            let remote = source.groups.get(id).filter(|_| self.selection.has_group(id));
+    pub(super) fn copy_offsets(&mut self, source: Option<&Source>, topics: &BTreeMap<&str, OwnTopic<'_>>) {
+        let logs: BTreeMap<_, _> = topics.iter().map(|(name, topic)| (*name, self.logs(topic))).collect();
+        let mut unsettled = BTreeSet::new();
+        for (id, local) in &self.destination.groups {
             let remote =
-                remote.filter(|remote| remote.is_share == local.is_share || local.offsets.is_empty());
-            let is_share = remote.unwrap_or(local).is_share;
-            let places: BTreeSet<_> =
-                remote.into_iter().chain([local]).flat_map(|it| it.offsets.keys()).collect();
-            let offsets = places.into_iter().filter_map(|of| {
-                let (theirs, ours) = (remote.and_then(|it| it.offsets.get(of)), local.offsets.get(of));
-                let next = self.next_offset(topics.get(&*of.topic)?, of, theirs, ours)?;
-                // Setting a start offset discards delivery counts, and start offsets do not expire.
-                let is_refreshed = self.plan.is_recommit && !is_share && theirs.is_some();
-                (ours != Some(&next) || is_refreshed).then(|| (of.clone(), next))
-            });
-            let offsets: BTreeMap<_, _> = offsets.collect();
-            if !offsets.is_empty() {
-                self.plan.commits.push(Commit { group: id.clone(), is_share, offsets });
+                source.and_then(|it| it.groups.get(id)).filter(|_| self.scope.selection.has_group(id));
+            self.copy_group(id, (remote, local), &logs, &mut unsettled);
+        }
+        for (name, topic) in topics {
+            let is_known = self.destination.has_all_groups && logs[name].iter().all(Option::is_some);
+            self.track_corrections(topic, is_known && !unsettled.contains(*name));
+        }
+        let verified = || logs.iter().filter(|(name, _)| self.scope.verifies(name, topics[*name].state));
+        let Some(source) = source.filter(|_| verified().next().is_some()) else { return };
+        let mut unknown = Vec::new();
+        for (name, logs) in verified() {
+            let is_whole = topics[name].remote.is_some_and(|it| it.partition_count as usize == logs.len());
+            if !is_whole || !logs.iter().all(|log| log.is_some_and(|it| it.is_prefix)) {
+                unknown.push(format!("a partition of {name} has not been compared with the source"));
             }
+        }
+        let has_offsets =
+            |group: &Group| group.offsets.keys().any(|of| verified().any(|it| **it.0 == *of.topic));
+        for (id, group) in
+            source.groups.iter().filter(|(id, it)| self.scope.selection.has_group(id) && has_offsets(it))
+        {
+            if !self.destination.groups.contains_key(id) {
+                unknown.push(format!("the offsets of group {id} are unknown here"));
+            } else if group.has_members {
+                self.plan.verification.active_groups.push(id.clone());
+            }
+        }
+        if !source.has_all_groups {
+            unknown.push("the source's groups are not all known".to_owned());
+        }
+        self.plan.verification.differences.extend(unknown);
+    }
+
+    /// Returns the partitions of a topic. One is `None` while its offsets must be left alone.
+    fn logs<'a>(&self, topic: &OwnTopic<'a>) -> Vec<Option<Log<'a>>> {
+        let (local, writable) = (topic.local, topic.local.writable());
+        let is_moving = self.plan.changes.get(topic.name).is_some_and(|it| it.to.is_some());
+        let log = |(index, report): (i32, &'a Option<MirrorPartition>)| {
+            let report = report.as_ref()?;
+            let (phase, is_prefix) = match topic.state {
+                MirrorState::Mirroring => (Phase::Mirroring, report.source_end_offset >= 0),
+                MirrorState::LogAlignment if !is_moving => return None,
+                MirrorState::LogAlignment if local.get(SOURCE_TOPIC_ID).is_none() => (Phase::Adopted, true),
+                MirrorState::LogAlignment => (Phase::Aligned, true),
+                MirrorState::Stopping if !writable.contains(index) => {
+                    (Phase::Stopping, Evidence::read(|name| local.get(name), index).failure.is_none())
+                }
+                _ => (Phase::Writable, false),
+            };
+            Some(Log {
+                phase,
+                report,
+                is_prefix: is_prefix && !report.is_failed && topic.original().is_some(),
+            })
+        };
+        (0..).zip(&local.partitions).map(log).collect()
+    }
+
+    /// Plans the commit of one group. Adds the topics in which it needs a new offset to `unsettled`.
+    fn copy_group(
+        &mut self,
+        id: &str,
+        (remote, local): (Option<&Group>, &Group),
+        logs: &BTreeMap<&str, Vec<Option<Log<'_>>>>,
+        unsettled: &mut BTreeSet<String>,
+    ) {
+        let has_other_type = |it: &Group| it.is_share != local.is_share && local.exists;
+        let mut theirs = remote.filter(|it| has_other_type(it)).into_iter().flat_map(|it| it.offsets.keys());
+        if let Some(of) = theirs.find(|of| logs.contains_key(&*of.topic)) {
+            self.find(Finding::GroupsSkipped, format!("{id}, which has another type here"));
+            let mut all = std::iter::once(of).chain(theirs);
+            if all.any(|of| self.verifies(&of.topic)) {
+                self.plan.verification.obstacles.push(format!("group {id} has another type here"));
+            }
+        }
+        let remote = remote.filter(|it| !has_other_type(it));
+        let mut commit =
+            Commit { group: id.to_owned(), is_share: remote.unwrap_or(local).is_share, ..Commit::default() };
+        let (mut is_skipped, mut difference) = (false, None);
+        for of in BTreeSet::from_iter(remote.into_iter().chain([local]).flat_map(|it| it.offsets.keys())) {
+            let Some(log) = log_of(logs, of) else { continue };
+            let clamp = |it: &GroupOffset| GroupOffset {
+                offset: it.offset.min(log.report.high_watermark).max(log.report.log_start_offset),
+                metadata: it.metadata.clone(),
+            };
+            let theirs =
+                remote.and_then(|it| it.offsets.get(of)).filter(|it| log.is_prefix && it.offset >= 0);
+            let position = Position {
+                ours: local.offsets.get(of),
+                theirs: theirs.map(clamp),
+                receipt: local.receipts.get(of),
+            };
+            let Some((wanted, origin)) = position.wanted(log) else { continue };
+            let ours = position.ours.map(|it| it.offset);
+            let is_overtaken =
+                position.origin() == Origin::Consumers && position.theirs.as_ref() == Some(&wanted);
+            let differs = ours != Some(wanted.offset);
+            // The group's members are responsible for an offset that they have committed.
+            if local.has_members && is_overtaken && log.phase != Phase::Adopted {
+                continue;
+            }
+            if differs {
+                unsettled.insert(of.topic.to_string());
+                is_skipped = local.has_members;
+                if difference.is_none() && self.verifies(&of.topic) {
+                    let ours = ours.map_or("no offset".to_owned(), |offset| format!("offset {offset}"));
+                    let members = if local.has_members { ", and has members here" } else { "" };
+                    difference =
+                        Some(format!("group {id} has {ours} instead of {} in {of}{members}", wanted.offset));
+                }
+            }
+            let receipt = Receipt { offset: wanted.offset, replaces: ours.filter(|_| differs), origin };
+            // A waiting copy needs no receipt, but a correction does: its cause cannot be seen later.
+            let is_stored = match differs {
+                true => !local.has_members || log.phase != Phase::Mirroring,
+                false => {
+                    origin == Origin::Source
+                        || position.pending().is_some()
+                        || position.receipt.is_some_and(|it| it.replaces.is_some())
+                }
+            };
+            if is_stored && (position.receipt != Some(&receipt) || self.plan.is_recommit) {
+                commit.receipts.insert(of.clone(), receipt);
+            }
+            // Setting a start offset discards delivery counts, and start offsets do not expire.
+            let is_refreshed = self.plan.is_recommit && !commit.is_share && position.theirs.is_some();
+            if !local.has_members && (position.ours != Some(&wanted) || is_refreshed) {
+                // The consumers are likely to reach the old offset again.
+                if receipt.replaces.is_some_and(|old| old > receipt.offset) {
+                    commit.confirmations.insert(of.clone(), Receipt { replaces: None, ..receipt });
+                }
+                commit.offsets.insert(of.clone(), wanted);
+            }
+        }
+        if is_skipped {
+            self.find(Finding::GroupsSkipped, format!("{id}, which has members here"));
+        }
+        self.plan.verification.differences.extend(difference);
+        if !commit.offsets.is_empty() || !commit.receipts.is_empty() {
+            self.plan.commits.push(commit);
         }
     }
 
-    /// Returns the offset that a group should have, or `None` to leave it alone.
-    fn next_offset(
-        &self,
-        topic: &OwnTopic<'_>,
-        of: &TopicPartition,
-        theirs: Option<&GroupOffset>,
-        ours: Option<&GroupOffset>,
-    ) -> Option<GroupOffset> {
-        let report = topic.local.partitions.get(usize::try_from(of.partition).ok()?)?.as_ref();
-        // Until the leader has found its log to be a prefix of the source's, an offset may refer to other records.
-        let is_fetching = topic.state == MirrorState::Mirroring;
-        let report = report.filter(|it| !it.is_failed && (it.source_end_offset >= 0 || !is_fetching))?;
-        let clamp = |it: &GroupOffset| GroupOffset {
-            offset: it.offset.min(report.high_watermark).max(report.log_start_offset),
-            metadata: it.metadata.clone(),
-        };
-        let theirs = theirs.filter(|it| it.offset >= 0).map(clamp);
-        if topic.state == MirrorState::LogAlignment {
-            self.plan.changes.get(topic.name)?.to?;
-            // The offsets in an adopted or re-created topic are left from other records.
-            let is_adopted = topic.local.get(SOURCE_TOPIC_ID).is_none();
-            if is_adopted && theirs.is_some() {
-                return theirs;
-            } else if let Some(ours) = ours.filter(|ours| ours.offset > report.log_end_offset) {
-                return Some(clamp(ours));
+    /// Marks a topic that becomes `STOPPED` while an offset may be outside its log, and removes the mark afterwards.
+    fn track_corrections(&mut self, topic: &OwnTopic<'_>, is_settled: bool) {
+        let name = OFFSETS_PENDING.to_owned();
+        match self.plan.changes.get_mut(topic.name) {
+            Some(change) if change.to == Some(MirrorState::Stopped) && !is_settled => {
+                change.configs.insert(name, Some("true".to_owned()));
             }
-        }
-        match ours {
-            Some(ours) if theirs.as_ref().is_none_or(|theirs| theirs.offset < ours.offset) => {
-                Some(ours.clone())
+            None if topic.state == MirrorState::Stopped && is_settled => {
+                let change = TopicChange { from: topic.state, to: None, configs: [(name, None)].into() };
+                self.plan.changes.insert(topic.name.to_owned(), change);
             }
-            _ => theirs,
+            _ => {}
         }
     }
+}
+
+fn log_of<'a>(logs: &BTreeMap<&str, Vec<Option<Log<'a>>>>, of: &TopicPartition) -> Option<Log<'a>> {
+    *logs.get(&*of.topic)?.get(usize::try_from(of.partition).ok()?)?
 }

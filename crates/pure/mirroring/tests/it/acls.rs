@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use ottla_auth::acl::{AclBinding, Operation, PatternType, PermissionType, ResourceType};
+use ottla_auth::acl::{
+    AclBinding, AclIndex, Operation, PatternType, PermissionType, Policy, Requester, ResourceType,
+};
+use ottla_mirroring::snapshot::Group;
 
 use super::*;
 
@@ -44,8 +47,8 @@ fn only_acls_that_name_a_mirrored_topic_or_group_are_added_and_denials_first() {
     let mut world = with_acls(&[&copied[..], &others].concat(), &[]);
     world.configs.extend([("groups.exclude", "test"), ("acls.exclude", "User:vendor")]);
     let plan = world.plan();
-    assert_eq!(plan.new_acls[0], acl(copied[1]));
-    assert_eq!(BTreeSet::from_iter(plan.new_acls), copied.map(acl).into());
+    assert_eq!(plan.new_denials, [acl(copied[1])]);
+    assert_eq!(BTreeSet::from_iter(plan.new_grants), [copied[0], copied[2]].map(acl).into());
     assert!(plan.findings.is_empty());
 }
 
@@ -60,8 +63,8 @@ fn foreign_principals_wildcards_and_grants_that_a_wildcard_restricts_are_reporte
     let theirs =
         ["ALLOW Role:x TOPIC LITERAL t", "DENY User:a TOPIC LITERAL *", "ALLOW User:a TOPIC LITERAL t"];
     let plan = with_acls(&theirs, &[]).plan();
-    assert_eq!((plan.new_acls.len(), plan.findings[&Finding::AclsSkipped].len()), (0, 3));
-    assert_eq!(with_acls(&theirs, &theirs[1..2]).plan().new_acls, [acl(theirs[2])]);
+    assert_eq!((plan.new_grants.len(), plan.findings[&Finding::AclsSkipped].len()), (0, 3));
+    assert_eq!(with_acls(&theirs, &theirs[1..2]).plan().new_grants, [acl(theirs[2])]);
 }
 
 #[test]
@@ -79,7 +82,7 @@ fn prefix_that_also_covers_a_topic_of_the_destination_is_reported() {
     let new = SourceTopic { id: None, ..world.remote().clone() };
     world.source().topics.insert("_x".to_owned(), new);
     let plan = world.plan();
-    assert_eq!(BTreeSet::from_iter(plan.new_acls), [theirs[3], theirs[4]].map(acl).into());
+    assert_eq!(BTreeSet::from_iter(plan.new_grants), [theirs[3], theirs[4]].map(acl).into());
     assert_eq!(plan.findings[&Finding::AclsSkipped].len(), 4);
 }
 
@@ -94,4 +97,124 @@ fn denied_describe_acls_revokes_nothing_and_is_reported() {
     let mut world = with_acls(&["ALLOW User:a TOPIC LITERAL t"], &[]);
     world.destination.acls = Reading::Denied;
     assert_eq!(world.plan(), only(Finding::AclsUnavailable, "this cluster has no authorizer"));
+}
+
+#[test]
+fn denial_inside_a_copied_prefix_is_copied_or_holds_the_grant_back() {
+    let grant = "ALLOW User:a TOPIC PREFIXED t";
+    for denial in ["DENY User:a TOPIC PREFIXED t.hr", "DENY User:* TOPIC LITERAL t.hr"] {
+        let mut world = with_acls(&[grant, denial], &[]);
+        assert_eq!(
+            (world.plan().new_denials, world.plan().new_grants),
+            (vec![acl(denial)], vec![acl(grant)])
+        );
+        world.configs.insert("acls.exclude", "t\\.hr");
+        let plan = world.plan();
+        assert_eq!((plan.new_grants.len(), plan.findings[&Finding::AclsSkipped].len()), (0, 1));
+    }
+}
+
+#[test]
+fn later_denial_that_is_too_wide_is_narrowed_to_the_copied_grant() {
+    let (grant, narrowed) = ("ALLOW User:a TOPIC LITERAL t", "DENY User:a TOPIC LITERAL t");
+    let theirs = [grant, "DENY User:* TOPIC LITERAL *"];
+    assert_eq!(with_acls(&theirs, &[grant]).plan().new_denials, [acl(narrowed)]);
+    let plan = with_acls(&theirs, &[grant, narrowed]).plan();
+    assert_eq!((plan.new_denials.len(), plan.findings.get(&Finding::AclsRevoked)), (0, None));
+}
+
+const NAMES: [&str; 7] = ["a", "ab", "abc", "ac", "t", "ta", "tab"];
+const OPERATIONS: [Operation; 6] = [
+    Operation::Read,
+    Operation::Write,
+    Operation::Describe,
+    Operation::AlterConfigs,
+    Operation::DescribeConfigs,
+    Operation::All,
+];
+
+/// A seeded generator.
+struct Random(u64);
+
+impl Random {
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        choices[(self.0 >> 33) as usize % choices.len()]
+    }
+
+    fn acl(&mut self, principals: &[&str]) -> AclBinding {
+        let (name, pattern) = (self.pick(&NAMES), self.pick(&["LITERAL", "PREFIXED"]));
+        let resource = self.pick(&[(pattern, name), (pattern, name), (pattern, name), ("LITERAL", "*")]);
+        let (permission, principal) = (self.pick(&["ALLOW", "ALLOW", "DENY"]), self.pick(principals));
+        let kind = self.pick(&["TOPIC", "GROUP"]);
+        let (host, operation) =
+            (self.pick(&["*", "*", "10.0.0.1", "10.0.0.0/30"]).into(), self.pick(&OPERATIONS));
+        AclBinding {
+            host,
+            operation,
+            ..acl(&format!("{permission} {principal} {kind} {} {}", resource.0, resource.1))
+        }
+    }
+}
+
+/// Returns the requests that the authorizer allows, also for resources that do not exist yet.
+fn allowed(
+    acls: &BTreeSet<AclBinding>,
+) -> BTreeSet<(&'static str, u8, Operation, ResourceType, &'static str)> {
+    let (mut index, mut allowed) = (AclIndex::new(&Policy::default()), BTreeSet::new());
+    index.extend(acls.iter().cloned());
+    for (principal, host) in
+        ["User:a", "User:b", "User:c", "Role:x"].iter().flat_map(|it| [(*it, 1), (*it, 9)])
+    {
+        let requester = Requester::parse(principal, [10, 0, 0, host].into()).unwrap();
+        for name in NAMES.into_iter().chain(["abcd", "tabs", "tx"]) {
+            for kind in [ResourceType::Topic, ResourceType::Group] {
+                let operations = OPERATIONS[..5]
+                    .iter()
+                    .filter(|it| index.decide(&requester, **it, kind, name).is_allowed());
+                allowed.extend(operations.map(|operation| (principal, host, *operation, kind, name)));
+            }
+        }
+    }
+    allowed
+}
+
+#[test]
+fn destination_never_allows_more_than_the_source_with_random_acls() {
+    let mut granted = 0;
+    for seed in 0..600 {
+        let (mut random, mut world) = (Random(seed), with_acls(&[], &[]));
+        for name in NAMES.into_iter().filter(|name| *name != "t") {
+            let remote = world.remote().clone();
+            match random.pick(&["mirrored", "mirrored", "local", "absent", "absent", "absent"]) {
+                "mirrored" => drop(world.source().topics.insert(name.to_owned(), remote)),
+                "local" => drop(world.destination.topics.insert(name.to_owned(), LocalTopic::default())),
+                _ => drop(world.source().groups.insert(name.to_owned(), Group::default())),
+            }
+        }
+        for key in ["acls.exclude", "groups.exclude"] {
+            world.configs.insert(key, random.pick(&["", "", "ab.*", "User:b", "ta"]));
+        }
+        // The source gets more ACLs after the first round. A later denial of another principal type is only reported.
+        let (mut theirs, mut ours) = (BTreeSet::new(), BTreeSet::new());
+        for principals in [&["User:a", "User:b", "User:*", "Role:x"][..], &["User:a", "User:b", "User:*"]] {
+            theirs.extend((0..8).map(|_| random.acl(principals)));
+            world.source().acls = Reading::Known(theirs.clone());
+            let there = allowed(&theirs);
+            // A denial of one round can release a grant in the next.
+            for round in 0.. {
+                let plan = world.plan();
+                if plan.new_denials.is_empty() && plan.new_grants.is_empty() {
+                    break;
+                }
+                ours.extend(plan.new_denials.into_iter().chain(plan.new_grants));
+                world.destination.acls = Reading::Known(ours.clone());
+                assert!(round < 2, "seed {seed} does not settle");
+            }
+            let here = allowed(&ours);
+            assert_eq!(here.difference(&there).next(), None, "seed {seed}: {theirs:#?} gave {ours:#?}");
+            granted += here.len();
+        }
+    }
+    assert!(granted > 10_000, "only {granted} requests were allowed");
 }

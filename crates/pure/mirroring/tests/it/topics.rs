@@ -1,17 +1,6 @@
 //! Topics, their configs and their states.
 
-use ottla_metadata::mirrors::MirrorState;
-
 use super::*;
-
-fn edits(plan: &Plan) -> Vec<String> {
-    let configs = plan.changes.get("t").into_iter().flat_map(|change| &change.configs);
-    configs.map(|(name, value)| format!("{name}={}", value.as_deref().unwrap_or("(removed)"))).collect()
-}
-
-fn next_state(world: &World) -> Option<MirrorState> {
-    world.plan().changes.get("t")?.to
-}
 
 #[test]
 fn new_topic_gets_the_effective_configs_but_none_of_the_sources_infrastructure() {
@@ -40,6 +29,7 @@ fn new_topic_gets_the_effective_configs_but_none_of_the_sources_infrastructure()
     let configs: Vec<_> =
         plan.new_topics[0].configs.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let expected = [
+        "cleanup.policy=delete",
         "compression.type=zstd",
         "max.message.bytes=8388608",
         "message.timestamp.after.max.ms=60000",
@@ -47,6 +37,7 @@ fn new_topic_gets_the_effective_configs_but_none_of_the_sources_infrastructure()
         "mirror.name=m",
         &format!("mirror.source.topic.id={SOURCE_ID}"),
         "mirror.state=MIRRORING",
+        "retention.bytes=-1",
         "retention.ms=-1",
         "segment.bytes=1048576",
     ];
@@ -168,6 +159,7 @@ fn state_advances_when_all_leaders_are_done_and_only_an_alignment_needs_the_sour
 fn compacted_topic_is_stamped_four_times_per_delete_retention_and_only_while_its_lag_is_known() {
     let (mut world, name) = (World::new("MIRRORING"), "mirror.caught.up.timestamp");
     let start = world.now.0;
+    world.remote_configs(&[("cleanup.policy", "compact")]);
     world.set("cleanup.policy", "compact");
     world.set("delete.retention.ms", 4000);
     world.set(name, start);
@@ -184,4 +176,49 @@ fn compacted_topic_is_stamped_four_times_per_delete_retention_and_only_while_its
     assert_eq!(edits(&world.plan()), [format!("{name}={}", start + 1000)]);
     world.set("mirror.state", "STOPPING");
     assert_eq!(edits(&world.plan()), [format!("{name}=(removed)")]);
+}
+
+#[test]
+fn finished_partitions_accept_writes_while_another_cannot_finish() {
+    let mut world = World::new("STOPPING");
+    let done = MirrorPartition { is_step_done: true, ..world.report().clone() };
+    (world.source, world.local().partitions) = (None, vec![Some(done.clone()), None, Some(done.clone())]);
+    assert_eq!((edits(&world.plan()), next_state(&world)), (vec!["mirror.status.writable=0,2".into()], None));
+    world.set("mirror.status.writable", "0,2");
+    world.local().partitions[0] = None;
+    assert_eq!(world.plan(), Plan::default());
+    world.local().partitions[1] = Some(done);
+    assert_eq!(next_state(&world), Some(MirrorState::Stopped));
+}
+
+#[test]
+fn stopped_topic_that_has_been_deleted_is_neither_created_nor_a_conflict() {
+    let mut world = World::new("STOPPED");
+    world.configs.extend([("status.stopped.t", "true"), ("status.verify", ".*")]);
+    world.local().configs.clear();
+    assert_eq!(world.plan(), Plan::default());
+    world.destination.topics.clear();
+    assert_eq!(world.plan(), Plan::default());
+    world.configs.remove("status.stopped.t");
+    assert_eq!(world.plan().new_topics.len(), 1);
+}
+
+#[test]
+fn selected_topic_that_is_not_copied_is_an_obstacle_to_its_planned_stop() {
+    let mut world = World::new("MIRRORING");
+    world.local().configs.clear();
+    for (verified, count) in [(".*", 1), ("t", 1), ("u", 0)] {
+        world.configs.insert("status.verify", verified);
+        assert_eq!(world.plan().verification.obstacles.len(), count, "{verified}");
+    }
+}
+
+#[test]
+fn topic_with_more_partitions_than_its_source_is_reported_and_left_alone() {
+    let mut world = World::new("MIRRORING");
+    world.local().partitions.push(None);
+    world.remote().id = Some(id(OTHER_ID));
+    assert_eq!(world.plan(), only(Finding::TopicsShrunk, "t"));
+    world.local().configs.clear();
+    assert_eq!(world.plan_inspecting(&["t"]), only(Finding::TopicsShrunk, "t"));
 }

@@ -1,9 +1,10 @@
-//! ListGroups (16): versions 0 to 5. The groups that this broker coordinates.
+//! ListGroups (16): versions 0 to 5. The groups that this broker coordinates, without the receipts of mirrors.
 
 use std::sync::Arc;
 
 use ottla_auth::acl::Operation;
 use ottla_coordinator::group::{Request, Response};
+use ottla_metadata::mirrors::RECEIPTS_PREFIX;
 use ottla_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
 use crate::api::access::Access;
@@ -26,6 +27,10 @@ pub async fn handle(
                     response.groups.extend(groups);
                 }
             }
+            // A group with members is listed whatever its name.
+            response
+                .groups
+                .retain(|it| !it.group_id.starts_with(RECEIPTS_PREFIX) || !it.protocol_type.is_empty());
             let access = Access::new(broker, context).quiet();
             if !access.allows_cluster(Operation::Describe) {
                 response.groups.retain(|group| access.allows_group(Operation::Describe, &group.group_id));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_coordinator::group::{Request, Response};
+use ottla_metadata::mirrors::RECEIPTS_PREFIX;
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_commit::{
@@ -56,7 +57,7 @@ fn audit_reset(
 ) {
     let mut accepted =
         response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code == 0);
-    if !accepted.clone().any(|is_accepted| is_accepted) {
+    if !accepted.clone().any(|is_accepted| is_accepted) || group_id.starts_with(RECEIPTS_PREFIX) {
         return;
     }
     let now = tokio::time::Instant::now();

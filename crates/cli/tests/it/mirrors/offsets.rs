@@ -1,0 +1,176 @@
+//! The offsets of groups in a planned switch, a failover and a failback.
+
+use std::process::Child;
+
+use ottla_client::admin::Committed;
+use ottla_client::blocking::block_on;
+use ottla_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use ottla_protocol::ApiKey;
+use ottla_testing::{Fault, TestBroker, TestCluster};
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::{Site, admin, commit, delete_records, eventually, fill, offset, sync};
+use crate::commands::{broker, command, json, prints, produce, remarks, terminate, with_notes};
+use crate::node::Node;
+
+/// Mirrors `t` with this many records, and copies the offset of `g`.
+fn mirrored(from: &str, site: &Site, (count, committed): (usize, i64)) {
+    fill(from, "t", count);
+    commit(from, "g", committed);
+    site.mirror(from);
+    prints(&site.at, "mirrors start m t");
+    site.await_rows("lag", json!([[0]]));
+    sync(site);
+    assert_eq!(offset(&site.at, "g"), Some(committed));
+}
+
+/// Starts a member of `g` that reads only an empty topic.
+fn join(at: &str) -> Child {
+    prints(at, "topics create empty -p 1");
+    let member = command(at, "consume empty -g g").spawn().unwrap();
+    eventually(true, || block_on(admin(at).list_groups()).unwrap().iter().any(|it| it.state == "Stable"));
+    member
+}
+
+/// Runs a planned stop, which must wait with this note and succeed after `remedy`.
+fn stop_waits(at: &str, note: &str, remedy: impl FnOnce()) {
+    let mut stop = Node::spawn(&mut with_notes(at, "mirrors stop m t --yes"));
+    stop.wait_for(note);
+    remedy();
+    assert!(stop.end().success(), "{}", stop.log);
+}
+
+#[test]
+fn planned_stop_waits_for_the_groups_of_a_coordinator_that_is_down() {
+    let configure = |_, broker: ottla_testing::TestBrokerBuilder| {
+        broker.property("offsets.topic.replication.factor", 1).property("offsets.topic.num.partitions", 3)
+    };
+    let (mut source, site) = (block_on(TestCluster::of(3, configure)), Site::start());
+    let (from, to) = (&source.bootstrap_servers(), &site.at);
+    mirrored(from, &site, (100, 10));
+    let groups = ["a", "b", "c"];
+    groups.iter().for_each(|group| commit(from, group, 90));
+    block_on(source.broker(2).stop());
+    stop_waits(to, "__consumer_offsets has no leader in 1 of 3 partitions", || {
+        block_on(source.broker(2).restart())
+    });
+    assert_eq!(groups.map(|group| offset(to, group)), [Some(90); 3]);
+}
+
+#[test]
+fn planned_stop_refuses_while_the_source_cannot_list_its_groups_unless_that_is_accepted() {
+    let (source, site) = (broker(), Site::start());
+    mirrored(&source.bootstrap_servers(), &site, (100, 10));
+    commit(&source.bootstrap_servers(), "g", 90);
+    source.inject(Fault::on(ApiKey::ListGroups).error(ErrorCode::UnknownServerError));
+    remarks(&site.at, "mirrors stop m --yes", 1, "--accept-differences");
+    remarks(
+        &site.at,
+        "mirrors stop m --yes --accept-differences",
+        0,
+        "cannot list all of the source's groups",
+    );
+    assert_eq!(offset(&site.at, "g"), Some(90), "a known group is read by name");
+}
+
+#[test]
+fn planned_stop_needs_the_right_to_see_all_selected_groups() {
+    let source = block_on(TestBroker::builder().authorizer().user("mirror", "secret").start());
+    let (from, site) = (&source.bootstrap_servers(), Site::start());
+    let as_admin =
+        |words: &str| prints(from, &format!("{words} -c {}", source.client_file("admin").display()));
+    as_admin("topics create t -p 1");
+    as_admin("acls add mirror --operation read --topic t");
+    as_admin("acls add mirror --operation describe --group g");
+    assert!(
+        site.create("m", &std::fs::read_to_string(source.client_file("mirror")).unwrap()).status.success()
+    );
+    prints(&site.at, "mirrors start m t");
+    remarks(&site.at, "mirrors stop m --yes", 1, "groups that it does not list");
+    prints(&site.at, "mirrors set m groups.include=g,other");
+    remarks(&site.at, "mirrors stop m --yes", 1, "so their offsets are not copied: other");
+    prints(&site.at, "mirrors set m groups.include=g");
+    prints(&site.at, "mirrors stop m --yes");
+}
+
+#[test]
+fn planned_stop_waits_for_a_group_that_has_members_for_another_topic() {
+    let (source, site) = (broker(), Site::start());
+    let (from, to) = (&source.bootstrap_servers(), &site.at);
+    mirrored(from, &site, (100, 10));
+    let member = join(to);
+    commit(from, "g", 90);
+    stop_waits(to, "group g has offset 10 instead of 90 in t-0", || {
+        assert!(prints(to, "mirrors describe m").contains("g, which has members here"));
+        terminate(member);
+    });
+    assert_eq!(offset(to, "g"), Some(90));
+}
+
+#[test]
+fn copied_offset_follows_a_rewind_after_a_restart_and_that_of_local_consumers_stays() {
+    let (source, site) = (broker(), Site::durable());
+    let from = &source.bootstrap_servers();
+    let (t0, workers) = (TopicPartition::new("t", 0), "workers");
+    mirrored(from, &site, (100, 100));
+    let set_start =
+        |offset| block_on(admin(from).alter_share_offsets(workers, &[(t0.clone(), Offset(offset))].into()));
+    set_start(70).unwrap();
+    commit(from, "moved", 10);
+    sync(&site);
+    let own = Committed { offset: Offset(60), leader_epoch: LeaderEpoch::NONE, metadata: "note".into() };
+    block_on(admin(&site.at).commit_offsets("moved", &[(t0.clone(), own)].into())).unwrap();
+    let site = site.restart(|| {
+        commit(from, "g", 20);
+        set_start(30).unwrap();
+    });
+
+    let to = &site.at;
+    prints(to, "mirrors stop m --yes");
+    let start = block_on(admin(to).share_offsets(workers)).unwrap().remove(&t0).unwrap().unwrap().start;
+    assert_eq!((offset(to, "g"), offset(to, "moved"), start), (Some(20), Some(60), Some(Offset(30))));
+    let listed = json(to, "groups list").as_array().unwrap().len();
+    assert!(listed == 3 && !site.page("/metrics").contains("receipts"), "{listed} groups");
+}
+
+#[test]
+fn failback_waits_for_members_past_the_cut_and_then_skips_nothing() {
+    let (old, new) = (Site::start(), Site::start());
+    let (a, b) = (&old.at, &new.at);
+    mirrored(a, &new, (80, 70));
+    prints(b, "mirrors stop m --force --yes");
+    produce(a, "produce t", &"lost\n".repeat(20));
+    produce(b, "produce t", &"new\n".repeat(30));
+    commit(a, "g", 100);
+    commit(b, "g", 85);
+    let member = join(a);
+    old.mirror(b);
+    remarks(
+        a,
+        "mirrors start m t --truncate --yes",
+        1,
+        "have members, and offsets in records that would be deleted: g",
+    );
+    terminate(member);
+    prints(a, "mirrors start m t --truncate --yes");
+    prints(a, "mirrors stop m --yes");
+    assert_eq!(offset(a, "g"), Some(85));
+}
+
+#[test]
+fn failover_raises_offsets_to_the_log_start_also_once_the_members_have_left() {
+    let (mut source, site) = (Site::start(), Site::start());
+    let (from, to) = (&source.at.clone(), &site.at);
+    mirrored(from, &site, (200, 100));
+    commit(to, "local", 5);
+    let member = join(to);
+    delete_records(from, 150);
+    eventually(50, || prints(to, "consume t -e -o beginning").lines().count());
+    source.node.stop(Signal::KILL);
+    remarks(to, "mirrors stop m --force --yes", 0, "g, which has members here");
+    assert_eq!(offset(to, "local"), Some(150));
+    terminate(member);
+    prints(to, "configs set broker default mirror.metadata.refresh.interval.ms=200");
+    eventually(Some(150), || offset(to, "g"));
+}

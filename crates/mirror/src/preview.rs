@@ -1,0 +1,177 @@
+//! What mirroring existing topics would delete: at the end of each log, at its start, and through new configs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use ottla_admin::mirror_topics::{describe_topic_configs, everything};
+use ottla_admin::{Result, selection};
+use ottla_client::Admin;
+use ottla_mirroring::configs::{DELETING, follow};
+use ottla_mirroring::status::{SOURCE_CONFIGS_PREFIX, parse_source_configs, some_of};
+use ottla_model::TopicPartition;
+use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
+use tokio::time::{Instant, sleep};
+
+use crate::rejected;
+use crate::view::{Mirror, describe};
+
+/// How long a preview is repeated while a leader on either side is unavailable.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+const BACKOFF: Duration = Duration::from_millis(500);
+
+/// What mirroring would delete of a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cut {
+    /// The partition.
+    pub of: TopicPartition,
+    /// The offsets of the log.
+    pub log: Range<i64>,
+    /// The offsets that stay. The source has deleted the earlier ones, and does not have the later ones.
+    pub kept: Range<i64>,
+}
+
+impl Cut {
+    /// Returns the number of offsets to delete.
+    pub fn count(&self) -> i64 {
+        (self.kept.start - self.log.start) + (self.log.end - self.kept.end)
+    }
+}
+
+/// A config that decides about deletions, and that would get the source's value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigChange {
+    /// The topic.
+    pub topic: String,
+    /// The config.
+    pub name: &'static str,
+    /// Its effective value now.
+    pub current: String,
+    /// Its next value, or `None` if the source has not described it.
+    pub next: Option<String>,
+}
+
+/// Everything that mirroring some existing topics would cause to be deleted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Preview {
+    /// One for each partition.
+    pub cuts: Vec<Cut>,
+    /// The configs that would change.
+    pub configs: Vec<ConfigChange>,
+}
+
+impl Preview {
+    /// Has the leaders compare the logs of `topics` with the source of `mirror`.
+    pub(crate) async fn of(admin: &Admin, mirror: &Mirror, topics: &[&str]) -> Result<Self> {
+        let (name, names) = (mirror.name.as_str().into(), topics.iter().map(|name| (*name).into()).collect());
+        let request = MirrorsRequest {
+            mirror: Some(name),
+            topics: Some(names),
+            preview_alignment: true,
+            ..everything()
+        };
+        let began = Instant::now();
+        while !topics.is_empty() {
+            let metadata = admin.metadata().await?;
+            let mut reports = BTreeMap::new();
+            for name in topics {
+                reports.extend(
+                    selection::partitions_of(selection::topic(&metadata, name)?).map(|of| (of, None)),
+                );
+            }
+            let responses = describe(admin, &request, admin.client().api_timeout()).await?;
+            for topic in responses.iter().flat_map(|response| &response.topics) {
+                let of = |report: &MirrorPartition| {
+                    TopicPartition::new(topic.name.as_str(), report.partition_index)
+                };
+                reports.extend(topic.partitions.iter().map(|report| (of(report), Some(report))));
+            }
+            match reports.into_iter().map(|(of, report)| cut(of, report)).collect() {
+                Ok(cuts) => {
+                    return Ok(Self {
+                        cuts,
+                        configs: config_changes(admin, mirror, topics, &responses).await?,
+                    });
+                }
+                Err(reason) if began.elapsed() > RETRY_TIMEOUT => return rejected(reason),
+                Err(_) => sleep(BACKOFF).await,
+            }
+        }
+        Ok(Self::default())
+    }
+
+    /// Returns whether this preview shows all that `later` does.
+    pub(crate) fn covers(&self, later: &Self) -> bool {
+        let shown: BTreeMap<_, _> = self.cuts.iter().map(|cut| (&cut.of, cut.count())).collect();
+        later.cuts.iter().all(|cut| cut.count() <= shown.get(&cut.of).copied().unwrap_or(0))
+            && later.configs.iter().all(|change| self.configs.contains(change))
+    }
+
+    /// Fails if a group has members and an offset past a cut. They would continue there, in other records.
+    pub(crate) async fn require_idle_groups(&self, admin: &Admin) -> Result<()> {
+        let cuts = self.cuts.iter().filter(|cut| cut.kept.end < cut.log.end);
+        let (ends, mut blocking) =
+            (BTreeMap::from_iter(cuts.map(|cut| (&cut.of, cut.kept.end))), BTreeSet::new());
+        if ends.is_empty() {
+            return Ok(());
+        }
+        for (id, group) in admin.list_groups().await?.iter().map(crate::groups::entry) {
+            if group.has_members {
+                let offsets = crate::groups::read_offsets(admin, &id, group.is_share).await?;
+                let is_past = offsets.iter().any(|(of, it)| ends.get(of).is_some_and(|end| it.offset > *end));
+                blocking.extend(is_past.then_some(id));
+            }
+        }
+        match blocking.is_empty() {
+            true => Ok(()),
+            false => rejected(format!(
+                "these groups have members, and offsets in records that would be deleted: {}; stop their consumers \
+                 first, or wait for their sessions to expire",
+                some_of(blocking)
+            )),
+        }
+    }
+}
+
+fn cut(of: TopicPartition, report: Option<&MirrorPartition>) -> Result<Cut, String> {
+    match report {
+        Some(it) if it.alignment_offset >= 0 => {
+            let (log, end) =
+                (it.log_start_offset..it.log_end_offset, it.alignment_offset.min(it.log_end_offset));
+            Ok(Cut { of, kept: (log.start + it.skipped_offsets).min(end)..end, log })
+        }
+        report => {
+            let cause = report.and_then(|it| it.error.as_deref()).unwrap_or("its leader does not respond");
+            Err(format!("cannot compare {of} with the source: {cause}"))
+        }
+    }
+}
+
+async fn config_changes(
+    admin: &Admin,
+    mirror: &Mirror,
+    topics: &[&str],
+    responses: &[MirrorsResponse],
+) -> Result<Vec<ConfigChange>> {
+    let entries = responses.iter().flat_map(|it| &it.mirrors).flat_map(|it| &it.configs);
+    let described =
+        entries.filter_map(|it| Some((it.key.strip_prefix(SOURCE_CONFIGS_PREFIX)?, it.value.as_deref()?)));
+    let (described, selection, mut changes) =
+        (BTreeMap::from_iter(described), mirror.selection()?, Vec::new());
+    for (topic, local) in describe_topic_configs(admin, topics).await {
+        let local = local?;
+        let own =
+            local.iter().filter(|(_, (_, is_own))| *is_own).map(|(name, it)| (name.clone(), it.0.clone()));
+        let source = described.get(&*topic).map(|value| parse_source_configs(value));
+        let edits = source.map(|source| follow(&selection, source.as_ref(), &own.collect()).edits);
+        for name in DELETING.into_iter().filter(|name| !selection.excludes_config(name)) {
+            let current = local.get(name).map(|it| it.0.clone()).unwrap_or_default();
+            let next =
+                edits.as_ref().map(|it| it.get(name).cloned().flatten().unwrap_or_else(|| current.clone()));
+            if next.as_ref() != Some(&current) {
+                changes.push(ConfigChange { topic: topic.clone(), name, current, next });
+            }
+        }
+    }
+    Ok(changes)
+}

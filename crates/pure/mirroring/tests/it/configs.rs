@@ -1,0 +1,52 @@
+//! Topics whose configs are unknown.
+
+use super::*;
+
+const KEEPING: [&str; 3] = ["cleanup.policy=delete", "retention.bytes=-1", "retention.ms=-1"];
+
+/// Returns the configs of the new topic that decide about deletions.
+fn created(world: &mut World) -> Vec<String> {
+    world.destination.topics.clear();
+    let configs = world.plan().new_topics.remove(0).configs;
+    KNOWN.iter().map(|(name, _)| format!("{name}={}", configs[*name])).collect()
+}
+
+#[test]
+fn topic_keeps_its_records_if_its_configs_are_denied_missing_or_invalid() {
+    let cases: [fn(&mut World); 5] = [
+        |world| world.remote().configs = Reading::Denied,
+        |world| world.remote().configs = Reading::Known([].into()),
+        |world| world.remote_configs(&[("retention.ms", "a week")]),
+        |world| world.remote_configs(&[("cleanup.policy", "compact,vendor")]),
+        |world| world.remote_configs(&[("cleanup.policy", "compact"), ("min.compaction.lag.ms", "-3")]),
+    ];
+    for (number, change) in cases.into_iter().enumerate() {
+        let mut world = World::new("MIRRORING");
+        change(&mut world);
+        assert_eq!(created(&mut world), KEEPING, "case {number}");
+        assert_eq!(world.plan().findings.len(), 1, "case {number}");
+    }
+}
+
+#[test]
+fn topic_with_an_unknown_policy_is_checked_for_missed_tombstones() {
+    let mut world = World::new("MIRRORING");
+    world.remote().configs = Reading::Denied;
+    assert_eq!(edits(&world.plan()), [format!("mirror.caught.up.timestamp={}", world.now.0)]);
+    world.set("mirror.caught.up.timestamp", world.now.0);
+    world.remote().configs = Reading::Unknown;
+    assert_eq!(edits(&world.plan()).len(), 0);
+    world.remote_configs(&[]);
+    assert_eq!(edits(&world.plan()), ["mirror.caught.up.timestamp=(removed)"]);
+}
+
+#[test]
+fn stop_leaves_no_retention_to_a_default_but_keeps_that_of_an_operator() {
+    let mut world = World::new("STOPPING");
+    (world.source, world.report().is_step_done) = (None, true);
+    world.local().configs.retain(|name, _| name.starts_with("mirror."));
+    assert_eq!(edits(&world.plan()), KEEPING);
+    world.set("retention.ms", 5);
+    world.configs.insert("topic.properties.exclude", "retention\\.bytes");
+    assert_eq!(edits(&world.plan()), KEEPING[..1]);
+}
