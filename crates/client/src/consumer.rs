@@ -596,7 +596,8 @@ impl Consumer {
     }
 
     /// Commits if automatic commits are enabled, notifies the listener that the partitions are revoked, and leaves the
-    /// group. A static member keeps its partitions until its session times out, so that it can restart.
+    /// group, which it tries for up to 10 seconds. A static member keeps its partitions until its session times out, so
+    /// that it can restart.
     ///
     /// # Errors
     /// Returns the error of the commit, which is retried for up to 10 seconds. The consumer is closed even then.

@@ -222,7 +222,8 @@ impl GroupTask {
                 let response = client.request(Target::Node(node), request.clone());
                 async { Error::check(response.await?.error_code, None::<&str>) }
             };
-            if let Err(error) = leave::deliver(&client, &key, client.request_timeout(), send).await {
+            let timeout = client.request_timeout().max(LEAVE_TIMEOUT);
+            if let Err(error) = leave::deliver(&client, &key, timeout, send).await {
                 tracing::debug!(%error, "failed to leave the group");
             }
         }));

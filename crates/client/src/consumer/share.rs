@@ -433,8 +433,9 @@ impl ShareConsumer {
         }
     }
 
-    /// Sends the explicit acknowledgements, releases all other records, and leaves the group. In the implicit mode, the
-    /// records of the last poll are released too, so call [`Self::commit`] first if they were processed.
+    /// Sends the explicit acknowledgements, releases all other records, and leaves the group, which it tries for up to
+    /// 10 seconds. In the implicit mode, the records of the last poll are released too, so call [`Self::commit`] first
+    /// if they were processed.
     ///
     /// # Errors
     /// The first failure of an acknowledgement, for which it waits up to 10 seconds. The consumer is closed even then.

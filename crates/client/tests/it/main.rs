@@ -6,6 +6,7 @@ mod bad_input;
 mod consumer;
 mod examples;
 mod foundation;
+mod leaving;
 mod modern_groups;
 mod old_brokers;
 mod private_apis;

@@ -713,7 +713,7 @@ fn closing_a_consumer_breaks_no_connection_that_others_use() {
     let mut consumer = Consumer::with_client(client.clone(), &config).unwrap();
     consumer.subscribe(["t"]).unwrap();
     assert_eq!(read(&mut consumer, 1).len(), 1);
-    let slow = node.inject(Fault::on(ApiKey::DescribeCluster).times(1).delay(3 * POLL));
+    let slow = node.inject(Fault::on(ApiKey::DescribeCluster).times(1).delay(11 * POLL));
     thread::scope(|scope| {
         let request = || block_on(client.call(Target::Node(NodeId(1)), DescribeClusterRequest::default()));
         let requested = scope.spawn(request);
