@@ -16,7 +16,7 @@ use ottla_metadata::{MetadataDelta, MetadataImage, Provenance, ReplayError};
 use ottla_model::{LeaderEpoch, Millis, NodeId};
 use ottla_protocol::EncodeError;
 use ottla_protocol::records::metadata::{
-    AbortTransactionRecord, MetadataRecord, ProducerIdsRecord, UnregisterControllerRecord,
+    AbortTransactionRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord, UnregisterControllerRecord,
 };
 use ottla_quorum::{StoredLog, StoredRecords};
 use ottla_raft::{ControlRecord, LogPosition, QuorumState, ReplicaKey, Voter, VoterSet};
@@ -31,6 +31,9 @@ use crate::quorum::{KRAFT_VERSIONS, QuorumError, configured_voters, controller_e
 const EPOCHS_SKIPPED: i32 = 1000;
 /// Brokers may have received blocks of producer ids that no remaining log records.
 const PRODUCER_IDS_SKIPPED: i64 = 1_000_000;
+/// The distance to a partition's new leader epoch and partition epoch. Its replicas, the tier and clients may have seen
+/// epochs that no remaining metadata log records, and a follower cannot copy from a leader in a lower epoch.
+const PARTITION_EPOCHS_SKIPPED: i32 = 100_000;
 
 /// The lock on a log directory.
 type Lock = Box<dyn Send + Sync + Debug>;
@@ -73,6 +76,8 @@ pub enum RecoveryError {
     NoDirectoryId(PathBuf),
     #[error("no epoch is left after epoch {0}")]
     NoEpoch(LeaderEpoch),
+    #[error("a partition of the metadata log is too large for a batch")]
+    RecordTooLarge,
     #[error("the node has run since its log was read: repeat the command")]
     Changed,
 }
@@ -270,12 +275,22 @@ impl<'a> Recovery<'a> {
                 others.map(|it| MetadataRecord::from(UnregisterControllerRecord { controller_id: it.id.0 })),
             );
         }
+        for topic in self.image.topics.iter() {
+            let partitions = topic.partitions.iter();
+            records.extend(
+                partitions.map(|(index, it)| with_raised_epochs(it.record(topic.id, *index, version))),
+            );
+        }
         let values = records.iter().map(|record| record.encode(version.record_version(record)));
         let values = values.collect::<Result<Vec<_>, _>>()?;
-        let base = self.end.offset;
-        let control_batch = batches::control_batch(base, epoch, now, &control)?;
-        Ok([control_batch, batches::metadata_batch(base + control.len() as i64, epoch, now, &values)]
-            .concat())
+        let mut bytes = batches::control_batch(self.end.offset, epoch, now, &control)?.to_vec();
+        let (mut base, mut rest) = (self.end.offset + control.len() as i64, &values[..]);
+        for length in batches::batch_lengths(&values).ok_or(RecoveryError::RecordTooLarge)? {
+            let (batch, later) = rest.split_at(length);
+            bytes.extend_from_slice(&batches::metadata_batch(base, epoch, now, batch));
+            (base, rest) = (base + length as i64, later);
+        }
+        Ok(bytes)
     }
 
     /// Returns the new epoch. A node that is in a higher epoch would never follow this one, and failed elections may
@@ -301,6 +316,14 @@ impl<'a> Recovery<'a> {
             (ReplicaKey::new(config.node_id, directory), controller_endpoints(config, &[]));
         Ok(Voter { key, endpoints, kraft_version: KRAFT_VERSIONS })
     }
+}
+
+/// Returns the record that replaces a partition with the same one in higher epochs. A change record could add only one.
+/// An epoch that is close to its limit skips half of the remaining ones, so that it never overflows.
+fn with_raised_epochs(partition: PartitionRecord) -> MetadataRecord {
+    let raised = |epoch: i32| epoch + PARTITION_EPOCHS_SKIPPED.min(i32::MAX.saturating_sub(epoch) / 2);
+    let (leader_epoch, partition_epoch) = (raised(partition.leader_epoch), raised(partition.partition_epoch));
+    PartitionRecord { leader_epoch, partition_epoch, ..partition }.into()
 }
 
 /// Returns the node of the log directory `from`, which must belong to the cluster of `own`.

@@ -8,8 +8,8 @@ use ottla_commit_log::{Disk, SimDisk};
 use ottla_metadata::features::{METADATA_VERSION, MetadataVersion};
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::records::metadata::{
-    BeginTransactionRecord, FeatureLevelRecord, MetadataRecord, ProducerIdsRecord, RegisterControllerRecord,
-    TopicRecord,
+    BeginTransactionRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord,
+    RegisterControllerRecord, TopicRecord,
 };
 use ottla_quorum::StoredLog;
 use ottla_raft::ControlRecord;
@@ -177,6 +177,56 @@ fn recovery_aborts_an_open_transaction_skips_producer_ids_and_unregisters_the_ot
         panic!("{appended:?}")
     };
     assert_eq!((skipped, lost.controller_id), (&ids(1_003_000), 2));
+}
+
+/// Returns a disk whose log has a topic with one partition for each of these leader and partition epochs.
+fn disk_with_partitions(epochs: &[(i32, i32)]) -> SimDisk {
+    let partition = |(partition_id, &(leader_epoch, partition_epoch))| {
+        let (topic_id, replicas, isr) = (id(b'a'.into()), vec![4, 5], vec![5]);
+        let record =
+            PartitionRecord { topic_id, partition_id, replicas, isr, leader: 5, ..Default::default() };
+        PartitionRecord { leader_epoch, partition_epoch, ..record }.into()
+    };
+    let records = [version(), topic("a")].into_iter().chain((0..).zip(epochs).map(partition));
+    let disk = disk();
+    put(&disk, &segment(DIR, 0), epoch(0, 1, &Vec::from_iter(records)));
+    disk
+}
+
+/// Returns the last record of each partition in the survivor's log.
+fn partitions(disk: &SimDisk) -> Vec<PartitionRecord> {
+    let log = StoredLog::scan(disk, Path::new("/data/__cluster_metadata-0"), NodeId(1)).unwrap();
+    let records = log.read(Default::default()).unwrap().log.into_iter().filter_map(|record| match record {
+        MetadataRecord::Partition(partition) => Some((partition.partition_id, partition)),
+        _ => None,
+    });
+    std::collections::BTreeMap::from_iter(records).into_values().collect()
+}
+
+#[test]
+fn recovery_raises_the_epochs_of_every_partition_and_keeps_its_replicas() {
+    // More partitions than fit into one batch.
+    let disk = disk_with_partitions(&[(3, 8); 10_001]);
+    recover(&disk, None).unwrap();
+    let raised = partitions(&disk);
+    assert_eq!(raised.len(), 10_001);
+    for it in raised {
+        assert_eq!((it.leader_epoch, it.partition_epoch), (100_003, 100_008));
+        assert_eq!((it.leader, it.replicas, it.isr), (5, vec![4, 5], vec![5]));
+    }
+    assert_eq!(start(&disk).1, "a");
+}
+
+#[test]
+fn repeated_recoveries_leave_room_below_the_highest_epoch() {
+    let disk = disk_with_partitions(&[(0, 0), (i32::MAX - 800, i32::MAX - 80), (i32::MAX, i32::MAX)]);
+    for _ in 0..3 {
+        recover(&disk, None).unwrap();
+    }
+    assert_eq!(
+        Vec::from_iter(partitions(&disk).iter().map(|it| (it.leader_epoch, it.partition_epoch))),
+        [(300_000, 300_000), (i32::MAX - 100, i32::MAX - 10), (i32::MAX, i32::MAX)]
+    );
 }
 
 #[test]

@@ -1,0 +1,49 @@
+//! Real nodes whose metadata goes back to before the last leader changes.
+
+use crate::commands::{json, prints};
+use crate::processes::{BROKERS, Cluster};
+
+impl Cluster {
+    /// Moves the leader six times, with a record in each epoch.
+    fn move_leader(&self) {
+        for action in ["start", "end"].repeat(3) {
+            prints(&self.bootstrap, &format!("cluster maintenance {action} 4 --wait --timeout 1m"));
+            self.write();
+        }
+    }
+
+    /// Checks that both brokers are in sync, and that the follower alone then serves this many records and a new one.
+    fn require_replication(&mut self, records: usize) {
+        // The metadata from before the restart has both replicas in the ISR.
+        self.until("the brokers", || BROKERS.iter().all(|id| self.log(*id).contains("listening on")));
+        self.until("the follower", || self.passes("cluster health --brokers 2"));
+        self.write();
+        let leader = self.partition()["leader"].as_u64().unwrap();
+        prints(&self.bootstrap, &format!("cluster maintenance start {leader} --wait --timeout 1m"));
+        self.kill(&[leader as usize]);
+        assert_eq!(prints(&self.bootstrap, "consume t --until-end"), "x\n".repeat(records + 1));
+    }
+}
+
+#[test]
+fn follower_rejoins_after_a_recovery_from_a_log_that_was_behind() {
+    let mut cluster = Cluster::start(3, &["data"]);
+    cluster.until("voter 1", || {
+        let replicas = json(&cluster.bootstrap, "quorum describe replication");
+        replicas.as_array().unwrap().iter().any(|it| it["controller"] == 1 && it["lag"] == 0)
+    });
+    cluster.kill(&[1]);
+    // The lost history also has a broker epoch.
+    cluster.kill(&[5]);
+    cluster.launch(&[5]);
+    cluster.until("broker 5", || cluster.log(5).contains("listening on"));
+    cluster.until("the follower", || cluster.passes("cluster can-stop 4"));
+    cluster.move_leader();
+    let lost = cluster.partition()["leader_epoch"].as_i64();
+    cluster.kill(&[2, 3, 4, 5]);
+
+    cluster.shell("ottla quorum recover 1 --yes");
+    cluster.launch(&[1, 4, 5]);
+    cluster.require_replication(7);
+    assert!(cluster.partition()["leader_epoch"].as_i64() > lost);
+}
