@@ -47,3 +47,32 @@ fn follower_rejoins_after_a_recovery_from_a_log_that_was_behind() {
     cluster.require_replication(7);
     assert!(cluster.partition()["leader_epoch"].as_i64() > lost);
 }
+
+#[test]
+fn brokers_log_leader_epochs_above_the_metadata_until_a_recovery_raises_them() {
+    let mut cluster = Cluster::start(1, &["data"]);
+    cluster.shell("cp -r data1 earlier");
+    cluster.move_leader();
+    cluster.kill(&[1, 4, 5]);
+    cluster.shell("rm -r data1 data[45]/__cluster_metadata-0 && mv earlier data1");
+    cluster.launch(&[1, 4, 5]);
+    let has_line = |id, parts: [&str; 2]| {
+        cluster.log(id).lines().any(|line| parts.iter().all(|part| line.contains(part)))
+    };
+    let ahead = ["the log has a higher leader epoch than the metadata", "t-0"];
+    cluster.until("both warnings", || BROKERS.iter().all(|id| has_line(*id, ahead)));
+    let stuck = ["the follower makes no progress", "does not know leader epoch 6"];
+    cluster.until("the follower's warning", || BROKERS.iter().any(|id| has_line(*id, stuck)));
+
+    // A new replica cannot copy the leader's batches of the higher epochs either.
+    let follower = 9 - cluster.partition()["leader"].as_u64().unwrap() as usize;
+    cluster.kill(&[follower]);
+    cluster.shell(&format!("rm -r data{follower}/t-0"));
+    cluster.launch(&[follower]);
+    cluster.until("the new replica's warning", || cluster.log(follower).contains("the leader's next batch"));
+
+    cluster.kill(&[1, 4, 5]);
+    cluster.shell("ottla quorum recover 1 --yes");
+    cluster.launch(&[1, 4, 5]);
+    cluster.require_replication(7);
+}

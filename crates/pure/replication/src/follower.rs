@@ -24,6 +24,8 @@ pub struct FollowerState {
 
 /// The first delay after a failure; each further one is twice as long, up to the configured back-off.
 const BACKOFF_MS_MIN: i64 = 5;
+/// The consecutive failures that a change of the leader does not explain. By default they take about five seconds.
+const STUCK_FAILURES: u32 = 12;
 
 /// What a follower does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +65,8 @@ pub enum Step {
     Truncate(EpochEnd),
     /// Query the leader's log end offset. If it is below the follower's, an unclean election lost records: truncate to
     /// it. Otherwise query the leader's log start offset, and restart the log there if it is past the follower's end.
-    /// Then call [`FollowerState::advance`], or [`FollowerState::fail`] if the leader does not respond.
+    /// Then call [`FollowerState::advance`], and [`FollowerState::fail`] if neither applies or the leader does not
+    /// respond.
     AskForEnds,
     /// Log the error and fetch again later.
     Retry(ErrorCode),
@@ -143,9 +146,12 @@ impl FollowerState {
 
     /// The log now ends at `log_end`, whose last record is of `last_epoch`.
     pub fn advance(&mut self, log_end: Offset, last_epoch: LeaderEpoch) {
+        // A position that is still out of range is no progress.
+        if self.phase != Phase::OutOfRange || (log_end, last_epoch) != (self.offset, self.last_epoch) {
+            self.failures = 0;
+        }
         self.offset = log_end;
         self.last_epoch = last_epoch;
-        self.failures = 0;
         if self.phase == Phase::OutOfRange {
             self.phase = Phase::Fetching;
         }
@@ -169,7 +175,12 @@ impl FollowerState {
     /// leader often learns of its election just after its followers do.
     pub fn fail(&mut self, now: Millis, backoff_ms: i64) {
         self.hold(now + (BACKOFF_MS_MIN << self.failures.min(20)).min(backoff_ms));
-        self.failures += 1;
+        self.failures = self.failures.saturating_add(1);
+    }
+
+    /// Returns whether so many fetches have failed in a row that the cause should be logged.
+    pub fn is_stuck(&self) -> bool {
+        self.failures >= STUCK_FAILURES
     }
 
     /// Not fetched before `until`.

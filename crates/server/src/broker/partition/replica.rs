@@ -25,6 +25,7 @@ use ottla_replication::{
 };
 use ottla_runtime::clock;
 use parking_lot::Mutex;
+use tracing::warn;
 
 pub use self::handle::PartitionHandle;
 pub use self::mirror::{MirrorWriteError, write_rejection};
@@ -238,6 +239,7 @@ impl Partition {
 
     /// Applies the role from the metadata log: leader, follower, or waiting for a leader.
     pub fn apply(&mut self, registration: &Registration, now: Millis) {
+        self.report_epoch_ahead(registration.leader_epoch);
         if registration.leader == self.context.node_id {
             self.truncate_lost_tail(registration.replicas.len());
         }
@@ -261,6 +263,21 @@ impl Partition {
         self.publish_replicas(&registration.replicas, &in_sync);
         self.follow_up(moved);
         self.set_awaited(None);
+    }
+
+    /// Logs that the log has a higher leader epoch than `epoch`, once for each epoch of the metadata.
+    fn report_epoch_ahead(&self, epoch: LeaderEpoch) {
+        if let Some(latest) = self.log.latest_epoch().filter(|latest| latest.epoch > epoch)
+            && self.handle.leadership().epoch != epoch
+        {
+            warn!(
+                partition = %self.handle.name,
+                log_epoch = latest.epoch.0,
+                metadata_epoch = epoch.0,
+                "the log has a higher leader epoch than the metadata, so followers may be unable to replicate it; \
+                 if the metadata has gone back, `ottla quorum recover` raises its epochs"
+            );
+        }
     }
 
     /// Publishes the replicas and the ISR. Each follower's next fetch re-reads the partition, because the follower may

@@ -6,6 +6,7 @@
 //! partition's error affects only that partition.
 
 mod references;
+mod retries;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use smallvec::SmallVec;
 use tracing::{debug, info, warn};
 
 pub use self::references::Downloads;
+use self::retries::{Retry, RetryLog};
 use super::fetcher_inbox::{Command, Inbox, PartitionKey};
 use super::fetcher_session::{FetchLimits, FetchSession};
 use super::quota::ReplicationQuotas;
@@ -59,6 +61,7 @@ pub struct Fetcher {
     inbox: Arc<Inbox>,
     /// The number of consecutive failed rounds. Only the first is logged as a warning.
     failures: u32,
+    retries: RetryLog,
     /// Whether a response has included a throttled partition. The quota is checked only from then on.
     any_throttled: bool,
     writes: FollowerWrites,
@@ -99,6 +102,7 @@ impl Fetcher {
             client: None,
             inbox,
             failures: 0,
+            retries: RetryLog::new(leader),
             any_throttled: false,
             writes: FollowerWrites::default(),
         }
@@ -304,6 +308,14 @@ impl Fetcher {
         }
     }
 
+    /// Backs off, and logs the cause if the partition keeps failing.
+    fn retry(&mut self, key: &PartitionKey, cause: Retry) {
+        self.back_off(key);
+        if let Some(followed) = self.session.get(key) {
+            self.retries.report(followed, cause);
+        }
+    }
+
     /// Queues the shard task that applies one partition's response data, if any is needed.
     fn apply_partition(
         &mut self,
@@ -343,14 +355,18 @@ impl Fetcher {
                     return self.writes.push(&followed.handle, task);
                 }
                 Restart::Pending if may_skip => {
-                    followed.state.fail(now, backoff_ms);
+                    self.retry(&key, Retry::AwaitsTier);
                     return self.session.touch(key);
                 }
                 Restart::Pending | Restart::Failed => {}
             }
         }
         match step {
-            Step::Append => match batches(data.records, epoch) {
+            Step::Append => match batches(data.records.as_ref(), epoch) {
+                Ok(batches) if batches.is_empty() && has_batch(data.records.as_ref()) => {
+                    self.retry(&key, Retry::LaterBatch);
+                    self.session.touch(key);
+                }
                 Ok(batches) => self.writes.push(
                     &followed.handle,
                     FollowerTask::Append(Replicated {
@@ -374,7 +390,7 @@ impl Fetcher {
                 out_of_range.push(key);
             }
             Step::Retry(error) => {
-                debug!(partition = %name, leader, %error, "fetch failed for the partition: retrying");
+                self.retries.report(followed, Retry::Rejected(error));
                 self.session.touch(key);
             }
             Step::Stop => {
@@ -425,7 +441,7 @@ impl Fetcher {
     async fn find_range(&mut self, key: PartitionKey) -> Result<(), RoundError> {
         let Some(followed) = self.session.get(&key) else { return Ok(()) };
         let (handle, epoch) = (Arc::clone(&followed.handle), followed.state.leader_epoch());
-        let log_end = followed.state.offset();
+        let (log_end, last_epoch) = (followed.state.offset(), followed.state.last_epoch());
         let found = match self.list_offset(&handle, epoch, LATEST).await? {
             Ok(leader_end) if leader_end < log_end => {
                 Ok(FollowerTask::Correct(epoch, Correction::EndsAt(leader_end)))
@@ -441,13 +457,14 @@ impl Fetcher {
         };
         match found {
             Ok(task) => {
+                let is_in_range = matches!(task, FollowerTask::Position(_));
                 self.writes.push(&handle, task);
                 self.write().await;
+                if is_in_range {
+                    self.retry(&key, Retry::UnknownEpoch(last_epoch));
+                }
             }
-            Err(error) => {
-                debug!(partition = %handle.name, %error, "cannot list the leader's offsets");
-                self.back_off(&key);
-            }
+            Err(error) => self.retry(&key, Retry::NoOffsets(error)),
         }
         self.session.touch(key);
         Ok(())
@@ -520,9 +537,9 @@ async fn sleep_until(due: Option<Millis>) {
 
 /// Returns the complete batches of a response up to leader epoch `epoch`, with their checksums verified. Batches from a
 /// later epoch are fetched again once this follower has learned of that epoch.
-fn batches(records: Option<Records>, epoch: LeaderEpoch) -> Result<SmallVec<[Batch; 1]>, BatchError> {
+fn batches(records: Option<&Records>, epoch: LeaderEpoch) -> Result<SmallVec<[Batch; 1]>, BatchError> {
     let mut rest = match records {
-        Some(Records::Bytes(bytes)) => bytes,
+        Some(Records::Bytes(bytes)) => bytes.clone(),
         _ => Bytes::new(),
     };
     let mut batches = SmallVec::new();
@@ -535,6 +552,11 @@ fn batches(records: Option<Records>, epoch: LeaderEpoch) -> Result<SmallVec<[Bat
         rest = after;
     }
     Ok(batches)
+}
+
+/// Returns whether a response has a complete batch.
+fn has_batch(records: Option<&Records>) -> bool {
+    matches!(records, Some(Records::Bytes(bytes)) if matches!(Batch::split_first(bytes), Ok(Some(_))))
 }
 
 async fn connect(

@@ -230,7 +230,7 @@ impl Fetcher {
         }
         let mut missing = SmallVec::new();
         for run in runs {
-            match batches(Some(Records::Bytes(run)), epoch) {
+            match batches(Some(&Records::Bytes(run)), epoch) {
                 Ok(all) => {
                     missing.extend(all.into_iter().filter(|it| it.header.next_offset() > state.offset()))
                 }
