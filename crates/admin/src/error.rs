@@ -121,6 +121,9 @@ pub enum Error {
     /// Another client has ended the maintenance of this broker.
     #[error("the maintenance of broker {0} has been ended")]
     MaintenanceEnded(i32),
+    /// Another client has started the maintenance of this broker after its end.
+    #[error("broker {0} is in maintenance again")]
+    MaintenanceResumed(i32),
     /// No mirror has this name.
     #[error("mirror {0} does not exist")]
     UnknownMirror(String),

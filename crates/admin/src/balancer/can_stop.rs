@@ -2,6 +2,9 @@
 //!
 //! The metadata lists a dead broker as in sync until it is fenced, and the quorum's leader remembers a dead voter as
 //! caught up. The check therefore counts only the nodes that prove to be alive while it runs.
+//!
+//! A broker in maintenance may be stopped at any moment, so it counts as down. The exception is one whose maintenance
+//! began after that of the checked node: it waits for this node, and the two must not wait for each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,10 +13,12 @@ use std::time::Duration;
 use ottla_client::Admin;
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::metadata::{PartitionMetadata, TopicMetadata};
-use ottla_model::NodeId;
+use ottla_model::{ErrorCode, NodeId};
 use tokio::time::{Instant, sleep};
 
-use super::requests;
+use super::requests::{self, is_transient};
+use super::settings::{MAINTENANCE, Settings};
+use super::snapshot;
 use crate::error::list;
 use crate::health::{Health, NodeState, Quorum};
 use crate::quorum::{self, QuorumView, ReplicaState};
@@ -36,6 +41,13 @@ pub struct Verdict {
     pub warnings: Vec<Finding>,
 }
 
+impl Verdict {
+    /// Returns whether waiting cannot make the check pass.
+    pub fn is_final(&self) -> bool {
+        self.obstacles.iter().any(|obstacle| obstacle.is_permanent)
+    }
+}
+
 /// An obstacle or a warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
@@ -43,11 +55,27 @@ pub struct Finding {
     pub text: String,
     /// All topics concerned, the internal ones last.
     pub topics: Vec<Arc<str>>,
+    /// Whether this obstacle stays until an operator changes the voters, the replicas, the permissions or the like.
+    /// A node that is down or in maintenance is expected back.
+    pub is_permanent: bool,
 }
 
 impl Finding {
-    pub(super) fn new(text: String) -> Self {
-        Self { text, topics: Vec::new() }
+    /// Returns a finding about no topic, which waiting may remove.
+    pub fn new(text: String) -> Self {
+        Self { text, topics: Vec::new(), is_permanent: false }
+    }
+
+    fn permanent(text: String) -> Self {
+        Self { is_permanent: true, ..Self::new(text) }
+    }
+
+    /// Adds that the finding counts these brokers in maintenance as down.
+    fn counting(mut self, in_maintenance: &BTreeSet<NodeId>) -> Self {
+        for id in in_maintenance {
+            self.text += &format!("; {}", counts_as_down(*id));
+        }
+        self
     }
 
     /// Returns a finding about partitions, given as the topic of each, unless there is none. `condition` follows
@@ -62,81 +90,185 @@ impl Finding {
             more => format!(" and {}", plural(more, "more topic")),
         };
         let text = format!("{} {condition}: {named}{more}", plural(partitions.len(), "partition"));
-        (!topics.is_empty()).then_some(Self { text, topics })
+        (!topics.is_empty()).then_some(Self { topics, ..Self::new(text) })
     }
 }
 
 /// What stopping a broker does to a partition, from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Effect {
+    /// It needs a replica on this broker, which is not registered.
+    NeedsUnregistered(NodeId),
     LosesLeader,
     FallsBelowMinimum,
+    DeniedMinimum,
     UnknownMinimum,
     OnlyReplica,
     NoSpareReplica,
     OfflineAnyway,
 }
 
+impl Effect {
+    fn is_obstacle(self) -> bool {
+        self <= Self::UnknownMinimum
+    }
+
+    /// Returns the finding about the partitions with this effect, given as the topic of each.
+    fn finding(self, partitions: &[&TopicMetadata]) -> Option<Finding> {
+        let condition = match self {
+            Self::NeedsUnregistered(id) => &format!(
+                "would lack replicas until `ottla cluster retire {id}` replaces those of the unregistered broker {id}"
+            ),
+            Self::LosesLeader => "would have no leader",
+            Self::FallsBelowMinimum => "would have fewer in-sync replicas than min.insync.replicas",
+            Self::DeniedMinimum | Self::UnknownMinimum => {
+                "cannot be checked, because min.insync.replicas cannot be read"
+            }
+            Self::OnlyReplica => "with replication factor 1 will be offline while the broker is down",
+            Self::NoSpareReplica => {
+                "with a replication factor of at most min.insync.replicas may reject writes with acks=all while the \
+                 broker is down"
+            }
+            Self::OfflineAnyway => "on other brokers cannot be served, for lack of a leader",
+        };
+        let mut finding = Finding::of(partitions, condition)?;
+        if self == Self::DeniedMinimum {
+            finding.text += "; that needs the DESCRIBE_CONFIGS permission on the topics";
+        }
+        Some(Finding {
+            is_permanent: matches!(self, Self::NeedsUnregistered(_) | Self::DeniedMinimum),
+            ..finding
+        })
+    }
+}
+
 /// Checks whether stopping a broker or controller leaves every partition a leader and `min.insync.replicas`, and the
 /// quorum a majority that has caught up. It sees only the topics that this client may describe.
 pub async fn check(admin: &Admin, node: NodeId, timeout: Duration) -> Result<Verdict> {
-    check_against(admin, &Health::check(admin, timeout).await?, node, timeout).await
+    // In this order, a broker that stops and then leaves the list is down in one of the two.
+    let settings = Settings::read(admin, timeout).await;
+    let health = Health::check(admin, timeout).await?;
+    let listed = settings.as_ref().map(|it| it.listed_in_order(MAINTENANCE)).unwrap_or_default();
+    let mut verdict = check_against(admin, &health, node, &listed, timeout).await?;
+    match settings {
+        Err(error) => verdict.obstacles.push(Finding {
+            is_permanent: !is_transient(&error),
+            ..Finding::new(format!("the brokers in maintenance cannot be read: {error}"))
+        }),
+        // Maintenance cannot start without an Ottla broker, so this is a leftover, or that broker is down already.
+        Ok(settings) if settings.hidden.iter().any(|name| name == MAINTENANCE) => {
+            let text = format!("{MAINTENANCE} is set, but Apache Kafka hides its value, so it is ignored");
+            verdict.warnings.push(Finding::new(text));
+        }
+        Ok(_) => {}
+    }
+    Ok(verdict)
 }
 
+/// Returns the obstacle if the quorum has too few voters ever to spare `node`. Unlike [`check`], this does not wait for
+/// the voters' fetches, and finds nothing if the quorum cannot be described.
+pub async fn check_voter_count(admin: &Admin, node: NodeId, timeout: Duration) -> Option<Finding> {
+    let brokers = requests::live_brokers(admin, timeout).await.ok()?;
+    let view = describe_quorum(admin, &brokers, timeout).await?;
+    too_few_voters(&view.quorum.current_voters, node, &[])
+}
+
+/// `listed` are the brokers in maintenance, the earliest first.
 pub(super) async fn check_against(
     admin: &Admin,
     health: &Health,
     node: NodeId,
+    listed: &[NodeId],
     timeout: Duration,
 ) -> Result<Verdict> {
+    let (earlier, later) = match listed.iter().position(|id| *id == node) {
+        Some(at) => (&listed[..at], &listed[at + 1..]),
+        None => (listed, &[][..]),
+    };
     let topics = selection::all_topics(&health.metadata);
     let hosts = |topic: &&TopicMetadata| topic.partitions.iter().any(|it| it.replicas.contains(&node));
     let hosted: Vec<&str> = topics.iter().copied().filter(hosts).map(|topic| &*topic.name).collect();
-    let mut verdict = Verdict::default();
     let quorum = match &health.quorum {
-        Quorum::Missing => Some("there is no active controller".to_owned()),
-        Quorum::Unknown(reason) => Some(format!("the quorum cannot be checked: {reason}")),
+        Quorum::Missing => Some(Finding::new("there is no active controller".to_owned())),
+        Quorum::Unknown(reason) => {
+            Some(Finding::permanent(format!("the quorum cannot be checked: {reason}")))
+        }
         Quorum::Active(view) => {
             let is_member = view.replicas().any(|(_, replica)| replica.replica_id == node.0);
             if !is_member && !health.nodes.contains_key(&node) && hosted.is_empty() {
                 return Err(Error::UnknownNode(node.0));
             }
-            check_quorum(admin, health, view, node, timeout).await
+            check_quorum(admin, health, view, (node, earlier), timeout).await
         }
     };
-    verdict.obstacles.extend(quorum.map(Finding::new));
+    let mut verdict = Verdict { obstacles: Vec::from_iter(quorum), warnings: Vec::new() };
     let up = responding(health);
-    let minimums = minimums(admin, &up, &hosted, timeout).await?;
-    let mut effects = BTreeMap::<Effect, Vec<&TopicMetadata>>::new();
+    let (minimums, denied) = minimums(admin, &up, &hosted, timeout).await?;
+    let unregistered = unregistered(admin, health, &topics, timeout).await;
+    let staying: Vec<_> = up.into_iter().filter(|id| !earlier.contains(id)).collect();
+    let mut effects = BTreeMap::<Effect, (Vec<&TopicMetadata>, BTreeSet<NodeId>)>::new();
     for topic in topics {
         let minimum = minimums.get(&*topic.name).copied();
-        for effect in topic.partitions.iter().filter_map(|partition| effect(partition, minimum, node, &up)) {
-            effects.entry(effect).or_default().push(topic);
+        for partition in &topic.partitions {
+            let Some(mut effect) = effect(partition, minimum, node, &staying) else { continue };
+            if effect == Effect::UnknownMinimum && denied.contains(&*topic.name) {
+                effect = Effect::DeniedMinimum;
+            } else if effect.is_obstacle()
+                && let Some(id) = needed_of(&unregistered, partition, minimum, node)
+            {
+                effect = Effect::NeedsUnregistered(id);
+            }
+            let (partitions, in_maintenance) = effects.entry(effect).or_default();
+            partitions.push(topic);
+            if matches!(effect, Effect::LosesLeader | Effect::FallsBelowMinimum) {
+                in_maintenance.extend(earlier.iter().filter(|id| partition.replicas.contains(id)));
+            }
         }
     }
-    for (effect, partitions) in effects {
-        let Verdict { obstacles, warnings } = &mut verdict;
-        let (findings, condition) = match effect {
-            Effect::LosesLeader => (obstacles, "would have no leader"),
-            Effect::FallsBelowMinimum => {
-                (obstacles, "would have fewer in-sync replicas than min.insync.replicas")
-            }
-            Effect::UnknownMinimum => {
-                (obstacles, "cannot be checked, because min.insync.replicas cannot be read")
-            }
-            Effect::OnlyReplica => {
-                (warnings, "with replication factor 1 will be offline while the broker is down")
-            }
-            Effect::NoSpareReplica => (
-                warnings,
-                "with a replication factor of at most min.insync.replicas may reject writes with acks=all while the \
-                 broker is down",
-            ),
-            Effect::OfflineAnyway => (warnings, "on other brokers cannot be served, for lack of a leader"),
-        };
-        findings.extend(Finding::of(&partitions, condition));
+    for (effect, (partitions, in_maintenance)) in effects {
+        let findings = if effect.is_obstacle() { &mut verdict.obstacles } else { &mut verdict.warnings };
+        findings.extend(effect.finding(&partitions).map(|finding| finding.counting(&in_maintenance)));
     }
+    if verdict.obstacles.is_empty() {
+        verdict.warnings.extend(earlier.iter().map(|id| Finding::new(counts_as_down(*id))));
+    }
+    verdict.warnings.extend(later.iter().map(|id| {
+        Finding::new(format!("broker {id} is in maintenance too; check again if it is stopped first"))
+    }));
     Ok(verdict)
+}
+
+fn counts_as_down(broker: NodeId) -> String {
+    format!("broker {broker} is in maintenance and counts as down")
+}
+
+/// Returns the brokers that have replicas and are known not to be registered.
+async fn unregistered(
+    admin: &Admin,
+    health: &Health,
+    topics: &[&TopicMetadata],
+    timeout: Duration,
+) -> BTreeSet<NodeId> {
+    let replicas = topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.replicas);
+    let mut missing: BTreeSet<_> = replicas.copied().filter(|id| !health.nodes.contains_key(id)).collect();
+    let registered = match responding(health).first() {
+        Some(witness) if !missing.is_empty() => snapshot::registered(admin, *witness, timeout).await,
+        _ => None,
+    };
+    missing.retain(|id| registered.as_ref().is_some_and(|all| !all.contains(id)));
+    missing
+}
+
+/// Returns one of the `unregistered` brokers if a partition cannot spare `node` even with all other replicas in sync.
+fn needed_of(
+    unregistered: &BTreeSet<NodeId>,
+    partition: &PartitionMetadata,
+    minimum: Option<usize>,
+    node: NodeId,
+) -> Option<NodeId> {
+    let others = partition.replicas.iter().copied().filter(|id| *id != node);
+    let (gone, left): (Vec<_>, Vec<_>) = others.partition(|id| unregistered.contains(id));
+    gone.first().copied().filter(|_| left.len() < minimum.unwrap_or(1))
 }
 
 fn effect(
@@ -162,15 +294,15 @@ fn effect(
     }
 }
 
-/// Returns `min.insync.replicas` for those of the topics whose configs this client may read.
+/// Returns `min.insync.replicas` of the topics, and those topics whose configs this client may not read.
 async fn minimums(
     admin: &Admin,
     brokers: &[NodeId],
     topics: &[&str],
     timeout: Duration,
-) -> Result<BTreeMap<String, usize>> {
+) -> Result<(BTreeMap<String, usize>, BTreeSet<String>)> {
     if brokers.is_empty() {
-        return Ok(BTreeMap::new());
+        return Ok(Default::default());
     }
     let describe = |id| {
         requests::describe(admin, id, (ConfigResourceType::Topic, topics), &["min.insync.replicas"], timeout)
@@ -182,17 +314,38 @@ async fn minimums(
             result.configs.first()?.value.as_ref()?.parse().ok()?,
         ))
     });
-    Ok(minimums.collect())
+    let denied = results.iter().filter(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code());
+    Ok((minimums.collect(), denied.map(|it| it.resource_name.as_str().to_owned()).collect()))
 }
 
-/// Returns why the quorum would lack a majority without `node`, if it would.
+/// Returns the obstacle if the voters other than `node` and those `in_maintenance` are no majority.
+fn too_few_voters(voters: &[ReplicaState], node: NodeId, in_maintenance: &[NodeId]) -> Option<Finding> {
+    let ids = || voters.iter().map(|voter| NodeId(voter.replica_id));
+    let lacks_majority = |down: &[NodeId]| ids().filter(|id| !down.contains(id)).count() <= voters.len() / 2;
+    let text = |down: &[NodeId]| {
+        let down = down.iter().filter(|id| ids().any(|voter| voter == **id)).map(|id| format!("voter {id}"));
+        let down = down.collect::<Vec<_>>().join(" and ");
+        format!("the quorum has {}, and no majority without {down}", plural(voters.len(), "voter"))
+    };
+    if lacks_majority(&[node]) {
+        return Some(Finding::permanent(text(&[node])));
+    }
+    let down = [&[node], in_maintenance].concat();
+    lacks_majority(&down).then(|| Finding::new(text(&down)).counting(&voters_of(in_maintenance, voters)))
+}
+
+fn voters_of(brokers: &[NodeId], voters: &[ReplicaState]) -> BTreeSet<NodeId> {
+    voters.iter().map(|voter| NodeId(voter.replica_id)).filter(|id| brokers.contains(id)).collect()
+}
+
+/// Returns why the quorum would lack a majority without `node` and the brokers `in_maintenance`, if it would.
 async fn check_quorum(
     admin: &Admin,
     health: &Health,
     before: &QuorumView,
-    node: NodeId,
+    (node, in_maintenance): (NodeId, &[NodeId]),
     timeout: Duration,
-) -> Option<String> {
+) -> Option<Finding> {
     let (deadline, mut now, mut fetches) =
         (Instant::now() + FETCH_TIMEOUT, before.clone(), BTreeMap::<i32, usize>::new());
     loop {
@@ -207,26 +360,26 @@ async fn check_quorum(
                 || (is_alive && voter.log_end_offset >= before.quorum.high_watermark)
         };
         let voters = &now.quorum.current_voters;
-        let others = voters.iter().filter(|voter| voter.replica_id != node.0);
+        if let Some(obstacle) = too_few_voters(voters, node, in_maintenance) {
+            return Some(obstacle);
+        }
+        let stays = |id| id != node && !in_maintenance.contains(&id);
+        let others = voters.iter().filter(|voter| stays(NodeId(voter.replica_id)));
         let (left, behind): (Vec<_>, Vec<_>) = others.partition(counts);
         let majority = voters.len() / 2 + 1;
         if left.len() >= majority {
             return None;
-        } else if left.len() + behind.len() < majority {
-            return Some(format!(
-                "the quorum has {}, and no majority without voter {node}",
-                plural(voters.len(), "voter")
-            ));
         } else if Instant::now() >= deadline {
             let behind = list(&behind.iter().map(|voter| voter.replica_id).collect::<Vec<_>>());
             let left = left.len();
-            return Some(format!(
+            let text = format!(
                 "the quorum would have {left} of the {majority} voters that it needs; down or behind: voter {behind}"
-            ));
+            );
+            return Some(Finding::new(text).counting(&voters_of(in_maintenance, voters)));
         }
         sleep(FETCH_POLL_INTERVAL).await;
         let Some(next) = describe_quorum(admin, &responding(health), timeout).await else {
-            return Some("the active controller does not respond".to_owned());
+            return Some(Finding::new("the active controller does not respond".to_owned()));
         };
         for voter in next.quorum.current_voters.iter().filter(|voter| voter.last_fetch_timestamp >= 0) {
             let is_same = |it: &ReplicaState| {

@@ -1,15 +1,17 @@
 //! Maintenance: a broker that leads a partition only if no other in-sync replica can. The controller does the work.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_client::Admin;
 use ottla_client::admin::ElectionType;
-use ottla_model::NodeId;
+use ottla_client::metadata::TopicMetadata;
+use ottla_model::{ErrorCode, NodeId};
+use ottla_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
 
 use super::can_stop::{self, Finding, Verdict};
-use super::requests::Operation;
+use super::requests::{self, Operation};
 use super::settings::{Edit, MAINTENANCE, Settings};
+use super::snapshot;
 use crate::health::{Health, NodeState};
 use crate::survey::within;
 use crate::{Error, Result, selection};
@@ -40,12 +42,12 @@ pub async fn end(admin: &Admin, broker: NodeId, timeout: Duration) -> Result<boo
 
 /// Checks whether a broker in maintenance has handed over all the leaderships that it can, and can be stopped.
 pub async fn check_started(admin: &Admin, broker: NodeId, timeout: Duration) -> Result<Verdict> {
-    let listed = Settings::read(admin, timeout).await?.listed(MAINTENANCE);
+    let listed = Settings::read(admin, timeout).await?.listed_in_order(MAINTENANCE);
     if !listed.contains(&broker) {
         return Err(Error::MaintenanceEnded(broker.0));
     }
     let health = Health::check(admin, timeout).await?;
-    let mut verdict = can_stop::check_against(admin, &health, broker, timeout).await?;
+    let mut verdict = can_stop::check_against(admin, &health, broker, &listed, timeout).await?;
     let mut led = Vec::new();
     for topic in selection::all_topics(&health.metadata) {
         let own = topic.partitions.iter().filter(|it| it.leader == Some(broker));
@@ -54,10 +56,6 @@ pub async fn check_started(admin: &Admin, broker: NodeId, timeout: Duration) -> 
     verdict
         .obstacles
         .extend(Finding::of(&led, &format!("must still get another leader than broker {broker}")));
-    let others: BTreeSet<_> = listed.into_iter().filter(|id| *id != broker).collect();
-    verdict.warnings.extend(others.iter().map(|other| {
-        Finding::new(format!("broker {other} is in maintenance too; check again if it is stopped first"))
-    }));
     Ok(verdict)
 }
 
@@ -65,14 +63,23 @@ pub async fn check_started(admin: &Admin, broker: NodeId, timeout: Duration) -> 
 /// because a controller that has taken over since the end of the maintenance does not.
 pub async fn check_ended(admin: &Admin, broker: NodeId, timeout: Duration) -> Result<Verdict> {
     let health = Health::check(admin, timeout).await?;
+    if !health.nodes.contains_key(&broker)
+        && let Some((witness, _)) = health.nodes.iter().find(|(_, node)| node.state == NodeState::Up)
+        && snapshot::registered(admin, *witness, timeout).await.is_some_and(|all| !all.contains(&broker))
+    {
+        return Err(Error::UnregisteredBroker(broker.0));
+    }
     if health.nodes.get(&broker).is_none_or(|node| node.state != NodeState::Up) {
         let obstacles = vec![Finding::new(format!("broker {broker} is fenced or does not respond"))];
         return Ok(Verdict { obstacles, warnings: Vec::new() });
     }
-    let (mut behind, mut displaced, mut electable) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut offline, mut behind, mut displaced, mut electable) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for topic in selection::all_topics(&health.metadata) {
         for (of, partition) in selection::partitions_of(topic).zip(&topic.partitions) {
-            if partition.replicas.contains(&broker) && !partition.isr.contains(&broker) {
+            if partition.offline.contains(&broker) {
+                offline.push(topic);
+            } else if partition.replicas.contains(&broker) && !partition.isr.contains(&broker) {
                 behind.push(topic);
             } else if partition.replicas.first() == Some(&broker) && partition.leader != Some(broker) {
                 displaced.push(topic);
@@ -81,15 +88,38 @@ pub async fn check_ended(admin: &Admin, broker: NodeId, timeout: Duration) -> Re
         }
     }
     if !electable.is_empty() {
+        if Settings::read(admin, timeout).await?.listed(MAINTENANCE).contains(&broker) {
+            return Err(Error::MaintenanceResumed(broker.0));
+        }
         // The next check shows the result for each partition.
         let elect = admin.elect_leaders(ElectionType::Preferred, Some(&electable));
         within(admin.client(), timeout, "ElectLeaders", elect).await?;
     }
     let obstacles = [
+        check_offline(admin, broker, &offline, timeout).await,
         Finding::of(&behind, &format!("must still get broker {broker} into the ISR")),
         Finding::of(&displaced, &format!("must still get broker {broker} as the leader")),
     ];
     Ok(Verdict { obstacles: obstacles.into_iter().flatten().collect(), warnings: Vec::new() })
+}
+
+/// Returns the obstacle of a running broker's offline replicas, given as the topic of each. A full directory may get
+/// space again, but a failed one stays offline until a restart.
+async fn check_offline(
+    admin: &Admin,
+    broker: NodeId,
+    offline: &[&TopicMetadata],
+    timeout: Duration,
+) -> Option<Finding> {
+    let unexplained = Finding::of(offline, &format!("cannot use broker {broker}, whose disk may be full"))?;
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
+    let dirs = requests::call(admin, broker, request, timeout).await.map(|it| it.results).unwrap_or_default();
+    let Some(failed) = dirs.iter().find(|dir| dir.error_code == ErrorCode::KafkaStorageError.code()) else {
+        return Some(unexplained);
+    };
+    let condition =
+        format!("cannot get in sync, because log directory {} of broker {broker} has failed", failed.log_dir);
+    Some(Finding { is_permanent: true, ..Finding::of(offline, &condition)? })
 }
 
 async fn require_registered(admin: &Admin, broker: NodeId, timeout: Duration) -> Result<()> {

@@ -110,6 +110,11 @@ impl Settings {
 
     /// Returns the brokers of a list. An entry that is not an id does not count.
     pub(super) fn listed(&self, name: &str) -> BTreeSet<NodeId> {
+        self.listed_in_order(name).into_iter().collect()
+    }
+
+    /// Returns the brokers of a list in the order in which the controller has appended them.
+    pub(super) fn listed_in_order(&self, name: &str) -> Vec<NodeId> {
         let entries = self.values.get(name).into_iter().flat_map(|list| list.split(','));
         entries.filter_map(|entry| entry.trim().parse().ok().map(NodeId)).collect()
     }

@@ -67,6 +67,16 @@ pub async fn take(admin: &Admin, timeout: Duration) -> Result<Taken> {
     Ok(Taken { snapshot, witness, unlisted })
 }
 
+/// Returns the registered brokers, or `None` if `witness` does not respond or is too old to list the fenced ones.
+pub async fn registered(admin: &Admin, witness: NodeId, timeout: Duration) -> Option<Vec<NodeId>> {
+    let client = admin.client();
+    let version = within(client, timeout, "ApiVersions", client.version_of(witness, ApiKey::DescribeCluster));
+    version.await.ok()?.filter(|version| *version >= FENCED_BROKERS_VERSION)?;
+    let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
+    let cluster = call(admin, witness, request, timeout).await.ok().filter(|it| it.error_code == 0)?;
+    Some(cluster.brokers.iter().map(|broker| NodeId(broker.broker_id)).collect())
+}
+
 /// Reads all that any broker can report. Returns no snapshot if the broker is too old.
 async fn read_topics(
     admin: &Admin,

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use ottla_admin::Error;
 use ottla_admin::balancer::can_stop::{self, Finding, Verdict};
 use ottla_admin::balancer::{TIMEOUT, is_transient, maintenance};
@@ -40,7 +40,7 @@ pub struct Target {
     /// The node's id
     #[arg(value_name = "ID")]
     node: i32,
-    /// Check again until there is no obstacle
+    /// Check again until there is no obstacle, or one that waiting cannot remove
     #[arg(short, long)]
     wait: bool,
     #[command(flatten)]
@@ -75,6 +75,9 @@ pub async fn can_stop(admin: &Admin, target: &Target, format: Format) -> Result<
             writeln!(io::stdout(), "{}", lines.join("\n")).map_err(Into::into)
         }
     };
+    if target.wait && verdict.is_final() {
+        note!("waiting cannot change that");
+    }
     if is_safe { printed } else { Err(Reported(1).into()) }
 }
 
@@ -83,6 +86,13 @@ pub async fn run(admin: &Admin, action: &Action, format: Format) -> Result<()> {
     let id = NodeId(target.node);
     let (outcome, line) = match action {
         Action::Start(_) => {
+            if target.wait
+                && let Some(obstacle) = can_stop::check_voter_count(admin, id, CHECK_TIMEOUT).await
+            {
+                let hint = "nothing was changed; a quorum needs three voters to spare one. Add voters, or accept \
+                            the outage and leave out --wait";
+                return Err(with_hint(anyhow!("broker {id} cannot be stopped: {}", obstacle.text), hint));
+            }
             maintenance::start(admin, id, TIMEOUT).await.map_err(|error| match error {
                 Error::MaintenanceUnsupported(_) => with_hint(
                     error,
@@ -125,17 +135,20 @@ impl Target {
         let verdict = self.poll(left, check).await?;
         verdict.warnings.iter().for_each(|warning| warning!("{}", warning.text));
         verdict.obstacles.iter().for_each(|obstacle| labelled("error", &obstacle.text));
-        if verdict.obstacles.is_empty() { Ok(()) } else { Err(self.deadline.expired(left)) }
+        match verdict.obstacles.is_empty() {
+            true => Ok(()),
+            false if verdict.is_final() => Err(with_hint(anyhow!("waiting cannot change that"), left)),
+            false => Err(self.deadline.expired(left)),
+        }
     }
 
-    /// Repeats `check` until it passes or the timeout expires, and returns its last verdict.
+    /// Repeats `check` until it passes, cannot pass, or the timeout expires, and returns its last verdict.
     async fn poll(
         &self,
         left: &str,
         check: impl AsyncFn() -> ottla_admin::Result<Verdict>,
     ) -> Result<Verdict> {
-        let obstacle =
-            |text| Verdict { obstacles: vec![Finding { text, topics: Vec::new() }], warnings: Vec::new() };
+        let obstacle = |text| Verdict { obstacles: vec![Finding::new(text)], warnings: Vec::new() };
         let mut last = obstacle("the check has not finished".to_owned());
         let polls = async {
             let (mut reported, mut report_at) = (Vec::new(), tokio::time::Instant::now());
@@ -144,7 +157,7 @@ impl Target {
                     Err(error) if is_transient(&error) => obstacle(error.to_string()),
                     verdict => verdict?,
                 };
-                if last.obstacles.is_empty() {
+                if last.obstacles.is_empty() || last.is_final() {
                     return Ok(());
                 }
                 if last.obstacles != reported && report_at <= tokio::time::Instant::now() {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::commands::{command, json, prints, produce, remarks, terminate};
 use crate::stderr;
 
-fn cluster(size: usize) -> (TestCluster, String) {
+pub fn cluster(size: usize) -> (TestCluster, String) {
     let cluster = block_on(TestCluster::of(size, |_, it| it.property("replica.fetch.max.bytes", 16_384)));
     let bootstrap = cluster.bootstrap_servers();
     prints(&bootstrap, &format!("cluster health --wait --brokers {size}"));

@@ -23,6 +23,7 @@ mod lag;
 mod load;
 mod logs;
 mod lost_quorum;
+mod maintenance;
 mod mirrors;
 mod node;
 mod processes;
