@@ -112,6 +112,14 @@ pub enum Error {
     /// The replicas of the brokers to retire do not fit elsewhere.
     #[error(transparent)]
     Misfit(#[from] ottla_balancer::Misfit),
+    /// A retirement has moved all that it can.
+    #[error("the retirement cannot finish: {partitions}")]
+    Stranded {
+        /// The partitions without a leader.
+        partitions: ottla_balancer::Stranded,
+        /// The number of other replicas that wait for the moves of these partitions.
+        held_back: usize,
+    },
     /// Another client has cancelled the retirement of this broker.
     #[error("the retirement of broker {0} has been cancelled")]
     RetirementCancelled(i32),

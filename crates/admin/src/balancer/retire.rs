@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_balancer::{BalancerConfig, Mode, Plan, State, Status};
+use ottla_balancer::{BalancerConfig, Mode, Plan, State, Status, Stranded};
 use ottla_client::Admin;
 use ottla_model::NodeId;
 use tokio::time::{Instant, sleep};
@@ -13,20 +13,25 @@ use super::driver::{Driver, Event};
 use super::requests::{Operation, is_transient};
 use super::settings::{Configs, Edit, RETIRING, Settings};
 use super::snapshot::{self, Taken};
+use crate::error::list;
 use crate::{Error, Result};
 
 /// The shortest time between two checks of the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time after which the wait stops relying on a broker that starts none of the moves that are due.
 const INACTION_MAX: Duration = Duration::from_secs(20);
+/// How long the wait outlasts partitions that have lost their leader since the check, as in the restart of a broker.
+const STRANDED_MAX: Duration = Duration::from_secs(20);
 
-/// A retirement that is known to be possible.
+/// A retirement whose replicas are known to fit elsewhere.
 #[derive(Clone, Debug)]
 pub struct Retirement {
     /// The brokers to retire.
     pub brokers: BTreeSet<NodeId>,
     /// The moves that empty them, and the other brokers that are retiring already.
     pub plan: Plan,
+    /// The partitions that the plan leaves out.
+    pub stranded: Option<Stranded>,
     /// What the brokers show of the balancer. Without a witness, only [`Self::wait`] can retire a broker.
     pub settings: Settings,
     overrides: Configs,
@@ -39,8 +44,22 @@ pub struct Progress {
     pub replicas: usize,
     /// Those of them whose topics the metadata lacks: they are being deleted, or this client may not describe them.
     pub unlisted: usize,
+    /// The partitions that cannot move now.
+    pub stranded: Option<Stranded>,
     /// The status of the loop.
     pub status: Status,
+}
+
+impl Progress {
+    /// Returns the error if only stranded partitions are left, or only their moves are in progress. Those may be all
+    /// that `balancer.max.moves.per.broker` allows.
+    fn dead_end(&self) -> Option<Error> {
+        let (stranded, moves) = (self.stranded.as_ref()?, &self.status.moves);
+        let held_back = self.replicas - stranded.replicas;
+        let is_blocked =
+            !moves.is_empty() && moves.iter().all(|it| stranded.partitions.contains(&it.partition));
+        (held_back == 0 || is_blocked).then(|| Error::Stranded { partitions: stranded.clone(), held_back })
+    }
 }
 
 /// What [`Retirement::wait`] reports.
@@ -75,7 +94,8 @@ impl Retirement {
         let mut config = settings.config(&overrides)?;
         config.retiring_brokers.extend(&brokers);
         let plan = ottla_balancer::check_retirement(&config, &snapshot)?;
-        Ok(Self { brokers, plan, settings, overrides })
+        let stranded = Stranded::find(&snapshot, &brokers);
+        Ok(Self { brokers, plan, stranded, settings, overrides })
     }
 
     /// Adds the brokers to `balancer.retiring.brokers`. Fails with [`Error::BalancerConfigsHidden`] if all brokers run
@@ -86,14 +106,25 @@ impl Retirement {
 
     /// Waits until the brokers have no replicas and no throttle. If no broker runs the loop, or the broker's loop
     /// does not act, this runs it. Dropping the future is as safe as stopping [the loop](super::run()).
+    ///
+    /// Fails with [`Error::Stranded`] once partitions without a leader keep it from ending. The brokers stay retiring.
     pub async fn wait(&self, admin: &Admin, mut report: impl FnMut(Report)) -> Result<()> {
         let (mut driver, mut host) = (Driver::new(admin), Host::Trusted);
         let (mut replicas, mut active_at) = (usize::MAX, Instant::now());
+        let mut stranded_at = None;
         loop {
             let began = Instant::now();
             match self.advance(admin, &mut driver, host, &mut report).await {
                 Ok(None) => return Ok(()),
-                Ok(Some(Progress { replicas: left, status, .. })) => {
+                Ok(Some(progress)) => {
+                    match progress.dead_end().filter(|_| progress.replicas == replicas) {
+                        Some(error) if stranded_at.get_or_insert(began).elapsed() > STRANDED_MAX => {
+                            return Err(error);
+                        }
+                        Some(_) => {}
+                        None => stranded_at = None,
+                    }
+                    let Progress { replicas: left, status, .. } = progress;
                     if left != replicas || status.state != State::Moving || !status.moves.is_empty() {
                         (replicas, active_at) = (left, Instant::now());
                     } else if host == Host::Trusted && active_at.elapsed() > INACTION_MAX {
@@ -145,8 +176,16 @@ impl Retirement {
         report(Report::Progress(progress.clone()));
         let listed = settings.listed(RETIRING);
         let is_stored = self.settings.witness.is_some() && settings.witness.is_some();
-        match self.brokers.difference(&listed).next() {
-            Some(id) if is_stored && !is_empty => Err(Error::RetirementCancelled(id.0)),
+        let was_announced = |now: &Stranded| {
+            self.stranded.as_ref().is_some_and(|it| now.partitions.is_subset(&it.partitions))
+        };
+        match (self.brokers.difference(&listed).next(), progress.dead_end()) {
+            (Some(id), _) if is_stored && !is_empty => Err(Error::RetirementCancelled(id.0)),
+            (_, Some(Error::Stranded { partitions, held_back: 0 }))
+                if is_clean && was_announced(&partitions) =>
+            {
+                Err(Error::Stranded { partitions, held_back: 0 })
+            }
             _ => Ok((!is_empty || !is_clean).then_some(progress)),
         }
     }
@@ -155,8 +194,27 @@ impl Retirement {
         let is_retiring = |id: &&NodeId| self.brokers.contains(id);
         let listed = taken.snapshot.partitions().flat_map(|(.., partition)| &partition.replicas);
         let unlisted = taken.unlisted.iter().filter(is_retiring).count();
-        Progress { replicas: listed.filter(is_retiring).count() + unlisted, unlisted, status }
+        let stranded = Stranded::find(&taken.snapshot, &self.brokers);
+        Progress { replicas: listed.filter(is_retiring).count() + unlisted, unlisted, stranded, status }
     }
+}
+
+/// Returns what an operator can do about stranded partitions, first without a loss of records.
+pub fn remedy(stranded: &Stranded) -> String {
+    let down = Vec::from_iter(&stranded.brokers_down);
+    let (recover, replace) = match down.len() {
+        0 => ("repair the offline log directory".to_owned(), "replace the disk"),
+        1 => (format!("start broker {}", down[0]), "start the broker with an empty disk"),
+        _ => (format!("start brokers {}", list(&down)), "start the brokers with empty disks"),
+    };
+    let elect = match stranded.has_candidate {
+        true => "elect a replica that is behind with `ottla elect unclean`, ",
+        false => "",
+    };
+    format!(
+        "{recover}, and the retirement moves the rest. To give up the records instead, {elect}{replace}, or delete the \
+         topic with `ottla topics delete`"
+    )
 }
 
 /// Does what [`Retirement::start`] does, for a caller that has run [`ottla_balancer::check_retirement`] itself.

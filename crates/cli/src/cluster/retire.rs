@@ -43,9 +43,14 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
     }
     let retirement = match Retirement::check(admin, brokers.clone(), args.overrides.configs(), TIMEOUT).await
     {
-        Err(error @ Error::Misfit(_)) => {
-            let hint = "nothing was changed; add a broker or disk space, or lower the replication factor";
-            return Err(with_hint(error, hint));
+        Err(Error::Misfit(misfit)) => {
+            let mut hint =
+                "nothing was changed; add a broker or disk space, or lower the replication factor".to_owned();
+            for id in &misfit.unavailable {
+                hint +=
+                    &format!("\nbroker {id} takes no replicas while it is down, cordoned or in maintenance");
+            }
+            return Err(with_hint(Error::Misfit(misfit), hint));
         }
         checked => checked?,
     };
@@ -64,6 +69,12 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
         );
     }
     retirement.plan.obstacles.iter().for_each(|obstacle| warning!("{obstacle}"));
+    if let Some(stranded) = &retirement.stranded {
+        warning!("{stranded}; all other replicas move, and nothing is deleted");
+        if !args.wait {
+            warning!("the retirement cannot finish by itself: {}", retire::remedy(stranded));
+        }
+    }
     let work = format!(
         "{}, {}",
         plural(retirement.plan.moves.len(), "move"),
@@ -119,7 +130,7 @@ async fn wait(admin: &Admin, retirement: &Retirement) -> Result<()> {
     let (mut monitor, mut unlisted_checks) = (Monitor::new(None), 0);
     let report = |report| match report {
         Report::Loop(event) => monitor.show(event),
-        Report::Progress(Progress { replicas, unlisted, status }) => {
+        Report::Progress(Progress { replicas, unlisted, status, .. }) => {
             monitor.show_status(&status);
             unlisted_checks = if unlisted > 0 && unlisted == replicas { unlisted_checks + 1 } else { 0 };
             // The replicas of a deleted topic are gone by then.
@@ -131,7 +142,23 @@ async fn wait(admin: &Admin, retirement: &Retirement) -> Result<()> {
             }
         }
     };
-    Ok(retirement.wait(admin, report).await?)
+    retirement.wait(admin, report).await.map_err(|error| match &error {
+        Error::Stranded { partitions, held_back } => {
+            let others = match held_back {
+                0 => "all other replicas have moved".to_owned(),
+                count => format!(
+                    "their unfinished moves hold back {}; raise balancer.max.moves.per.broker to move those",
+                    plural(*count, "other replica")
+                ),
+            };
+            let (ids, remedy) = (joined(&retirement.brokers, " "), retire::remedy(partitions));
+            let hint = format!(
+                "{others}\nnothing was deleted; {remedy}\nthen run `ottla cluster retire {ids} --wait` again"
+            );
+            with_hint(error, hint)
+        }
+        _ => error.into(),
+    })
 }
 
 async fn cancel(admin: &Admin, brokers: &BTreeSet<NodeId>, format: Format) -> Result<()> {

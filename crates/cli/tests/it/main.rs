@@ -36,6 +36,7 @@ mod remarks;
 mod report;
 #[cfg(target_os = "linux")]
 mod restore;
+mod retire;
 mod schema_validation;
 mod schemas;
 mod scripts;

@@ -6,6 +6,7 @@ use ottla_admin::balancer::can_stop::{self, Verdict};
 use ottla_admin::balancer::{maintenance, require_known, retire};
 use ottla_admin::health::Quorum;
 use ottla_admin::{Error, units};
+use ottla_balancer::Stranded;
 use ottla_model::NodeId;
 
 use super::balancer;
@@ -28,9 +29,10 @@ pub async fn retire(visit: &Visit) -> Outcome {
     let proof = balancer::compute(visit, move |settings, mut config, snapshot| {
         require_known(&snapshot, &BTreeSet::from([id]))?;
         config.retiring_brokers.insert(id);
-        Ok::<_, Error>((ottla_balancer::check_retirement(&config, &snapshot)?, settings))
+        let stranded = Stranded::find(&snapshot, &BTreeSet::from([id]));
+        Ok::<_, Error>((ottla_balancer::check_retirement(&config, &snapshot)?, stranded, settings))
     });
-    let (plan, settings) = match proof.await? {
+    let (plan, stranded, settings) = match proof.await? {
         Ok(proof) => proof,
         Err(error) => {
             let failure = Failure { title: "The broker cannot be retired", ..error.into() };
@@ -61,6 +63,10 @@ pub async fn retire(visit: &Visit) -> Outcome {
     }
     if !plan.obstacles.is_empty() {
         page = page.with(Notice::new(Tone::Warn, "Disk space is short").sentences(plan.obstacles.clone()));
+    }
+    if let Some(stranded) = stranded {
+        let sentences = [stranded.to_string(), retire::remedy(&stranded).replace('`', "")];
+        page = page.with(Notice::new(Tone::Warn, "Some replicas cannot move").sentences(sentences));
     }
     let form = Form::new(visit, "Retire broker", BACK)
         .dangerous()

@@ -63,6 +63,13 @@ async fn broker_is_retired_only_if_its_replicas_fit_elsewhere() {
 }
 
 #[tokio::test]
+async fn review_of_a_retirement_names_the_partitions_that_cannot_move() {
+    let (mut cluster, _admin, mut browser) = cluster_with(vec![vec![3], vec![1]]).await;
+    cluster.broker(3).stop().await;
+    browser.until("/brokers/3/retire", "t-0 cannot move").await.shows(200, "Some replicas cannot move");
+}
+
+#[tokio::test]
 async fn maintenance_moves_leaders_and_shows_whether_the_broker_can_stop() {
     let (mut cluster, _admin, mut browser) = cluster_with(vec![vec![2, 3]]).await;
     let review = browser.until("/brokers/2/start-maintenance", "Broker 2 can be stopped").await;

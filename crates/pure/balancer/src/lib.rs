@@ -16,6 +16,7 @@ mod rates;
 mod responses;
 mod snapshot;
 mod status;
+mod stranded;
 mod throttles;
 mod words;
 
@@ -30,3 +31,4 @@ pub use snapshot::{
     ThrottledReplicas, Topic,
 };
 pub use status::{MoveProgress, State, Status};
+pub use stranded::Stranded;

@@ -175,4 +175,6 @@ pub struct Misfit {
     pub topics: BTreeSet<Arc<str>>,
     /// One sentence for each cause, which names its first topics.
     pub reasons: Vec<String>,
+    /// The brokers that stay, but take no replicas now: they are down, cordoned or in maintenance.
+    pub unavailable: BTreeSet<NodeId>,
 }

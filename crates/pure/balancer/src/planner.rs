@@ -20,6 +20,7 @@ use ottla_model::NodeId;
 
 use self::gauge::{Gauge, Metric};
 use self::model::Model;
+use self::placement::Obstacle;
 pub use self::spread::Spread;
 use crate::config::{BalancerConfig, Mode};
 use crate::history::{History, Pursuit};
@@ -91,19 +92,18 @@ pub(crate) fn plan_and_pursuit(
 
 /// Proves that the replicas of `config.retiring_brokers` fit on the other brokers, and returns the plan that moves only
 /// them. Brokers that are fenced, cordoned or in maintenance offer no place. Goal 1 precedes goal 2, so a directory may
-/// end above `balancer.disk.max.percent`; the plan's obstacles then say so.
+/// end above `balancer.disk.max.percent`; the plan's obstacles then say so. The plan leaves out the
+/// [`Stranded`](crate::Stranded) partitions, which must not keep the others from regaining their replicas.
 pub fn check_retirement(config: &BalancerConfig, snapshot: &Snapshot) -> Result<Plan, Misfit> {
     let history = History::default();
     let mut model = Model::new(config, snapshot, &history);
     model.release_busy_partitions();
     let before = report::Before::of(&model);
-    match placement::evacuate(&mut model).as_slice() {
-        [] => Ok(Plan {
-            obstacles: report::overfilled(&model).into_iter().collect(),
-            ..report::plan(&model, before)
-        }),
-        unplaced => Err(report::misfit(&model, unplaced)),
+    let unplaced = placement::evacuate(&mut model);
+    if unplaced.iter().any(|(_, obstacle)| *obstacle != Obstacle::Leaderless) {
+        return Err(report::misfit(&model, &unplaced));
     }
+    Ok(Plan { obstacles: report::overfilled(&model).into_iter().collect(), ..report::plan(&model, before) })
 }
 
 /// Returns the violations once the moves in progress have finished.

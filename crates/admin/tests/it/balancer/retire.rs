@@ -67,6 +67,41 @@ async fn wait_makes_the_moves_itself_if_the_broker_does_not() {
 }
 
 #[tokio::test]
+async fn wait_ends_if_the_only_replica_of_a_partition_stops_after_the_check() {
+    let mut world = World::start(3).await;
+    world.topic("single", &[&[3]], 1, &[]).await;
+    world.topic("safe", &[&[3, 1]], 1, &[]).await;
+    let retirement = check(&world, &[3]).await.unwrap();
+    retirement.start(&world.admin, TIMEOUT).await.unwrap();
+    world.cluster.broker(3).stop().await;
+    let wait = async {
+        let waited = timeout(TIMEOUT, retirement.wait(&world.admin, drop)).await.unwrap();
+        assert!(waited.unwrap_err().to_string().contains("partition single-0 cannot move"));
+    };
+    world.balance_while(&[("mode", "off")], wait).await;
+    let snapshot = world.until(is_unthrottled).await;
+    assert_eq!((count_on(&snapshot, 3), retiring(&world).await), (1, vec![3]));
+}
+
+#[tokio::test]
+async fn wait_ends_if_a_move_that_has_lost_its_leader_holds_back_the_others() {
+    let mut world = World::start(3).await;
+    // The smaller partition moves first.
+    world.topic("single", &[&[3]], 100, &[]).await;
+    world.topic("safe", &[&[1, 3]], 120, &[]).await;
+    let retirement = check(&world, &[3]).await.unwrap();
+    retirement.start(&world.admin, TIMEOUT).await.unwrap();
+    let configs = [("mode", "off"), ("max.moves.per.broker", "1"), CRAWL];
+    world.balance_while(&configs, world.until(is_moving)).await;
+    world.cluster.broker(3).stop().await;
+    let wait = async {
+        let waited = timeout(TIMEOUT, retirement.wait(&world.admin, drop)).await.unwrap();
+        assert!(matches!(waited, Err(Error::Stranded { held_back: 1, .. })), "{waited:?}");
+    };
+    world.balance_while(&configs, wait).await;
+}
+
+#[tokio::test]
 async fn concurrent_retirements_lose_no_id_and_a_cancellation_ends_the_wait() {
     let world = World::start(4).await;
     world.topic("t", &[&[4]], 1, &[]).await;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_model::TopicPartition;
 
 use super::gauge::{Gauge, Metric, TopicGauges};
-use super::model::{Dir, Model, Slot};
+use super::model::{Dir, Model, Node, Slot};
 use super::placement::{Obstacle, lacks_racks};
 use crate::history::Cause;
 use crate::plan::{BrokerLoad, DirMove, Goal, Load, Misfit, Move, Plan, Violations};
@@ -228,5 +228,8 @@ pub fn misfit(model: &Model<'_>, unplaced: &[(usize, Obstacle)]) -> Misfit {
             }
         }
     });
-    Misfit { reasons: reasons.collect(), topics: topics.into_values().flatten().collect() }
+    let is_unavailable =
+        |it: &&Node| !it.receives && !it.is_leaving && model.snapshot.brokers.contains_key(&it.id);
+    let unavailable = model.nodes.iter().filter(is_unavailable).map(|node| node.id).collect();
+    Misfit { reasons: reasons.collect(), topics: topics.into_values().flatten().collect(), unavailable }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_balancer::{DirMove, Goal, History, Plan, check_retirement, plan};
+use ottla_balancer::{DirMove, Goal, History, Plan, Stranded, check_retirement, plan};
 use ottla_model::NodeId;
 
 use crate::cluster::{Cluster, GIB, MIB, config, ids};
@@ -51,6 +51,38 @@ fn retirement_check_names_the_topics_that_do_not_fit() {
         "only 2 brokers can take replicas, too few for the replication factor of topic wide; \
          no other broker has room for the replicas of topic large without filling a disk beyond 95 %"
     );
+}
+
+#[test]
+fn retirement_check_names_the_brokers_that_take_no_replicas() {
+    let mut cluster = Cluster::new("aaaa");
+    cluster.add("t", &[1, 2], MIB);
+    cluster.fence(3);
+    let config = config("retiring.brokers=1 maintenance.brokers=4");
+    assert_eq!(
+        Vec::from_iter(check_retirement(&config, &cluster.snapshot()).unwrap_err().unavailable),
+        ids(&[3, 4])
+    );
+}
+
+#[test]
+fn retirement_check_leaves_out_the_partitions_without_a_leader() {
+    let mut cluster = Cluster::new("aaa");
+    cluster.add("safe", &[1, 2], MIB);
+    cluster.add("single", &[1], MIB);
+    cluster.fence(1);
+    let plan = check_retirement(&config("retiring.brokers=1"), &cluster.snapshot()).unwrap();
+    assert_eq!(Vec::from_iter(plan.moves.iter().map(|it| it.partition.to_string())), ["safe-0"]);
+    let find = |cluster: &Cluster, id| Stranded::find(&cluster.snapshot(), &[NodeId(id)].into());
+    let stranded = find(&cluster, 1).unwrap();
+    assert_eq!(stranded.to_string(), "partition single-0 cannot move, for lack of a leader to copy from");
+    assert_eq!((stranded.has_candidate, find(&cluster, 2)), (false, None));
+
+    // The retiring broker runs, and its replica is behind that of the dead one.
+    cluster.add("behind", &[2, 1], MIB);
+    (cluster.partition("behind", 0).isr, cluster.partition("behind", 0).leader) = (ids(&[1]), None);
+    let stranded = find(&cluster, 2).unwrap();
+    assert_eq!((stranded.has_candidate, Vec::from_iter(stranded.brokers_down)), (true, ids(&[1])));
 }
 
 #[test]
