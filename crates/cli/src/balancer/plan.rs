@@ -42,6 +42,7 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
             "moves": Value::from_iter(plan.moves.iter().map(moves::to_json)),
             "obstacles": plan.obstacles,
             "suspended": plan.suspended,
+            "warnings": plan.warnings,
         })),
         Format::Table => write(&plan, format),
     };
@@ -50,7 +51,7 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
     {
         warning!("broker {id} has not described its log directories, so it receives no replicas");
     }
-    plan.obstacles.iter().for_each(|obstacle| warning!("{obstacle}"));
+    plan.obstacles.iter().chain(&plan.warnings).for_each(|text| warning!("{text}"));
     if let Some(reason) = &plan.suspended {
         warning!("only retiring brokers and full disks are planned for: {reason}");
     }

@@ -68,7 +68,7 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
             "--set does not reach the broker that moves the replicas; change the cluster's configs instead"
         );
     }
-    retirement.plan.obstacles.iter().for_each(|obstacle| warning!("{obstacle}"));
+    retirement.plan.obstacles.iter().chain(&retirement.plan.warnings).for_each(|text| warning!("{text}"));
     if let Some(stranded) = &retirement.stranded {
         warning!("{stranded}; all other replicas move, and nothing is deleted");
         if !args.wait {

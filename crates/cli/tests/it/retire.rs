@@ -1,6 +1,7 @@
 //! `ottla cluster retire` for a broker that is down, and for the last broker of a rack.
 
 use ottla_client::blocking::block_on;
+use ottla_testing::TestCluster;
 use serde_json::json;
 
 use crate::balancer::cluster;
@@ -34,4 +35,18 @@ fn partition_without_a_leader_stays_while_all_other_replicas_move() {
 
     prints(&at, "topics delete scratch --yes");
     assert!(prints(&at, "cluster retire 3 --yes --wait --timeout 1m").contains("has no replicas"));
+}
+
+#[test]
+fn previews_warn_before_a_rack_loses_its_last_broker() {
+    let rack = |id: i32| ["a", "b", "c", "a"][id as usize - 1];
+    let cluster = block_on(TestCluster::of(4, |id, it| it.property("broker.rack", rack(id))));
+    let at = cluster.bootstrap_servers();
+    prints(&at, "cluster health --wait --brokers 4");
+    prints(&at, "topics create orders --assignment 1:2:3");
+    prints(&at, "cluster health --wait");
+    remarks(&at, "cluster retire 3", 2, "several replicas in one rack");
+    remarks(&at, "balancer plan --retire 3", 0, "several replicas in one rack");
+    assert!(json(&at, "balancer plan --retire 3")["warnings"][0].as_str().unwrap().contains("rack c"));
+    assert!(!stderr(&run(&at, "cluster retire 1")).contains("rack"));
 }

@@ -68,6 +68,10 @@ pub async fn retire(visit: &Visit) -> Outcome {
         let sentences = [stranded.to_string(), retire::remedy(&stranded).replace('`', "")];
         page = page.with(Notice::new(Tone::Warn, "Some replicas cannot move").sentences(sentences));
     }
+    if !plan.warnings.is_empty() {
+        page =
+            page.with(Notice::new(Tone::Warn, "Replicas will share a rack").sentences(plan.warnings.clone()));
+    }
     let form = Form::new(visit, "Retire broker", BACK)
         .dangerous()
         .text("The balancer moves all replicas to other brokers, under its throttle, and the broker gets no new \

@@ -74,6 +74,8 @@ pub struct Plan {
     pub suspended: Option<String>,
     /// Why goals 1 and 2 cannot be reached, in sentences that name the topics and directories.
     pub obstacles: Vec<String>,
+    /// What goal 1 costs: the partitions that end in fewer racks.
+    pub warnings: Vec<String>,
 }
 
 impl Plan {

@@ -71,6 +71,7 @@ pub fn plan(model: &Model<'_>, before: Before<'_>) -> Plan {
         brokers: brokers.collect(),
         violations_after: if moves.is_empty() { before.violations.clone() } else { violations(model) },
         violations: before.violations,
+        warnings: lost_racks(model).into_iter().collect(),
         moves,
         ..Plan::default()
     }
@@ -202,6 +203,30 @@ pub fn overfilled(model: &Model<'_>) -> Option<String> {
     let is_full = |dir: &&Dir<'_>| dir.excess_bytes(model.config.disk_max_percent) > 0;
     let dir = model.dirs.iter().filter(|dir| model.nodes[dir.node].receives).find(is_full)?;
     Some(format!("after the retirement, {}", fullness(model, dir)))
+}
+
+/// Describes the partitions that end in fewer racks, because a replica that must leave has no place in its own.
+fn lost_racks(model: &Model<'_>) -> Option<String> {
+    let rack = |slot: &Slot| model.snapshot.brokers.get(&model.nodes[slot.node].id)?.rack.as_deref();
+    let racks_of = |slots: &[Slot]| slots.iter().filter_map(rack).collect::<BTreeSet<_>>();
+    let (mut count, mut topics, mut racks) = (0, BTreeSet::new(), BTreeSet::new());
+    for (at, part) in model.parts.iter().enumerate().filter(|(_, it)| it.cause == Some(Cause::Evacuation)) {
+        let (before, after) = (racks_of(model.origin(at)), racks_of(model.slots(at)));
+        if after.len() < before.len() && model.racks_of(at) < model.slots(at).len() {
+            count += 1;
+            topics.insert(&model.topics[part.topic].1.name);
+            racks.extend(before.difference(&after).copied());
+        }
+    }
+    (count > 0).then(|| {
+        format!(
+            "after the retirement, {} of {} will have several replicas in one rack, because no other broker in {} can \
+             take them; a failure of one rack then costs more than one replica",
+            words::counted(count, "partition"),
+            words::named("topic", topics),
+            words::named("rack", racks)
+        )
+    })
 }
 
 /// Describes the partitions that keep a replica on a retiring or dead broker.

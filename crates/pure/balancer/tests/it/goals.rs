@@ -86,6 +86,18 @@ fn retirement_check_leaves_out_the_partitions_without_a_leader() {
 }
 
 #[test]
+fn retirement_warns_only_if_a_partition_ends_in_fewer_racks() {
+    let mut cluster = Cluster::new("abca");
+    cluster.add("wide", &[1, 2, 3], MIB);
+    cluster.add("narrow", &[2, 3], MIB);
+    let warnings = |configs| check_retirement(&config(configs), &cluster.snapshot()).unwrap().warnings;
+    assert_eq!(warnings("retiring.brokers=1"), [""; 0]);
+    let [warning] = &warnings("retiring.brokers=3")[..] else { panic!("expected one warning") };
+    assert!(warning.contains("1 partition of topic wide will") && warning.contains("in rack c"), "{warning}");
+    assert_eq!(cluster.plan("mode=continuous retiring.brokers=3").warnings, [warning.as_str()]);
+}
+
+#[test]
 fn retirement_above_the_disk_limit_is_possible_with_a_warning() {
     let mut cluster = Cluster::new("aa");
     cluster.add("large", &[1], 850 * GIB);
