@@ -108,10 +108,18 @@ impl<'a> Follower<'a> {
     /// Queues the progress in the partition's shard. Returns the slot and leader epoch that it was reported to.
     fn push_progress(&mut self, handle: &PartitionHandle, request: &FetchPartition) -> (Slot, LeaderEpoch) {
         let reported_to = (handle.slot, handle.leader_epoch());
+        // The empty log of a mirror's replica is about to restart at this log's start, so it has nothing past that.
+        let restarts = request.log_start_offset == request.fetch_offset
+            && handle.mirror().is_some_and(|it| it.state.is_read_only())
+            && !handle.replicas.load().in_sync.contains(&self.id);
         let fetch = FollowerFetch {
             replica: self.id,
             broker_epoch: self.epoch,
-            offset: Offset(request.fetch_offset),
+            offset: Offset(request.fetch_offset).min(if restarts {
+                handle.log_start_offset()
+            } else {
+                Offset::MAX
+            }),
             log_start: Offset(request.log_start_offset),
         };
         self.shards.insert(handle.fetched(fetch));
