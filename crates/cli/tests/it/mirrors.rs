@@ -1,6 +1,7 @@
 //! `ottla mirrors` and the sync loop, between real nodes.
 
 mod deletions;
+mod failover;
 mod offsets;
 
 use std::io::{Read, Write};

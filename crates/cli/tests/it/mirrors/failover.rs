@@ -1,0 +1,40 @@
+//! A failover to a cluster that is not healthy.
+
+use serde_json::{Value, json};
+
+use super::eventually;
+use crate::commands::{broker, file, json, prints, produce, run};
+use crate::processes::Cluster;
+use crate::{stderr, stdout};
+
+#[test]
+fn failover_frees_the_partitions_that_have_a_leader_and_names_the_others() {
+    let (source, mut cluster) = (broker(), Cluster::start(1, &["data"]));
+    let (from, to) = (&source.bootstrap_servers(), &cluster.bootstrap.clone());
+    prints(from, "topics create u -p 2");
+    let configs = file(&format!("bootstrap.servers={from}"));
+    prints(to, &format!("mirrors create m --mirror-config {}", configs.path().display()));
+    prints(to, "mirrors start m u");
+    let leads_first = json(to, "topics describe u")[0]["partitions"][0]["leader"] == 4;
+    let (lost, kept) = if leads_first { (0, 1) } else { (1, 0) };
+    // This broker also runs the sync loop.
+    cluster.kill(&[4]);
+    drop(source);
+
+    let output = run(to, "mirrors stop m --force --yes --output json");
+    let rows: Value = serde_json::from_str(stdout(&output)).unwrap_or_else(|_| panic!("{output:?}"));
+    assert_eq!((&rows[lost]["state"], &rows[kept]["state"]), (&json!("STOPPING"), &json!("STOPPED")));
+    let cause = format!("do not accept writes yet: u-{lost} (no leader has reported this partition)");
+    assert!(output.status.code() == Some(1) && stderr(&output).contains(&cause), "{output:?}");
+    produce(to, &format!("produce u --partition {kept}"), "new\n");
+
+    cluster.launch(&[4]);
+    let states = || {
+        Vec::from_iter(
+            json(to, "mirrors describe m").as_array().unwrap().iter().map(|it| it["state"].clone()),
+        )
+    };
+    eventually(vec![json!("STOPPED"); 2], states);
+    produce(to, &format!("produce u --partition {lost}"), "new\n");
+    assert_eq!(prints(to, "consume u -e -o beginning"), "new\nnew\n");
+}
