@@ -8,7 +8,7 @@ use ottla_admin::units::plural;
 use ottla_client::Admin;
 use ottla_metadata::mirrors::MirrorState;
 use ottla_mirroring::patterns::{self, Patterns};
-use ottla_mirroring::status::{Finding, Verification, some_of};
+use ottla_mirroring::status::{Finding, Verification};
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::MirrorPartition;
 use tokio::time::{Instant, sleep};
@@ -60,9 +60,7 @@ pub fn require_copying(mirror: &Mirror, arguments: &[String]) -> Result<()> {
 /// Returns whether the arguments can select a topic that is being copied, or that should be.
 fn has_work(mirror: &Mirror, arguments: &[String]) -> Result<bool> {
     let is_copying = active(mirror, arguments)?.iter().any(|(_, topic)| topic.state != MirrorState::Stopping);
-    let is_open = arguments.is_empty()
-        || patterns::of_arguments(arguments).iter().any(|it| patterns::literal(it).is_none());
-    Ok(is_copying || is_open && !mirror.selection()?.started.is_empty())
+    Ok(is_copying || patterns::is_open(arguments) && !mirror.selection()?.started.is_empty())
 }
 
 /// Waits until the selected topics have all records of the source, its producers have stopped, and a round of the sync
@@ -84,7 +82,7 @@ pub async fn drain(
         if std::mem::take(&mut is_first) || obstacle.is_none() {
             let verification;
             (mirror, verification) = checked_sync(admin, &mirror, arguments).await?;
-            let Verification { obstacles, differences: found, active_groups } = verification;
+            let Verification { obstacles, differences: found, notes } = verification;
             if differences == Differences::Reject && !obstacles.is_empty() {
                 return Ok(Drained::Different(obstacles.join("; ")));
             }
@@ -93,14 +91,7 @@ pub async fn drain(
             // The round that finds a difference usually removes it, which only the next one can show.
             let is_accepted = differences == Differences::Accept && differs_since.is_some();
             if obstacle.is_none() && (found.is_empty() || is_accepted) {
-                let mut warnings = [obstacles, found].concat();
-                warnings.extend((!active_groups.is_empty()).then(|| {
-                    let groups = some_of(active_groups);
-                    format!(
-                        "these groups have members in the source, whose next commits are not copied: {groups}"
-                    )
-                }));
-                return Ok(Drained::Ready(Box::new(mirror), warnings));
+                return Ok(Drained::Ready(Box::new(mirror), [obstacles, found, notes].concat()));
             } else if obstacle.is_none() {
                 match differs_since {
                     Some(since) if since.elapsed() > UNKNOWN_FOR_MAX => {

@@ -114,7 +114,8 @@ pub struct SourceGroups<'a> {
 }
 
 impl SourceGroups<'_> {
-    pub async fn read(&self) {
+    /// Returns the groups that only the destination is known to have, and that the source denies.
+    pub async fn read(&self) -> Vec<String> {
         let (mut wanted, gap) = self.list().await;
         let named = self.selection.named_groups().map(Vec::from_iter);
         let gap = gap.filter(|_| named.is_none());
@@ -128,9 +129,11 @@ impl SourceGroups<'_> {
         }
         named.iter().flatten().for_each(|id| _ = wanted.entry((*id).clone()).or_default());
         wanted.retain(|id, _| self.selection.has_group(id));
-        let (is_complete, mut reads) = (Mutex::new(gap.is_none()), Vec::new());
+        let (is_complete, unlisted, mut reads) =
+            (Mutex::new(gap.is_none()), Mutex::new(Vec::new()), Vec::new());
         for (id, group) in wanted {
-            let (is_complete, is_expected) = (&is_complete, named.is_some() || listed.contains(&id));
+            let (is_complete, unlisted) = (&is_complete, &unlisted);
+            let is_expected = named.is_some() || listed.contains(&id);
             let timeout = if is_expected || gap.is_none() { REQUEST_TIMEOUT } else { UNLISTED_TIMEOUT };
             reads.push(async move {
                 let read = read_offsets(self.admin, &id, group.is_share);
@@ -139,8 +142,7 @@ impl SourceGroups<'_> {
                     Ok(offsets) => {
                         return drop(self.snapshot.lock().groups.insert(id, Group { offsets, ..group }));
                     }
-                    // The source denies the id of a group that only the destination is known to have.
-                    Err(error) if is_denial(&error) && !is_expected => return,
+                    Err(error) if is_denial(&error) && !is_expected => return unlisted.lock().push(id),
                     Err(error) if is_denial(&error) => self.findings.add(Finding::GroupsDenied, id),
                     Err(error) => self.findings.failed(format_args!("read the source's group {id}"), error),
                 }
@@ -149,17 +151,20 @@ impl SourceGroups<'_> {
         }
         run_all(reads).await;
         self.snapshot.lock().has_all_groups = is_complete.into_inner();
+        unlisted.into_inner()
     }
 
     /// Reports before a planned switch if the source lists only some of its groups to the mirror's user. The ACLs must
-    /// have been read, because the right to do so is also that to list all groups.
-    pub async fn check_rights(&self) {
+    /// have been read, because the right to do so is also that to list all groups. `denied` is the result of
+    /// [`Self::read`].
+    pub async fn check_rights(&self, denied: Vec<String>) {
         let is_limited =
             self.snapshot.lock().acls == Reading::Denied && self.selection.named_groups().is_none();
         let Some(id) = receipts::group_per_coordinator(1).next().filter(|_| is_limited && self.is_verifying)
         else {
             return;
         };
+        denied.into_iter().for_each(|id| self.findings.add(Finding::GroupsDenied, id));
         match find_coordinator(self.admin, id).await {
             Ok(Err(error)) if is_denial(&error) => {
                 self.findings.add(Finding::GroupsHidden, "DESCRIBE on the cluster, or on all groups");

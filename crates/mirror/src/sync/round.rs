@@ -473,8 +473,8 @@ async fn visit_source(
         let reader = SourceReader { admin, snapshot: &snapshot, findings };
         let is_verifying = !verified.is_empty();
         let groups = SourceGroups { admin, local, selection, snapshot: &snapshot, findings, is_verifying };
-        join3(reader.configs(&topics, local_id), groups.read(), reader.acls()).await;
-        groups.check_rights().await;
+        let ((), denied, ()) = join3(reader.configs(&topics, local_id), groups.read(), reader.acls()).await;
+        groups.check_rights(denied).await;
     }
     // A new connection may have led to another cluster.
     read::check_id(&admin.client().metadata(), orders).map(|()| None)

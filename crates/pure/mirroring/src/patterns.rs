@@ -82,6 +82,11 @@ pub fn of_arguments(arguments: &[String]) -> Vec<String> {
     arguments.iter().flat_map(|argument| split(argument)).map(expression).collect()
 }
 
+/// Returns whether a command's arguments can select topics that they do not name.
+pub fn is_open(arguments: &[String]) -> bool {
+    arguments.is_empty() || of_arguments(arguments).iter().any(|it| literal(it).is_none())
+}
+
 /// Returns the only name that an expression matches, if that is evident.
 pub fn literal(expression: &str) -> Option<String> {
     let name = expression.replace("\\.", ".");

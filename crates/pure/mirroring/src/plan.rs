@@ -160,7 +160,7 @@ pub fn plan(
         topics.insert(&**topic, own);
     }
     let is_due = |at: Millis| !(0..RECOMMIT_INTERVAL_MS).contains(&(now.0 - at.0));
-    planner.plan.is_recommit = source.is_some() && memory.recommitted_at.is_none_or(is_due);
+    planner.plan.is_recommit = memory.recommitted_at.is_none_or(is_due);
     planner.copy_offsets(source, &topics);
     match source {
         Some(source) => {

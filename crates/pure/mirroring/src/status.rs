@@ -26,6 +26,8 @@ pub const WRITABLE_PREFIX: &str = "status.writable.";
 pub const OFFSETS_PENDING_PREFIX: &str = "status.offsets.pending.";
 /// With a topic's name, in a preview: the source's configs that decide about deletions.
 pub const SOURCE_CONFIGS_PREFIX: &str = "status.source.configs.";
+/// Set if the mirror has read-only topics that the sender of the request may not describe.
+pub const HAS_HIDDEN_TOPICS: &str = "status.hidden.topics";
 const DENIED: &str = "denied";
 
 /// The most bytes of the items of one finding. The rest is counted.
@@ -91,8 +93,8 @@ pub struct Verification {
     pub obstacles: Vec<String>,
     /// What differed or was unknown when the round read it, and may be equal in a later round.
     pub differences: Vec<String>,
-    /// The groups that still have members in the source.
-    pub active_groups: Vec<String>,
+    /// What the operator should know about groups that count as verified.
+    pub notes: Vec<String>,
 }
 
 impl Verification {
@@ -100,7 +102,7 @@ impl Verification {
 
     /// Returns the value of [`VERIFIED`] for the request with this number.
     pub fn encode(&self, number: i64) -> String {
-        let lists = [&self.obstacles, &self.differences, &self.active_groups].map(|it| Items::encode(it));
+        let lists = [&self.obstacles, &self.differences, &self.notes].map(|it| Items::encode(it));
         format!("{number}{}{}.", Self::SEPARATOR, lists.join(Self::SEPARATOR))
     }
 
@@ -110,10 +112,10 @@ impl Verification {
         parts.next().filter(|it| it.parse() == Ok(number))?;
         let mut list = || {
             let Items { mut listed, omitted } = Items::parse(parts.next()?);
-            listed.extend((omitted > 0).then(|| format!("{omitted} others")));
+            listed.extend((omitted > 0).then(|| format!("{omitted} more items of this kind")));
             Some(listed)
         };
-        Some(Self { obstacles: list()?, differences: list()?, active_groups: list()? })
+        Some(Self { obstacles: list()?, differences: list()?, notes: list()? })
     }
 }
 

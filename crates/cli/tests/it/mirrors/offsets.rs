@@ -88,8 +88,12 @@ fn planned_stop_needs_the_right_to_see_all_selected_groups() {
     );
     prints(&site.at, "mirrors start m t");
     remarks(&site.at, "mirrors stop m --yes", 1, "groups that it does not list");
-    prints(&site.at, "mirrors set m groups.include=g,other");
-    remarks(&site.at, "mirrors stop m --yes", 1, "so their offsets are not copied: other");
+    as_admin("acls add mirror --operation describe --group *");
+    as_admin("acls add mirror --operation describe --group hidden --deny");
+    commit(&site.at, "hidden", 0);
+    remarks(&site.at, "mirrors stop m --yes", 1, "so their offsets are not copied: hidden");
+    prints(&site.at, "mirrors set m groups.include=g,hidden");
+    remarks(&site.at, "mirrors stop m --yes", 1, "so their offsets are not copied: hidden");
     prints(&site.at, "mirrors set m groups.include=g");
     prints(&site.at, "mirrors stop m --yes");
 }

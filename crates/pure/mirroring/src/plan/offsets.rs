@@ -30,6 +30,13 @@ enum Phase {
     Writable,
 }
 
+impl Phase {
+    /// Returns whether the mirror appends no more records.
+    fn is_final(self) -> bool {
+        matches!(self, Self::Stopping | Self::Writable)
+    }
+}
+
 /// One of the mirror's partitions.
 #[derive(Clone, Copy)]
 struct Log<'a> {
@@ -38,6 +45,9 @@ struct Log<'a> {
     /// Whether an offset refers to the same record in both clusters.
     is_prefix: bool,
 }
+
+/// The partitions of each topic.
+type Logs<'a> = BTreeMap<&'a str, Vec<Option<Log<'a>>>>;
 
 /// What is known about a group in one partition.
 struct Position<'a> {
@@ -75,14 +85,16 @@ impl Position<'_> {
         if let Some(theirs) = self.theirs.clone().filter(|it| origin == Origin::Source || overtakes(it)) {
             return Some((theirs, Origin::Source));
         }
-        let mut offset = self.pending().map_or(ours.offset, |it| it.offset.min(ours.offset));
+        // A pending raise stays too once the log is final, because a new leader may report an earlier log start.
+        let pending = self.pending().filter(|it| phase.is_final() || it.offset < ours.offset);
+        let mut offset = pending.map_or(ours.offset, |it| it.offset);
         if matches!(phase, Phase::Aligned | Phase::Adopted | Phase::Stopping)
             && offset > report.log_end_offset
         {
             offset = report.high_watermark;
         }
         // The default `auto.offset.reset` would skip the whole log.
-        if origin == Origin::Source || matches!(phase, Phase::Stopping | Phase::Writable) {
+        if origin == Origin::Source || phase.is_final() {
             offset = offset.max(report.log_start_offset);
         }
         Some((GroupOffset { offset, metadata: ours.metadata.clone() }, origin))
@@ -120,7 +132,8 @@ impl Planner<'_> {
             if !self.destination.groups.contains_key(id) {
                 unknown.push(format!("the offsets of group {id} are unknown here"));
             } else if group.has_members {
-                self.plan.verification.active_groups.push(id.clone());
+                let note = format!("group {id} has members in the source, whose next commits are not copied");
+                self.plan.verification.notes.push(note);
             }
         }
         if !source.has_all_groups {
@@ -159,22 +172,13 @@ impl Planner<'_> {
         &mut self,
         id: &str,
         (remote, local): (Option<&Group>, &Group),
-        logs: &BTreeMap<&str, Vec<Option<Log<'_>>>>,
+        logs: &Logs<'_>,
         unsettled: &mut BTreeSet<String>,
     ) {
-        let has_other_type = |it: &Group| it.is_share != local.is_share && local.exists;
-        let mut theirs = remote.filter(|it| has_other_type(it)).into_iter().flat_map(|it| it.offsets.keys());
-        if let Some(of) = theirs.find(|of| logs.contains_key(&*of.topic)) {
-            self.find(Finding::GroupsSkipped, format!("{id}, which has another type here"));
-            let mut all = std::iter::once(of).chain(theirs);
-            if all.any(|of| self.verifies(&of.topic)) {
-                self.plan.verification.obstacles.push(format!("group {id} has another type here"));
-            }
-        }
-        let remote = remote.filter(|it| !has_other_type(it));
+        let remote = remote.filter(|remote| self.has_same_type(id, (remote, local), logs));
         let mut commit =
             Commit { group: id.to_owned(), is_share: remote.unwrap_or(local).is_share, ..Commit::default() };
-        let (mut is_skipped, mut difference) = (false, None);
+        let (mut is_skipped, mut keeps_own, mut is_orphaned, mut difference) = (false, false, false, None);
         for of in BTreeSet::from_iter(remote.into_iter().chain([local]).flat_map(|it| it.offsets.keys())) {
             let Some(log) = log_of(logs, of) else { continue };
             let clamp = |it: &GroupOffset| GroupOffset {
@@ -188,55 +192,101 @@ impl Planner<'_> {
                 theirs: theirs.map(clamp),
                 receipt: local.receipts.get(of),
             };
-            let Some((wanted, origin)) = position.wanted(log) else { continue };
+            let wanted = self.plan_position(of, (&position, log), local, &mut commit);
             let ours = position.ours.map(|it| it.offset);
-            let is_overtaken =
-                position.origin() == Origin::Consumers && position.theirs.as_ref() == Some(&wanted);
-            let differs = ours != Some(wanted.offset);
-            // The group's members are responsible for an offset that they have committed.
-            if local.has_members && is_overtaken && log.phase != Phase::Adopted {
-                continue;
+            if self.verifies(&of.topic) && wanted.is_none_or(|it| Some(it) == ours) {
+                let theirs = position.theirs.as_ref().map(|it| it.offset);
+                keeps_own |= theirs.is_some() && theirs != ours;
+                is_orphaned |=
+                    theirs.is_none() && position.receipt.is_some() && position.origin() == Origin::Source;
             }
-            if differs {
+            if let Some(wanted) = wanted.filter(|it| Some(*it) != ours) {
                 unsettled.insert(of.topic.to_string());
                 is_skipped = local.has_members;
                 if difference.is_none() && self.verifies(&of.topic) {
                     let ours = ours.map_or("no offset".to_owned(), |offset| format!("offset {offset}"));
                     let members = if local.has_members { ", and has members here" } else { "" };
-                    difference =
-                        Some(format!("group {id} has {ours} instead of {} in {of}{members}", wanted.offset));
+                    difference = Some(format!("group {id} has {ours} instead of {wanted} in {of}{members}"));
                 }
-            }
-            let receipt = Receipt { offset: wanted.offset, replaces: ours.filter(|_| differs), origin };
-            // A waiting copy needs no receipt, but a correction does: its cause cannot be seen later.
-            let is_stored = match differs {
-                true => !local.has_members || log.phase != Phase::Mirroring,
-                false => {
-                    origin == Origin::Source
-                        || position.pending().is_some()
-                        || position.receipt.is_some_and(|it| it.replaces.is_some())
-                }
-            };
-            if is_stored && (position.receipt != Some(&receipt) || self.plan.is_recommit) {
-                commit.receipts.insert(of.clone(), receipt);
-            }
-            // Setting a start offset discards delivery counts, and start offsets do not expire.
-            let is_refreshed = self.plan.is_recommit && !commit.is_share && position.theirs.is_some();
-            if !local.has_members && (position.ours != Some(&wanted) || is_refreshed) {
-                // The consumers are likely to reach the old offset again.
-                if receipt.replaces.is_some_and(|old| old > receipt.offset) {
-                    commit.confirmations.insert(of.clone(), Receipt { replaces: None, ..receipt });
-                }
-                commit.offsets.insert(of.clone(), wanted);
             }
         }
         if is_skipped {
             self.find(Finding::GroupsSkipped, format!("{id}, which has members here"));
         }
         self.plan.verification.differences.extend(difference);
+        if self.scope.selection.has_group(id) {
+            let notes = [
+                (
+                    keeps_own,
+                    "keeps offsets that differ from the source's, because they were not copied from it",
+                ),
+                (is_orphaned, "keeps offsets that the source does not have"),
+            ];
+            let notes = notes.into_iter().filter(|(applies, _)| *applies);
+            self.plan.verification.notes.extend(notes.map(|(_, note)| format!("group {id} {note}")));
+        }
         if !commit.offsets.is_empty() || !commit.receipts.is_empty() {
             self.plan.commits.push(commit);
         }
+    }
+
+    /// Returns whether the source's offsets suit the local group, and reports those that do not.
+    fn has_same_type(&mut self, id: &str, (remote, local): (&Group, &Group), logs: &Logs<'_>) -> bool {
+        if remote.is_share == local.is_share || !local.exists {
+            return true;
+        }
+        if remote.offsets.keys().any(|of| logs.contains_key(&*of.topic)) {
+            self.find(Finding::GroupsSkipped, format!("{id}, which has another type here"));
+        }
+        if remote.offsets.keys().any(|of| self.verifies(&of.topic)) {
+            self.plan.verification.obstacles.push(format!("group {id} has another type here"));
+        }
+        false
+    }
+
+    /// Adds a group's offset and receipt in one partition to `commit`. Returns the offset that it should have.
+    fn plan_position(
+        &self,
+        of: &TopicPartition,
+        (position, log): (&Position<'_>, Log<'_>),
+        local: &Group,
+        commit: &mut Commit,
+    ) -> Option<i64> {
+        let (wanted, origin) = position.wanted(log)?;
+        let (ours, offset) = (position.ours.map(|it| it.offset), wanted.offset);
+        let is_overtaken =
+            position.origin() == Origin::Consumers && origin == Origin::Source && ours != Some(offset);
+        // The group's members are responsible for an offset that they have committed.
+        if local.has_members && is_overtaken && log.phase != Phase::Adopted {
+            return None;
+        }
+        let new = Receipt { offset, replaces: ours.filter(|ours| *ours != offset), origin };
+        let receipt = match ours == Some(offset) {
+            // A waiting copy needs no receipt, but a correction does: its cause cannot be seen later.
+            false if local.has_members && log.phase == Phase::Mirroring => position.receipt.copied(),
+            true if origin == Origin::Consumers
+                && position.receipt.is_none_or(|it| it.replaces.is_none()) =>
+            {
+                None
+            }
+            _ => Some(new),
+        };
+        if let Some(receipt) = receipt.filter(|it| position.receipt != Some(it) || self.plan.is_recommit) {
+            commit.receipts.insert(of.clone(), receipt);
+        }
+        // A copy expires only once the source is known not to have it. Setting a start offset discards delivery counts,
+        // and start offsets do not expire.
+        let is_needed = position.theirs.is_some() || origin == Origin::Source && !log.is_prefix;
+        let is_refreshed =
+            self.plan.is_recommit && !commit.is_share && is_needed && log.phase != Phase::Writable;
+        if !local.has_members && (position.ours != Some(&wanted) || is_refreshed) {
+            // The consumers are likely to reach the old offset again.
+            if new.replaces.is_some_and(|old| old > offset || log.phase.is_final()) {
+                commit.confirmations.insert(of.clone(), Receipt { replaces: None, ..new });
+            }
+            commit.offsets.insert(of.clone(), wanted);
+        }
+        Some(offset)
     }
 
     /// Marks a topic that becomes `STOPPED` while an offset may be outside its log, and removes the mark afterwards.
@@ -255,6 +305,6 @@ impl Planner<'_> {
     }
 }
 
-fn log_of<'a>(logs: &BTreeMap<&str, Vec<Option<Log<'a>>>>, of: &TopicPartition) -> Option<Log<'a>> {
+fn log_of<'a>(logs: &Logs<'a>, of: &TopicPartition) -> Option<Log<'a>> {
     *logs.get(&*of.topic)?.get(usize::try_from(of.partition).ok()?)?
 }

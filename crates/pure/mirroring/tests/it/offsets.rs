@@ -260,3 +260,45 @@ fn offset_that_a_failover_cannot_correct_is_corrected_afterwards() {
         assert_eq!(world.local().get("mirror.status.offsets.pending"), None);
     }
 }
+
+#[test]
+fn copy_does_not_expire_while_the_source_is_down_nor_its_receipt_while_the_group_has_members() {
+    let mut world = copied(20);
+    world.now.0 += DAY_MS;
+    commit(world.theirs(), 90);
+    world.ours().has_members = true;
+    assert_eq!(world.plan().commits[0].receipts, world.ours().receipts.clone());
+    (world.source, world.ours().has_members) = (None, false);
+    assert_eq!(committed(&world), Some(20));
+}
+
+#[test]
+fn offset_without_a_receipt_gets_one_if_it_equals_the_sources_also_with_members() {
+    let mut world = with_offsets("MIRRORING", Some(20), Some(20));
+    world.ours().has_members = true;
+    world.sync();
+    commit(world.theirs(), 90);
+    assert_eq!(world.unverified().len(), 1);
+}
+
+#[test]
+fn planned_stop_names_the_groups_that_keep_other_offsets_than_the_source_has() {
+    let (mut deleted, mut own) = (copied(20), with_offsets("MIRRORING", Some(20), Some(60)));
+    deleted.source().groups.clear();
+    for (world, note) in [(&mut deleted, "that the source does not have"), (&mut own, "that differ from")] {
+        assert_eq!(world.unverified().len(), 0);
+        assert!(world.plan().verification.notes.concat().contains(note), "{note}");
+    }
+}
+
+#[test]
+fn pending_raise_of_a_failover_outlasts_a_leader_with_an_earlier_log_start() {
+    let mut world = copied(20);
+    (world.report().log_start_offset, world.ours().has_members) = (50, true);
+    world.fail_over();
+    world.sync();
+    world.report().log_start_offset = 10;
+    world.sync();
+    world.ours().has_members = false;
+    assert_eq!(world.sync(), 50);
+}
