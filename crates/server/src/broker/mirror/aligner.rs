@@ -175,7 +175,7 @@ async fn plan_all(
         let routes: Vec<_> = logs.iter().map(|(_, route)| *route).collect();
         let mut plans = Vec::new();
         for ((handle, route), range) in logs.iter().zip(source.ranges(&mut prober.link, &routes).await?) {
-            let compaction = Compaction::of(&source.broker, &route.name.topic);
+            let compaction = Compaction::known(&source.broker, &route.name);
             plans.push(async { prober.plan(handle, route, range?, compaction).await }.await);
             prober.broken.take().map_or(Ok(()), Err)?;
         }

@@ -192,6 +192,7 @@ impl Position {
         if source_end == self.end || !compare::has_gaps(batches, self.end) {
             return Ok(());
         }
+        // A gap shows that the source compacts, even if its new `cleanup.policy` has not been copied yet.
         let Some(compaction) = Compaction::of(broker, &self.route.name.topic) else { return Ok(()) };
         let history = &self.led.status().history;
         let since = compaction.caught_up_at.max(history.caught_up_at).max(history.began_at);

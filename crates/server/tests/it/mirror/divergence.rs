@@ -103,12 +103,24 @@ async fn compacted_source_is_copied_with_its_gaps_and_matches_a_batch_that_has_l
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mirror_that_has_missed_a_tombstone_fails_and_is_copied_again() {
+    miss_a_tombstone(&[
+        ("cleanup.policy", "compact"),
+        ("mirror.caught.up.timestamp", &clock::now().0.to_string()),
+    ])
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_that_has_missed_a_tombstone_fails_although_it_does_not_know_of_the_compaction() {
+    miss_a_tombstone(&[]).await;
+}
+
+async fn miss_a_tombstone(own: &[(&str, &str)]) {
     let Pair { source, destination, nodes: _nodes } = Pair::start(CLEANER).await;
-    let (now, brief) = (clock::now().0.to_string(), [("delete.retention.ms", "1")]);
+    let brief = [("delete.retention.ms", "1")];
     source.create(&[&COMPACTED[..], &brief].concat()).await.unwrap();
     source.write("a b").await;
-    let own = [("cleanup.policy", "compact"), ("mirror.caught.up.timestamp", &now)];
-    destination.create(&[&MIRRORING[..], &brief, &own].concat()).await.unwrap();
+    destination.create(&[&MIRRORING[..], &brief, own].concat()).await.unwrap();
     destination.await_end(2).await;
     // A mirror that keeps up is not stale, however old the timestamp is.
     source.write("c").await;
@@ -126,6 +138,8 @@ async fn mirror_that_has_missed_a_tombstone_fails_and_is_copied_again() {
     destination.enter("MIRRORING").await;
     assert!(destination.await_error("delete.retention.ms").await.is_failed);
     assert_eq!(destination.words(0).await, "a b c");
+    // A longer period does not bring the tombstone back.
+    destination.configure(&[("delete.retention.ms", "3600000")]).await.unwrap();
     assert_eq!(destination.realign().await.log_end_offset, 0);
     destination.await_end(end).await;
     assert!(destination.words(0).await.trim_start().starts_with("b c"));
