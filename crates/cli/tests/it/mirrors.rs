@@ -275,6 +275,7 @@ fn recreated_source_keeps_the_local_records_until_an_operator_recovers() {
     assert_eq!(json(to, "mirrors describe m --failed")[0]["state"], "FAILED");
     assert!(site.page("/mirror?name=m").contains("In t-0: the topic was re-created"));
     assert_eq!(records(to), "a b c ");
+    assert!(prints(to, "cluster health").contains("mirror m has failed partitions"));
 
     assert!(prints(to, "mirrors recover m --yes").ends_with("recovered topic t\n"));
     site.await_rows("destination_offset lag state", json!([[1, 0, "MIRRORING"]]));
