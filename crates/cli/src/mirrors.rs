@@ -114,7 +114,11 @@ pub fn run(args: Args) -> Result<()> {
             done(&name, "changed", format)
         }
         Action::Delete { name, consent } => {
-            ottla_mirror::require_stopped(&Mirror::fetch(&admin, &name).await?)?;
+            let mirror = Mirror::fetch(&admin, &name).await?;
+            ottla_mirror::require_stopped(&mirror)?;
+            if let Some(line) = mirror.pending_offsets(mirror.topics.keys()) {
+                warning!("{line}, but not after its deletion");
+            }
             consent.confirm(&format!("delete mirror {name}"))?;
             ottla_mirror::delete(&admin, &name).await?;
             done(&name, "deleted", format)

@@ -9,10 +9,11 @@ use ottla_admin::{Result, selection};
 use ottla_client::Admin;
 use ottla_mirroring::configs::{DELETING, follow};
 use ottla_mirroring::status::{SOURCE_CONFIGS_PREFIX, parse_source_configs, some_of};
-use ottla_model::TopicPartition;
+use ottla_model::{ErrorCode, TopicPartition};
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
 use tokio::time::{Instant, sleep};
 
+use crate::groups::{entry, read_offsets};
 use crate::rejected;
 use crate::view::{Mirror, describe};
 
@@ -115,9 +116,13 @@ impl Preview {
         if ends.is_empty() {
             return Ok(());
         }
-        for (id, group) in admin.list_groups().await?.iter().map(crate::groups::entry) {
+        for (id, group) in admin.list_groups().await?.iter().map(entry) {
             if group.has_members {
-                let offsets = crate::groups::read_offsets(admin, &id, group.is_share).await?;
+                let offsets = match read_offsets(admin, &id, group.is_share).await {
+                    // The sync loop keeps the correction pending until the members have left.
+                    Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => continue,
+                    offsets => offsets?,
+                };
                 let is_past = offsets.iter().any(|(of, it)| ends.get(of).is_some_and(|end| it.offset > *end));
                 blocking.extend(is_past.then_some(id));
             }

@@ -8,7 +8,7 @@ use ottla_admin::{Error, Result};
 use ottla_client::Admin;
 use ottla_metadata::mirrors::{MirrorState, SOURCE_TOPIC_ID};
 use ottla_mirroring::patterns::{self, Patterns, TOPICS_INCLUDE};
-use ottla_mirroring::status::{Finding, HELD, some_of};
+use ottla_mirroring::status::{Finding, HELD};
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorTransaction};
 use tokio::time::{Instant, sleep};
@@ -88,17 +88,13 @@ impl Stop {
                 progress = (count, Instant::now());
             }
             let (idle, is_blocked) = (progress.1.elapsed(), self.waiting().all(|it| it.error.is_some()));
-            let pending: Vec<_> = self.requested.iter().filter(|it| mirror.has_pending_offsets(it)).collect();
+            let pending = mirror.pending_offsets(&self.requested);
             let is_shown = mirror.is_settled && mirror.expressions(HELD).len() >= held;
-            let is_done = is_stopped && is_shown && (pending.is_empty() || idle > OFFSETS_WAIT_MAX);
+            let is_done = is_stopped && is_shown && (pending.is_none() || idle > OFFSETS_WAIT_MAX);
             let limit = if is_blocked { BLOCKED_FOR_MAX } else { STALLED_FOR_MAX };
             if is_done || (wait == Wait::WhileProgressing || count == 0) && idle > limit {
-                if !pending.is_empty() {
-                    self.warnings.push(format!(
-                        "a group's offset may be outside the log in {}; the mirror corrects it once the group is \
-                         available and has no members",
-                        some_of(pending)
-                    ));
+                if let Some(line) = pending {
+                    self.warnings.push(line);
                     let causes = [Finding::Errors, Finding::GroupsSkipped];
                     self.warnings
                         .extend(causes.iter().filter_map(|it| Some(it.describe(&mirror.finding(*it)?))));

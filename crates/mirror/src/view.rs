@@ -9,8 +9,11 @@ use ottla_admin::survey::within;
 use ottla_admin::{Error, Result};
 use ottla_client::{Admin, Target};
 use ottla_metadata::mirrors::{MirrorState, PartitionSet};
+use ottla_mirroring::configs::DELETING;
 use ottla_mirroring::patterns::{self, Patterns, Selection};
-use ottla_mirroring::status::{Finding, Items, OFFSETS_PENDING_PREFIX, WRITABLE_PREFIX, some_of};
+use ottla_mirroring::status::{
+    Finding, HAS_HIDDEN_TOPICS, Items, OFFSETS_PENDING_PREFIX, WRITABLE_PREFIX, some_of,
+};
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
 use tokio::time::{Instant, sleep};
@@ -245,15 +248,19 @@ impl Mirror {
         self.finding(finding).map_or(Ok(()), |items| rejected(finding.describe(&items)))
     }
 
-    /// Returns a line for each finding of the sync loop, and one about the records that could not be copied.
+    /// Returns a line for each finding of the sync loop, and for hidden topics, skipped records and pending offsets.
     pub fn findings(&self) -> Vec<String> {
         let found =
             Finding::ALL.iter().filter_map(|finding| Some(finding.describe(&self.finding(*finding)?)));
-        found.chain(self.skipped_offsets()).collect()
+        found
+            .chain(self.hidden_topics())
+            .chain(self.skipped_offsets())
+            .chain(self.pending_offsets(self.topics.keys()))
+            .collect()
     }
 
     /// Returns a line about the offsets that the source deleted before they were copied, in read-only topics.
-    pub fn skipped_offsets(&self) -> Option<String> {
+    fn skipped_offsets(&self) -> Option<String> {
         let topics = self.topics.iter().filter(|(_, topic)| topic.state.is_read_only());
         let reports =
             topics.flat_map(|(name, topic)| topic.partitions.iter().flatten().map(move |it| (name, it)));
@@ -265,8 +272,33 @@ impl Mirror {
             .then(|| format!("the source deleted offsets before they were copied: {skipped}"))
     }
 
+    fn hidden_topics(&self) -> Option<String> {
+        self.get(HAS_HIDDEN_TOPICS)
+            .map(|_| format!("mirror {} has topics that this user may not describe", self.name))
+    }
+
+    /// Returns a line about the configs whose local values decide what a stopped topic deletes.
+    pub fn uncopied_retention(&self) -> Option<String> {
+        let selection = self.selection().ok()?;
+        let names = some_of(DELETING.iter().filter(|name| selection.excludes_config(name)));
+        (!names.is_empty()).then(|| {
+            format!("topic.properties.exclude has {names}, so this cluster's values may delete records that the source keeps")
+        })
+    }
+
+    /// Returns a line about those of `topics` in which a group's offset still needs a correction.
+    pub fn pending_offsets<'a>(&self, topics: impl IntoIterator<Item = &'a String>) -> Option<String> {
+        let names = some_of(topics.into_iter().filter(|topic| self.has_pending_offsets(topic)));
+        (!names.is_empty()).then(|| {
+            format!(
+                "a group's offset may be outside the log in {names}; the mirror corrects it once the group is \
+                 available and has no members"
+            )
+        })
+    }
+
     /// Returns whether a group's offset may still be outside the log of a stopped topic.
-    pub(crate) fn has_pending_offsets(&self, topic: &str) -> bool {
+    fn has_pending_offsets(&self, topic: &str) -> bool {
         self.configs.contains_key(&format!("{OFFSETS_PENDING_PREFIX}{topic}"))
     }
 
@@ -294,6 +326,9 @@ impl Mirror {
     /// Returns the topics that a command's arguments select, or all without arguments. Each argument must match one.
     pub fn choose(&self, arguments: &[String]) -> Result<Vec<(&str, &Topic)>> {
         let expressions = patterns::of_arguments(arguments);
+        if let Some(line) = self.hidden_topics().filter(|_| patterns::is_open(arguments)) {
+            return rejected(line + "; name the topics, or get DESCRIBE on all of them");
+        }
         for expression in &expressions {
             let pattern = Patterns::new([expression]).map_err(Error::Mirror)?;
             if !self.topics.keys().any(|name| pattern.matches(name)) {

@@ -48,7 +48,7 @@ pub struct StopArgs {
     /// Fail over without the source: give up the records that have not been copied, and abort open transactions
     #[arg(long)]
     force: bool,
-    /// Switch although group offsets, configs or ACLs differ or are unknown, or a selected topic is not being copied
+    /// Switch although group offsets or topic configs differ or are unknown, or a selected topic is not being copied
     #[arg(long, conflicts_with = "force")]
     accept_differences: bool,
     /// Fail after this long [default: only if a difference or an unavailable partition does not go away]
@@ -142,7 +142,7 @@ pub async fn stop(admin: &Admin, args: &StopArgs, format: Format) -> Result<()> 
     let is_expected = |line: &String| args.force && line.starts_with(&Finding::Source.about([""]));
     let known: Vec<_> = mirror.findings().into_iter().filter(|line| !is_expected(line)).collect();
     if !active.is_empty() {
-        known.iter().for_each(|line| warning!("{line}"));
+        known.iter().chain(&mirror.uncopied_retention()).for_each(|line| warning!("{line}"));
         let risk = if args.force { ", without the records that have not been copied," } else { "" };
         let names = some_of(active.iter().map(|(name, _)| name));
         args.consent.confirm(&format!("stop mirroring {names}{risk} and allow writes"))?;

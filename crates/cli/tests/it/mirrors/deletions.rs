@@ -47,6 +47,13 @@ fn topic_whose_configs_are_denied_keeps_its_records_after_the_stop() {
     );
     prints(to, "mirrors start m t");
     remarks(to, "mirrors stop m --force", 2, "these topics keep all records");
+    prints(to, "mirrors set m topic.properties.exclude=retention.*");
+    remarks(
+        to,
+        "mirrors stop m --force",
+        2,
+        "has retention.bytes, retention.ms, so this cluster's values may delete",
+    );
     prints(to, "mirrors stop m --force --yes");
     let configs = words(&prints(to, "configs describe topic t"));
     for config in ["cleanup.policy delete ", "retention.bytes -1 ", "retention.ms -1 "] {

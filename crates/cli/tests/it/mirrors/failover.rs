@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::eventually;
-use crate::commands::{broker, file, json, prints, produce, run};
+use crate::commands::{broker, file, json, prints, produce, remarks, run};
+use crate::node::Home;
 use crate::processes::Cluster;
 use crate::{stderr, stdout};
 
@@ -37,4 +38,23 @@ fn failover_frees_the_partitions_that_have_a_leader_and_names_the_others() {
     eventually(vec![json!("STOPPED"); 2], states);
     produce(to, &format!("produce u --partition {lost}"), "new\n");
     assert_eq!(prints(to, "consume u -e -o beginning"), "new\nnew\n");
+}
+
+#[test]
+fn failover_of_all_topics_fails_if_the_operator_may_not_describe_one() {
+    let (source, home) = (broker(), Home::new());
+    let mut node = home.dev(&["--port", "0", "--authorizer", "--user", "ops", "--security-dir", "logins"]);
+    node.wait_for("the console is at ");
+    let (from, to) = (&source.bootstrap_servers(), node.address());
+    let login = |name: &str| home.path().join("logins").join(name).display().to_string();
+    let as_admin = |words: &str| prints(to, &format!("{words} -c {}", login("client.properties")));
+    prints(from, "topics create t u -p 1");
+    let configs = file(&format!("bootstrap.servers={from}"));
+    as_admin(&format!("mirrors create m --mirror-config {}", configs.path().display()));
+    as_admin("mirrors start m t u");
+    as_admin("acls add ops --operation all --cluster");
+    as_admin("acls add ops --operation all --topic t");
+    let stop = format!("mirrors stop m --force --yes -c {}", login("client-ops.properties"));
+    remarks(to, &stop, 1, "has topics that this user may not describe");
+    prints(to, &format!("{stop} t"));
 }

@@ -45,7 +45,16 @@ pub async fn handle(node: &Node, context: &RequestContext, request: MirrorsReque
     let mut mirrors = MirrorConfigs::all_in(&image.configs.of(&ConfigResource::default_broker()));
     mirrors.retain(|name, _| request.mirror.as_deref().is_none_or(|wanted| wanted == name));
     let mut selected = select(&image, &request);
-    selected.retain(|(topic, _)| access.quiet().allows_topic(Operation::Describe, &topic.name));
+    let hidden =
+        selected.extract_if(.., |(topic, _)| !access.quiet().allows_topic(Operation::Describe, &topic.name));
+    // Naming a topic must not reveal whether it exists.
+    for mirror in
+        hidden.filter_map(|(_, it)| it).filter(|it| it.state.is_read_only() && request.topics.is_none())
+    {
+        if let Some(configs) = mirrors.get_mut(&*mirror.name) {
+            configs.0.insert(status::HAS_HIDDEN_TOPICS.to_owned(), "true".to_owned());
+        }
+    }
     let mut topics: Vec<_> =
         selected.iter().map(|(topic, mirror)| topic_of(topic, mirror.as_ref())).collect();
     if request.preview_alignment {
