@@ -45,6 +45,17 @@ impl Resources<'_> {
         }
     }
 
+    /// Returns an ACL for each mirrored topic or group to which `acl` applies.
+    fn within(&self, acl: &AclBinding) -> impl Iterator<Item = AclBinding> {
+        let names = if acl.resource_type == ResourceType::Topic { &self.topics } else { &self.groups };
+        let literal = |name: &&str| AclBinding {
+            resource_name: (*name).into(),
+            pattern_type: PatternType::Literal,
+            ..acl.clone()
+        };
+        names.iter().map(literal).filter(|it| includes(acl, it))
+    }
+
     /// Returns why an ACL must not be created here, as the end of a sentence.
     fn objection(&self, acl: &AclBinding) -> Option<&'static str> {
         let name = &*acl.resource_name;
@@ -114,7 +125,7 @@ impl Planner<'_> {
                 continue;
             }
             let related: Vec<_> = match &*acl.principal {
-                _ if acl.permission_type != PermissionType::Allow || is_wildcard(acl) => Vec::new(),
+                _ if acl.permission_type != PermissionType::Allow => Vec::new(),
                 ANY_USER => denials.values().collect(),
                 principal => [principal, ANY_USER].iter().filter_map(|it| denials.get(it)).collect(),
             };
@@ -122,6 +133,20 @@ impl Planner<'_> {
             for &denial in related.into_iter().flatten() {
                 let Some(overlap) = overlap(denial, acl).filter(|_| !ours.contains(denial)) else { continue };
                 match resources.objection(denial) {
+                    // An operator has added this grant, so only the mirror's own resources are its concern.
+                    None if is_wildcard(acl) => {}
+                    Some(_) if is_wildcard(acl) => {
+                        for literal in resources
+                            .within(&overlap)
+                            .filter(|_| resources.is_selected(denial) && is_user(denial))
+                        {
+                            if ours.contains(&literal) {
+                                narrowed.insert(literal);
+                            } else {
+                                needed.push(literal);
+                            }
+                        }
+                    }
                     None => needed.push(denial.clone()),
                     Some(_) if ours.contains(&overlap) => drop(narrowed.insert(overlap)),
                     // It is too late to hold the grant back.

@@ -218,3 +218,11 @@ fn destination_never_allows_more_than_the_source_with_random_acls() {
     }
     assert!(granted > 10_000, "only {granted} requests were allowed");
 }
+
+#[test]
+fn denial_that_is_too_wide_still_limits_an_operators_wildcard_grant_in_the_mirrored_topics() {
+    let grant = "ALLOW User:a TOPIC LITERAL *";
+    let mut world = with_acls(&[grant, "DENY User:a TOPIC PREFIXED t"], &[grant]);
+    world.destination.topics.insert("tax".to_owned(), LocalTopic::default());
+    assert_eq!(world.plan().new_denials, [acl("DENY User:a TOPIC LITERAL t")]);
+}
