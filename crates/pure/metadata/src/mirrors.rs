@@ -38,6 +38,8 @@ pub const ABORTED: &str = "mirror.status.aborted";
 pub const WRITABLE: &str = "mirror.status.writable";
 /// The topic config that is set while a group's offset may be outside the log of a `STOPPED` topic.
 pub const OFFSETS_PENDING: &str = "mirror.status.offsets.pending";
+/// The topic config that lists the configs that keep all records, because the source's values are unknown.
+pub const UNKNOWN_CONFIGS: &str = "mirror.status.unknown.configs";
 
 /// The start of the ids of the groups in which mirrors record the offsets that they have committed.
 pub const RECEIPTS_PREFIX: &str = "__mirror_receipts.";
@@ -123,6 +125,7 @@ pub fn outdated_status(
     let outdated = [
         (FAILED, is_aligned || new == Some(Stopped)),
         (SKIPPED, false),
+        (UNKNOWN_CONFIGS, new == Some(Stopped)),
         (ABORTED, !matches!(new, Some(Stopping | Stopped))),
         (WRITABLE, new != Some(Stopping)),
         (OFFSETS_PENDING, new != Some(Stopped)),

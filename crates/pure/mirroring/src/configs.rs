@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::configs;
+use ottla_metadata::mirrors::UNKNOWN_CONFIGS;
 
 use crate::patterns::Selection;
 use crate::snapshot::TopicConfigs;
@@ -125,12 +126,29 @@ pub fn follow(
     if policy.is_none() || followed.may_be_compacted && invalid.keys().any(is_guessed) {
         wanted.retain(|name, _| KEEPING.iter().all(|it| it.0 != *name));
     }
-    for (name, value) in KEEPING.into_iter().filter(|(name, _)| !local.contains_key(*name)) {
-        wanted.entry(name).or_insert_with(|| Some(value.to_owned()));
-    }
+    let unknown =
+        KEEPING.into_iter().filter(|it| !wanted.contains_key(it.0) && !selection.excludes_config(it.0));
+    let unknown: Vec<_> = unknown.collect();
+    // A value is the operator's only if it has been set since the source's became unknown.
+    let was_unknown =
+        |name: &str| local.get(UNKNOWN_CONFIGS).is_some_and(|all| all.split(',').any(|it| it == name));
+    let replaced = unknown.iter().filter(|(name, _)| !local.contains_key(*name) || !was_unknown(name));
+    wanted.extend(replaced.map(|(name, value)| (*name, Some((*value).to_owned()))));
+    let names = (!unknown.is_empty()).then(|| Vec::from_iter(unknown.iter().map(|it| it.0)).join(","));
     let invalid = invalid.into_iter().filter(|(name, _)| !selection.excludes_config(name));
     followed.unusable.extend(invalid.map(|(name, value)| format!("{name}={}", value.unwrap_or_default())));
     wanted.retain(|name, value| !selection.excludes_config(name) && local.get(*name) != value.as_ref());
+    wanted.extend((local.get(UNKNOWN_CONFIGS) != names.as_ref()).then_some((UNKNOWN_CONFIGS, names)));
     followed.edits = wanted.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     followed
+}
+
+/// Returns the edits with which a topic leaves none of its records to the destination's defaults.
+pub fn without_defaults(
+    selection: &Selection,
+    local: &BTreeMap<String, String>,
+) -> BTreeMap<String, Option<String>> {
+    let unset =
+        KEEPING.iter().filter(|(name, _)| !local.contains_key(*name) && !selection.excludes_config(name));
+    unset.map(|(name, value)| (name.to_string(), Some(value.to_string()))).collect()
 }

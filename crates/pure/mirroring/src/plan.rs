@@ -13,7 +13,7 @@ use ottla_auth::acl::AclBinding;
 use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState, PartitionSet};
 use ottla_model::{Millis, TopicPartition};
 
-use crate::configs::follow;
+use crate::configs::without_defaults;
 use crate::patterns::{self, Patterns, Selection};
 use crate::receipts::Receipt;
 use crate::snapshot::{Destination, GroupOffset, LocalTopic, Reading, Source, SourceTopic};
@@ -290,7 +290,7 @@ impl Planner<'_> {
         }
         if state == MirrorState::Stopping {
             // The retention is about to take effect.
-            change.configs = follow(&self.scope.selection, None, &local.configs).edits;
+            change.configs = without_defaults(&self.scope.selection, &local.configs);
             change.configs.extend(writable_edit(local));
         }
         let has_same_id = own.has_same_id();

@@ -23,6 +23,7 @@ config_table! {
     List "mirror.status.failed" = none, Any, [] internal, Honoured, "The failed partitions of a mirror topic, with their causes. Its leaders set it.";
     Boolean "mirror.status.offsets.pending" = none, Any, [] internal, Honoured, "Whether a group's offset may be outside the log of a stopped mirror topic. The mirror sets it.";
     List "mirror.status.skipped" = none, Any, [] internal, Honoured, "The numbers of offsets that the source deleted before they were mirrored. The leaders set it.";
+    List "mirror.status.unknown.configs" = none, Any, [] internal, Honoured, "The configs of a mirror topic whose values in the source are unknown. The mirror sets it.";
     String "mirror.status.writable" = none, Any, [] internal, Honoured, "The partitions of a `STOPPING` mirror topic that accept writes already. The mirror sets it.";
     Boolean "mirror.unclean.leader.election.enable" = "false", Any, [] internal, Honoured, "Whether a mirror topic that has diverged from its source is truncated without an operator.";
     Boolean "remote.replication.enable" = "false", Any, [same("log.remote.replication.enable")], Honoured, "Whether followers in other racks copy the records through the object store. It needs `remote.storage.url`, and treats `acks=1` as `acks=all`.";

@@ -32,12 +32,16 @@ fn topic_keeps_its_records_if_its_configs_are_denied_missing_or_invalid() {
 fn topic_with_an_unknown_policy_is_checked_for_missed_tombstones() {
     let mut world = World::new("MIRRORING");
     world.remote().configs = Reading::Denied;
+    world.set("mirror.status.unknown.configs", "cleanup.policy,retention.bytes,retention.ms");
     assert_eq!(edits(&world.plan()), [format!("mirror.caught.up.timestamp={}", world.now.0)]);
     world.set("mirror.caught.up.timestamp", world.now.0);
     world.remote().configs = Reading::Unknown;
     assert_eq!(edits(&world.plan()).len(), 0);
     world.remote_configs(&[]);
-    assert_eq!(edits(&world.plan()), ["mirror.caught.up.timestamp=(removed)"]);
+    assert_eq!(
+        edits(&world.plan()),
+        ["mirror.caught.up.timestamp=(removed)", "mirror.status.unknown.configs=(removed)"]
+    );
 }
 
 #[test]
@@ -49,4 +53,13 @@ fn stop_leaves_no_retention_to_a_default_but_keeps_that_of_an_operator() {
     world.set("retention.ms", 5);
     world.configs.insert("topic.properties.exclude", "retention\\.bytes");
     assert_eq!(edits(&world.plan()), KEEPING[..1]);
+}
+
+#[test]
+fn copied_retention_is_replaced_when_it_becomes_unknown_but_a_later_one_stays() {
+    let mut world = World::new("MIRRORING");
+    world.remote_configs(&[("retention.ms", "a week")]);
+    assert_eq!(edits(&world.plan()), ["mirror.status.unknown.configs=retention.ms", "retention.ms=-1"]);
+    world.set("mirror.status.unknown.configs", "retention.ms");
+    assert_eq!(edits(&world.plan()).len(), 0);
 }
