@@ -1,6 +1,6 @@
 //! The wait before a planned switch: for the source's last records, and then for equal group offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_admin::Result;
@@ -8,7 +8,7 @@ use ottla_admin::units::plural;
 use ottla_client::Admin;
 use ottla_metadata::mirrors::MirrorState;
 use ottla_mirroring::patterns::{self, Patterns};
-use ottla_mirroring::status::{Finding, Verification};
+use ottla_mirroring::status::{Finding, Verification, some_of};
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::MirrorPartition;
 use tokio::time::{Instant, sleep};
@@ -57,10 +57,17 @@ pub fn require_copying(mirror: &Mirror, arguments: &[String]) -> Result<()> {
     Ok(())
 }
 
+/// Returns the selected topics that no command has stopped yet.
+fn copying(mirror: &Mirror, arguments: &[String]) -> Result<BTreeSet<String>> {
+    let topics =
+        active(mirror, arguments)?.into_iter().filter(|(_, topic)| topic.state != MirrorState::Stopping);
+    Ok(topics.map(|(name, _)| name.to_owned()).collect())
+}
+
 /// Returns whether the arguments can select a topic that is being copied, or that should be.
 fn has_work(mirror: &Mirror, arguments: &[String]) -> Result<bool> {
-    let is_copying = active(mirror, arguments)?.iter().any(|(_, topic)| topic.state != MirrorState::Stopping);
-    Ok(is_copying || patterns::is_open(arguments) && !mirror.selection()?.started.is_empty())
+    let may_be_missing = patterns::is_open(arguments) && !mirror.selection()?.started.is_empty();
+    Ok(may_be_missing || !copying(mirror, arguments)?.is_empty())
 }
 
 /// Waits until the selected topics have all records of the source, its producers have stopped, and a round of the sync
@@ -76,7 +83,7 @@ pub async fn drain(
     }
     let (mut stillness, mut known_at, mut differs_since) =
         (Stillness::default(), Instant::now(), None::<Instant>);
-    let mut is_first = true;
+    let (chosen, mut is_first, mut blocked) = (copying(&mirror, arguments)?, true, None);
     loop {
         let mut obstacle = stillness.obstacle(&mirror, arguments)?;
         if std::mem::take(&mut is_first) || obstacle.is_none() {
@@ -91,7 +98,14 @@ pub async fn drain(
             // The round that finds a difference usually removes it, which only the next one can show.
             let is_accepted = differences == Differences::Accept && differs_since.is_some();
             if obstacle.is_none() && (found.is_empty() || is_accepted) {
-                return Ok(Drained::Ready(Box::new(mirror), [obstacles, found, notes].concat()));
+                let others = some_of(chosen.difference(&copying(&mirror, arguments)?));
+                let others = (!others.is_empty()).then(|| {
+                    format!("another command has stopped {others}, so this one has not verified that")
+                });
+                return Ok(Drained::Ready(
+                    Box::new(mirror),
+                    [obstacles, found, notes, Vec::from_iter(others)].concat(),
+                ));
             } else if obstacle.is_none() {
                 match differs_since {
                     Some(since) if since.elapsed() > UNKNOWN_FOR_MAX => {
@@ -105,11 +119,19 @@ pub async fn drain(
                 }
             }
         }
+        // A partition that is hindered may still advance, as under a quota.
+        if let Some(Obstacle::Hindered(of, end, _)) = &obstacle
+            && blocked.replace((of.clone(), *end)) != Some((of.clone(), *end))
+        {
+            known_at = Instant::now();
+        }
         match obstacle {
-            Some(obstacle @ Obstacle::Unknown(..)) if known_at.elapsed() > UNKNOWN_FOR_MAX => {
-                return rejected(obstacle.to_string());
+            Some(obstacle @ (Obstacle::Unknown(..) | Obstacle::Hindered(..))) => {
+                if known_at.elapsed() > UNKNOWN_FOR_MAX {
+                    return rejected(obstacle.to_string());
+                }
+                report(obstacle);
             }
-            Some(obstacle @ Obstacle::Unknown(..)) => report(obstacle),
             Some(obstacle) => {
                 (known_at, differs_since) = (Instant::now(), None);
                 report(obstacle);
@@ -154,6 +176,9 @@ pub enum Obstacle {
     /// The leader or the source has not responded.
     #[error("the lag of {0} is unknown{cause}", cause = .1.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default())]
     Unknown(TopicPartition, Option<String>),
+    /// The copy ends at this offset, before the source, and reports this cause.
+    #[error("{0} is behind the source, at offset {1}: {2}")]
+    Hindered(TopicPartition, i64, String),
     /// This many offsets have not been copied.
     #[error("{0} is {lag} behind the source", lag = plural(*.1 as usize, "offset"))]
     Lag(TopicPartition, i64),
@@ -202,7 +227,9 @@ impl Stillness {
         let known = self.0.get(&of).filter(|it| (it.leader_epoch, it.end) == (leader_epoch, end));
         let since_ms = known.map_or(now_ms, |it| it.since_ms.min(now_ms));
         self.0.insert(of.clone(), Sighting { leader_epoch, end, since_ms });
-        if lag > 0 {
+        if let Some(cause) = report.error.as_ref().filter(|_| lag > 0) {
+            Some(Obstacle::Hindered(of, report.high_watermark, cause.to_string()))
+        } else if lag > 0 {
             Some(Obstacle::Lag(of, lag))
         } else if let Some(open) = report.open_transactions.first() {
             Some(Obstacle::Transaction(of, open.first_offset))
@@ -216,6 +243,8 @@ impl Stillness {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::api::mirrors::MirrorTransaction;
+
     use super::*;
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::admin::{GroupListing, GroupType};
+use ottla_client::admin::{GroupListing, GroupType, OffsetSpec};
 use ottla_client::{Admin, Error};
 use ottla_mirroring::snapshot::{Group, GroupOffset};
 use ottla_model::{ErrorCode, TopicPartition};
@@ -43,4 +43,29 @@ pub async fn read_offsets(
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(BTreeMap::new()),
         offsets => offsets,
     }
+}
+
+/// As [`read_offsets`], but a share group that has completed all records of a partition is at its end. The stored start
+/// offset can trail the last acknowledgements.
+pub async fn read_progress(
+    admin: &Admin,
+    id: &str,
+    is_share: bool,
+) -> Result<BTreeMap<TopicPartition, GroupOffset>, Error> {
+    let mut offsets = read_offsets(admin, id, is_share).await?;
+    if is_share && !offsets.is_empty() {
+        // In this order, a lag of 0 covers all records below these offsets.
+        let ends = admin.list_offsets(&Vec::from_iter(offsets.keys().cloned()), OffsetSpec::Latest).await;
+        for (of, _) in admin
+            .share_offsets(id)
+            .await?
+            .iter()
+            .filter(|(_, it)| it.as_ref().is_ok_and(|it| it.lag == Some(0)))
+        {
+            if let (Some(start), Some(Ok(Some(end)))) = (offsets.get_mut(of), ends.get(of)) {
+                start.offset = start.offset.max(end.offset.0);
+            }
+        }
+    }
+    Ok(offsets)
 }

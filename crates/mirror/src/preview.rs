@@ -5,10 +5,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_admin::mirror_topics::{describe_topic_configs, everything};
+use ottla_admin::reach::Coordinated;
 use ottla_admin::{Result, selection};
 use ottla_client::Admin;
 use ottla_mirroring::configs::{DELETING, follow};
-use ottla_mirroring::status::{SOURCE_CONFIGS_PREFIX, parse_source_configs, some_of};
+use ottla_mirroring::status::{HAS_FULL_PREVIEW, SOURCE_CONFIGS_PREFIX, parse_source_configs, some_of};
 use ottla_model::{ErrorCode, TopicPartition};
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
 use tokio::time::{Instant, sleep};
@@ -37,6 +38,15 @@ impl Cut {
     pub fn count(&self) -> i64 {
         (self.kept.start - self.log.start) + (self.log.end - self.kept.end)
     }
+
+    /// Returns whether it deletes every offset that `other` does.
+    fn includes(&self, other: &Self) -> bool {
+        let deleted = [other.log.start..other.kept.start, other.kept.end..other.log.end];
+        deleted.iter().filter(|it| !it.is_empty()).all(|it| {
+            let is_kept = it.start.max(self.kept.start) < it.end.min(self.kept.end);
+            it.end <= self.log.end && !is_kept
+        })
+    }
 }
 
 /// A config that decides about deletions, and that would get the source's value.
@@ -64,14 +74,7 @@ pub struct Preview {
 impl Preview {
     /// Has the leaders compare the logs of `topics` with the source of `mirror`.
     pub(crate) async fn of(admin: &Admin, mirror: &Mirror, topics: &[&str]) -> Result<Self> {
-        let (name, names) = (mirror.name.as_str().into(), topics.iter().map(|name| (*name).into()).collect());
-        let request = MirrorsRequest {
-            mirror: Some(name),
-            topics: Some(names),
-            preview_alignment: true,
-            ..everything()
-        };
-        let began = Instant::now();
+        let (request, began) = (request(&mirror.name, topics), Instant::now());
         while !topics.is_empty() {
             let metadata = admin.metadata().await?;
             let mut reports = BTreeMap::new();
@@ -81,6 +84,14 @@ impl Preview {
                 );
             }
             let responses = describe(admin, &request, admin.client().api_timeout()).await?;
+            let is_old = |it: &&MirrorsResponse| {
+                it.mirrors.iter().flat_map(|it| &it.configs).all(|it| it.key != HAS_FULL_PREVIEW)
+            };
+            if responses.iter().filter(is_old).flat_map(|it| &it.topics).any(|it| !it.partitions.is_empty()) {
+                return rejected(
+                    "a broker's version cannot show all that would be deleted; upgrade all brokers first",
+                );
+            }
             for topic in responses.iter().flat_map(|response| &response.topics) {
                 let of = |report: &MirrorPartition| {
                     TopicPartition::new(topic.name.as_str(), report.partition_index)
@@ -103,8 +114,8 @@ impl Preview {
 
     /// Returns whether this preview shows all that `later` does.
     pub(crate) fn covers(&self, later: &Self) -> bool {
-        let shown: BTreeMap<_, _> = self.cuts.iter().map(|cut| (&cut.of, cut.count())).collect();
-        later.cuts.iter().all(|cut| cut.count() <= shown.get(&cut.of).copied().unwrap_or(0))
+        let shown: BTreeMap<_, _> = self.cuts.iter().map(|cut| (&cut.of, cut)).collect();
+        later.cuts.iter().all(|cut| cut.count() == 0 || shown.get(&cut.of).is_some_and(|it| it.includes(cut)))
             && later.configs.iter().all(|change| self.configs.contains(change))
     }
 
@@ -113,7 +124,12 @@ impl Preview {
         let cuts = self.cuts.iter().filter(|cut| cut.kept.end < cut.log.end);
         let (ends, mut blocking) =
             (BTreeMap::from_iter(cuts.map(|cut| (&cut.of, cut.kept.end))), BTreeSet::new());
-        if ends.is_empty() {
+        // An alignment does not end before all groups have been read.
+        let omission =
+            Coordinated::Groups.omission(&admin.client().metadata()).filter(|_| !self.cuts.is_empty());
+        if let Some(omission) = omission {
+            return rejected(format!("{omission}; try again when all coordinators are available"));
+        } else if ends.is_empty() {
             return Ok(());
         }
         for (id, group) in admin.list_groups().await?.iter().map(entry) {
@@ -136,6 +152,12 @@ impl Preview {
             )),
         }
     }
+}
+
+/// Returns the request with which leaders compare the logs of `topics` with the source of `mirror`.
+pub(crate) fn request(mirror: &str, topics: &[&str]) -> MirrorsRequest {
+    let topics = Some(topics.iter().map(|name| (*name).into()).collect());
+    MirrorsRequest { mirror: Some(mirror.into()), topics, preview_alignment: true, ..everything() }
 }
 
 fn cut(of: TopicPartition, report: Option<&MirrorPartition>) -> Result<Cut, String> {
@@ -179,4 +201,23 @@ async fn config_changes(
         }
     }
     Ok(changes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn preview_covers_a_later_one_only_if_it_has_shown_all_its_offsets() {
+        let preview = |log, kept| Preview {
+            cuts: vec![Cut { of: TopicPartition::new("t", 0), log, kept }],
+            configs: Vec::new(),
+        };
+        let shown = preview(0..100, 10..80);
+        for (log, kept, is_covered) in
+            [(5..100, 10..80, true), (0..101, 9..80, false), (0..100, 11..81, false), (0..120, 0..120, true)]
+        {
+            assert_eq!(shown.covers(&preview(log, kept.clone())), is_covered, "{kept:?}");
+        }
+    }
 }

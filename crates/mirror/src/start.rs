@@ -11,6 +11,7 @@ use ottla_metadata::mirrors::{self, MirrorState};
 use ottla_mirroring::patterns::{self, Patterns, TOPICS_INCLUDE};
 use ottla_mirroring::status::some_of;
 use ottla_mirroring::status::{Finding, HELD, Items};
+use tokio::time::Instant;
 
 use crate::changes::{TopicEdit, edit_topics, list_edit, request_round, sync_after};
 use crate::preview::Preview;
@@ -19,6 +20,8 @@ use crate::view::{Mirror, Partition, Topic};
 
 /// How long a command waits for its topics to be `MIRRORING`.
 const ALIGNMENT_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long it waits for them while the rounds of the sync loop have errors.
+const FAILING_FOR_MAX: Duration = Duration::from_secs(20);
 
 /// What `start` does with a topic that exists in both clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,8 +227,13 @@ impl StartPlan {
                 && topic.rows(name).all(has_begun);
             is_chosen(name) && is_new(name) && !is_ready && !topic.has_failed()
         };
+        let mut failing_since = None;
         let is_done = |mirror: &Mirror| {
-            mirror.finding(Finding::Source).is_some() || !mirror.topics.iter().any(|it| is_pending(&it))
+            failing_since =
+                mirror.finding(Finding::Errors).map(|_| failing_since.unwrap_or_else(Instant::now));
+            failing_since.is_some_and(|since| since.elapsed() > FAILING_FOR_MAX)
+                || mirror.finding(Finding::Source).is_some()
+                || !mirror.topics.iter().any(|it| is_pending(&it))
         };
         let mirror =
             Mirror::wait(admin, name, "the topics to be MIRRORING", ALIGNMENT_TIMEOUT, is_done).await?;
@@ -280,6 +288,7 @@ impl StartPlan {
         let pending: Vec<_> = mirror.topics.iter().filter(is_pending).map(|(name, _)| name).collect();
         if !pending.is_empty() {
             started.warnings.push(format!("these topics are not being copied yet: {}", some_of(pending)));
+            started.warnings.extend(mirror.finding(Finding::Errors).map(|it| Finding::Errors.describe(&it)));
         }
         Ok(started)
     }

@@ -230,7 +230,7 @@ async fn await_source(
         (Err(expired), Some(Obstacle::Different(cause))) => {
             Err(with_hint(anyhow!("{expired}: {cause}"), DIFFERENT))
         }
-        (Err(expired), Some(obstacle @ Obstacle::Unknown(..))) => {
+        (Err(expired), Some(obstacle @ (Obstacle::Unknown(..) | Obstacle::Hindered(..)))) => {
             Err(unchanged(Error::Mirror(format!("{expired}: {obstacle}"))))
         }
         (Err(expired), Some(obstacle)) => Err(with_hint(

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::{self, AclBinding, Committed};
 use ottla_client::{Admin, Error, Target};
-use ottla_metadata::mirrors::{PATTERN_KEYS, is_topic_config};
+use ottla_metadata::mirrors::{PATTERN_KEYS, UNKNOWN_CONFIGS, is_topic_config};
 use ottla_mirroring::receipts::{self, Receipt};
 use ottla_mirroring::snapshot::GroupOffset;
 use ottla_mirroring::status::{Finding, HELD};
@@ -49,23 +49,26 @@ impl<N: Node> Applier<'_, N> {
         if has_denials {
             self.add_acls(&plan.new_grants).await;
         }
-        let (uncommitted, mut commits) = (Mutex::new(BTreeSet::new()), Vec::new());
+        let (unrecorded, mut commits) = (Mutex::new(BTreeSet::new()), Vec::new());
         for commit in &plan.commits {
-            let uncommitted = &uncommitted;
+            let unrecorded = &unrecorded;
             commits.push(async move {
-                if let Err(error) = self.commit(commit).await {
-                    self.findings.failed(format_args!("commit the offsets of group {}", commit.group), error);
-                    uncommitted.lock().extend(
-                        commit.offsets.keys().chain(commit.receipts.keys()).map(|of| of.topic.clone()),
-                    );
+                let (group, mut result) =
+                    (&commit.group, self.commit_receipts(&commit.group, &commit.receipts).await);
+                match result {
+                    Ok(()) => result = self.commit(commit).await,
+                    Err(_) => unrecorded.lock().extend(commit.receipts.keys().map(|of| of.topic.clone())),
+                }
+                if let Err(error) = result {
+                    self.findings.failed(format_args!("commit the offsets of group {group}"), error);
                 }
             });
         }
         run_all(commits).await;
-        // An offset that stays past the cut would make its group skip the records that are copied next.
-        let uncommitted = uncommitted.into_inner();
+        // Without its receipt, an offset would stay past the cut, and its group would skip the next records.
+        let unrecorded = unrecorded.into_inner();
         let is_due = |(topic, change): &(&String, &TopicChange)| {
-            change.from != MirrorState::LogAlignment || !uncommitted.contains(topic.as_str())
+            change.from != MirrorState::LogAlignment || !unrecorded.contains(topic.as_str())
         };
         self.change(plan.changes.iter().filter(is_due).collect()).await
     }
@@ -141,16 +144,21 @@ impl<N: Node> Applier<'_, N> {
         has_all
     }
 
+    async fn commit_receipts(
+        &self,
+        group: &str,
+        all: &BTreeMap<TopicPartition, Receipt>,
+    ) -> Result<(), Error> {
+        let encoded = all.iter().map(|(of, it)| (of.clone(), it.encode())).collect();
+        self.commit_offsets(&receipts::group_of(group), encoded).await
+    }
+
+    /// Commits the offsets, and then their confirmations.
     async fn commit(&self, commit: &Commit) -> Result<(), Error> {
         use ErrorCode::{
             IllegalGeneration, NonEmptyGroup, RebalanceInProgress, StaleMemberEpoch, UnknownMemberId,
         };
-        let Commit { group, is_share, receipts, offsets, confirmations } = commit;
-        let encoded = |all: &BTreeMap<TopicPartition, Receipt>| {
-            all.iter().map(|(of, it)| (of.clone(), it.encode())).collect::<BTreeMap<_, _>>()
-        };
-        let receipts_group = receipts::group_of(group);
-        self.commit_offsets(&receipts_group, encoded(receipts)).await?;
+        let Commit { group, is_share, offsets, confirmations, .. } = commit;
         let committed = match is_share {
             true => {
                 let current = offsets.iter().filter(|(of, _)| self.is_current(&of.topic));
@@ -171,7 +179,7 @@ impl<N: Node> Applier<'_, N> {
                 UnknownMemberId | NonEmptyGroup | RebalanceInProgress | IllegalGeneration | StaleMemberEpoch,
             ) => Ok(()),
             _ if committed.is_err() => committed,
-            _ => self.commit_offsets(&receipts_group, encoded(confirmations)).await,
+            _ => self.commit_receipts(group, confirmations).await,
         }
     }
 
@@ -199,8 +207,10 @@ impl<N: Node> Applier<'_, N> {
             // The source's configs may not suit this cluster, which must not keep the topic from changing its state.
             // Those of a stop are not the source's, and keep its records.
             let is_stopping = *from == MirrorState::Stopping;
-            let (own, copied) =
-                configs.clone().into_iter().partition(|(name, _)| is_stopping || is_topic_config(name));
+            let (own, copied) = configs
+                .clone()
+                .into_iter()
+                .partition(|(name, _)| is_stopping || is_topic_config(name) && name != UNKNOWN_CONFIGS);
             copies.push(TopicEdit::new(topic, 0, copied));
             let step = TopicEdit::new(topic, metadata.topic(topic).map_or(1, |it| it.partitions.len()), own);
             steps.push(match to.or(is_stopping.then_some(*from)) {

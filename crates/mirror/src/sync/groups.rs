@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 
 use super::check::undescribable;
 use super::read::{Findings, REQUEST_TIMEOUT, run_all};
-use crate::groups::{entry, read_offsets};
+use crate::groups::{entry, read_offsets, read_progress};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// How long a group is read that the source has not listed, because its coordinator may be down.
@@ -72,21 +72,19 @@ pub async fn list_local(admin: &Admin, timeout: Duration, findings: &Findings) -
 }
 
 /// Reads the offsets and the receipts of the destination's groups. A group that cannot be read in time is left out.
-/// Receipts are read only for a group that has offsets in one of `topics`, or that the source has.
 pub async fn read_local(
     admin: &Admin,
-    (listed, source): (Listed, Option<&Source>),
-    (topics, timeout): (&BTreeSet<&str>, Duration),
+    listed: Listed,
+    (has_receipts, timeout): (&(dyn Fn(&str, &Group) -> bool + Sync), Duration),
     into: &Mutex<BTreeMap<String, Group>>,
     findings: &Findings,
 ) {
-    let is_relevant = |group: &Group| group.offsets.keys().any(|of| topics.contains(&*of.topic));
     let mut reads = Vec::new();
     for (id, mut group) in listed {
         reads.push(async move {
             let read = async {
                 group.offsets = read_offsets(admin, &id, group.is_share).await?;
-                if is_relevant(&group) || source.and_then(|it| it.groups.get(&id)).is_some_and(is_relevant) {
+                if has_receipts(&id, &group) {
                     let stored = read_offsets(admin, &receipts::group_of(&id), false).await?;
                     group.receipts =
                         stored.into_iter().filter_map(|(of, it)| Some((of, Receipt::decode(&it)?))).collect();
@@ -136,7 +134,7 @@ impl SourceGroups<'_> {
             let is_expected = named.is_some() || listed.contains(&id);
             let timeout = if is_expected || gap.is_none() { REQUEST_TIMEOUT } else { UNLISTED_TIMEOUT };
             reads.push(async move {
-                let read = read_offsets(self.admin, &id, group.is_share);
+                let read = read_progress(self.admin, &id, group.is_share);
                 match within(self.admin.client(), timeout, "reading offsets", read).await {
                     Ok(offsets) if offsets.is_empty() && !group.exists => return,
                     Ok(offsets) => {

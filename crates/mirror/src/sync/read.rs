@@ -19,8 +19,9 @@ use parking_lot::Mutex;
 
 use super::groups;
 use super::node::{Orders, state_of};
-use crate::Mirror;
 use crate::configs::SOURCE_CLUSTER_ID;
+use crate::view::describe;
+use crate::{Mirror, preview};
 
 /// How long a request to either cluster is retried.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -173,6 +174,36 @@ pub async fn local_topics(
     Ok(topics.collect())
 }
 
+/// Has the leaders of `STOPPING` topics compare their logs with the source, and adds the results to their reports.
+/// Without one, no offset of the source is known to refer to a local record.
+pub async fn common_prefixes(
+    admin: &Admin,
+    mirror: &str,
+    source: &Source,
+    topics: &mut BTreeMap<String, LocalTopic>,
+) {
+    let consumed: BTreeSet<_> =
+        source.groups.values().flat_map(|it| it.offsets.keys()).map(|of| &*of.topic).collect();
+    let is_stopping =
+        |name: &&str| topics.get(*name).and_then(|it| it.state_in(mirror)) == Some(MirrorState::Stopping);
+    let names: Vec<_> = consumed.into_iter().filter(is_stopping).collect();
+    if names.is_empty() {
+        return;
+    }
+    let responses =
+        describe(admin, &preview::request(mirror, &names), STOPPING_TIMEOUT).await.unwrap_or_default();
+    for topic in responses.into_iter().flat_map(|response| response.topics) {
+        let reports =
+            topics.get_mut(&*topic.name).into_iter().flat_map(|it| it.partitions.iter_mut().flatten());
+        let ends: BTreeMap<_, _> =
+            topic.partitions.iter().map(|it| (it.partition_index, it.alignment_offset)).collect();
+        for report in reports {
+            report.alignment_offset =
+                ends.get(&report.partition_index).copied().unwrap_or(report.alignment_offset);
+        }
+    }
+}
+
 /// Adds the destination's groups, and the ACLs with which those of `source` are compared.
 pub async fn local_details(
     admin: &Admin,
@@ -217,8 +248,15 @@ async fn local_groups(
             wanted.entry(id.clone()).or_insert(Group { is_share: remote.is_share, ..Group::default() });
         }
     }
+    // Without the source, a receipt can be all that is left of a group's offset.
+    let is_final = orders.has(MirrorState::Stopping) || !orders.pending.is_empty();
+    let has_receipts = |id: &str, local: &Group| {
+        let mut offsets =
+            source.and_then(|it| it.groups.get(id)).into_iter().chain([local]).flat_map(|it| &it.offsets);
+        is_final || offsets.any(|(of, _)| topics.contains(&*of.topic))
+    };
     let (count, read) = (wanted.len(), Mutex::default());
-    let reading = groups::read_local(admin, (wanted, source), (&topics, timeout), &read, findings);
+    let reading = groups::read_local(admin, wanted, (&has_receipts, timeout), &read, findings);
     if tokio::time::timeout(timeout * TIMEOUTS_FOR_ALL_GROUPS, reading).await.is_err() {
         findings.failed("read all of this cluster's groups", "their coordinators respond too slowly");
     }

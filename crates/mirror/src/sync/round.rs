@@ -320,6 +320,9 @@ impl<N: Node> Rounds<N> {
                 topic.configs.insert(STATE.to_owned(), MirrorState::Paused.to_string());
             }
         }
+        if let Some(source) = source {
+            read::common_prefixes(admin, &self.name, source, &mut topics).await;
+        }
         let mut destination = Destination { topics, ..Destination::default() };
         read::local_details(admin, (source, orders), &mut destination, findings).await;
         let now = Millis(Timestamp::now().0);
@@ -327,8 +330,11 @@ impl<N: Node> Rounds<N> {
         for (finding, items) in take(&mut plan.findings) {
             findings.0.lock().entry(finding).or_default().extend(items);
         }
-        let moved =
-            Applier { node: &self.node, admin, mirror: &self.name, orders, findings }.apply(&plan).await;
+        let errors = || findings.0.lock().get(&Finding::Errors).cloned().unwrap_or_default();
+        let (is_read, moved) = (
+            errors().is_empty(),
+            Applier { node: &self.node, admin, mirror: &self.name, orders, findings }.apply(&plan).await,
+        );
         self.memory.realigned_at.retain(|topic, _| orders.states.contains_key(topic));
         for topic in
             moved.into_iter().filter(|topic| plan.changes[topic].to == Some(MirrorState::LogAlignment))
@@ -340,9 +346,12 @@ impl<N: Node> Rounds<N> {
             self.memory.recommitted_at = Some(now);
         }
         let verification = (!scope.verified.is_empty()).then(|| {
-            let (mut verification, found) = (plan.verification, findings.0.lock());
-            let items = |finding| found.get(&finding).into_iter().flatten().cloned();
-            verification.differences.splice(..0, items(Finding::Errors));
+            let mut verification = plan.verification;
+            // A change that has failed concerns the selected topics only if they differ.
+            if !is_read || !verification.differences.is_empty() {
+                verification.differences.splice(..0, errors());
+            }
+            let found = findings.0.lock();
             for finding in [Finding::GroupsDenied, Finding::GroupsHidden] {
                 verification.obstacles.extend(found.get(&finding).map(|all| finding.about(all)));
             }

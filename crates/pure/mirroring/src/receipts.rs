@@ -12,7 +12,7 @@ use crate::snapshot::GroupOffset;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt {
     pub offset: i64,
-    /// The offset that it replaces, until the commit is known to have succeeded.
+    /// The offset that it replaces, or -1 for none, until the commit is known to have succeeded.
     pub replaces: Option<i64>,
     pub origin: Origin,
 }

@@ -70,7 +70,8 @@ pub struct LocalTopic {
     pub id: Uuid,
     /// The configs that are set on the topic. They are needed only for the mirror's own topics.
     pub configs: BTreeMap<String, String>,
-    /// For each partition, what its leader reports about the `mirror.state` in `configs`.
+    /// For each partition, what its leader reports about the `mirror.state` in `configs`. In `STOPPING`,
+    /// `alignment_offset` is that of a preview, and the source's offsets are copied only up to it.
     pub partitions: Vec<Option<MirrorPartition>>,
 }
 

@@ -28,6 +28,8 @@ pub const OFFSETS_PENDING_PREFIX: &str = "status.offsets.pending.";
 pub const SOURCE_CONFIGS_PREFIX: &str = "status.source.configs.";
 /// Set if the mirror has read-only topics that the sender of the request may not describe.
 pub const HAS_HIDDEN_TOPICS: &str = "status.hidden.topics";
+/// Set in a preview that includes the start of each log. Version 0.3.0 reports only the end.
+pub const HAS_FULL_PREVIEW: &str = "status.full.preview";
 const DENIED: &str = "denied";
 
 /// The most bytes of the items of one finding. The rest is counted.

@@ -139,6 +139,28 @@ fn copied_offset_follows_a_rewind_after_a_restart_and_that_of_local_consumers_st
 }
 
 #[test]
+fn share_group_that_has_completed_all_records_gets_none_again() {
+    let (source, site) = (broker(), Site::start());
+    let (from, t0) = (&source.bootstrap_servers(), TopicPartition::new("t", 0));
+    mirrored(from, &site, (100, 0));
+    block_on(admin(from).alter_share_offsets("workers", &[(t0.clone(), Offset(0))].into())).unwrap();
+    prints(from, "consume t --share --group workers -n 100");
+    prints(&site.at, "mirrors stop m --yes");
+    let copied = block_on(admin(&site.at).share_offsets("workers")).unwrap().remove(&t0).unwrap().unwrap();
+    assert_eq!(copied.start, Some(Offset(100)));
+}
+
+#[test]
+fn failover_of_a_paused_topic_copies_the_last_offsets_if_the_source_responds() {
+    let (source, site) = (broker(), Site::start());
+    mirrored(&source.bootstrap_servers(), &site, (100, 10));
+    prints(&site.at, "mirrors pause m");
+    commit(&source.bootstrap_servers(), "g", 90);
+    prints(&site.at, "mirrors stop m --force --yes");
+    assert_eq!(offset(&site.at, "g"), Some(90));
+}
+
+#[test]
 fn failback_waits_for_members_past_the_cut_and_then_skips_nothing() {
     let (old, new) = (Site::start(), Site::start());
     let (a, b) = (&old.at, &new.at);

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::mirrors::{MirrorState, OFFSETS_PENDING, SOURCE_TOPIC_ID};
-use ottla_model::TopicPartition;
+use ottla_model::{Offset, TopicPartition};
 use ottla_protocol::api::mirrors::MirrorPartition;
 
 use super::{Commit, OwnTopic, Planner, TopicChange};
@@ -46,6 +46,19 @@ struct Log<'a> {
     is_prefix: bool,
 }
 
+impl Log<'_> {
+    /// Returns the source's offset within the records that both logs are known to share.
+    fn clamp(&self, theirs: &GroupOffset, ours: Option<&GroupOffset>) -> GroupOffset {
+        let end = match self.phase {
+            // The leader no longer compares the logs by itself, and may not have for long.
+            Phase::Stopping => self.report.alignment_offset.max(ours.map_or(0, |it| it.offset)),
+            _ => i64::MAX,
+        };
+        let offset = theirs.offset.min(end).min(self.report.high_watermark).max(self.report.log_start_offset);
+        GroupOffset { offset, metadata: theirs.metadata.clone() }
+    }
+}
+
 /// The partitions of each topic.
 type Logs<'a> = BTreeMap<&'a str, Vec<Option<Log<'a>>>>;
 
@@ -60,7 +73,11 @@ struct Position<'a> {
 impl Position<'_> {
     /// Returns the receipt whose commit has not happened.
     fn pending(&self) -> Option<&Receipt> {
-        self.receipt.filter(|it| self.ours.is_some_and(|ours| it.replaces == Some(ours.offset)))
+        self.receipt.filter(|it| it.replaces == Some(self.offset()))
+    }
+
+    fn offset(&self) -> i64 {
+        self.ours.map_or(Offset::NONE.0, |it| it.offset)
     }
 
     fn origin(&self) -> Origin {
@@ -74,7 +91,12 @@ impl Position<'_> {
     /// Returns the offset that the group should have, or `None` if it has none in either cluster.
     fn wanted(&self, Log { phase, report, .. }: Log<'_>) -> Option<(GroupOffset, Origin)> {
         let origin = if phase == Phase::Adopted { Origin::Source } else { self.origin() };
-        let Some(ours) = self.ours else { return Some((self.theirs.clone()?, origin)) };
+        let Some(ours) = self.ours else {
+            let pending =
+                self.pending().map(|it| it.offset.min(report.high_watermark).max(report.log_start_offset));
+            let pending = pending.map(|offset| GroupOffset { offset, metadata: String::new() });
+            return Some((self.theirs.clone().or(pending)?, origin));
+        };
         // The consumers have seen a copy of the source's offset, unless it has changed since.
         let overtakes = |theirs: &GroupOffset| match self.receipt {
             Some(it) => {
@@ -179,17 +201,15 @@ impl Planner<'_> {
         let mut commit =
             Commit { group: id.to_owned(), is_share: remote.unwrap_or(local).is_share, ..Commit::default() };
         let (mut is_skipped, mut keeps_own, mut is_orphaned, mut difference) = (false, false, false, None);
-        for of in BTreeSet::from_iter(remote.into_iter().chain([local]).flat_map(|it| it.offsets.keys())) {
+        let places = remote.into_iter().chain([local]).flat_map(|it| it.offsets.keys());
+        for of in BTreeSet::from_iter(places.chain(local.receipts.keys())) {
             let Some(log) = log_of(logs, of) else { continue };
-            let clamp = |it: &GroupOffset| GroupOffset {
-                offset: it.offset.min(log.report.high_watermark).max(log.report.log_start_offset),
-                metadata: it.metadata.clone(),
-            };
+            let ours = local.offsets.get(of);
             let theirs =
                 remote.and_then(|it| it.offsets.get(of)).filter(|it| log.is_prefix && it.offset >= 0);
             let position = Position {
-                ours: local.offsets.get(of),
-                theirs: theirs.map(clamp),
+                ours,
+                theirs: theirs.map(|it| log.clamp(it, ours)),
                 receipt: local.receipts.get(of),
             };
             let wanted = self.plan_position(of, (&position, log), local, &mut commit);
@@ -197,8 +217,7 @@ impl Planner<'_> {
             if self.verifies(&of.topic) && wanted.is_none_or(|it| Some(it) == ours) {
                 let theirs = position.theirs.as_ref().map(|it| it.offset);
                 keeps_own |= theirs.is_some() && theirs != ours;
-                is_orphaned |=
-                    theirs.is_none() && position.receipt.is_some() && position.origin() == Origin::Source;
+                is_orphaned |= theirs.is_none() && ours.is_some() && position.origin() == Origin::Source;
             }
             if let Some(wanted) = wanted.filter(|it| Some(*it) != ours) {
                 unsettled.insert(of.topic.to_string());
@@ -260,19 +279,13 @@ impl Planner<'_> {
         if local.has_members && is_overtaken && log.phase != Phase::Adopted {
             return None;
         }
-        let new = Receipt { offset, replaces: ours.filter(|ours| *ours != offset), origin };
-        let receipt = match ours == Some(offset) {
-            // A waiting copy needs no receipt, but a correction does: its cause cannot be seen later.
-            false if local.has_members && log.phase == Phase::Mirroring => position.receipt.copied(),
-            true if origin == Origin::Consumers
-                && position.receipt.is_none_or(|it| it.replaces.is_none()) =>
-            {
-                None
-            }
-            _ => Some(new),
-        };
-        if let Some(receipt) = receipt.filter(|it| position.receipt != Some(it) || self.plan.is_recommit) {
-            commit.receipts.insert(of.clone(), receipt);
+        let new =
+            Receipt { offset, replaces: Some(position.offset()).filter(|ours| *ours != offset), origin };
+        let is_untouched = origin == Origin::Consumers
+            && new.replaces.is_none()
+            && position.receipt.is_none_or(|it| it.replaces.is_none());
+        if !is_untouched && (position.receipt != Some(&new) || self.plan.is_recommit) {
+            commit.receipts.insert(of.clone(), new);
         }
         // A copy expires only once the source is known not to have it. Setting a start offset discards delivery counts,
         // and start offsets do not expire.

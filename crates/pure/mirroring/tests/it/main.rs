@@ -44,6 +44,7 @@ impl World {
             high_watermark: 100,
             log_end_offset: 100,
             source_end_offset: 100,
+            alignment_offset: 100,
             lag_ms: 0,
             ..Default::default()
         };

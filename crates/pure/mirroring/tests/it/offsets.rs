@@ -58,7 +58,7 @@ impl World {
                 self.local().configs.extend(value.map(|value| (name, value)));
             }
         }
-        self.ours().offsets[&t0()].offset
+        self.ours().offsets.get(&t0()).map_or(-1, |it| it.offset)
     }
 
     fn sync(&mut self) -> i64 {
@@ -265,7 +265,6 @@ fn offset_that_a_failover_cannot_correct_is_corrected_afterwards() {
 fn copy_does_not_expire_while_the_source_is_down_nor_its_receipt_while_the_group_has_members() {
     let mut world = copied(20);
     world.now.0 += DAY_MS;
-    commit(world.theirs(), 90);
     world.ours().has_members = true;
     assert_eq!(world.plan().commits[0].receipts, world.ours().receipts.clone());
     (world.source, world.ours().has_members) = (None, false);
@@ -301,4 +300,28 @@ fn pending_raise_of_a_failover_outlasts_a_leader_with_an_earlier_log_start() {
     world.sync();
     world.ours().has_members = false;
     assert_eq!(world.sync(), 50);
+}
+
+#[test]
+fn copy_that_has_waited_for_members_is_committed_after_a_failover() {
+    for mut world in [copied(100), with_offsets("MIRRORING", Some(100), None)] {
+        world.ours().has_members = true;
+        commit(world.theirs(), 20);
+        world.sync();
+        world.fail_over();
+        world.sync();
+        world.ours().has_members = false;
+        assert_eq!((world.sync(), world.sync()), (20, 20));
+    }
+}
+
+#[test]
+fn last_sync_raises_an_offset_only_within_the_records_that_both_logs_share() {
+    for (common_end, expected) in [(100, 95), (50, 50), (10, 30), (-1, 30)] {
+        let mut world = copied(30);
+        commit(world.theirs(), 95);
+        world.set("mirror.state", "STOPPING");
+        world.report().alignment_offset = common_end;
+        assert_eq!(world.sync(), expected, "{common_end}");
+    }
 }

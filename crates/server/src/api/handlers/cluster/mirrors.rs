@@ -67,6 +67,7 @@ pub async fn handle(node: &Node, context: &RequestContext, request: MirrorsReque
         described.0.extend(
             configs.iter().map(|(topic, configs)| status::source_configs_entry(topic, configs.as_ref())),
         );
+        described.0.insert(status::HAS_FULL_PREVIEW.to_owned(), "true".to_owned());
         let mut previews = previews.into_iter();
         for (topic, handles) in topics.iter_mut().zip(&handles) {
             topic.partitions.extend(previews.by_ref().take(handles.len()));
