@@ -532,9 +532,9 @@ impl Reconciler {
         let is_withdrawn = |id: &NodeId| registration.directory(*id).is_some_and(full_directory::is_id);
         let withdrawn = registration.replicas.iter().copied().filter(is_withdrawn).collect();
         let mirror = settings.mirror.as_ref().map(|it| Arc::new(it.of_partition(handle.name.partition)));
-        let recovery = registration.leader_recovery_state;
+        let (recovery, elr) = (registration.leader_recovery_state, registration.elr.clone());
         handle.run_blocking(move |partition| {
-            partition.set_mirror(mirror);
+            partition.set_mirror(mirror, &elr);
             partition.apply_or_await_tier(known, recovery, clock::steady());
             partition.set_withdrawn(withdrawn, clock::steady());
         });

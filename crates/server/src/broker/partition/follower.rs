@@ -66,7 +66,7 @@ impl Partition {
     pub fn replicate(&mut self, replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
         self.check_follows(replicated.epoch)?;
         self.truncate_at_gap(now)?;
-        if self.read_only.is_some() && self.starts_too_late(replicated.log_start) {
+        if self.read_only.is_some() && self.starts_too_late(replicated.log_start, replicated.high_watermark) {
             self.log.truncate_fully_and_start_at(replicated.log_start, now)?;
             return Ok(self.follower_log());
         }
@@ -92,11 +92,15 @@ impl Partition {
 
     /// Returns whether this log is empty and starts after the leader's, which may have been recopied from an earlier
     /// offset. An empty log has no leader epoch that would show the divergence. An alignment waits for the ISR.
-    fn starts_too_late(&self, leader_start: Offset) -> bool {
+    ///
+    /// Nothing has been committed without an eligible leader replica, so its start is a deletion that the leader has
+    /// missed, unless the leader has no committed record.
+    fn starts_too_late(&self, leader_start: Offset, high_watermark: Offset) -> bool {
         let start = self.log.log_start_offset();
         start == self.log.log_end_offset()
             && (Offset::ZERO..start).contains(&leader_start)
             && !self.is_in_sync()
+            && !(self.is_eligible && high_watermark > leader_start)
     }
 
     /// Returns the end position of the log.

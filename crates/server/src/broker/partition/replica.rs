@@ -113,6 +113,8 @@ pub struct Partition {
     awaited: Option<Registration>,
     /// The state of a mirror topic that is not stopped. Only the mirror may then change the log.
     pub(super) read_only: Option<MirrorState>,
+    /// Whether this is an eligible leader replica.
+    pub(super) is_eligible: bool,
     /// The replicas that the metadata has as offline because their disks are full. They may not join the ISR.
     withdrawn: Vec<NodeId>,
     /// The batches of each producer whose transaction is being verified, in order of arrival.
@@ -181,6 +183,7 @@ impl Partition {
             role: Role::Follows,
             awaited: None,
             read_only: None,
+            is_eligible: false,
             withdrawn: Vec::new(),
             unverified: BTreeMap::new(),
             staged: Vec::new(),

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use ottla_commit_log::{AppendError, AppendOrigin, StorageError};
 use ottla_metadata::mirrors::{MirrorState, TopicMirror};
 use ottla_mirroring::search::Cut;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerId};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerId};
 use ottla_record::control::{EndTxnMarker, TransactionResult};
 use ottla_record::{Batch, ValidBatch};
 use ottla_replication::Leader;
@@ -62,8 +62,10 @@ impl PartitionHandle {
 }
 
 impl Partition {
-    /// Sets the topic's mirror. [`Self::apply`] must follow in the same task, with the registration of the same image.
-    pub fn set_mirror(&mut self, mirror: Option<Arc<TopicMirror>>) {
+    /// Sets the topic's mirror and the ELR. [`Self::apply`] must follow in the same task, with the registration of the
+    /// same image.
+    pub fn set_mirror(&mut self, mirror: Option<Arc<TopicMirror>>, elr: &[NodeId]) {
+        self.is_eligible = elr.contains(&self.context.node_id);
         self.read_only = mirror.as_ref().map(|it| it.state).filter(|state| state.is_read_only());
         if mirror.is_some() || self.handle.mirror.load().is_some() {
             self.handle.mirror.store(mirror);

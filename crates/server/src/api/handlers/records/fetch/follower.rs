@@ -111,7 +111,8 @@ impl<'a> Follower<'a> {
         // The empty log of a mirror's replica is about to restart at this log's start, so it has nothing past that.
         let restarts = request.log_start_offset == request.fetch_offset
             && handle.mirror().is_some_and(|it| it.state.is_read_only())
-            && !handle.replicas.load().in_sync.contains(&self.id);
+            && !handle.replicas.load().in_sync.contains(&self.id)
+            && !(self.is_eligible(handle) && handle.view().high_watermark() > handle.log_start_offset());
         let fetch = FollowerFetch {
             replica: self.id,
             broker_epoch: self.epoch,
@@ -124,6 +125,13 @@ impl<'a> Follower<'a> {
         };
         self.shards.insert(handle.fetched(fetch));
         reported_to
+    }
+
+    fn is_eligible(&self, handle: &PartitionHandle) -> bool {
+        let image = self.broker.image();
+        let partition =
+            image.topics.by_id(handle.topic_id).and_then(|it| it.partitions.get(&handle.name.partition));
+        partition.is_some_and(|it| it.elr.contains(&self.id))
     }
 
     fn check(&self, handle: &PartitionHandle, request: &FetchPartition) -> Result<Position, ErrorCode> {
