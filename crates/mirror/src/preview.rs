@@ -8,7 +8,7 @@ use ottla_admin::mirror_topics::{describe_topic_configs, everything};
 use ottla_admin::reach::Coordinated;
 use ottla_admin::{Result, selection};
 use ottla_client::Admin;
-use ottla_mirroring::configs::{DELETING, follow};
+use ottla_mirroring::configs::{DELETING, follow, is_compacted};
 use ottla_mirroring::status::{HAS_FULL_PREVIEW, SOURCE_CONFIGS_PREFIX, parse_source_configs, some_of};
 use ottla_model::{ErrorCode, TopicPartition};
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
@@ -69,6 +69,8 @@ pub struct Preview {
     pub cuts: Vec<Cut>,
     /// The configs that would change.
     pub configs: Vec<ConfigChange>,
+    /// The compacted topics. Their logs are copied anew if the source's cleaner removes the last common batch first.
+    pub compacted: Vec<String>,
 }
 
 impl Preview {
@@ -100,16 +102,48 @@ impl Preview {
             }
             match reports.into_iter().map(|(of, report)| cut(of, report)).collect() {
                 Ok(cuts) => {
-                    return Ok(Self {
-                        cuts,
-                        configs: config_changes(admin, mirror, topics, &responses).await?,
-                    });
+                    let mut preview = Self { cuts, ..Self::default() };
+                    return preview.add_configs(admin, mirror, topics, &responses).await.map(|()| preview);
                 }
                 Err(reason) if began.elapsed() > RETRY_TIMEOUT => return rejected(reason),
                 Err(_) => sleep(BACKOFF).await,
             }
         }
         Ok(Self::default())
+    }
+
+    async fn add_configs(
+        &mut self,
+        admin: &Admin,
+        mirror: &Mirror,
+        topics: &[&str],
+        responses: &[MirrorsResponse],
+    ) -> Result<()> {
+        let entries = responses.iter().flat_map(|it| &it.mirrors).flat_map(|it| &it.configs);
+        let described = entries
+            .filter_map(|it| Some((it.key.strip_prefix(SOURCE_CONFIGS_PREFIX)?, it.value.as_deref()?)));
+        let (described, selection) = (BTreeMap::from_iter(described), mirror.selection()?);
+        for (topic, local) in describe_topic_configs(admin, topics).await {
+            let local = local?;
+            self.compacted
+                .extend(is_compacted(local.get("cleanup.policy").map(|it| &*it.0)).then(|| topic.clone()));
+            let own = local
+                .iter()
+                .filter(|(_, (_, is_own))| *is_own)
+                .map(|(name, it)| (name.clone(), it.0.clone()));
+            let source = described.get(&*topic).map(|value| parse_source_configs(value));
+            let edits = source.map(|source| follow(&selection, source.as_ref(), &own.collect()).edits);
+            for name in DELETING.into_iter().filter(|name| !selection.excludes_config(name)) {
+                let current = local.get(name).map(|it| it.0.clone()).unwrap_or_default();
+                let next = edits
+                    .as_ref()
+                    .map(|it| it.get(name).cloned().flatten().unwrap_or_else(|| current.clone()));
+                if next.as_ref() != Some(&current) {
+                    self.configs.push(ConfigChange { topic: topic.clone(), name, current, next });
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether this preview shows all that `later` does.
@@ -174,35 +208,6 @@ fn cut(of: TopicPartition, report: Option<&MirrorPartition>) -> Result<Cut, Stri
     }
 }
 
-async fn config_changes(
-    admin: &Admin,
-    mirror: &Mirror,
-    topics: &[&str],
-    responses: &[MirrorsResponse],
-) -> Result<Vec<ConfigChange>> {
-    let entries = responses.iter().flat_map(|it| &it.mirrors).flat_map(|it| &it.configs);
-    let described =
-        entries.filter_map(|it| Some((it.key.strip_prefix(SOURCE_CONFIGS_PREFIX)?, it.value.as_deref()?)));
-    let (described, selection, mut changes) =
-        (BTreeMap::from_iter(described), mirror.selection()?, Vec::new());
-    for (topic, local) in describe_topic_configs(admin, topics).await {
-        let local = local?;
-        let own =
-            local.iter().filter(|(_, (_, is_own))| *is_own).map(|(name, it)| (name.clone(), it.0.clone()));
-        let source = described.get(&*topic).map(|value| parse_source_configs(value));
-        let edits = source.map(|source| follow(&selection, source.as_ref(), &own.collect()).edits);
-        for name in DELETING.into_iter().filter(|name| !selection.excludes_config(name)) {
-            let current = local.get(name).map(|it| it.0.clone()).unwrap_or_default();
-            let next =
-                edits.as_ref().map(|it| it.get(name).cloned().flatten().unwrap_or_else(|| current.clone()));
-            if next.as_ref() != Some(&current) {
-                changes.push(ConfigChange { topic: topic.clone(), name, current, next });
-            }
-        }
-    }
-    Ok(changes)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,7 +216,7 @@ mod tests {
     fn preview_covers_a_later_one_only_if_it_has_shown_all_its_offsets() {
         let preview = |log, kept| Preview {
             cuts: vec![Cut { of: TopicPartition::new("t", 0), log, kept }],
-            configs: Vec::new(),
+            ..Preview::default()
         };
         let shown = preview(0..100, 10..80);
         for (log, kept, is_covered) in

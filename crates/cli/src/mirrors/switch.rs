@@ -86,7 +86,7 @@ async fn confirm_cuts(admin: &Admin, plan: &StartPlan, consent: &Consent, format
     if plan.aligned.is_empty() {
         return Ok(());
     }
-    let Preview { cuts, configs } = &plan.preview;
+    let Preview { cuts, configs, compacted } = &plan.preview;
     let mut table = Table::new(&[
         "topic",
         "partition",
@@ -115,6 +115,12 @@ async fn confirm_cuts(admin: &Admin, plan: &StartPlan, consent: &Consent, format
             // The outcomes are the only JSON value on stdout.
             Format::Json => table.write(&mut std::io::stderr(), "")?,
         }
+    }
+    if !compacted.is_empty() {
+        let names = some_of(compacted);
+        warning!(
+            "a partition of {names} is deleted and copied anew if the source compacts its last batch meanwhile"
+        );
     }
     let count = plural(cuts.iter().map(|cut| cut.count() as usize).sum(), "offset");
     let mut question = format!("delete {count} of {}", some_of(plan.aligned.keys()));

@@ -72,7 +72,12 @@ fn with_same_bounds(local: &Batch, source: &Batch, mask: IdMask) -> Verdict {
     if identity(ours) != identity(theirs) || ours.producer_id != mask.map(theirs.producer_id) {
         Verdict::Different
     } else if ours.record_count == 0 || theirs.record_count == 0 {
-        if content(ours) == content(theirs) { Verdict::Equal } else { Verdict::Unknown }
+        // A producer's sequence number identifies a batch that the cleaner has emptied.
+        if content(ours) == content(theirs) || ours.base_sequence >= 0 {
+            Verdict::Equal
+        } else {
+            Verdict::Unknown
+        }
     } else if content(ours) == content(theirs) && local.payload() == source.payload() {
         Verdict::Equal
     } else {
@@ -192,6 +197,13 @@ pub(crate) mod tests {
                 "{local} {source}"
             );
         }
+    }
+
+    #[test]
+    fn emptied_batch_is_equal_if_it_has_the_same_sequence_number() {
+        let [mut local, mut source] = [batch(5, "abc"), batch(5, "...")];
+        (local.header.base_sequence, source.header.base_sequence) = (7, 7);
+        assert_eq!(batches(&local, &source, IdMask::NONE), Verdict::Equal);
     }
 
     #[test]

@@ -44,7 +44,7 @@ fn failover_frees_the_partitions_that_have_a_leader_and_names_the_others() {
 fn failover_of_all_topics_fails_if_the_operator_may_not_describe_one() {
     let (source, home) = (broker(), Home::new());
     let mut node = home.dev(&["--port", "0", "--authorizer", "--user", "ops", "--security-dir", "logins"]);
-    node.wait_for("the console is at ");
+    node.wait_for("client.properties");
     let (from, to) = (&source.bootstrap_servers(), node.address());
     let login = |name: &str| home.path().join("logins").join(name).display().to_string();
     let as_admin = |words: &str| prints(to, &format!("{words} -c {}", login("client.properties")));
