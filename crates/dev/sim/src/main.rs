@@ -53,7 +53,7 @@ enum Kind {
     RemoteReplication,
     /// Whole nodes with the balancer's loop and producers
     Balancing,
-    /// Two clusters that mirror each other's topics, with producers and failovers
+    /// Two clusters that mirror each other's topics, with producers, consumer groups and failovers
     Mirroring,
     /// A ZooKeeper ensemble with its clients
     Ensemble,

@@ -85,6 +85,10 @@ pub enum PlantedBug {
     StartAtLocalStart,
     /// A mirror leaves the producer ids of its source unchanged, so a new local producer is taken for a mirrored one.
     KeepProducerIds,
+    /// A planned stop goes ahead after one round of the sync loop, whatever that round has found.
+    IgnoreVerification,
+    /// The stored failure of a mirror partition is lost before its next leader epoch.
+    ForgetFailure,
     /// A leader judges a follower that gets references by the log end, which that follower never reaches under load.
     CompareWithLogEnd,
     /// A member of an ensemble forwards a write twice.
@@ -155,7 +159,8 @@ impl PlantedBug {
     pub const OF_TIERING: [Self; 2] = [Self::CountSegmentsTwice, Self::StartAtLocalStart];
 
     /// Those that two clusters with a mirror show.
-    pub const OF_MIRRORING: [Self; 1] = [Self::KeepProducerIds];
+    pub const OF_MIRRORING: [Self; 3] =
+        [Self::KeepProducerIds, Self::IgnoreVerification, Self::ForgetFailure];
 
     /// Those that the workload of remote replication shows.
     pub const OF_REMOTE_REPLICATION: [Self; 1] = [Self::CompareWithLogEnd];

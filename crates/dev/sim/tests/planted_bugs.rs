@@ -158,7 +158,13 @@ fn simulator_finds_every_planted_bug_of_tiering() {
 #[test]
 fn simulator_finds_every_planted_bug_of_mirroring() {
     for planted_bug in PlantedBug::OF_MIRRORING {
-        let found = is_found(planted_bug, 0..SHORT_SEEDS_MAX, &["which holds a mirrored record"], |seed| {
+        let symptoms: &[&str] = match planted_bug {
+            PlantedBug::KeepProducerIds => &["which holds a mirrored record"],
+            PlantedBug::IgnoreVerification => &["after a planned switch"],
+            PlantedBug::ForgetFailure => &["is MIRRORING after"],
+            _ => &[],
+        };
+        let found = is_found(planted_bug, 0..SHORT_SEEDS_MAX, symptoms, |seed| {
             cluster::mirroring::run(seed, 10, Some(planted_bug))
         });
         assert!(found, "the simulator does not find {planted_bug:?}");

@@ -27,7 +27,7 @@ use ottla_record::{BatchBuilder, Batches, Compression};
 use ottla_rpc::{NodeAddress, NodeClient, RpcNetwork};
 use tokio::time::sleep;
 
-use super::layout::{CLIENT_PORT, Layout, Workload};
+use super::layout::{CLIENT_PORT, Layout, Site, Workload};
 use super::ledger::{Ledger, numbers};
 use super::topics::{PARTITIONS, PASSING_TOPIC, TOPIC};
 use crate::random::Random;
@@ -74,6 +74,8 @@ pub struct Client {
     open: BTreeMap<(i32, u16), NodeClient>,
     pub(super) client_id: &'static str,
     pub(super) request_timeout: Duration,
+    /// The site of the nodes, if it may differ from the client's own.
+    pub(super) site: Option<Site>,
     nodes: i32,
     pub(super) random: Random,
     ledger: Shared,
@@ -107,6 +109,7 @@ impl Client {
             open: BTreeMap::new(),
             client_id: "sim",
             request_timeout: REQUEST_TIMEOUT,
+            site: None,
             nodes,
             random: Random::new(seed),
             ledger,
@@ -122,7 +125,7 @@ impl Client {
     pub(super) fn fork(&mut self) -> Self {
         let (rpc, ledger) = (Arc::clone(&self.rpc), Arc::clone(&self.ledger));
         let new = Self::new(rpc, self.nodes, self.random.number(), ledger, self.acks);
-        Self { client_id: self.client_id, request_timeout: self.request_timeout, ..new }
+        Self { client_id: self.client_id, request_timeout: self.request_timeout, site: self.site, ..new }
     }
 
     pub(super) fn ledger(&self) -> MutexGuard<'_, Ledger> {
@@ -184,7 +187,8 @@ impl Client {
         if let Some(client) = self.open.remove(&(node, port)) {
             return Some(client);
         }
-        let address = NodeAddress { host: format!("node{node}"), port };
+        let domain = self.site.map(|site| format!(".{}", site.name())).unwrap_or_default();
+        let address = NodeAddress { host: format!("node{node}{domain}"), port };
         NodeClient::connect(&self.rpc, &address, self.client_id, self.request_timeout).await.ok()
     }
 

@@ -1,33 +1,56 @@
 //! Two clusters on one network, of which one mirrors the other's topics, with faults on both sides and between them.
 //!
-//! This module steps both clusters and injects the faults. The `operator` follows the seed's plan: it mirrors the east
-//! to the west, switches by a planned stop or a failover, and on some seeds reverses the mirror and switches back. It
-//! changes the states through a `link`, as the commands and the sync loop do. Each `producer` writes to one cluster
-//! during one term, which is the time between two switches. `history` records their responses, and `audit` compares
-//! those with every replica, and the clusters with each other. Some seeds begin with the script in `divergence`.
+//! This module steps both clusters, injects the faults, and gives each broker its `sync` loop, which runs the
+//! production plan. The `operator` mirrors the east to the west, switches by a planned stop or a failover, and on some
+//! seeds reverses the mirror and switches back. It sends only the commands' requests, through a `link`. Some seeds
+//! begin with the script in `divergence`.
 //!
-//! Not simulated: the sync loop itself, with groups, configs and ACLs; tiered topics; the original transaction
-//! protocol; and the removal of tombstones and markers.
+//! A term is the time between two switches. Each `producer` writes to one cluster during one term. `history` records
+//! their responses, and `audit` compares those with every replica, and the clusters with each other. Each `consumer`
+//! reads for one of the term's `groups`, `positions` records how far, and `offsets` checks where they resume:
+//!
+//! - After a planned switch, a group resumes at the source's offset or at its own commit in the destination.
+//! - After any switch, its offset is within the log, and not below its own commit.
+//! - After a switch or an alignment, its offset is not past a record that it has never read.
+//!
+//! While the old primary has no producers, an alignment must also keep every offset that its `preview` keeps.
+//!
+//! Not simulated: the I/O of the broker's sync loop and of the commands; share groups, ACLs, changes of configs, new
+//! partitions, loops and re-created topics; tiered topics; the original transaction protocol; retention by time or
+//! size; and the removal of tombstones and markers.
 
 mod audit;
+mod consumer;
 mod counts;
 mod divergence;
+mod groups;
 mod history;
 mod link;
+mod offsets;
 mod operator;
+mod positions;
+mod preview;
 mod producer;
+mod requests;
 mod state;
+mod sync;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use ottla_rpc::RpcNetwork;
 
 pub use self::counts::{Counts, Event};
 use self::operator::Plan;
 use self::state::{Actor, SharedHistory, SiteState};
+use self::sync::Rounds;
+use super::client::Client;
 use super::faults;
 use super::layout::{BROKERS, Site, Workload};
 use super::life::lock;
-use super::run::{DELAY_MS_MAX, Run, WAIT_MS_MAX};
-use super::world::{World, simulate};
+use super::run::{DELAY_MS_MAX, REQUEST_TIMEOUT, Run, WAIT_MS_MAX};
+use super::session::Session;
+use super::world::{CLIENTS, World, simulate};
 use crate::planted_bug::PlantedBug;
 use crate::world::Failure;
 
@@ -44,8 +67,9 @@ pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<R
     simulate(seed, planted_bug, Workload::Mirroring(Site::East), |east| {
         let west_seed = east.random.number();
         let mut west = World::new(west_seed, planted_bug, Workload::Mirroring(Site::West), Some(&east.net));
-        let mut sites = Sites { runs: [Run::new(east), Run::new(&mut west)], history: Arc::default() };
-        let outcome = sites.run(Plan::of(seed, seconds));
+        let runs = [Run::new(east), Run::new(&mut west)];
+        let mut sites = Sites { runs, history: Arc::default(), hosting: Default::default() };
+        let outcome = sites.run(Plan::of(seed, seconds, planted_bug));
         if outcome.is_err() {
             west.describe();
             east.take_events(&mut west);
@@ -58,13 +82,15 @@ pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<R
 struct Sites<'a> {
     runs: [Run<'a, SiteState>; 2],
     history: SharedHistory,
+    /// For each site: the brokers whose present node has its sync loop.
+    hosting: [BTreeSet<i32>; 2],
 }
 
 impl Sites<'_> {
     fn run(&mut self, plan: Plan) -> Result<Report, String> {
         let actors = Site::ALL.map(|site| {
             let run = &mut self.runs[site as usize];
-            Actor::new(site, run.session.fork(), run.world.net.clone(), Arc::clone(&self.history))
+            Actor::new(site, CLIENTS, run.session.fork(), run.world.net.clone(), Arc::clone(&self.history))
         });
         self.runs[0].world.clients.spawn(operator::operate(actors, plan));
         self.wait(|sites| {
@@ -129,6 +155,28 @@ impl Sites<'_> {
         Ok(())
     }
 
+    /// Gives each new node of a site its sync loop.
+    fn start_loops(&mut self, site: Site) {
+        let (world, hosting) = (&*self.runs[site as usize].world, &mut self.hosting[site as usize]);
+        for host in &world.hosts[..BROKERS as usize] {
+            let Some(node) = host.node() else {
+                hosting.remove(&host.id);
+                continue;
+            };
+            if hosting.insert(host.id) {
+                let [local, source] = [site, site.other()].map(|target| {
+                    let (rpc, seed) =
+                        (RpcNetwork::over(world.net.of(host.id)), world.net.trace() ^ host.id as u64);
+                    let mut session = Session::new(Client::new(rpc, BROKERS, seed, world.ledger.clone(), -1));
+                    (session.client.site, session.client.request_timeout) = (Some(target), REQUEST_TIMEOUT);
+                    session.shared = self.runs[target as usize].shared.clone();
+                    Actor::new(target, host.id, session, world.net.clone(), Arc::clone(&self.history))
+                });
+                host.spawn(Rounds::new(node, local, source).run());
+            }
+        }
+    }
+
     fn advance(&mut self, ms: u64) -> Result<(), String> {
         for _ in 0..ms {
             for (site, run) in Site::ALL.into_iter().zip(&mut self.runs) {
@@ -136,8 +184,10 @@ impl Sites<'_> {
                 let stepped = run.world.step().and_then(|()| run.check());
                 stepped.map_err(|error| format!("in the {}: {error}", site.name()))?;
             }
+            Site::ALL.into_iter().for_each(|site| self.start_loops(site));
             let [east, west] = &mut self.runs;
             east.world.take_events(west.world);
+            preview::check(east.world, west.world, &mut east.shared.lock())?;
         }
         Ok(())
     }

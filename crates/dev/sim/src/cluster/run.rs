@@ -10,7 +10,7 @@ use super::layout::BROKERS;
 use super::session::{Checker, Phase, Session, Shared, State};
 use super::world::{CLIENTS, World};
 
-const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_200);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// The initial network delay. It keeps many requests in flight when a fault strikes.
 pub const DELAY_MS_MAX: i64 = 10;
 /// How long a fault waits for its trigger.

@@ -149,19 +149,27 @@ pub struct Session<C> {
     pub client: Client,
     pub shared: Shared<C>,
     pub protocol: Protocol,
+    /// The versions to use instead of the highest, in the APIs that [`Protocol`] leaves open.
+    pub versions: &'static [(ApiKey, i16)],
     /// The API keys of requests that had no response or were sent late, and so may still be handled.
     strays: BTreeSet<ApiKey>,
 }
 
 impl<C: Checker> Session<C> {
     pub fn new(client: Client) -> Self {
-        Self { client, shared: Shared::default(), protocol: Protocol::Version2, strays: BTreeSet::new() }
+        Self {
+            client,
+            shared: Shared::default(),
+            protocol: Protocol::Version2,
+            versions: &[],
+            strays: BTreeSet::new(),
+        }
     }
 
     /// Returns a session with its own connections.
     pub fn fork(&mut self) -> Self {
         let (client, shared) = (self.client.fork(), self.shared.clone());
-        Self { client, shared, protocol: self.protocol, strays: BTreeSet::new() }
+        Self { client, shared, protocol: self.protocol, versions: self.versions, strays: BTreeSet::new() }
     }
 
     /// Runs a client task with a fork of this session.
@@ -237,7 +245,9 @@ impl<C: Checker> Session<C> {
         if node <= 0 {
             return Vec::new();
         }
-        let responses = self.client.ask_all(node, CLIENT_PORT, requests, self.protocol.version(R::KEY)).await;
+        let chosen = self.versions.iter().find(|(key, _)| *key == R::KEY).map(|(_, version)| *version);
+        let version = self.protocol.version(R::KEY).or(chosen);
+        let responses = self.client.ask_all(node, CLIENT_PORT, requests, version).await;
         if responses.len() < requests.len() {
             self.add_stray(R::KEY);
         }

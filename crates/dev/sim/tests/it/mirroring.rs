@@ -1,4 +1,4 @@
-//! Fixed seeds of two clusters with mirrors, switches and faults.
+//! Fixed seeds of two clusters with mirrors, groups, switches and faults.
 
 use ottla_sim::cluster::mirroring::{Counts, Event, run};
 
@@ -6,8 +6,18 @@ use crate::cluster::passed;
 
 /// A change of the server changes every run, and few events are certain in one seed.
 const SEEDS_MAX: u64 = 12;
-const EVENTS: [Event; 6] =
-    [Event::PlannedStop, Event::Failover, Event::Reversal, Event::Divergence, Event::Commit, Event::Crash];
+const EVENTS: [Event; 10] = [
+    Event::PlannedStop,
+    Event::Failover,
+    Event::Reversal,
+    Event::Divergence,
+    Event::CompactedDivergence,
+    Event::Preview,
+    Event::Rewind,
+    Event::SwitchedOffset,
+    Event::Commit,
+    Event::Crash,
+];
 
 #[test]
 fn mirrors_lose_and_duplicate_nothing_in_seeds_that_have_every_event() {

@@ -11,7 +11,8 @@ use ottla_record::{Batch, BatchHeader, Batches};
 
 use super::counts::{Counts, Event};
 use super::history::{Commit, History, Mirror, Progress, Record, primary};
-use super::state::{COMPACTED, DATA, DIVERGING, TRIMMED};
+use super::offsets::check_resumptions;
+use super::state::{COMPACTED, DATA, DIVERGING_COMPACTED, TRIMMED};
 use crate::cluster::layout::{BROKERS, Site};
 use crate::cluster::session::Partition;
 use crate::cluster::transactions::{Outcome, read, read_committed, view};
@@ -29,7 +30,7 @@ struct Log {
 fn mirrored(history: &History) -> Vec<(Partition, Site)> {
     let last = history.terms.len() - 1;
     let data = DATA.into_iter().filter(|_| history.terms[last].mirror == Mirror::Running);
-    let diverging = (history.counts.get(Event::Divergence) > 0).then_some((DIVERGING, Site::East));
+    let diverging = history.diverged.map(|partition| (partition, Site::East));
     data.map(|partition| (partition, primary(last))).chain(diverging).collect()
 }
 
@@ -68,9 +69,10 @@ pub fn unsettled(worlds: [&World; 2], history: &History) -> Option<String> {
 }
 
 pub fn check(worlds: [&World; 2], history: &mut History) -> Result<(), String> {
+    check_resumptions(history)?;
     let mut counts = Counts::default();
     let mirrored = mirrored(history);
-    for partition in DATA.into_iter().chain(mirrored.iter().map(|it| it.0).filter(|it| *it == DIVERGING)) {
+    for partition in DATA.into_iter().chain(history.diverged) {
         let mut of_site = |site: Site| {
             let checked = check_replicas(worlds[site as usize], site, partition, history, &mut counts);
             checked.map_err(|error| format!("{partition} in the {}: {error}", site.name()))
@@ -78,6 +80,14 @@ pub fn check(worlds: [&World; 2], history: &mut History) -> Result<(), String> {
         let (east, west) = (of_site(Site::East)?, of_site(Site::West)?);
         // The cleaner has its own pace on each broker.
         if partition == COMPACTED {
+            continue;
+        } else if partition == DIVERGING_COMPACTED {
+            let [east, west] = [&east, &west].map(|log| last_records(log, history));
+            if east != west {
+                return Err(format!(
+                    "the keys of {partition} have the records {east:?}, but {west:?} in its mirror"
+                ));
+            }
             continue;
         }
         let common = match mirrored.iter().any(|it| it.0 == partition) {
@@ -111,7 +121,7 @@ fn check_replicas(
     for host in 1..=BROKERS {
         let checked = read_log(world, host, partition, history).and_then(|log| {
             // The script has its own checks, and this topic loses records.
-            let found = if partition == DIVERGING {
+            let found = if Some(partition) == history.diverged {
                 Counts::default()
             } else {
                 check_log(&log, site, partition, history)?
@@ -125,7 +135,10 @@ fn check_replicas(
         logs.push(log);
     }
     let start = logs.iter().map(|log| log.start).max().unwrap_or(0);
-    let differs = |log: &Log| batches(log, start, i64::MAX) != batches(&logs[0], start, i64::MAX);
+    let differs = |log: &Log| match partition {
+        DIVERGING_COMPACTED => last_records(log, history) != last_records(&logs[0], history),
+        _ => batches(log, start, i64::MAX) != batches(&logs[0], start, i64::MAX),
+    };
     match logs.iter().position(differs).filter(|_| partition != COMPACTED) {
         Some(index) => Err(format!("the logs differ on hosts 1 and {}", index + 1)),
         None => Ok(logs.swap_remove(0)),
@@ -156,6 +169,13 @@ fn read_log(world: &World, host: i32, partition: Partition, history: &History) -
         }
     }
     Ok(log)
+}
+
+/// Returns the offset and the number of each key's last record, which no cleaner changes.
+fn last_records(log: &Log, history: &History) -> BTreeMap<u8, (i64, usize)> {
+    let mut records = Vec::from_iter(log.records.iter().map(|(number, (offset, _))| (*offset, *number)));
+    records.sort_unstable();
+    records.into_iter().map(|(offset, number)| (history.records[number].key, (offset, number))).collect()
 }
 
 /// Returns the offset up to which a log must have the records of a term: those that its mirror reported, and all that

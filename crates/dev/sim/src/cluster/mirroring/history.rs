@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::counts::Counts;
+use super::positions::Positions;
 use crate::cluster::layout::Site;
 use crate::cluster::session::Partition;
 
@@ -12,6 +13,9 @@ pub struct History {
     pub records: Vec<Record>,
     /// The east is the primary in the even terms, and the west in the odd ones.
     pub terms: Vec<Term>,
+    pub positions: Positions,
+    /// The partition that has diverged and been recovered.
+    pub diverged: Option<Partition>,
     /// What the operator is waiting to end.
     pub step: String,
     pub is_finished: bool,
@@ -45,6 +49,8 @@ pub struct Term {
     pub is_fenced: bool,
     pub acknowledgements: usize,
     pub commits: usize,
+    /// Whether DeleteRecords requests are being sent.
+    pub is_deleting: bool,
     /// The highest offset in a DeleteRecords request.
     pub trimmed_offset: i64,
     pub mirror: Mirror,

@@ -1,144 +1,173 @@
-//! The requests with which the commands and the sync loop control a mirror.
+//! The requests with which the commands control a mirror.
 //!
 //! Configs go straight to the controller, and the client waits for each response however long it takes. A request that
 //! arrived late could otherwise repeat a change of state.
 
-use std::future::poll_fn;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_metadata::mirrors::{self, MirrorState};
-use ottla_model::{ConfigResourceType, Uuid};
-use ottla_protocol::api::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
+use ottla_mirroring::patterns::TOPICS_INCLUDE;
+use ottla_mirroring::status::{HELD, OFFSETS_PENDING_PREFIX, REQUEST, VERIFIED, VERIFY, Verification};
+use ottla_model::ConfigResourceType;
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
-use ottla_protocol::{Segment, decode_private_response, encode_private_request};
-use ottla_transport::Stream;
-use tokio::io::AsyncReadExt;
-use tokio::time::timeout;
 
+use super::requests::{Edits, alter_configs, describe, preview};
 use super::state::Actor;
-use crate::cluster::layout::{BROKERS, CLIENT_PORT};
-use crate::cluster::net::Net;
+use crate::cluster::layout::BROKERS;
 use crate::cluster::session::{Partition, error_code};
-use crate::cluster::world::CLIENTS;
 use crate::node::CONTROLLER_PORT;
 
-const CONTROLLER: i32 = BROKERS + 1;
+pub const CONTROLLER: i32 = BROKERS + 1;
 const POLL_MS_MAX: i64 = 150;
 
 /// The destination's side of a mirror, which has the name of the source's site.
 pub struct Link {
     pub actor: Actor,
-    /// The client of the controller.
+    /// The client without a timeout.
     admin: Actor,
+    /// The value of `topics.include`.
+    included: BTreeSet<&'static str>,
+    /// The number of the last request for a round.
+    requests: i64,
 }
 
 /// What a leader has reported about a partition.
+#[derive(Debug)]
 pub struct Status {
     pub partition: Partition,
     pub state: Option<MirrorState>,
+    /// Whether the topic is stopped, and a group's offset may still be outside its log.
+    pub has_pending_offsets: bool,
     pub leader: MirrorPartition,
+}
+
+impl Status {
+    /// Returns whether the leader fetches, and has found its log to be a prefix of the source's.
+    pub fn is_copying(&self) -> bool {
+        let leader = &self.leader;
+        self.state == Some(MirrorState::Mirroring) && !leader.is_failed && leader.source_end_offset >= 0
+    }
 }
 
 impl Link {
     pub fn new(mut actor: Actor) -> Self {
         let mut admin = actor.fork();
         admin.session.client.request_timeout = Duration::from_secs(3600);
-        Self { actor, admin }
+        Self { actor, admin, included: BTreeSet::new(), requests: 0 }
+    }
+
+    fn name(&self) -> &'static str {
+        self.actor.site.other().name()
     }
 
     /// Stores the configs of the mirror.
     pub async fn create(&mut self) {
         let source = self.actor.site.other();
         let servers: Vec<String> = (1..=BROKERS).map(|broker| source.address(broker)).collect();
-        let configs =
-            [("bootstrap.servers", servers.join(",")), ("source.cluster.id", source.cluster_id().to_owned())];
-        let configs = configs.map(|(key, value)| (mirrors::config_name(source.name(), key), value));
-        self.alter(ConfigResourceType::Broker, "", &configs).await;
+        self.set(&[("bootstrap.servers", &servers.join(",")), ("source.cluster.id", source.cluster_id())])
+            .await;
     }
 
-    /// Returns the configs that make a topic a mirror of the source's topic with this id.
-    fn topic_configs(&self, source_id: Uuid, state: MirrorState) -> [(String, String); 3] {
-        [
-            (mirrors::NAME.to_owned(), self.actor.site.other().name().to_owned()),
-            (mirrors::STATE.to_owned(), state.name().to_owned()),
-            (mirrors::SOURCE_TOPIC_ID.to_owned(), source_id.to_string()),
-        ]
+    /// Adds topics to the mirror. The sync loop creates those that do not exist.
+    pub async fn start(&mut self, topics: &[&'static str]) {
+        self.included.extend(topics);
+        let all = Vec::from_iter(self.included.iter().copied()).join(",");
+        self.set(&[(TOPICS_INCLUDE, &all)]).await;
     }
 
-    /// Creates a mirror topic.
-    pub async fn create_topic(
-        &mut self,
-        topic: &str,
-        partitions: i32,
-        configs: &[(&str, &str)],
-        source_id: Uuid,
-    ) {
-        let own = self.topic_configs(source_id, MirrorState::Mirroring);
-        let all: Vec<_> =
-            own.iter().map(|(name, value)| (&**name, &**value)).chain(configs.iter().copied()).collect();
-        self.actor.session.client.create_with(topic, partitions, &all).await;
+    /// Makes ordinary topics mirror topics, which begins with their alignment.
+    pub async fn start_truncating(&mut self, topics: &[&'static str]) {
+        let edits = vec![
+            (mirrors::NAME.to_owned(), Some(self.name().to_owned())),
+            (mirrors::SOURCE_TOPIC_ID.to_owned(), None),
+            (mirrors::STATE.to_owned(), Some(MirrorState::LogAlignment.to_string())),
+        ];
+        self.edit_topics(topics, edits).await;
+        self.start(topics).await;
     }
 
-    /// Makes an existing topic a mirror topic, which begins with its alignment.
-    pub async fn adopt(&mut self, topic: &str, source_id: Uuid) {
-        let configs = self.topic_configs(source_id, MirrorState::LogAlignment);
-        self.alter(ConfigResourceType::Topic, topic, &configs).await;
+    /// Begins to stop topics that are `MIRRORING`.
+    pub async fn stop(&mut self, topics: &[&str]) {
+        self.set(&[(HELD, &topics.join(","))]).await;
+        self.change_state(topics, MirrorState::Mirroring, MirrorState::Stopping).await;
     }
 
-    pub async fn set_state(&mut self, topics: &[&str], state: MirrorState) {
-        for topic in topics {
-            let config = (mirrors::STATE.to_owned(), state.name().to_owned());
-            self.alter(ConfigResourceType::Topic, topic, &[config]).await;
+    pub async fn change_state(&mut self, topics: &[&str], from: MirrorState, to: MirrorState) {
+        self.edit_topics(topics, vec![(mirrors::STATE.to_owned(), Some(from.conditional_change(to)))]).await;
+    }
+
+    /// Requests a round of the sync loop that verifies these topics, and returns its result.
+    pub async fn verify(&mut self, topics: &[&str]) -> Verification {
+        self.requests += 1;
+        let number = self.requests;
+        self.set(&[(VERIFY, &topics.join(",")), (REQUEST, &number.to_string())]).await;
+        self.actor.begin_step(format!("the sync loop in the {} has not run a round", self.actor.site.name()));
+        loop {
+            let responses = self.describe().await;
+            let verified = responses.iter().find_map(|it| Verification::parse(value(it, VERIFIED)?, number));
+            if let Some(verification) = verified {
+                self.actor.note(format!("the sync loop reports {verification:?}"));
+                return verification;
+            }
         }
     }
 
-    async fn alter(&mut self, kind: ConfigResourceType, name: &str, configs: &[(String, String)]) {
-        self.actor.begin_step(format!("the controller has not set {configs:?} for {name:?}"));
-        let config = |(name, value): &(String, String)| AlterableConfig {
-            name: name.as_str().into(),
-            config_operation: 0,
-            value: Some(value.as_str().into()),
-        };
-        let resource = AlterConfigsResource {
-            resource_type: kind as i8,
-            resource_name: name.into(),
-            configs: configs.iter().map(config).collect(),
-        };
-        let request = [IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }];
+    /// Returns for each partition what its leader reports about an alignment, without changing a log.
+    pub async fn preview(&mut self, partitions: &[Partition]) -> BTreeMap<Partition, MirrorPartition> {
+        self.actor.begin_step(format!("the {} has no preview", self.actor.site.name()));
+        let request = preview(self.name(), partitions.iter().map(|partition| partition.topic));
+        loop {
+            self.actor.pause(POLL_MS_MAX).await;
+            let responses = describe(&self.admin, &Vec::from_iter(1..=BROKERS), &request).await;
+            let mut found = statuses(&responses, partitions);
+            found.sort_by_key(|status| status.leader.leader_epoch);
+            let newest = BTreeMap::from_iter(found.into_iter().map(|it| (it.partition, it.leader)));
+            if newest.len() == partitions.len() && newest.values().all(|it| it.alignment_offset >= 0) {
+                return newest;
+            }
+            let errors = newest.iter().filter_map(|(of, it)| Some(format!("{of}: {}", it.error.as_ref()?)));
+            self.actor.note(format!("the preview is incomplete: {:?}", Vec::from_iter(errors)));
+        }
+    }
+
+    /// Sets keys of the mirror.
+    async fn set(&mut self, configs: &[(&str, &str)]) {
+        let edit =
+            |(key, value): &(&str, &str)| (mirrors::config_name(self.name(), key), Some((*value).into()));
+        let edits = configs.iter().map(edit).collect();
+        self.alter(ConfigResourceType::Broker, vec![("", edits)]).await;
+    }
+
+    pub async fn edit_topics(&mut self, topics: &[&str], edits: Edits) {
+        let all = topics.iter().map(|topic| (*topic, edits.clone())).collect();
+        self.alter(ConfigResourceType::Topic, all).await;
+    }
+
+    async fn alter(&mut self, kind: ConfigResourceType, edits: Vec<(&str, Edits)>) {
+        self.actor.begin_step(format!("the controller has not applied {edits:?}"));
+        let request = [alter_configs(kind, &edits)];
         loop {
             let response =
                 self.admin.session.client.ask_all(CONTROLLER, CONTROLLER_PORT, &request, None).await.pop();
-            match response.and_then(|mut response| response.responses.pop()) {
-                Some(result) if result.error_code == 0 => return,
-                Some(result) if !error_code(result.error_code).is_retriable() => {
-                    return self.actor.fail(format!("the controller rejects {configs:?}: {result:?}"));
+            match response.map(|response| response.responses.into_iter().find(|it| it.error_code != 0)) {
+                Some(None) => return,
+                Some(Some(result)) if !error_code(result.error_code).is_retriable() => {
+                    return self.actor.fail(format!("the controller rejects {edits:?}: {result:?}"));
                 }
                 _ => self.actor.pause(POLL_MS_MAX).await,
             }
         }
     }
 
+    async fn describe(&mut self) -> Vec<MirrorsResponse> {
+        self.actor.pause(POLL_MS_MAX).await;
+        describe(&self.actor, &Vec::from_iter(1..=BROKERS), &MirrorsRequest::default()).await
+    }
+
     /// Returns what the brokers that respond report about these partitions. A partition may have no leader, or several.
     pub async fn poll(&mut self, partitions: &[Partition]) -> Vec<Status> {
-        self.actor.pause(POLL_MS_MAX).await;
-        let mut found = Vec::new();
-        for broker in 1..=BROKERS {
-            let response =
-                timeout(self.actor.session.client.request_timeout, describe(&self.actor.net, broker)).await;
-            for topic in response.into_iter().flatten().flat_map(|response| response.topics) {
-                let state = topic.state.as_deref().and_then(MirrorState::parse);
-                for leader in topic.partitions {
-                    let is_same =
-                        |it: &&Partition| topic.name == it.topic && it.index == leader.partition_index;
-                    if let Some(&partition) = partitions.iter().find(is_same) {
-                        found.push(Status { partition, state, leader });
-                    }
-                }
-            }
-        }
-        found
+        statuses(&self.describe().await, partitions)
     }
 
     /// Polls until each partition has a status that satisfies `is_reached`, and returns those.
@@ -157,28 +186,25 @@ impl Link {
             }
         }
     }
-
-    /// Waits until all leaders have finished the work of a state, and then sets the next, as the sync loop does.
-    pub async fn finish_step(&mut self, partitions: &[Partition], state: MirrorState, next: MirrorState) {
-        let obstacle = format!("has not finished {state}");
-        self.wait(partitions, &obstacle, |it| it.state == Some(state) && it.leader.is_step_done).await;
-        let mut topics: Vec<&str> = partitions.iter().map(|partition| partition.topic).collect();
-        topics.dedup();
-        self.set_state(&topics, next).await;
-    }
 }
 
-/// Sends a Mirrors request on a connection of its own, because the client of nodes has no private APIs.
-async fn describe(net: &Net, broker: i32) -> Option<MirrorsResponse> {
-    let mut stream = net.of(CLIENTS).connect(&format!("node{broker}"), CLIENT_PORT).await.ok()?;
-    for segment in
-        encode_private_request(&MirrorsRequest::default(), 0, 0, None).expect("the request is valid")
-    {
-        // An empty pipe accepts a small request at once.
-        let (Stream::Pipe(pipe), Segment::Bytes(bytes)) = (&stream, segment) else { return None };
-        poll_fn(|cx| pipe.poll_write(cx, &bytes)).await.ok()?;
+/// Returns the value of a key of the site's only mirror.
+fn value<'a>(response: &'a MirrorsResponse, key: &str) -> Option<&'a str> {
+    response.mirrors.iter().flat_map(|mirror| &mirror.configs).find(|it| it.key == key)?.value.as_deref()
+}
+
+fn statuses(responses: &[MirrorsResponse], partitions: &[Partition]) -> Vec<Status> {
+    let mut found = Vec::new();
+    for (response, topic) in responses.iter().flat_map(|it| it.topics.iter().map(move |topic| (it, topic))) {
+        let state = topic.state.as_deref().and_then(MirrorState::parse);
+        let has_pending_offsets =
+            value(response, &format!("{OFFSETS_PENDING_PREFIX}{}", topic.name)).is_some();
+        for leader in &topic.partitions {
+            let is_same = |it: &&Partition| topic.name == it.topic && it.index == leader.partition_index;
+            if let Some(&partition) = partitions.iter().find(is_same) {
+                found.push(Status { partition, state, has_pending_offsets, leader: leader.clone() });
+            }
+        }
     }
-    let mut frame = vec![0; stream.read_u32().await.ok()? as usize];
-    stream.read_exact(&mut frame).await.ok()?;
-    Some(decode_private_response::<MirrorsRequest>(frame.into(), 0).expect("the response is valid").1)
+    found
 }

@@ -2,19 +2,22 @@
 
 use std::time::Duration;
 
-use ottla_metadata::mirrors::MirrorState::{LogAlignment, Mirroring, Paused, Stopped, Stopping};
+use ottla_metadata::mirrors::MirrorState::{Mirroring, Paused, Stopped};
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::counts::Event;
-use super::divergence;
+use super::divergence::{self, Divergence};
+use super::groups::Groups;
 use super::history::{Mirror, Term, primary};
-use super::link::{Link, Status};
+use super::link::{CONTROLLER, Link, Status};
 use super::producer::Producer;
 use super::state::{Actor, COMPACTED, DATA, TOPICS};
-use crate::cluster::client::TRANSACTION_KEY;
+use crate::cluster::client::{GROUP_KEY, TRANSACTION_KEY};
+use crate::cluster::run::WAIT_MS_MAX;
 use crate::cluster::session::{Partition, Phase};
-use crate::cluster::topics::{STATE_PARTITIONS, STATE_TOPIC};
+use crate::cluster::topics::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, STATE_PARTITIONS, STATE_TOPIC};
+use crate::planted_bug::PlantedBug;
 
 /// Segments of about twenty batches, so that transactions span them and the cleaner has work.
 const SMALL_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "2000");
@@ -23,15 +26,17 @@ const IDEMPOTENT_PRODUCERS: usize = 2;
 /// How many records a term must have acknowledged to count as working.
 const ACKNOWLEDGEMENTS_MIN: usize = 20;
 const BETWEEN_MOVES_MS_MAX: i64 = 2_500;
+const BETWEEN_VERIFICATIONS_MS_MAX: i64 = 1_000;
 
 /// What happens in a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     pub fault_ms: u64,
-    has_divergence: bool,
+    divergence: Option<Divergence>,
     /// Whether the first switch is a failover. The second is always planned.
     is_forced: bool,
     end: End,
+    planted_bug: Option<PlantedBug>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,48 +50,51 @@ enum End {
 }
 
 impl Plan {
-    /// Returns the plan of a seed. Any 30 consecutive seeds have every combination.
-    pub fn of(seed: u64, seconds: u64) -> Self {
+    /// Returns the plan of a seed. Any 30 consecutive seeds have every plan.
+    pub fn of(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Self {
         let end = [End::Reversed, End::SwitchedBack, End::Switched][(seed % 3) as usize];
-        Self {
-            fault_ms: seconds * 1000,
-            has_divergence: seed.is_multiple_of(5),
-            is_forced: seed % 2 == 1,
-            end,
-        }
+        let divergence = match seed % 10 {
+            0 | 5 => Some(Divergence::Erased),
+            1 => Some(Divergence::Kept),
+            6 => Some(Divergence::Hidden),
+            _ => None,
+        };
+        Self { fault_ms: seconds * 1000, divergence, is_forced: seed % 2 == 1, end, planted_bug }
     }
 }
 
 struct Operator {
+    plan: Plan,
     /// By site.
     links: [Link; 2],
-    /// The clients of each term.
+    /// The producers of each term.
     clients: Vec<Vec<JoinHandle<()>>>,
+    /// The consumers of each term.
+    groups: Vec<Groups>,
 }
 
 /// Carries out a plan, and stops all clients after the faults have ended.
 pub async fn operate(actors: [Actor; 2], plan: Plan) {
-    let mut operator = Operator { links: actors.map(Link::new), clients: Vec::new() };
+    let mut operator =
+        Operator { plan, links: actors.map(Link::new), clients: Vec::new(), groups: Vec::new() };
     let share = Duration::from_millis(plan.fault_ms / 8);
-    operator.set_up(plan).await;
-    operator.begin_term();
+    operator.set_up().await;
+    operator.start_producers();
     operator.watch(0);
-    operator.await_progress(0).await;
+    operator.start_consumers().await;
     sleep(share).await;
     if operator.links[1].actor.session.chance(300) {
-        operator.links[1].set_state(&TOPICS, Paused).await;
+        operator.links[1].change_state(&TOPICS, Mirroring, Paused).await;
         operator.links[1].actor.count(Event::Pause);
         operator.links[1].actor.pause(1_000).await;
-        operator.links[1].set_state(&TOPICS, Mirroring).await;
+        operator.links[1].change_state(&TOPICS, Paused, Mirroring).await;
     }
-    sleep(share).await;
-    operator.switch(0, plan.is_forced).await;
+    operator.switch(0, share).await;
     if plan.end != End::Switched {
         operator.reverse().await;
-        sleep(share).await;
     }
     if plan.end == End::SwitchedBack {
-        operator.switch(1, false).await;
+        operator.switch(1, share).await;
     }
     while operator.links[0].actor.session.phase() == Phase::Faults {
         operator.links[0].actor.pause(100).await;
@@ -95,38 +103,58 @@ pub async fn operate(actors: [Actor; 2], plan: Plan) {
     operator.await_progress(last).await;
     for term in 0..=last {
         operator.close(term).await;
+        operator.groups[term].stop_in_primary(&operator.links[primary(term) as usize].actor).await;
     }
     operator.links[0].actor.history().is_finished = true;
 }
 
+/// Returns the client of a term's primary, and the link of its mirror.
+fn sides(links: &mut [Link; 2], term: usize) -> (&mut Actor, &mut Link) {
+    let [east, west] = links;
+    if east.actor.site == primary(term) { (&mut east.actor, west) } else { (&mut west.actor, east) }
+}
+
 impl Operator {
-    async fn set_up(&mut self, plan: Plan) {
-        let [east, west] = &mut self.links;
-        west.create().await;
-        if plan.has_divergence {
-            divergence::run(&mut east.actor, west).await;
+    async fn set_up(&mut self) {
+        for Link { actor, .. } in &mut self.links {
+            actor.begin_step("the internal topics have not been created".to_owned());
+            for (key_type, topic, count) in [
+                (TRANSACTION_KEY, STATE_TOPIC, STATE_PARTITIONS),
+                (GROUP_KEY, OFFSETS_TOPIC, OFFSETS_PARTITIONS),
+            ] {
+                actor.session.client.find_coordinator(key_type, "any").await;
+                for index in 0..count {
+                    actor.find_leader(Partition::new(topic, index)).await;
+                }
+            }
         }
-        east.actor.begin_step("the topics have not been created".to_owned());
+        let (east, west) = sides(&mut self.links, 0);
+        west.create().await;
+        if let Some(divergence) = self.plan.divergence {
+            divergence::run(east, west, divergence, self.plan.planted_bug).await;
+        }
+        east.begin_step("the topics have not been created".to_owned());
         for partitions in DATA.chunk_by(|one, other| one.topic == other.topic) {
             let (first, count) = (partitions[0], partitions.len() as i32);
             let configs =
                 [SMALL_SEGMENTS, ("cleanup.policy", if first == COMPACTED { "compact" } else { "delete" })];
-            east.actor.session.client.create_with(first.topic, count, &configs).await;
-            east.actor.find_leader(first).await;
-            west.create_topic(first.topic, count, &configs, east.actor.session.topic_id(first.topic)).await;
+            east.session.client.create_with(first.topic, count, &configs).await;
         }
+        west.start(&TOPICS).await;
+        west.wait(&DATA, "has not started", Status::is_copying).await;
+        // The mirror does not copy this config.
+        west.edit_topics(&TOPICS, vec![(SMALL_SEGMENTS.0.to_owned(), Some(SMALL_SEGMENTS.1.to_owned()))])
+            .await;
         for Link { actor, .. } in &mut self.links {
-            actor.session.client.find_coordinator(TRANSACTION_KEY, "any").await;
-            let coordinators = (0..STATE_PARTITIONS).map(|index| Partition::new(STATE_TOPIC, index));
-            for partition in DATA.into_iter().chain(coordinators) {
+            for partition in DATA {
                 actor.find_leader(partition).await;
             }
             actor.spawn(move_leaders);
         }
     }
 
-    /// Starts the clients of the next term.
-    fn begin_term(&mut self) {
+    /// Begins the next term.
+    fn start_producers(&mut self) {
         let term = self.clients.len();
         let actor = &mut self.links[primary(term) as usize].actor;
         actor.history().terms.push(Term::default());
@@ -137,6 +165,15 @@ impl Operator {
             TRANSACTIONAL_IDS.map(|id| actor.spawn(|it| Producer::new(it, term).produce_transactions(id))),
         );
         self.clients.push(clients);
+    }
+
+    /// Starts the consumers and the deletions of the newest term, and waits until its producers make progress.
+    async fn start_consumers(&mut self) {
+        let term = self.groups.len();
+        let (actor, _) = sides(&mut self.links, term);
+        actor.history().terms[term].is_deleting = true;
+        self.groups.push(Groups::start(actor, term).await);
+        self.await_progress(term).await;
     }
 
     /// Starts the clients that check the mirror of a term.
@@ -166,7 +203,7 @@ impl Operator {
         }
     }
 
-    /// Stops the clients of a term, and waits until they have exited.
+    /// Stops the producers of a term, and waits until they have exited.
     async fn close(&mut self, term: usize) {
         let actor = &self.links[primary(term) as usize].actor;
         actor.begin_step(format!("the clients of term {term} have not stopped"));
@@ -176,47 +213,147 @@ impl Operator {
         }
     }
 
-    /// Stops the mirror of a term, and begins the next term. After a failover, the old term's producers keep running.
-    async fn switch(&mut self, term: usize, is_forced: bool) {
-        if !is_forced {
-            self.close(term).await;
+    /// Stops the mirror of a term after `delay`, and begins the next term. After a failover, the old term's clients
+    /// keep running.
+    async fn switch(&mut self, term: usize, delay: Duration) {
+        let ((_, link), groups) = (sides(&mut self.links, term), &mut self.groups[term]);
+        let is_forced = self.plan.is_forced && term == 0;
+        if is_forced {
+            groups.await_offsets(&mut link.actor).await;
         }
-        let link = &mut self.links[primary(term + 1) as usize];
+        if link.actor.session.chance(600) {
+            groups.move_early(link).await;
+        }
+        if link.actor.session.chance(400) {
+            groups.add_idle_member(&mut link.actor).await;
+        }
+        sleep(delay).await;
+        if !is_forced {
+            self.drain(term).await;
+        }
+        let (_, link) = sides(&mut self.links, term);
         if is_forced && link.actor.session.chance(600) {
             link.actor.cut_off();
             link.actor.pause(1_000).await;
-        } else if !is_forced {
-            let ends =
-                DATA.map(|partition| (partition, link.actor.history().acknowledged_end(term, partition)));
-            let has_all = |it: &Status| {
-                it.state == Some(Mirroring)
-                    && ends.iter().any(|(of, end)| *of == it.partition && it.leader.high_watermark >= *end)
-                    && it.leader.last_stable_offset == it.leader.high_watermark
-            };
-            let found = link.wait(&DATA, "has not caught up", has_all).await;
-            note_progress(&link.actor, term, &found);
         }
         link.actor.history().terms[term].mirror = if is_forced { Mirror::Forced } else { Mirror::Stopped };
         link.actor.count(if is_forced { Event::Failover } else { Event::PlannedStop });
-        link.set_state(&TOPICS, Stopping).await;
-        link.finish_step(&DATA, Stopping, Stopped).await;
-        self.begin_term();
-        self.await_progress(term + 1).await;
+        link.stop(&TOPICS).await;
+        // The new producers retry until each partition accepts writes.
+        self.start_producers();
+
+        let ((source, link), groups) = (sides(&mut self.links, term), &mut self.groups[term]);
+        let mut reports = link.wait(&DATA, "has not stopped", |it| it.state == Some(Stopped)).await;
+        source.session.state().paused.clear();
+        groups.stop_in_mirror(&link.actor).await;
+        let is_corrected = |it: &Status| it.state == Some(Stopped) && !it.has_pending_offsets;
+        reports.extend(link.wait(&DATA, "has not corrected the offsets", is_corrected).await);
+        groups.check_switch(&mut link.actor, &reports).await;
+        if is_forced {
+            // The faults may have ended before the source was cut off.
+            link.actor.net.heal();
+        }
+        self.start_consumers().await;
     }
 
-    /// Makes the east a mirror of the west.
+    /// Stops the clients of a term, and waits until a planned stop may go ahead.
+    ///
+    /// The command sees that the source's clients have stopped when its end offsets stand still for 5 s. The operator
+    /// saves that time by taking the offsets from the history.
+    async fn drain(&mut self, term: usize) {
+        self.close(term).await;
+        let ((source, link), groups) = (sides(&mut self.links, term), &mut self.groups[term]);
+        groups.finish(source).await;
+        let ends = DATA.map(|partition| {
+            let written = source.history().acknowledged_end(term, partition);
+            (partition, written.max(groups.committed_end(source, partition)))
+        });
+        let has_all = |it: &Status| {
+            it.is_copying()
+                && ends.iter().any(|(of, end)| *of == it.partition && it.leader.high_watermark >= *end)
+                && it.leader.last_stable_offset == it.leader.high_watermark
+        };
+        let found = link.wait(&DATA, "has not caught up", has_all).await;
+        note_progress(&link.actor, term, &found);
+        if source.session.chance(400) {
+            // Without the controller, no other broker takes over.
+            let coordinator = Partition::new(OFFSETS_TOPIC, source.session.pick(&[0, 1]));
+            source.find_leader(coordinator).await;
+            let paused = vec![source.session.leader(coordinator).node, CONTROLLER];
+            source.note(format!("the hosts {paused:?} pause, so that {coordinator} is unavailable"));
+            source.session.state().paused = paused;
+            source.count(Event::CoordinatorOutage);
+        }
+        let mut healed_at = None;
+        for attempt in 0.. {
+            let verification = link.verify(&TOPICS).await;
+            if verification.obstacles.is_empty() && verification.differences.is_empty()
+                || self.plan.planted_bug == Some(PlantedBug::IgnoreVerification)
+            {
+                return;
+            }
+            link.actor.count(Event::DelayedStop);
+            source.session.state().paused.clear();
+            let is_healed = source.session.phase() != Phase::Faults;
+            if is_healed
+                && healed_at.get_or_insert_with(Instant::now).elapsed() > Duration::from_millis(WAIT_MS_MAX)
+            {
+                link.actor.fail(format!("a planned stop never passes its check: {verification:?}"));
+            }
+            match attempt {
+                0 => {}
+                // A difference that the first round has not removed may be due to a member.
+                1 => groups.stop_in_mirror(&link.actor).await,
+                _ => link.actor.pause(BETWEEN_VERIFICATIONS_MS_MAX).await,
+            }
+        }
+    }
+
+    /// Makes the east a mirror of the west. After a failover, its producers may still be running.
     async fn reverse(&mut self) {
-        let [east, west] = &mut self.links;
+        let (west, east) = sides(&mut self.links, 1);
+        self.groups[0].stop_in_primary(&east.actor).await;
         east.create().await;
+        if !self.plan.is_forced || west.session.chance(600) {
+            self.close(0).await;
+            self.preview().await;
+        }
+        let ((_, east), groups) = (sides(&mut self.links, 1), &mut self.groups[1]);
+        if east.actor.session.chance(400) {
+            groups.add_idle_member(&mut east.actor).await;
+        }
         east.actor.history().terms[0].is_fenced = true;
         east.actor.session.state().is_aligned = true;
-        for topic in TOPICS {
-            east.adopt(topic, west.actor.session.topic_id(topic)).await;
+        east.start_truncating(&TOPICS).await;
+        for Status { partition, leader, .. } in
+            east.wait(&DATA, "has not been aligned", Status::is_copying).await
+        {
+            // A deposed leader still has the records that the alignment has deleted.
+            east.actor.await_epoch(partition, leader.leader_epoch).await;
         }
-        east.finish_step(&DATA, LogAlignment, Mirroring).await;
+        east.actor.session.state().kept.clear();
+        east.actor.history().terms[1].is_deleting = true;
         east.actor.count(Event::Reversal);
+        groups.check_alignment(&mut east.actor).await;
         self.close(0).await;
         self.watch(1);
+    }
+
+    /// Previews the alignment of the east, and has the simulation check that it keeps what the preview does.
+    async fn preview(&mut self) {
+        for (term, link) in self.links.iter_mut().enumerate() {
+            Producer::new(link.actor.fork(), term).suspend_deletions().await;
+        }
+        let east = &mut self.links[0];
+        for (partition, it) in east.preview(&DATA).await {
+            let end = it.alignment_offset.min(it.log_end_offset);
+            let kept = it.log_start_offset + it.skipped_offsets..end;
+            east.actor.note(format!("the preview keeps the offsets {kept:?} of {partition}"));
+            if !kept.is_empty() {
+                east.actor.session.state().kept.insert(partition, (it.leader_epoch, kept));
+                east.actor.count(Event::Preview);
+            }
+        }
     }
 }
 
@@ -257,7 +394,7 @@ async fn watch_progress(mut link: Link, term: usize) {
 async fn write_to_mirror(mut actor: Actor, term: usize) {
     let mut producer = Producer::new(actor.fork(), term + 1);
     while is_mirroring(&actor, term) {
-        match producer.produce_one(DATA[0]).await {
+        match producer.produce_one(DATA[0], 0).await {
             Ok(()) if is_mirroring(&actor, term) => {
                 actor.fail(format!("the mirror of {} accepts a write", DATA[0]))
             }

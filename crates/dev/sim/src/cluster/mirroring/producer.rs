@@ -15,7 +15,7 @@ use ottla_record::{BatchBuilder, Codec, Compression};
 use ottla_runtime::clock;
 
 use super::counts::Event;
-use super::history::Commit;
+use super::history::{Commit, Term};
 use super::state::{Actor, DATA, TRIMMED};
 use crate::cluster::session::Partition;
 use crate::cluster::topics::{STATE_PARTITIONS, STATE_TOPIC};
@@ -128,28 +128,50 @@ impl Producer {
         Ok(())
     }
 
-    /// Moves the log start offset of one partition, sometimes past the end of its mirror.
+    /// Moves the log start offset of one partition, often past a group's offset, and sometimes past the mirror's end.
     pub async fn delete_records(mut self) {
         while !self.is_closed() {
             let end = self.actor.history().acknowledged_end(self.term, TRIMMED);
             let offset = end - self.actor.session.pick(&[0, 5, 20]);
-            if offset > self.actor.history().terms[self.term].trimmed_offset {
+            let is_due = |term: &Term| term.is_deleting && offset > term.trimmed_offset;
+            if is_due(&self.actor.history().terms[self.term]) {
                 self.actor.history().terms[self.term].trimmed_offset = offset;
                 self.actor.note(format!("the records of {TRIMMED} below offset {offset} are to be deleted"));
-                let partitions = vec![DeleteRecordsPartition { partition_index: TRIMMED.index, offset }];
-                let topics = vec![DeleteRecordsTopic { name: TRIMMED.topic.into(), partitions }];
-                self.actor.session.send(TRIMMED, &[DeleteRecordsRequest { topics, timeout_ms: 500 }]).await;
+                self.actor.session.send(TRIMMED, &[deletion(offset)]).await;
             }
             self.actor.pause(BETWEEN_DELETIONS_MS_MAX).await;
         }
     }
 
+    /// Suspends the deletions, and repeats the last one until it is acknowledged, so that none takes effect later.
+    pub async fn suspend_deletions(mut self) {
+        self.actor.begin_step(format!("the last deletion of term {} is not acknowledged", self.term));
+        self.actor.history().terms[self.term].is_deleting = false;
+        let request = deletion(self.actor.history().terms[self.term].trimmed_offset);
+        while self
+            .actor
+            .session
+            .call(TRIMMED, &request, |it| it.topics[0].partitions[0].error_code)
+            .await
+            .is_err()
+        {
+            self.actor.pause(BETWEEN_MS_MAX).await;
+        }
+    }
+
     /// Sends one record without a producer id.
-    pub async fn produce_one(&mut self, partition: Partition) -> Result<(), ErrorCode> {
-        let builder = BatchBuilder::new(Compression::NONE);
-        let (_, bytes) = self.fill(builder, partition, &mut Sequences::new(), Commit::Acknowledged);
+    pub async fn produce_one(&mut self, partition: Partition, key: u8) -> Result<(), ErrorCode> {
+        let mut builder = BatchBuilder::new(Compression::NONE);
+        self.append(&mut builder, partition, key, Commit::Acknowledged);
         // A retry may store it twice, so its offset is not recorded.
-        self.send(partition, 0..0, &bytes, None).await
+        self.send(partition, 0..0, &builder.build(), None).await
+    }
+
+    /// Adds a new record to a batch, and returns its number.
+    fn append(&self, builder: &mut BatchBuilder, partition: Partition, key: u8, commit: Commit) -> usize {
+        let number = self.actor.history().add(self.term, partition, key, commit);
+        builder.append(clock::now(), Some(&[key]), Some(&(number as u64).to_be_bytes()));
+        number
     }
 
     fn mark(&self, numbers: &[usize], commit: Commit) {
@@ -186,9 +208,7 @@ impl Producer {
         let mut end = 0;
         for _ in 0..count {
             let key = self.actor.session.client.random.below(KEYS) as u8;
-            let number = self.actor.history().add(self.term, partition, key, commit);
-            builder.append(clock::now(), Some(&[key]), Some(&(number as u64).to_be_bytes()));
-            end = number + 1;
+            end = self.append(&mut builder, partition, key, commit) + 1;
         }
         (end - count..end, builder.build())
     }
@@ -216,4 +236,10 @@ impl Producer {
         checked.unwrap_or_else(|violation| self.actor.fail(violation));
         Ok(())
     }
+}
+
+fn deletion(offset: i64) -> DeleteRecordsRequest {
+    let partitions = vec![DeleteRecordsPartition { partition_index: TRIMMED.index, offset }];
+    let topics = vec![DeleteRecordsTopic { name: TRIMMED.topic.into(), partitions }];
+    DeleteRecordsRequest { topics, timeout_ms: 500 }
 }

@@ -1,7 +1,11 @@
 //! The topics of the workload, and a client of one site with the state that it shares.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use ottla_model::TopicPartition;
+use ottla_protocol::ApiKey;
 use tokio::task::JoinHandle;
 
 use super::counts::Event;
@@ -22,6 +26,14 @@ pub const DATA: [Partition; 4] = [Partition::new(TOPIC, 0), Partition::new(TOPIC
 pub const TOPICS: [&str; 3] = [TOPIC, COMPACTED_TOPIC, TRIMMED_TOPIC];
 /// Has an unclean election in the east, and is always mirrored to the west.
 pub const DIVERGING: Partition = Partition::new("diverging", 0);
+/// As [`DIVERGING`], but compacted.
+pub const DIVERGING_COMPACTED: Partition = Partition::new("diverging-compacted", 0);
+/// The last versions that have topic names.
+const VERSIONS: [(ApiKey, i16); 2] = [(ApiKey::OffsetCommit, 9), (ApiKey::OffsetFetch, 9)];
+
+pub fn named(partition: Partition) -> TopicPartition {
+    TopicPartition::new(partition.topic, partition.index)
+}
 
 pub type SharedHistory = Arc<Mutex<History>>;
 
@@ -31,13 +43,21 @@ pub struct SiteState {
     pub journal: Journal,
     /// The hosts that a script keeps paused.
     pub paused: Vec<i32>,
+    /// The hosts that a script wants killed and started again.
+    pub restarted: Vec<i32>,
+    /// During an alignment: the offsets that its preview has promised to keep, with the leader epoch of the preview.
+    pub kept: BTreeMap<Partition, (i32, Range<i64>)>,
     /// Whether the site's topics are about to be aligned, or have been.
     pub is_aligned: bool,
 }
 
 impl SiteState {
     /// Passes the clients' requests on to the simulation.
-    pub fn apply(&self, world: &mut World) {
+    pub fn apply(&mut self, world: &mut World) {
+        for id in self.restarted.drain(..) {
+            world.kill(id);
+            world.start(id);
+        }
         for id in &self.paused {
             world.hosts[*id as usize - 1].paused_until = world.now_ms + 2;
         }
@@ -56,19 +76,28 @@ impl Checker for SiteState {
 /// A client of one site.
 pub struct Actor {
     pub site: Site,
+    /// The host on which the client runs.
+    pub host: i32,
     pub session: Session<SiteState>,
     pub net: Net,
     history: SharedHistory,
 }
 
 impl Actor {
-    pub fn new(site: Site, session: Session<SiteState>, net: Net, history: SharedHistory) -> Self {
-        Self { site, session, net, history }
+    pub fn new(
+        site: Site,
+        host: i32,
+        mut session: Session<SiteState>,
+        net: Net,
+        history: SharedHistory,
+    ) -> Self {
+        session.versions = &VERSIONS;
+        Self { site, host, session, net, history }
     }
 
     /// Returns a client of the same site with its own connections.
     pub fn fork(&mut self) -> Self {
-        Self::new(self.site, self.session.fork(), self.net.clone(), Arc::clone(&self.history))
+        Self::new(self.site, self.host, self.session.fork(), self.net.clone(), Arc::clone(&self.history))
     }
 
     /// Runs a task with a fork of this client.
@@ -107,7 +136,12 @@ impl Actor {
 
     /// Waits until the leader of a partition is known.
     pub async fn find_leader(&mut self, partition: Partition) {
-        while self.session.leader(partition).node <= 0 {
+        self.await_epoch(partition, 0).await;
+    }
+
+    /// Waits until the leader of a partition is known for this epoch or a later one.
+    pub async fn await_epoch(&mut self, partition: Partition, epoch: i32) {
+        while self.session.leader(partition).epoch < epoch || self.session.leader(partition).node <= 0 {
             self.session.refresh(partition.topic).await;
         }
     }
