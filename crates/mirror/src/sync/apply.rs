@@ -49,26 +49,28 @@ impl<N: Node> Applier<'_, N> {
         if has_denials {
             self.add_acls(&plan.new_grants).await;
         }
-        let (unrecorded, mut commits) = (Mutex::new(BTreeSet::new()), Vec::new());
+        let (uncorrected, mut commits) = (Mutex::new(BTreeSet::new()), Vec::new());
         for commit in &plan.commits {
-            let unrecorded = &unrecorded;
+            let uncorrected = &uncorrected;
             commits.push(async move {
                 let (group, mut result) =
                     (&commit.group, self.commit_receipts(&commit.group, &commit.receipts).await);
                 match result {
                     Ok(()) => result = self.commit(commit).await,
-                    Err(_) => unrecorded.lock().extend(commit.receipts.keys().map(|of| of.topic.clone())),
+                    Err(_) => uncorrected.lock().extend(commit.receipts.keys().map(|of| of.topic.clone())),
                 }
                 if let Err(error) = result {
                     self.findings.failed(format_args!("commit the offsets of group {group}"), error);
+                    uncorrected.lock().extend(commit.confirmations.keys().map(|of| of.topic.clone()));
                 }
             });
         }
         run_all(commits).await;
-        // Without its receipt, an offset would stay past the cut, and its group would skip the next records.
-        let unrecorded = unrecorded.into_inner();
+        // An offset that stays past the cut would make its group skip the records that are copied next. Every lowering
+        // has a confirmation.
+        let uncorrected = uncorrected.into_inner();
         let is_due = |(topic, change): &(&String, &TopicChange)| {
-            change.from != MirrorState::LogAlignment || !unrecorded.contains(topic.as_str())
+            change.from != MirrorState::LogAlignment || !uncorrected.contains(topic.as_str())
         };
         self.change(plan.changes.iter().filter(is_due).collect()).await
     }

@@ -75,7 +75,8 @@ pub async fn list_local(admin: &Admin, timeout: Duration, findings: &Findings) -
 pub async fn read_local(
     admin: &Admin,
     listed: Listed,
-    (has_receipts, timeout): (&(dyn Fn(&str, &Group) -> bool + Sync), Duration),
+    has_receipts: &(impl Fn(&str, &Group) -> bool + Sync),
+    timeout: Duration,
     into: &Mutex<BTreeMap<String, Group>>,
     findings: &Findings,
 ) {

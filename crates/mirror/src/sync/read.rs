@@ -256,7 +256,7 @@ async fn local_groups(
         is_final || offsets.any(|(of, _)| topics.contains(&*of.topic))
     };
     let (count, read) = (wanted.len(), Mutex::default());
-    let reading = groups::read_local(admin, wanted, (&has_receipts, timeout), &read, findings);
+    let reading = groups::read_local(admin, wanted, &has_receipts, timeout, &read, findings);
     if tokio::time::timeout(timeout * TIMEOUTS_FOR_ALL_GROUPS, reading).await.is_err() {
         findings.failed("read all of this cluster's groups", "their coordinators respond too slowly");
     }

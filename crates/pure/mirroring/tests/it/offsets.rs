@@ -172,7 +172,8 @@ fn offset_of_local_consumers_is_verified_and_stays_until_the_source_overtakes_it
 
 #[test]
 fn planned_stop_is_not_verified_while_an_offset_differs_or_is_unknown() {
-    let cases: [(fn(&mut World), &str); 7] = [
+    type Change = fn(&mut World);
+    let cases: [(Change, &str); 7] = [
         (|world| commit(world.theirs(), 90), "group g has offset 20 instead of 90 in t-0"),
         (|world| world.source().has_all_groups = false, "the source's groups are not all known"),
         (|world| world.destination.groups.clear(), "the offsets of group g are unknown here"),

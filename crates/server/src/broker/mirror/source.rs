@@ -437,7 +437,7 @@ impl Link {
         for topic in response.responses {
             for data in topic.partitions {
                 let position = sent.0.get(&(topic.topic_id, topic.topic.clone(), data.partition_index));
-                if data.preferred_read_replica >= 0 && data.records.as_ref().is_none_or(|it| it.len() == 0) {
+                if data.preferred_read_replica >= 0 && data.records.as_ref().is_none_or(Records::is_empty) {
                     self.redirects.store(true, Ordering::Relaxed);
                 } else if let Some(slot) = position.and_then(|position| ordered.get_mut(*position)) {
                     *slot = Some(data);

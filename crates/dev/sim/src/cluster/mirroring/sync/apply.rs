@@ -54,17 +54,19 @@ impl Rounds {
         for (lane, it) in self.local.lanes(plan.commits.len()).iter_mut().zip(&plan.commits) {
             commits.push(commit(lane, basis, it));
         }
-        let (mut is_complete, mut unrecorded) = (true, BTreeSet::new());
+        let (mut is_complete, mut uncorrected) = (true, BTreeSet::new());
         for ((has_receipts, result), it) in join_all(commits).await.into_iter().zip(&plan.commits) {
             if let Err(error) = result {
                 self.note(format!("cannot commit for {}: {}", it.group, error.name()));
                 is_complete = false;
             }
-            unrecorded.extend(it.receipts.keys().filter(|_| !has_receipts).map(|of| of.topic.to_string()));
+            uncorrected.extend(it.receipts.keys().filter(|_| !has_receipts).map(|of| of.topic.to_string()));
+            uncorrected
+                .extend(it.confirmations.keys().filter(|_| result.is_err()).map(|of| of.topic.to_string()));
         }
         let (current, mut copies, mut steps) = (basis.current_topics(), Vec::new(), Vec::new());
         for (topic, TopicChange { from, to, configs }) in &plan.changes {
-            if !current.contains(topic) || *from == MirrorState::LogAlignment && unrecorded.contains(topic) {
+            if !current.contains(topic) || *from == MirrorState::LogAlignment && uncorrected.contains(topic) {
                 continue;
             }
             let is_stopping = *from == MirrorState::Stopping;
