@@ -110,7 +110,7 @@ mod tests {
             (&broker::BROKER[..], 382),
             (&broker::OTTLA_BROKER[..], 47),
             (&topic::TOPIC[..], 38),
-            (&topic::OTTLA_TOPIC[..], 12),
+            (&topic::OTTLA_TOPIC[..], 18),
             (&group::GROUP[..], 27),
             (&client_metrics::CLIENT_METRICS[..], 3),
         ] {
