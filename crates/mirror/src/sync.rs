@@ -11,6 +11,7 @@ mod node;
 mod read;
 mod round;
 mod service;
+mod steps;
 
 pub use node::{Node, has_mirrors};
 pub use round::SyncStatus;

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tracing::info;
 
 use super::node::{Node, Orders, all_mirrors, state_of};
-use super::read::{Findings, REQUEST_TIMEOUT, run_all};
+use super::steps::{Findings, REQUEST_TIMEOUT, run_all};
 use crate::MirrorState;
 use crate::changes::{TopicEdit, edit_topics};
 use crate::configs::BOOTSTRAP_SERVERS;

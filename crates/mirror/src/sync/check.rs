@@ -12,7 +12,7 @@ use ottla_model::ErrorCode;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 
-use super::read::REQUEST_TIMEOUT;
+use super::steps::REQUEST_TIMEOUT;
 
 /// The last version of Fetch that names topics.
 const FETCH_VERSION_MAX: i16 = 12;

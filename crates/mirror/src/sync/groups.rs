@@ -22,7 +22,7 @@ use ottla_protocol::api::list_groups::ListGroupsRequest;
 use parking_lot::Mutex;
 
 use super::check::undescribable;
-use super::read::{Findings, REQUEST_TIMEOUT, run_all};
+use super::steps::{Findings, REQUEST_TIMEOUT, run_all};
 use crate::groups::{entry, read_offsets, read_progress};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";

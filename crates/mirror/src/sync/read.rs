@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use futures_util::stream::{FuturesUnordered, StreamExt};
 use ottla_admin::mirror_topics::describe_topic_configs;
 use ottla_client::Admin;
 use ottla_client::admin::AclFilter;
@@ -13,51 +12,20 @@ use ottla_client::metadata::Metadata;
 use ottla_metadata::ConfigsImage;
 use ottla_metadata::mirrors::{MirrorState, STATE};
 use ottla_mirroring::snapshot::{Destination, Group, LocalTopic, Reading, Source, SourceTopic};
-use ottla_mirroring::status::Finding;
 use ottla_model::ErrorCode;
 use parking_lot::Mutex;
 
 use super::groups;
 use super::node::{Orders, state_of};
+use super::steps::{Findings, REQUEST_TIMEOUT};
 use crate::configs::SOURCE_CLUSTER_ID;
 use crate::view::describe;
 use crate::{Mirror, preview};
 
-/// How long a request to either cluster is retried.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request for a group may take while a topic waits to accept writes.
 const STOPPING_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many times as long as one group all groups may take.
 const TIMEOUTS_FOR_ALL_GROUPS: u32 = 4;
-/// The most groups whose offsets are requested or committed at a time.
-const GROUPS_IN_FLIGHT_MAX: usize = 64;
-
-/// The findings of a round so far.
-#[derive(Default)]
-pub struct Findings(pub Mutex<BTreeMap<Finding, Vec<String>>>);
-
-impl Findings {
-    pub fn add(&self, finding: Finding, item: impl ToString) {
-        self.0.lock().entry(finding).or_default().push(item.to_string());
-    }
-
-    /// Adds a failed step. `action` completes "cannot".
-    pub fn failed(&self, action: impl std::fmt::Display, error: impl std::fmt::Display) {
-        self.add(Finding::Errors, format!("cannot {action}: {error}"));
-    }
-}
-
-/// Runs the futures, a limited number at a time.
-pub async fn run_all<F: Future<Output = ()>>(futures: Vec<F>) {
-    let mut in_flight = FuturesUnordered::new();
-    for future in futures {
-        if in_flight.len() >= GROUPS_IN_FLIGHT_MAX {
-            in_flight.next().await;
-        }
-        in_flight.push(future);
-    }
-    while in_flight.next().await.is_some() {}
-}
 
 /// Returns the source's metadata, or why the source cannot be used.
 pub async fn contact(source: &Admin, orders: &Orders) -> Result<Arc<Metadata>, String> {

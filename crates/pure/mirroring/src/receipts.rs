@@ -6,7 +6,14 @@
 
 use ottla_metadata::mirrors::RECEIPTS_PREFIX;
 
-use crate::snapshot::GroupOffset;
+/// A group's offset in one partition. It has no leader epoch, because the two clusters' epochs are unrelated.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupOffset {
+    /// The next offset to consume.
+    pub offset: i64,
+    /// The application's metadata.
+    pub metadata: String,
+}
 
 /// The last offset that the mirror has committed, or is about to commit, for a group in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use ottla_metadata::mirrors::{self, MirrorState, PartitionSet};
 use ottla_model::{TopicPartition, Uuid};
 use ottla_protocol::api::mirrors::MirrorPartition;
 
+pub use crate::receipts::GroupOffset;
 use crate::receipts::Receipt;
 
 /// The effective configs of a topic by name, each with whether it is set on the topic itself.
@@ -122,13 +123,4 @@ pub struct Group {
     pub offsets: BTreeMap<TopicPartition, GroupOffset>,
     /// In the destination: the offsets that mirrors have committed for it.
     pub receipts: BTreeMap<TopicPartition, Receipt>,
-}
-
-/// A group's offset in one partition. It has no leader epoch, because the two clusters' epochs are unrelated.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupOffset {
-    /// The next offset to consume.
-    pub offset: i64,
-    /// The application's metadata.
-    pub metadata: String,
 }
