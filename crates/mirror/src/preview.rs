@@ -69,7 +69,7 @@ pub struct Preview {
     pub cuts: Vec<Cut>,
     /// The configs that would change.
     pub configs: Vec<ConfigChange>,
-    /// The compacted topics. Their logs are copied anew if the source's cleaner removes the last common batch first.
+    /// The compacted topics. Their logs are copied again if the source's cleaner removes the last common batch first.
     pub compacted: Vec<String>,
 }
 

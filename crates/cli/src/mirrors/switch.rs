@@ -119,7 +119,7 @@ async fn confirm_cuts(admin: &Admin, plan: &StartPlan, consent: &Consent, format
     if !compacted.is_empty() {
         let names = some_of(compacted);
         warning!(
-            "a partition of {names} is deleted and copied anew if the source compacts its last batch meanwhile"
+            "a partition of {names} is deleted and copied again if the source compacts its last batch meanwhile"
         );
     }
     let count = plural(cuts.iter().map(|cut| cut.count() as usize).sum(), "offset");

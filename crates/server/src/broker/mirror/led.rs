@@ -143,7 +143,7 @@ impl LedPartition {
         }
         history.skipped_offsets = history.skipped_offsets.max(stored.skipped_offsets);
         add_missing(&mut history.aborted, &stored.aborted);
-        // A failure that is still on its way to the controller is as valid as a stored one.
+        // A failure that the controller has not stored yet is as valid as a stored one.
         let unstored = earlier.filter(|it| it.is_following()).and_then(|it| it.status().failure.clone());
         let unstored = unstored.filter(|it| it.is_divergence() && stored.failure.is_none());
         let is_following = matches!(mirror.state, MirrorState::Mirroring | MirrorState::Paused);

@@ -16,6 +16,7 @@ use tracing::warn;
 
 use super::led::{LedPartition, Unrecorded};
 use crate::broker::context::BrokerContext;
+use crate::broker::producer::checked;
 
 /// How long one request to the controller may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -92,9 +93,11 @@ async fn alter(broker: &BrokerContext, edits: Edits<'_>, operation: AlterOperati
         let response = timeout(TIMEOUT, broker.controller.incremental_alter_configs(request)).await;
         let response =
             response.map_err(|_| "the controller does not respond")?.map_err(|it| it.to_string())?;
-        if let Some(it) = response.responses.iter().find(|it| it.error_code != 0) {
-            let message = it.error_message.as_deref().unwrap_or_default();
-            result = Err(format!("topic {}: error code {}: {message}", it.resource_name, it.error_code));
+        for it in &response.responses {
+            if let Err(error) = checked(it.error_code) {
+                let message = it.error_message.as_deref().unwrap_or_default();
+                result = Err(format!("topic {}: {}: {message}", it.resource_name, error.name()));
+            }
         }
     }
     result
