@@ -5,7 +5,7 @@ mod pattern;
 mod ssl;
 
 pub use kerberos::KerberosNameMapper;
-pub use pattern::Pattern as JavaPattern;
+pub use pattern::JavaPattern;
 pub use ssl::SslPrincipalMapper;
 
 /// An invalid rule, or a name that the rules do not map.

@@ -405,7 +405,7 @@ fn fingerprint(config: &BalancerConfig, snapshot: &Snapshot, history: &History) 
     let mut hasher = DefaultHasher::new();
     (config.mode.name(), config.tolerance_percent, config.disk_max_percent).hash(&mut hasher);
     (&config.retiring_brokers, &config.maintenance_brokers, &history.dead).hash(&mut hasher);
-    config.exclude_topics.patterns().iter().for_each(|pattern| pattern.hash(&mut hasher));
+    config.exclude_topics.iter().for_each(|pattern| pattern.as_str().hash(&mut hasher));
     for (id, broker) in &snapshot.brokers {
         (id, &broker.rack, broker.is_fenced).hash(&mut hasher);
         for dir in broker.log_dirs.iter().flatten() {

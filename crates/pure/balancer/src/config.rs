@@ -3,12 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use ottla_metadata::broker_key;
 use ottla_model::NodeId;
-use regex::{RegexSet, RegexSetBuilder};
-
-/// The most memory for all compiled patterns of `balancer.exclude.topics`. The controller accepts half as much, which
-/// leaves room for the anchors.
-const PATTERNS_BYTES_MAX: usize = 4 << 20;
+use ottla_patterns::{Dialect, Pattern, match_budget};
 
 /// Which goals the loop pursues. It retires brokers in every mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +28,12 @@ impl Mode {
             Self::Continuous => "continuous",
         }
     }
+
+    fn parse(text: &str) -> Option<Self> {
+        [Self::Off, Self::Membership, Self::Continuous]
+            .into_iter()
+            .find(|mode| mode.name().eq_ignore_ascii_case(text))
+    }
 }
 
 /// The values of the `balancer.` configs.
@@ -51,7 +54,7 @@ pub struct BalancerConfig {
     /// How long a broker is fenced before it counts as dead; `None` means never.
     pub dead_broker_timeout_ms: Option<i64>,
     /// Patterns that match the whole name of a topic. Only a retirement moves such a topic.
-    pub exclude_topics: RegexSet,
+    pub exclude_topics: Vec<Pattern>,
     /// The brokers that give up all their replicas.
     pub retiring_brokers: BTreeSet<NodeId>,
     /// The brokers in maintenance.
@@ -60,15 +63,18 @@ pub struct BalancerConfig {
 
 impl Default for BalancerConfig {
     fn default() -> Self {
+        let mode = Mode::parse(&broker_key!("balancer.mode").default_value());
+        let dead_broker_timeout_ms = broker_key!("balancer.dead.broker.timeout.ms").default_value();
         Self {
-            mode: Mode::Off,
-            interval_ms: 30_000,
-            throttle_bytes_per_second: 50 << 20,
-            max_moves_per_broker: 4,
-            tolerance_percent: 10,
-            disk_max_percent: 80,
-            dead_broker_timeout_ms: Some(1_800_000),
-            exclude_topics: RegexSet::empty(),
+            mode: mode.expect("invariant: the default is a mode"),
+            interval_ms: broker_key!("balancer.interval.ms").default_value(),
+            throttle_bytes_per_second: broker_key!("balancer.throttle.bytes.per.second").default_value()
+                as u64,
+            max_moves_per_broker: broker_key!("balancer.max.moves.per.broker").default_value() as usize,
+            tolerance_percent: broker_key!("balancer.tolerance.percent").default_value() as u32,
+            disk_max_percent: broker_key!("balancer.disk.max.percent").default_value() as u32,
+            dead_broker_timeout_ms: Some(dead_broker_timeout_ms).filter(|ms| *ms >= 0),
+            exclude_topics: Vec::new(),
             retiring_brokers: BTreeSet::new(),
             maintenance_brokers: BTreeSet::new(),
         }
@@ -96,16 +102,16 @@ pub enum ConfigError {
 impl BalancerConfig {
     /// The names of all configs.
     pub const NAMES: [&str; 10] = [
-        "balancer.mode",
-        "balancer.interval.ms",
-        "balancer.throttle.bytes.per.second",
-        "balancer.max.moves.per.broker",
-        "balancer.tolerance.percent",
-        "balancer.disk.max.percent",
-        "balancer.dead.broker.timeout.ms",
-        "balancer.exclude.topics",
-        "balancer.retiring.brokers",
-        "balancer.maintenance.brokers",
+        broker_key!("balancer.mode").name(),
+        broker_key!("balancer.interval.ms").name(),
+        broker_key!("balancer.throttle.bytes.per.second").name(),
+        broker_key!("balancer.max.moves.per.broker").name(),
+        broker_key!("balancer.tolerance.percent").name(),
+        broker_key!("balancer.disk.max.percent").name(),
+        broker_key!("balancer.dead.broker.timeout.ms").name(),
+        broker_key!("balancer.exclude.topics").name(),
+        broker_key!("balancer.retiring.brokers").name(),
+        broker_key!("balancer.maintenance.brokers").name(),
     ];
 
     /// Sets a config, whose name may lack the prefix `balancer.`. Lists are separated by commas. An error changes
@@ -130,9 +136,8 @@ impl BalancerConfig {
         };
         match key {
             "mode" => {
-                let mut modes = [Mode::Off, Mode::Membership, Mode::Continuous].into_iter();
-                let mode = modes.find(|mode| mode.name().eq_ignore_ascii_case(text));
-                self.mode = mode.ok_or_else(|| invalid("off, membership or continuous".to_owned()))?;
+                self.mode =
+                    Mode::parse(text).ok_or_else(|| invalid("off, membership or continuous".to_owned()))?;
             }
             "interval.ms" => self.interval_ms = number(1..=i64::MAX)?,
             "throttle.bytes.per.second" => self.throttle_bytes_per_second = number(1..=i64::MAX)? as u64,
@@ -143,11 +148,10 @@ impl BalancerConfig {
                 self.dead_broker_timeout_ms = Some(number(-1..=i64::MAX)?).filter(|ms| *ms >= 0);
             }
             "exclude.topics" => {
-                self.exclude_topics = whole_name_patterns(items()).map_err(|error| {
-                    let error = error.to_string();
-                    let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                    invalid(format!("regular expressions, separated by commas ({cause})"))
-                })?;
+                self.exclude_topics =
+                    Pattern::compile_all(items(), Dialect::Rust).map_err(|(_, cause)| {
+                        invalid(format!("regular expressions, separated by commas ({cause})"))
+                    })?;
             }
             "retiring.brokers" => self.retiring_brokers = brokers()?,
             "maintenance.brokers" => self.maintenance_brokers = brokers()?,
@@ -156,16 +160,9 @@ impl BalancerConfig {
         Ok(())
     }
 
-    /// Returns whether `balancer.exclude.topics` matches a topic.
+    /// Returns whether `balancer.exclude.topics` matches a topic. A match that takes too long excludes it.
     pub fn excludes(&self, topic: &str) -> bool {
-        !self.exclude_topics.is_empty() && self.exclude_topics.is_match(topic)
+        let budget = match_budget(topic.len());
+        self.exclude_topics.iter().any(|pattern| pattern.matches(topic, &budget) != Ok(false))
     }
-}
-
-fn whole_name_patterns<'a>(patterns: impl Iterator<Item = &'a str>) -> Result<RegexSet, regex::Error> {
-    let compile = |patterns: &[String]| RegexSetBuilder::new(patterns).size_limit(PATTERNS_BYTES_MAX).build();
-    let patterns: Vec<String> = patterns.map(str::to_owned).collect();
-    // On their own first, so that an unmatched parenthesis cannot close the group.
-    compile(&patterns)?;
-    compile(&patterns.iter().map(|pattern| format!("^(?:{pattern})$")).collect::<Vec<_>>())
 }

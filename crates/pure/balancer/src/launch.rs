@@ -22,7 +22,8 @@ pub struct Launcher<'a> {
     held: BTreeSet<PartitionId>,
     /// The moves of all tools with each broker as their source or target.
     moves: BTreeMap<NodeId, usize>,
-    /// The bytes that are still to arrive in each directory. Bytes that are about to leave free nothing.
+    /// The bytes that moves will add to each directory. A replica that moves away keeps its space until its move ends,
+    /// so nothing is subtracted for it.
     arriving: BTreeMap<(NodeId, usize), u64>,
     /// The brokers whose rates another tool's move relies on not being set.
     reserved: BTreeSet<NodeId>,

@@ -5,14 +5,12 @@
 use std::collections::BTreeSet;
 
 use ottla_metadata::configs::{self, ConfigError, ConfigMap};
-use ottla_metadata::{ConfigResource, ConfigsImage};
+use ottla_metadata::{ConfigResource, ConfigsImage, broker_key};
 use ottla_model::NodeId;
-use regex::{RegexBuilder, RegexSetBuilder};
+use ottla_patterns::{Dialect, Pattern, PatternError};
 
 const PREFIX: &str = "balancer.";
-const EXCLUDE_TOPICS: &str = "balancer.exclude.topics";
-/// The most memory for all compiled regular expressions.
-const PATTERNS_BYTES_MAX: usize = 2 << 20;
+const EXCLUDE_TOPICS: &str = broker_key!("balancer.exclude.topics").name();
 
 /// A config that lists brokers by id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,8 +27,8 @@ impl BrokerList {
     /// Returns the name of the config.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Maintenance => "balancer.maintenance.brokers",
-            Self::Retiring => "balancer.retiring.brokers",
+            Self::Maintenance => broker_key!("balancer.maintenance.brokers").name(),
+            Self::Retiring => broker_key!("balancer.retiring.brokers").name(),
         }
     }
 
@@ -63,23 +61,13 @@ pub fn check_balancer_list(name: &str, list: &str) -> Result<(), String> {
     {
         return Err(format!("'{entry}' is not a broker id"));
     }
-    if name == EXCLUDE_TOPICS { check_patterns(&entries.collect::<Vec<_>>()) } else { Ok(()) }
+    if name == EXCLUDE_TOPICS { check_patterns(entries) } else { Ok(()) }
 }
 
-fn check_patterns(patterns: &[&str]) -> Result<(), String> {
-    // Without memory, a pattern is only parsed.
-    let syntax_error = |pattern: &&str| match RegexBuilder::new(pattern).size_limit(0).build() {
-        Err(regex::Error::Syntax(error)) => {
-            // The lines before the last one repeat the expression.
-            let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            Some(format!("'{pattern}' is not a regular expression: {cause}"))
-        }
-        _ => None,
-    };
-    RegexSetBuilder::new(patterns).size_limit(PATTERNS_BYTES_MAX).build().map(drop).map_err(|_| {
-        let too_large =
-            || format!("the compiled expressions need more than {} MiB", PATTERNS_BYTES_MAX >> 20);
-        patterns.iter().find_map(syntax_error).unwrap_or_else(too_large)
+fn check_patterns<'a>(patterns: impl Iterator<Item = &'a str>) -> Result<(), String> {
+    Pattern::compile_all(patterns, Dialect::Rust).map(drop).map_err(|(pattern, error)| match error {
+        PatternError::Invalid(cause) => format!("'{pattern}' is not a regular expression: {cause}"),
+        _ => "the regular expressions are too large to compile".to_owned(),
     })
 }
 

@@ -33,9 +33,7 @@ mod streams;
 mod timers;
 
 pub use config::CoordinatorConfig;
-pub use consumer::{
-    Assignor, ConsumerConfig, HeartbeatOutcome, MigrationPolicy, ResolvedRegexes, compile_regex,
-};
+pub use consumer::{Assignor, ConsumerConfig, HeartbeatOutcome, MigrationPolicy, ResolvedRegexes};
 pub use coordinator::{CommittedOffset, GroupCoordinator, GroupCounts, GroupSummary};
 pub use error::GroupError;
 pub use modern::GroupMemory;

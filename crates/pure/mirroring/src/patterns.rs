@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_auth::JavaPattern;
 use ottla_metadata::mirrors::RECEIPTS_PREFIX;
+use ottla_patterns::{Dialect, Pattern, PatternError, compile_budget, match_budget};
 
 use crate::status::HELD;
 
@@ -24,21 +24,24 @@ pub const INTERNAL: [&str; 5] = [
 pub struct Patterns {
     /// The expressions that match only one name. A mirror can have thousands.
     names: BTreeSet<String>,
-    others: Vec<JavaPattern>,
+    others: Vec<Pattern>,
 }
 
 impl Patterns {
     /// Compiles the expressions, or returns a message about the first invalid one.
     pub fn new(expressions: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, String> {
-        let mut patterns = Self::default();
+        let (mut patterns, budget) = (Self::default(), compile_budget());
         for expression in expressions {
             let text = expression.as_ref();
             match literal(text) {
                 Some(name) => drop(patterns.names.insert(name)),
-                None => patterns.others.push(
-                    JavaPattern::new(text)
-                        .map_err(|_| format!("{text} is not a valid regular expression"))?,
-                ),
+                None => patterns.others.push(match Pattern::compile(text, Dialect::Java, &budget) {
+                    Ok(pattern) => pattern,
+                    Err(PatternError::Invalid(_)) => {
+                        return Err(format!("{text} is not a valid regular expression"));
+                    }
+                    Err(_) => return Err("the regular expressions are too large to compile".to_owned()),
+                }),
             }
         }
         Ok(patterns)
@@ -56,12 +59,14 @@ impl Patterns {
 
     /// Returns whether an expression matches the name. One that backtracks too much does not.
     pub fn matches(&self, name: &str) -> bool {
-        self.names.contains(name) || self.others.iter().any(|pattern| pattern.matches(name) == Ok(true))
+        let budget = match_budget(name.len());
+        self.names.contains(name) || self.others.iter().any(|it| it.matches(name, &budget) == Ok(true))
     }
 
     /// As [`Self::matches`], but an expression that backtracks too much matches. For exclusions.
     pub fn may_match(&self, name: &str) -> bool {
-        self.names.contains(name) || self.others.iter().any(|pattern| pattern.matches(name) != Ok(false))
+        let budget = match_budget(name.len());
+        self.names.contains(name) || self.others.iter().any(|it| it.matches(name, &budget) != Ok(false))
     }
 }
 

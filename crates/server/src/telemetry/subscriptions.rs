@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_auth::JavaPattern;
-use ottla_metadata::ConfigsImage;
-use ottla_metadata::configs::{self, ConfigMap};
+use ottla_metadata::configs::ConfigMap;
+use ottla_metadata::{ConfigsImage, client_metrics_key};
 use ottla_model::ConfigResourceType::ClientMetrics;
+use ottla_patterns::{Dialect, Pattern, compile_budget, match_budget};
 use ottla_record::crc::crc32c;
 
 use super::identity::Identity;
 
-/// The default of `interval.ms`. As in Apache Kafka, no client gets a longer interval.
-const INTERVAL_MS_DEFAULT: i32 = 300_000;
 /// The prefix that requests every metric.
 const ALL: &str = "*";
 
@@ -28,7 +26,7 @@ struct Parsed {
     metrics: Vec<String>,
     interval_ms: i32,
     /// By attribute. An invalid pattern is `None`, and matches no client.
-    patterns: BTreeMap<String, Option<JavaPattern>>,
+    patterns: BTreeMap<String, Option<Pattern>>,
 }
 
 /// The union of the subscriptions that match one client.
@@ -56,11 +54,14 @@ impl Subscriptions {
     /// Returns the metrics of all subscriptions that match the client, with their shortest interval.
     pub fn of(&self, client: &Identity) -> Subscription {
         let labels = client.labels();
-        let matches = |(name, pattern): (&String, &Option<JavaPattern>)| {
+        let budget = match_budget(labels.iter().map(|(_, value)| value.len()).sum());
+        let matches = |(name, pattern): (&String, &Option<Pattern>)| {
             let value = labels.iter().find(|(label, _)| label == name).zip(pattern.as_ref());
-            value.is_some_and(|((_, value), pattern)| pattern.matches(value).unwrap_or(false))
+            value.is_some_and(|((_, value), pattern)| pattern.matches(value, &budget) == Ok(true))
         };
-        let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS_DEFAULT);
+        // As in Apache Kafka, no client gets a longer interval than the default.
+        let (mut metrics, mut interval_ms) =
+            (BTreeSet::new(), client_metrics_key!("interval.ms").default_value());
         for parsed in self.parsed.iter().filter(|parsed| parsed.patterns.iter().all(matches)) {
             metrics.extend(parsed.metrics.iter().cloned());
             interval_ms = interval_ms.min(parsed.interval_ms);
@@ -76,17 +77,15 @@ impl Subscriptions {
 
 impl Parsed {
     fn new(settings: &ConfigMap) -> Self {
-        let value = |name: &str| configs::client_metrics(name)?.parse(settings.get(name)?).ok();
-        let list = |name| value(name).and_then(|value| Some(value.as_list()?.to_vec())).unwrap_or_default();
+        let budget = compile_budget();
         let pattern = |selector: &String| {
             let (name, pattern) = selector.split_once('=').unwrap_or((selector, ""));
-            (name.trim().to_owned(), JavaPattern::new(pattern.trim()).ok())
+            (name.trim().to_owned(), Pattern::compile(pattern.trim(), Dialect::Java, &budget).ok())
         };
-        let interval_ms = value("interval.ms").and_then(|value| value.as_i64());
         Self {
-            metrics: list("metrics"),
-            interval_ms: interval_ms.map_or(INTERVAL_MS_DEFAULT, |ms| ms as i32),
-            patterns: list("match").iter().map(pattern).collect(),
+            metrics: client_metrics_key!("metrics").value_in(settings),
+            interval_ms: client_metrics_key!("interval.ms").value_in(settings),
+            patterns: client_metrics_key!("match").value_in(settings).iter().map(pattern).collect(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `sasl.kerberos.principal.to.local.rules`.
 
-use super::pattern::{Matches, Pattern};
+use super::pattern::{JavaPattern, Matches};
 use super::{Case, RuleError};
 use crate::quote;
 
@@ -16,8 +16,8 @@ pub struct KerberosNameMapper {
 struct Rule {
     components: usize,
     format: String,
-    filter: Option<Pattern>,
-    substitution: Option<(Pattern, String, Matches)>,
+    filter: Option<JavaPattern>,
+    substitution: Option<(JavaPattern, String, Matches)>,
     case: Case,
 }
 
@@ -68,14 +68,15 @@ impl Rule {
         let (components, format) = head.split_once(':').ok_or_else(invalid)?;
         let (mut filter, mut substitution) = (None, None);
         if let Some((pattern, tail)) = rest.strip_prefix('(').and_then(|rest| rest.split_once(')')) {
-            (filter, rest) = (Some(Pattern::new(pattern)?), tail);
+            (filter, rest) = (Some(JavaPattern::new(pattern)?), tail);
         }
         if let Some(body) = rest.strip_prefix("s/") {
             let (pattern, body) = body.split_once('/').ok_or_else(invalid)?;
             let (replacement, tail) = body.split_once('/').ok_or_else(invalid)?;
             let (matches, tail) =
                 tail.strip_prefix('g').map_or((Matches::First, tail), |t| (Matches::All, t));
-            (substitution, rest) = (Some((Pattern::new(pattern)?, replacement.to_owned(), matches)), tail);
+            (substitution, rest) =
+                (Some((JavaPattern::new(pattern)?, replacement.to_owned(), matches)), tail);
         }
         let case = Case::parse(rest.strip_prefix('/').unwrap_or(rest)).ok_or_else(invalid)?;
         let components = components.parse().map_err(|_| invalid())?;

@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules` (KIP-371).
 
-use super::pattern::{Matches, Pattern};
+use super::pattern::{JavaPattern, Matches};
 use super::{Case, RuleError};
 use crate::quote;
 
@@ -13,7 +13,7 @@ pub struct SslPrincipalMapper {
 #[derive(Clone, Debug)]
 enum Rule {
     Default,
-    Replace { pattern: Box<Pattern>, replacement: String, case: Case },
+    Replace { pattern: Box<JavaPattern>, replacement: String, case: Case },
 }
 
 impl Default for SslPrincipalMapper {
@@ -38,7 +38,7 @@ impl SslPrincipalMapper {
                 let (replacement, body) = split_at_slash(body).ok_or_else(invalid)?;
                 let (flag, tail) = body.split_once(',').unwrap_or((body, ""));
                 let case = Case::parse(flag.trim_end()).ok_or_else(invalid)?;
-                let pattern = Box::new(Pattern::new(pattern)?);
+                let pattern = Box::new(JavaPattern::new(pattern)?);
                 (Some(Rule::Replace { pattern, replacement: replacement.to_owned(), case }), tail)
             } else {
                 let (word, tail) = rest.split_once(',').unwrap_or((rest, ""));

@@ -225,7 +225,8 @@ pub struct Reach {
 impl Reach {
     pub const ALL: Self = Self { partners_max: usize::MAX, crosses_racks: true };
 
-    /// Leaves out the pairs in different racks if every partition has exactly one replica in each rack.
+    /// Returns the pairs of brokers between which replicas can move. If every partition has exactly one replica in
+    /// each rack, a move to another rack would put two there, so only pairs within a rack are tried.
     pub fn of_replicas(model: &Model<'_>) -> Self {
         let racks = model.rack_count();
         let is_bound = |part: usize| {

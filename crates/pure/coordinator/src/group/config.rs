@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::broker_key;
 use ottla_metadata::configs::{ConfigMap, Layers};
 use ottla_model::NodeId;
 
@@ -47,16 +48,18 @@ impl CoordinatorConfig {
 
 impl Default for CoordinatorConfig {
     fn default() -> Self {
+        let layers = Layers::default();
         Self {
-            min_session_timeout_ms: 6_000,
-            max_session_timeout_ms: 1_800_000,
-            initial_rebalance_delay_ms: 3_000,
-            max_size: i32::MAX as usize,
-            offsets_retention_ms: 10_080 * 60 * 1000,
-            offsets_retention_check_interval_ms: 600_000,
-            offset_metadata_max: 4_096,
-            write_timeout_ms: 5_000,
-            consumer: ConsumerConfig::new(&Layers::default()),
+            min_session_timeout_ms: layers.get(broker_key!("group.min.session.timeout.ms")),
+            max_session_timeout_ms: layers.get(broker_key!("group.max.session.timeout.ms")),
+            initial_rebalance_delay_ms: layers.get(broker_key!("group.initial.rebalance.delay.ms")),
+            max_size: layers.get(broker_key!("group.max.size")) as usize,
+            offsets_retention_ms: i64::from(layers.get(broker_key!("offsets.retention.minutes"))) * 60 * 1000,
+            offsets_retention_check_interval_ms: layers
+                .get(broker_key!("offsets.retention.check.interval.ms")),
+            offset_metadata_max: layers.get(broker_key!("offset.metadata.max.bytes")) as usize,
+            write_timeout_ms: layers.get(broker_key!("offsets.commit.timeout.ms")).into(),
+            consumer: ConsumerConfig::new(&layers),
             node_id: NodeId(0),
             static_broker: ConfigMap::new(),
             memory: GroupMemory::new(512 << 20),

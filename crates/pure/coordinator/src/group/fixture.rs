@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_metadata::{MetadataDelta, MetadataImage, Provenance, TopicChangeKind};
+use ottla_metadata::{MetadataDelta, MetadataImage, Provenance, TopicChangeKind, broker_key};
 use ottla_model::{ErrorCode, Millis, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
@@ -157,7 +157,7 @@ pub fn config_with<'a>(properties: impl IntoIterator<Item = (&'a str, &'a str)>)
         ottla_metadata::configs::Layers { static_broker: static_broker.collect(), ..Default::default() };
     CoordinatorConfig {
         initial_rebalance_delay_ms: 0,
-        max_size: layers.broker("group.max.size").and_then(|value| value.as_i64()).unwrap() as usize,
+        max_size: layers.get(broker_key!("group.max.size")) as usize,
         consumer: ConsumerConfig::new(&layers),
         static_broker: layers.static_broker,
         ..Default::default()

@@ -205,7 +205,7 @@ fn errors_of(response: &AnyMessage) -> BTreeMap<(Str, i32), ErrorCode> {
     let markers = response.downcast_ref::<WriteTxnMarkersResponse>().into_iter().flat_map(|it| &it.markers);
     for topic in markers.flat_map(|marker| &marker.topics) {
         for partition in &topic.partitions {
-            let error = ErrorCode::from_code(partition.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            let error = ErrorCode::from_wire(partition.error_code);
             errors.insert((topic.name.clone(), partition.partition_index), error);
         }
     }

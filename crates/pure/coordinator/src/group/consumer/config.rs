@@ -1,11 +1,12 @@
 //! The broker configs of consumer groups that no group can override, and the validation of heartbeats against them.
 
+use ottla_metadata::broker_key;
 use ottla_metadata::configs::Layers;
 use ottla_model::ErrorCode;
+use ottla_patterns::{Dialect, Pattern};
 use ottla_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 
 use super::member::LEAVE_EPOCH;
-use super::re2;
 use crate::group::error::{GroupError, is_blank};
 use crate::group::modern::{STATIC_LEAVE_EPOCH, check_subscription_size};
 
@@ -62,20 +63,19 @@ pub enum MigrationPolicy {
 impl ConsumerConfig {
     /// Reads the configs, which the node has validated.
     pub fn new(layers: &Layers) -> Self {
-        let assignors = layers.broker("group.consumer.assignors");
-        let assignors = assignors.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
-        let policy =
-            layers.broker("group.consumer.migration.policy").map(|value| value.to_string().to_lowercase());
-        let refresh_interval = layers.broker("group.consumer.regex.refresh.interval.ms");
+        let assignors = layers.get(broker_key!("group.consumer.assignors"));
+        let policy = layers.get(broker_key!("group.consumer.migration.policy")).to_lowercase();
         Self {
             assignors: assignors.iter().filter_map(|entry| Assignor::from_config(entry)).collect(),
-            migration_policy: match policy.as_deref() {
-                Some("upgrade") => MigrationPolicy::Upgrade,
-                Some("downgrade") => MigrationPolicy::Downgrade,
-                Some("disabled") => MigrationPolicy::Disabled,
+            migration_policy: match policy.as_str() {
+                "upgrade" => MigrationPolicy::Upgrade,
+                "downgrade" => MigrationPolicy::Downgrade,
+                "disabled" => MigrationPolicy::Disabled,
                 _ => MigrationPolicy::Bidirectional,
             },
-            regex_refresh_interval_ms: refresh_interval.and_then(|value| value.as_i64()).unwrap_or(i64::MAX),
+            regex_refresh_interval_ms: layers
+                .get(broker_key!("group.consumer.regex.refresh.interval.ms"))
+                .into(),
         }
     }
 
@@ -100,7 +100,7 @@ impl ConsumerConfig {
         }
         if let Some(regex) = request.subscribed_topic_regex.as_ref().filter(|regex| !regex.is_empty())
             && request.member_epoch >= 0
-            && let Err(reason) = re2::compile(regex)
+            && let Err(reason) = Pattern::new(regex, Dialect::Re2)
         {
             let message =
                 format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}.");

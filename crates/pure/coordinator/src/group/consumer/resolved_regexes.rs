@@ -2,9 +2,8 @@
 
 use ottla_metadata::MetadataImage;
 use ottla_model::Offset;
+use ottla_patterns::{Dialect, Pattern};
 use ottla_protocol::Str;
-
-use super::re2;
 
 /// The topics that a group's regular expressions match.
 #[derive(Debug)]
@@ -19,7 +18,7 @@ impl ResolvedRegexes {
     /// Matches each expression against the whole name of every topic, and keeps those that the member `may_describe`.
     /// An invalid expression, which only another broker can have stored, matches nothing.
     ///
-    /// Gives up and returns `None` as soon as the caller's time limit `is_exceeded`.
+    /// Gives up and returns `None` as soon as the caller's time limit `is_exceeded`, or one match takes too long.
     pub fn new(
         regexes: Vec<Str>,
         image: &MetadataImage,
@@ -27,14 +26,17 @@ impl ResolvedRegexes {
         is_exceeded: impl Fn() -> bool,
     ) -> Option<Self> {
         let resolve = |regex: Str| {
+            if is_exceeded() {
+                return None;
+            }
             let mut topics = Vec::new();
-            match re2::compile(&regex) {
+            match Pattern::new(&regex, Dialect::Re2) {
                 Ok(compiled) => {
                     for topic in image.topics.iter_by_name("") {
                         if is_exceeded() {
                             return None;
                         }
-                        if compiled.is_match(topic.name.as_bytes()) && may_describe(&topic.name) {
+                        if compiled.matches_name(&topic.name).ok()? && may_describe(&topic.name) {
                             topics.push(Str::from(&*topic.name));
                         }
                     }

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use ottla_metadata::configs::{ConfigValue, Layers};
-use ottla_metadata::{MetadataChanges, MetadataImage, TopicChange, TopicChangeKind, TopicImage};
+use ottla_metadata::configs::{BrokerKey, GroupKey, Layers};
+use ottla_metadata::{
+    MetadataChanges, MetadataImage, TopicChange, TopicChangeKind, TopicImage, broker_key, group_key,
+};
 use ottla_model::{ConfigResourceType, NodeId, Offset, Uuid};
 use ottla_protocol::Str;
 use twox_hash::XxHash3_64;
@@ -101,44 +103,41 @@ impl Cluster {
         self.config_version
     }
 
-    pub fn broker_config(&self, name: &str) -> Option<ConfigValue> {
-        self.layers.broker(name)
+    pub fn broker_config<T>(&self, key: BrokerKey<T>) -> T {
+        self.layers.get(key)
     }
 
     /// Returns the group's own value within the broker's bounds, or else the broker's value.
-    pub fn group_config(&self, group_id: &str, name: &str) -> Option<ConfigValue> {
-        self.layers.group_in_range(&self.image.configs.group(group_id), name)
+    pub fn group_config<T>(&self, group_id: &str, key: GroupKey<T>) -> T {
+        self.layers.of_group(&self.image.configs.group(group_id)).get(key)
     }
 
     pub fn limits(&self, kind: GroupType, group_id: &str) -> GroupLimits {
-        let int = |value: Option<ConfigValue>| {
-            value.and_then(|value| value.as_i64()).expect("invariant: these configs have defaults") as i32
-        };
-        let [session, heartbeat, assignment, max_size] = match kind {
-            GroupType::Consumer => [
-                "consumer.session.timeout.ms",
-                "consumer.heartbeat.interval.ms",
-                "consumer.assignment.interval.ms",
-                "group.consumer.max.size",
-            ],
-            GroupType::Share => [
-                "share.session.timeout.ms",
-                "share.heartbeat.interval.ms",
-                "share.assignment.interval.ms",
-                "group.share.max.size",
-            ],
-            GroupType::Streams => [
-                "streams.session.timeout.ms",
-                "streams.heartbeat.interval.ms",
-                "streams.assignment.interval.ms",
-                "group.streams.max.size",
-            ],
+        let (session, heartbeat, assignment, max_size) = match kind {
+            GroupType::Consumer => (
+                group_key!("consumer.session.timeout.ms"),
+                group_key!("consumer.heartbeat.interval.ms"),
+                group_key!("consumer.assignment.interval.ms"),
+                broker_key!("group.consumer.max.size"),
+            ),
+            GroupType::Share => (
+                group_key!("share.session.timeout.ms"),
+                group_key!("share.heartbeat.interval.ms"),
+                group_key!("share.assignment.interval.ms"),
+                broker_key!("group.share.max.size"),
+            ),
+            GroupType::Streams => (
+                group_key!("streams.session.timeout.ms"),
+                group_key!("streams.heartbeat.interval.ms"),
+                group_key!("streams.assignment.interval.ms"),
+                broker_key!("group.streams.max.size"),
+            ),
         };
         GroupLimits {
-            session_timeout_ms: int(self.group_config(group_id, session)),
-            heartbeat_interval_ms: int(self.group_config(group_id, heartbeat)),
-            assignment_interval_ms: int(self.group_config(group_id, assignment)),
-            max_size: int(self.broker_config(max_size)) as usize,
+            session_timeout_ms: self.group_config(group_id, session),
+            heartbeat_interval_ms: self.group_config(group_id, heartbeat),
+            assignment_interval_ms: self.group_config(group_id, assignment),
+            max_size: self.broker_config(max_size) as usize,
         }
     }
 

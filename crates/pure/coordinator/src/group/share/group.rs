@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use ottla_metadata::MetadataImage;
+use ottla_metadata::{MetadataImage, broker_key};
 use ottla_model::{ErrorCode, Millis, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::share_group_describe::{self as describe, DescribedGroup};
@@ -254,8 +254,8 @@ impl ShareGroup {
 
 /// Returns the time at which a change of share-partitions that begins now is considered lost.
 pub(super) fn change_expiry(write: &ShareWrite<'_>) -> Millis {
-    let interval = write.cluster.broker_config("group.share.initialize.retry.interval.ms");
-    write.now + interval.and_then(|value| value.as_i64()).expect("invariant: the config has a default")
+    let interval_ms = write.cluster.broker_config(broker_key!("group.share.initialize.retry.interval.ms"));
+    write.now + i64::from(interval_ms)
 }
 
 pub(super) fn metadata_hash(write: &mut ShareWrite<'_>) -> i64 {

@@ -1,5 +1,6 @@
 //! The configs that only streams groups have.
 
+use ottla_metadata::group_key;
 use ottla_protocol::Str;
 use ottla_protocol::records::group::LastAssignmentConfig;
 
@@ -23,12 +24,9 @@ pub(super) struct StreamsConfig {
 
 impl StreamsConfig {
     pub fn new(cluster: &Cluster, group_id: &str) -> Self {
-        let value = |name: &str| cluster.group_config(group_id, name);
-        let long =
-            |name| value(name).and_then(|it| it.as_i64()).expect("invariant: these configs have defaults");
-        let (standby_replicas, tags) =
-            (long("streams.num.standby.replicas"), value("streams.rack.aware.assignment.tags"));
-        let required_tags = tags.as_ref().and_then(|tags| tags.as_list()).unwrap_or_default().to_vec();
+        let int = |key| cluster.group_config(group_id, key);
+        let standby_replicas = int(group_key!("streams.num.standby.replicas"));
+        let required_tags = cluster.group_config(group_id, group_key!("streams.rack.aware.assignment.tags"));
         let assignment_configs = [
             ("num.standby.replicas", standby_replicas.to_string()),
             ("rack.aware.assignment.tags", required_tags.join(",")),
@@ -40,9 +38,10 @@ impl StreamsConfig {
         Self {
             version: cluster.config_version(),
             standby_replicas: standby_replicas as usize,
-            initial_rebalance_delay_ms: long("streams.initial.rebalance.delay.ms") as i32,
-            task_offset_interval_ms: long("streams.task.offset.interval.ms") as i32,
-            acceptable_recovery_lag: long("streams.acceptable.recovery.lag"),
+            initial_rebalance_delay_ms: int(group_key!("streams.initial.rebalance.delay.ms")),
+            task_offset_interval_ms: int(group_key!("streams.task.offset.interval.ms")),
+            acceptable_recovery_lag: cluster
+                .group_config(group_id, group_key!("streams.acceptable.recovery.lag")),
             required_tags,
             assignment_configs: assignment_configs.collect(),
         }

@@ -8,9 +8,9 @@ use ottla_auth::acl::Operation::Describe;
 use ottla_coordinator::ClientContext;
 use ottla_coordinator::transaction::{ListFilter, Operation, Reply, Request, TransactionState};
 use ottla_model::ErrorCode;
+use ottla_patterns::{Budget, Dialect, Pattern};
 use ottla_protocol::Str;
 use ottla_protocol::api::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
-use regex::{Regex, RegexBuilder};
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
@@ -18,8 +18,12 @@ use crate::broker::Broker;
 
 /// The states that Apache Kafka accepts in a filter, although it never lists an id in them.
 const UNLISTED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
-/// The size of a compiled pattern, which bounds the time to match each byte of an id.
-const PATTERN_BYTES_MAX: usize = 256 * 1024;
+/// The work of compiling a pattern, about 20 ms. Any login may send one, and Metadata needs the same threads.
+const COMPILE_STEPS_MAX: u64 = 1_000_000;
+/// The work of matching all ids: about 0.1 s, and more for each of their bytes.
+const MATCH_STEPS_BASE: u64 = 5_000_000;
+const MATCH_STEPS_PER_BYTE: u64 = 2;
+const PATTERN_MEMORY_BYTES_MAX: usize = 16 << 20;
 
 pub async fn handle(
     broker: &Arc<Broker>,
@@ -48,78 +52,59 @@ pub async fn list(
     let new_request = || Request { transactional_id: Str::EMPTY, operation: Operation::List(filter.clone()) };
     let responses =
         broker.transactions.coordinators.request_all(&ClientContext::default(), new_request).await?;
-    let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    let pattern =
-        pattern.as_deref().map(compile).transpose().map_err(|_| ErrorCode::InvalidRegularExpression)?;
     let mut transaction_states = Vec::new();
     for response in responses {
         if let Reply::Listed(mut listed) = response? {
             listed.retain(|it| access.allows_transactional_id(Describe, &it.transactional_id));
-            listed.retain(|it| pattern.as_ref().is_none_or(|pattern| pattern.is_match(&it.transactional_id)));
             transaction_states.append(&mut listed);
         }
+    }
+    if let Some(pattern) = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()) {
+        keep_matching(&mut transaction_states, &pattern, |it| &it.transactional_id)
+            .ok_or(ErrorCode::InvalidRegularExpression)?;
     }
     let unknown_state_filters = names.into_iter().collect();
     Ok(ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() })
 }
 
-/// Compiles a pattern in RE2's syntax, which Apache Kafka uses, so that it matches whole ids only.
-fn compile(pattern: &str) -> Result<Regex, regex::Error> {
-    let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
-    let pattern = from_re2(pattern);
-    // The group around the pattern would hide unbalanced parentheses, as in `a)(b`.
-    build(&pattern)?;
-    build(&format!("^(?:{pattern})$"))
-}
-
-/// Rewrites the escapes that differ in the `regex` crate: the classes that are ASCII in RE2, and `\Q...\E`.
-fn from_re2(mut pattern: &str) -> String {
-    let mut rewritten = String::with_capacity(pattern.len());
-    while let Some((before, escape)) = pattern.split_once('\\') {
-        rewritten.push_str(before);
-        let mut rest = escape.chars();
-        let escaped = rest.next();
-        pattern = rest.as_str();
-        match escaped {
-            Some('d') => rewritten.push_str("[[:digit:]]"),
-            Some('D') => rewritten.push_str("[[:^digit:]]"),
-            Some('w') => rewritten.push_str("[[:word:]]"),
-            Some('W') => rewritten.push_str("[[:^word:]]"),
-            Some('s') => rewritten.push_str(r"[\t\n\f\r ]"),
-            Some('S') => rewritten.push_str(r"[^\t\n\f\r ]"),
-            Some('Q') => {
-                let (literal, after) = pattern.split_once(r"\E").unwrap_or((pattern, ""));
-                rewritten.push_str(&regex::escape(literal));
-                pattern = after;
-            }
-            other => rewritten.extend(std::iter::once('\\').chain(other)),
-        }
-    }
-    rewritten + pattern
+/// Keeps the items whose whole id matches a pattern in RE2's syntax. Fails if the pattern is invalid or too costly.
+fn keep_matching<T>(items: &mut Vec<T>, pattern: &str, id: impl Fn(&T) -> &str) -> Option<()> {
+    let budget = |steps| Budget::new(steps, PATTERN_MEMORY_BYTES_MAX);
+    let pattern = Pattern::compile(pattern, Dialect::Re2, &budget(COMPILE_STEPS_MAX)).ok()?;
+    let bytes: usize = items.iter().map(|it| id(it).len()).sum();
+    let budget = budget(MATCH_STEPS_BASE + MATCH_STEPS_PER_BYTE * bytes as u64);
+    items.retain(|it| pattern.matches(id(it), &budget) == Ok(true));
+    budget.failure().is_none().then_some(())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::compile;
+    use super::keep_matching;
+
+    fn matching<'a>(pattern: &str, ids: &[&'a str]) -> Option<Vec<&'a str>> {
+        let mut ids = ids.to_vec();
+        keep_matching(&mut ids, pattern, |it| it).map(|()| ids)
+    }
 
     #[test]
     fn pattern_matches_whole_ids_in_the_syntax_of_re2() {
-        for (pattern, matching, other) in [
+        for (pattern, id, other) in [
             ("app|tx", "tx", "app-tx"),
             ("app-.*", "app-é", "my-app-1"),
             (r"\w{40}-[\d.]+", &*format!("{}-1.2", "a".repeat(40)), &*format!("{}-1.2", "é".repeat(40))),
             (r"\Qa.(b\E.", "a.(bc", "ax(bc"),
             (r"(?i)TX\\d\S", r"tx\d1", r"tx\d "),
         ] {
-            let regex = compile(pattern).unwrap();
-            assert!(regex.is_match(matching) && !regex.is_match(other), "{pattern}");
+            assert_eq!(matching(pattern, &[id, other]), Some(vec![id]), "{pattern}");
         }
     }
 
     #[test]
-    fn invalid_or_huge_pattern_is_rejected() {
-        for pattern in ["(", "a)(b", "a\\", "*", "(.{1000}){1000}"] {
-            assert!(compile(pattern).is_err(), "{pattern}");
+    fn invalid_or_costly_pattern_is_rejected() {
+        let folded = format!("(?i){}", r"\p{Any}{0}".repeat(1000));
+        for pattern in ["(", "a)(b", "a\\", "*", "((ab){1000}){1000}", &folded] {
+            assert_eq!(matching(pattern, &[]), None, "{pattern}");
         }
+        assert_eq!(matching("(.*a){1000}b", &[&*"a".repeat(30_000)]), None);
     }
 }

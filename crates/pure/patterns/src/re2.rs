@@ -1,28 +1,28 @@
-//! Compiles regular expressions in RE2 syntax, which the protocol prescribes, for matching topic names.
+//! Rewrites RE2's syntax, which the protocol prescribes, for `regex-syntax`.
 //!
-//! The `regex` crate matches in linear time as RE2 does, but its syntax differs: it has no `\Q..\E` or octal escapes,
-//! rejects a literal `{`, and gives a meaning to `\<`, and to `[`, `&&` and `--` in a class. The translation writes
-//! every literal as a byte escape. Topic names are ASCII, so all other characters become one byte that never matches.
+//! That parser has no `\Q..\E` or octal escapes, rejects a literal `{`, and gives a meaning to `\<`, and to `[`, `&&`
+//! and `--` in a class. Its `\d`, `\s`, `\w` and `\b` are not limited to ASCII.
 
-use regex::bytes::{Regex, RegexBuilder};
+use crate::PatternError;
 
-/// The most memory of a compiled expression. It also bounds the time to match one character.
-const COMPILED_BYTES_MAX: usize = 1 << 20;
 /// RE2's limit for `{n,m}`.
 const REPEAT_MAX: u32 = 1_000;
 
 /// The reason why an expression is invalid, in the words of Kafka's RE2 library.
 type Invalid = &'static str;
 
-/// Compiles `pattern` so that it must match a whole name.
-pub fn compile(pattern: &str) -> Result<Regex, Invalid> {
+pub fn translate(pattern: &str) -> Result<String, Invalid> {
     let mut translation = Translation { rest: pattern, output: String::new() };
-    translation.expression()?;
-    let mut builder = RegexBuilder::new(&format!(r"\A(?:{})\z", translation.output));
-    builder.unicode(false).size_limit(COMPILED_BYTES_MAX).build().map_err(|error| match error {
-        regex::Error::CompiledTooBig(_) => "expression too large",
-        _ => "invalid or unsupported syntax",
-    })
+    translation.expression().map(|()| translation.output)
+}
+
+/// Returns an error of the translated expression in the words of RE2.
+pub fn reworded(error: PatternError) -> PatternError {
+    let PatternError::Invalid(reason) = error else { return error };
+    let is_class = reason.starts_with("Unicode property");
+    PatternError::Invalid(
+        if is_class { "invalid character class range" } else { "invalid or unsupported syntax" }.to_owned(),
+    )
 }
 
 struct Translation<'a> {
@@ -50,7 +50,12 @@ impl Translation<'_> {
     }
 
     fn literal(&mut self, code: u32) {
-        self.output += &format!(r"\x{:02X}", code.min(0xff));
+        match char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER) {
+            special if regex_syntax::is_meta_character(special) || special == ':' => {
+                self.output.extend(['\\', special]);
+            }
+            other => self.output.push(other),
+        }
     }
 
     fn expression(&mut self) -> Result<(), Invalid> {
@@ -146,7 +151,7 @@ impl Translation<'_> {
             quoted.chars().for_each(|character| self.literal(character.into()));
         } else if self.rest.starts_with(['A', 'z', 'b', 'B']) {
             let assertion = self.next().unwrap_or_default();
-            self.output += &format!(r"(?:\{assertion})");
+            self.output += &format!(r"(?-u:\{assertion})");
         } else if !self.named_class()? {
             let code = self.escaped_character()?;
             self.literal(code);
@@ -161,7 +166,12 @@ impl Translation<'_> {
         }
         let letter = self.next().unwrap_or_default();
         if !matches!(letter, 'p' | 'P') {
-            self.output.extend(['\\', letter]);
+            let members = match letter.to_ascii_lowercase() {
+                'd' => "0-9",
+                's' => r"\t\n\f\r ",
+                _ => "0-9A-Z_a-z",
+            };
+            self.output.extend([if letter.is_uppercase() { "[^" } else { "[" }, members, "]"]);
             return Ok(true);
         }
         let name;
@@ -170,23 +180,16 @@ impl Translation<'_> {
             None => self.rest.split_at_checked(1),
         }
         .ok_or("invalid character class range")?;
-        // The characters of each Unicode class that a topic name can contain.
-        let members = match name.strip_prefix('^').unwrap_or(name) {
-            "Any" => r"\x00-\xFF",
-            "L" | "Latin" => "a-zA-Z",
-            "Ll" => "a-z",
-            "Lu" => "A-Z",
-            "N" | "Nd" => "0-9",
-            "P" => r"._\-",
-            "Pc" => "_",
-            "Pd" => r"\-",
-            "Po" => ".",
-            "Common" => r"0-9._\-",
-            other if other.starts_with(|first: char| first.is_ascii_uppercase()) => r"\xFF",
+        let letter = if (letter == 'P') == name.starts_with('^') { 'p' } else { 'P' };
+        match name.strip_prefix('^').unwrap_or(name) {
+            // No text has a surrogate.
+            "Cs" if letter == 'p' => self.output += r"\P{Any}",
+            "Cs" => self.output += r"\p{Any}",
+            name if name.starts_with(|it: char| it.is_ascii_uppercase()) && !name.contains(['=', ':']) => {
+                self.output += &format!(r"\{letter}{{{name}}}");
+            }
             _ => return Err("invalid character class range"),
-        };
-        let negation = if (letter == 'P') == name.starts_with('^') { "" } else { "^" };
-        self.output += &format!("[{negation}{members}]");
+        }
         Ok(true)
     }
 
@@ -202,8 +205,9 @@ impl Translation<'_> {
             (self.rest.split_at_checked(2), 16)
         } else {
             return match self.next().ok_or("trailing backslash at end of expression")? {
-                // No topic name contains a control character, so one stands for all.
-                'a' | 'f' | 't' | 'n' | 'r' | 'v' => Ok(u32::from(b'\n')),
+                control if let Some(index) = "abtnvfr".find(control).filter(|_| control != 'b') => {
+                    Ok(7 + index as u32)
+                }
                 other if !other.is_ascii_alphanumeric() => Ok(other.into()),
                 _ => Err("invalid escape sequence"),
             };
@@ -251,59 +255,6 @@ impl Translation<'_> {
         match self.next().ok_or("missing closing ]")? {
             '\\' => self.escaped_character(),
             other => Ok(other.into()),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::compile;
-
-    const NAMES: [&str; 9] = ["re-a", "re-ab", "pre-a", "RE-A", "a.b", "a_b", "aab", "a-1", "A"];
-
-    #[test]
-    fn pattern_matches_whole_names_by_re2_rules() {
-        for (pattern, expected) in [
-            ("re-[a-c]", "re-a"),
-            ("re-a|aab", "re-a aab"),
-            ("(^re-.*)|(^a_b$)", "re-a re-ab a_b"),
-            ("(?i)re-a", "re-a RE-A"),
-            ("(?P<x>r)(?i:E)-a+?", "re-a"),
-            (r"\Qa.b\E", "a.b"),
-            (r"\Qa.b", "a.b"),
-            (r"a\056b|\x41|\x{61}ab", "a.b aab A"),
-            ("a{2}b|a{,1}|a{", "aab"),
-            ("a[[_]b|a[.&&]b", "a.b a_b"),
-            ("a[]_-]1|a[+--]b", "a-1"),
-            (r"a[^\d[:alpha:]]b", "a.b a_b"),
-            (r"\p{Lu}+|a\PL\pN|\p{Greek}+", "a-1 A"),
-            (r"[a-é]+|\<A|é", "aab"),
-        ] {
-            let regex = compile(pattern).unwrap_or_else(|reason| panic!("{pattern}: {reason}"));
-            let matched: Vec<_> = NAMES.into_iter().filter(|name| regex.is_match(name.as_bytes())).collect();
-            assert_eq!(matched.join(" "), expected, "{pattern}");
-        }
-    }
-
-    #[test]
-    fn invalid_pattern_is_rejected_with_its_reason() {
-        for (pattern, reason) in [
-            ("[", "missing closing ]"),
-            ("(a", "missing closing )"),
-            ("a)(b", "unexpected )"),
-            ("*a", "missing argument to repetition operator"),
-            ("a**", "invalid nested repetition operator"),
-            ("a{1001}", "invalid repeat count"),
-            ("a{2,1}", "invalid repeat count"),
-            ("(?=a)", "invalid or unsupported Perl syntax"),
-            ("(?x)a", "invalid or unsupported Perl syntax"),
-            (r"(a)\1", "invalid escape sequence"),
-            (r"a\", "trailing backslash at end of expression"),
-            ("[z-a]", "invalid character class range"),
-            ("[[:word_:]]", "invalid character class range"),
-            ("((a{1000}){1000}){1000}", "expression too large"),
-        ] {
-            assert_eq!(compile(pattern).err(), Some(reason), "{pattern}");
         }
     }
 }
