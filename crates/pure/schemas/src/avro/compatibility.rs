@@ -8,14 +8,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_budget::{Budget, OverBudget};
+
 use super::model::{Enum, Field, Kind, Record, Type, TypeId, Types};
 use crate::format::Incompatibility;
-use crate::limits::{Budget, INCOMPATIBILITIES_MAX, OverBudget};
+use crate::limits::INCOMPATIBILITIES_MAX;
 
-/// The cost of a pair that is remembered. It also bounds their number, to two million.
+/// The cost of a pair that is remembered, and of one on a stack.
 const PAIR_STEPS: u64 = 50;
+const PAIR_BYTES: usize = 48;
+const FRAME_BYTES: usize = 3 * size_of::<Frame>();
 /// The cost of a condition, or of finding a short name.
 const LOOKUP_STEPS: u64 = 6;
+/// The depth up to which a stack's memory needs no lasting charge.
+const DEPTH_REUSED: usize = 256;
 /// The most fields of a path in a message. The innermost ones are shown.
 const PATH_FIELDS_MAX: usize = 16;
 /// The most symbols in a message.
@@ -24,11 +30,7 @@ const SYMBOLS_MAX: usize = 10;
 /// A type of the reader and one of the writer.
 type Pair = (TypeId, TypeId);
 
-pub fn check(
-    reader: &Types,
-    writer: &Types,
-    budget: &mut Budget,
-) -> Result<Vec<Incompatibility>, OverBudget> {
+pub fn check(reader: &Types, writer: &Types, budget: &Budget) -> Result<Vec<Incompatibility>, OverBudget> {
     let mut checker = Checker { reader, writer, budget, verdicts: BTreeMap::new() };
     let root = (reader.root, writer.root);
     if checker.decide(root)? { Ok(Vec::new()) } else { checker.explain(root) }
@@ -37,7 +39,7 @@ pub fn check(
 struct Checker<'a, 'b> {
     reader: &'a Types,
     writer: &'a Types,
-    budget: &'b mut Budget,
+    budget: &'b Budget,
     /// Whether each pair is compatible. One in progress is.
     verdicts: BTreeMap<Pair, bool>,
 }
@@ -106,6 +108,7 @@ impl<'a> Checker<'a, '_> {
                 let is_compatible = if needs_one { is_decided } else { frame.met == frame.next };
                 self.verdicts.insert(frame.pair, is_compatible);
                 verdict = Some(is_compatible);
+                self.budget.release(if stack.len() < DEPTH_REUSED { FRAME_BYTES } else { 0 });
                 continue;
             };
             stack.push(Frame { next: frame.next + 1, ..frame });
@@ -123,6 +126,7 @@ impl<'a> Checker<'a, '_> {
         let known = self.known(pair)?;
         if known.is_none() {
             self.budget.spend(PAIR_STEPS)?;
+            self.budget.allocate(PAIR_BYTES + FRAME_BYTES)?;
             self.verdicts.insert(pair, true);
             stack.push(Frame::new(pair));
         }
@@ -251,6 +255,7 @@ impl<'a> Checker<'a, '_> {
                 Some(Condition::Broken(problem)) => found.push(self.describe(&problem, pair, &stack)),
                 Some(Condition::Depends(pair)) => {
                     if !self.decide(pair)? && seen.insert(pair) {
+                        self.budget.allocate(PAIR_BYTES + 2 * FRAME_BYTES)?;
                         stack.push(Frame::new(pair));
                     }
                 }

@@ -31,6 +31,11 @@ impl Decimal {
         is_valid.then_some(Self { precision: precision as u16, scale: scale as u16 })
     }
 
+    /// Returns the work of converting a value of this size from or to digits.
+    pub fn steps(bytes: usize) -> u64 {
+        (40 + bytes + bytes.min(BYTES_MAX).pow(2) / 32) as u64
+    }
+
     /// Prints a value with all digits of the scale, such as `-12.50`.
     pub fn format(self, bytes: &[u8]) -> Result<String, String> {
         let is_negative = bytes.first().is_some_and(|byte| *byte >= 0x80);

@@ -1,10 +1,12 @@
 //! Checks the default values of fields, as leniently as Avro for Java: any branch of a union may match, and any string
 //! passes for an enum, bytes or a fixed type.
 
+use ottla_budget::Budget;
 use serde_json::Value;
 
 use super::model::{Kind, TypeId, Types};
 use super::wire;
+use crate::format::SchemaError;
 
 /// The values and fields that the check may visit per byte of text. Only unions of records make it visit one twice.
 const STEPS_PER_BYTE: usize = 16;
@@ -20,8 +22,8 @@ pub fn canonical(kind: &Kind, default: &Value) -> Value {
 }
 
 /// Checks the defaults of all records that are not imported. `text_bytes` is the size of their text.
-pub fn check(types: &Types, text_bytes: usize) -> Result<(), String> {
-    let mut checker = Checker { types, steps: (text_bytes + 4096) * STEPS_PER_BYTE };
+pub fn check(types: &Types, text_bytes: usize, budget: &Budget) -> Result<(), SchemaError> {
+    let mut checker = Checker { types, budget, steps: (text_bytes + 4096) * STEPS_PER_BYTE };
     for node in types.nodes.iter().filter(|it| it.named.as_ref().is_some_and(|it| !it.is_imported)) {
         let Kind::Record(record) = &node.kind else { continue };
         for field in &record.fields {
@@ -31,12 +33,16 @@ pub fn check(types: &Types, text_bytes: usize) -> Result<(), String> {
             if is_non_finite || checker.fits(field.id, default) {
                 continue;
             }
+            let _temporary = budget.scope();
+            budget.allocate(4 * text_bytes)?;
             let reason = match checker.steps {
                 0 => "is too complex to check".to_owned(),
                 _ => format!("is not a valid {}", types[field.id].describe()),
             };
             let (name, owner, default) = (&field.name, node.label(), default.to_string());
-            return Err(format!("field '{name:.100}' of {owner:.200}: the default {default:.100} {reason}"));
+            return Err(SchemaError(format!(
+                "field '{name:.100}' of {owner:.200}: the default {default:.100} {reason}"
+            )));
         }
     }
     Ok(())
@@ -44,6 +50,7 @@ pub fn check(types: &Types, text_bytes: usize) -> Result<(), String> {
 
 struct Checker<'a> {
     types: &'a Types,
+    budget: &'a Budget,
     /// The work that is left. At 0, no value fits.
     steps: usize,
 }
@@ -51,7 +58,7 @@ struct Checker<'a> {
 impl Checker<'_> {
     fn spend(&mut self, steps: usize) -> bool {
         self.steps = self.steps.saturating_sub(steps);
-        self.steps > 0
+        self.steps > 0 && self.budget.spend(steps as u64).is_ok()
     }
 
     fn fits(&mut self, id: TypeId, value: &Value) -> bool {

@@ -3,42 +3,58 @@
 //! A union without a wrapper takes the first branch that would decode to the same JSON, or else the first that fits.
 //! The outcome of each such search is remembered, so nested unions are searched once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_budget::{Budget, OverBudget};
 use serde_json::{Map, Value};
 
 use super::decimal::{self, Decimal};
 use super::fault::Fault;
 use super::model::{Kind, Record, TypeId, Types};
+use super::source::Source;
 use super::wire;
-use crate::limits::{DECODED_BYTES_MAX, PAYLOAD_DEPTH_MAX};
+use crate::limits::PAYLOAD_DEPTH_MAX;
 
-/// The work of an encoding is counted in bytes of output. These are the costs of a value and of a branch that fails.
-const VALUE_WORK: usize = 16;
-const FAILURE_WORK: usize = 64;
+/// The work of a value, and of each level of the error of a branch that does not fit.
+const VALUE_STEPS: u64 = 8;
+const FAILURE_STEPS: u64 = 30;
+/// The most bytes that a value is encoded to besides its text, and the memory of each level of a remembered search.
+const VALUE_BYTES: usize = 20;
+const SEARCH_BYTES: usize = 600;
 /// The digits that survive the conversion of a JSON number to binary floating point.
 const EXACT_DIGITS_MAX: usize = 15;
 
-pub fn encode(types: &Types, value: &Value) -> Result<Vec<u8>, Fault> {
+pub fn encode(types: &Types, json: &str, budget: &Budget) -> Result<Vec<u8>, Fault> {
+    let source = Source::scan(json, budget).map_err(too_large)?;
+    let source = source.map_err(|reason| Fault::new(format_args!("the value {reason}")))?;
+    let value = source.parse(budget).map_err(too_large)?;
+    let value = value.map_err(|error| Fault::new(format_args!("the value is not JSON: {error}")))?;
+    let rounded = source.rounded.iter().filter_map(|it| serde_json::from_str(it).map(f64::to_bits).ok());
     let mut encoder = Encoder {
         types,
+        budget,
+        rounded: rounded.collect(),
         out: Vec::new(),
         changes: 0,
-        work: 0,
         is_over_limit: false,
         searches: BTreeMap::new(),
     };
-    encoder.any(types.root, value, Place { depth: 0, is_default: false })?;
+    encoder.any(types.root, &value, Place { depth: 0, is_default: false })?;
     Ok(encoder.out)
+}
+
+fn too_large(cause: OverBudget) -> Fault {
+    Fault::new(format_args!("the value, with its defaults, is too large or too complex to encode: {cause}"))
 }
 
 struct Encoder<'a> {
     types: &'a Types,
+    budget: &'a Budget,
+    /// The bits of the doubles to which numbers of the text were rounded. Only a float or a double may take them.
+    rounded: BTreeSet<u64>,
     out: Vec<u8>,
     /// The values in the output that would decode to other JSON, such as a rounded number or a default.
     changes: usize,
-    /// Includes the work for output that was discarded.
-    work: usize,
     /// Whether the work or the depth has exceeded its limit, which no other branch can fix.
     is_over_limit: bool,
     /// The outcome for a union and the address of an array or an object.
@@ -122,15 +138,17 @@ fn is_changed(kind: &Kind, value: &Value) -> bool {
     }
 }
 
+fn too_many_digits() -> Fault {
+    Fault::new(format_args!("write a decimal of more than {EXACT_DIGITS_MAX} digits as a string"))
+}
+
 fn decimal_bytes(decimal: Decimal, value: &Value) -> Result<Vec<u8>, Fault> {
     match value {
         Value::String(text) => decimal.parse(text).map_err(Fault::new),
         Value::Number(number) => {
             let text = number.to_string();
             if number.is_f64() && decimal::split(&text).is_some_and(|it| it.0.len() > EXACT_DIGITS_MAX) {
-                return Err(Fault::new(format_args!(
-                    "write a decimal of more than {EXACT_DIGITS_MAX} digits as a string"
-                )));
+                return Err(too_many_digits());
             }
             decimal.parse(&text).map_err(Fault::new)
         }
@@ -139,17 +157,26 @@ fn decimal_bytes(decimal: Decimal, value: &Value) -> Result<Vec<u8>, Fault> {
 }
 
 impl Encoder<'_> {
-    fn spend(&mut self, work: usize) -> Result<(), Fault> {
-        self.work = self.work.saturating_add(work);
-        if self.work > DECODED_BYTES_MAX {
-            self.is_over_limit = true;
-            return Err(Fault::new("the value, with its defaults, is too large or too complex to encode"));
+    /// Charges work, and room for more output. That is copied once more when it is complete.
+    fn spend(&mut self, steps: u64, bytes: usize) -> Result<(), Fault> {
+        let (old, needed) =
+            (self.out.capacity(), self.out.len().saturating_add(bytes + VALUE_BYTES * PAYLOAD_DEPTH_MAX));
+        let mut charged = self.budget.spend(steps + bytes as u64 / 16);
+        if charged.is_ok() && needed > old {
+            let new = needed.max(2 * old);
+            charged =
+                self.budget.allocate(2 * (new - old)).map(|()| self.out.reserve_exact(new - self.out.len()));
         }
-        Ok(())
+        self.is_over_limit |= charged.is_err();
+        charged.map_err(too_large)
+    }
+
+    fn hold(&mut self, bytes: usize) -> Result<(), Fault> {
+        self.budget.allocate(bytes).inspect_err(|_| self.is_over_limit = true).map_err(too_large)
     }
 
     fn any(&mut self, id: TypeId, value: &Value, place: Place) -> Result<(), Fault> {
-        self.spend(VALUE_WORK + value.as_str().map_or(0, str::len))?;
+        self.spend(VALUE_STEPS, value.as_str().map_or(0, |text| 4 * text.len()))?;
         let (types, inner) = (self.types, Place { depth: place.depth + 1, ..place });
         match (&types[id].kind, value) {
             (Kind::Union(branches), _) => self.union(id, branches, value, place),
@@ -168,7 +195,18 @@ impl Encoder<'_> {
         let node = &self.types[id];
         let mismatch = || expected(&node.describe(), value);
         self.changes += usize::from(is_changed(&node.kind, value));
+        let is_rounded =
+            value.is_f64() && value.as_f64().is_some_and(|it| self.rounded.contains(&it.to_bits()));
         match (&node.kind, value) {
+            (Kind::Int | Kind::Long, _) if is_rounded => {
+                return Err(Fault::new(format_args!(
+                    "expected {}, found a number with more digits",
+                    node.describe()
+                )));
+            }
+            (Kind::Bytes(Some(_)) | Kind::Fixed(_, Some(_)), _) if is_rounded => {
+                return Err(too_many_digits());
+            }
             (Kind::Null, Value::Null) => {}
             (Kind::Boolean, Value::Bool(it)) => self.out.push(u8::from(*it)),
             (Kind::Int, _) => {
@@ -190,13 +228,13 @@ impl Encoder<'_> {
             }
             (Kind::Bytes(Some(decimal)), _) if !place.is_default => {
                 let bytes = decimal_bytes(*decimal, value)?;
-                self.spend(bytes.len() * VALUE_WORK)?;
+                self.spend(Decimal::steps(bytes.len()), bytes.len())?;
                 self.put_bytes(&bytes);
             }
             (Kind::Fixed(size, Some(decimal)), _) if !place.is_default => {
                 // The precision fits the size, so the bytes only need their sign extended.
                 let bytes = decimal_bytes(*decimal, value)?;
-                self.spend(size.saturating_add(bytes.len() * VALUE_WORK))?;
+                self.spend(Decimal::steps(bytes.len()), *size)?;
                 let sign = if bytes.first().is_some_and(|byte| *byte >= 0x80) { 0xff } else { 0 };
                 self.out.extend(std::iter::repeat_n(sign, size.saturating_sub(bytes.len())).chain(bytes));
             }
@@ -223,13 +261,13 @@ impl Encoder<'_> {
 
     fn record(&mut self, record: &Record, object: &Map<String, Value>, place: Place) -> Result<(), Fault> {
         for key in object.keys().filter(|_| !place.is_default) {
-            self.spend(1 + key.len() / 4)?;
+            self.spend(4 + key.len() as u64 / 8, 0)?;
             if !record.positions.contains_key(key) {
                 return Err(Fault::new(format_args!("the schema has no field {:?}", format!("{key:.100}"))));
             }
         }
         for field in &record.fields {
-            self.spend(field.name.len() / 4)?;
+            self.spend(2 + field.name.len() as u64 / 8, 0)?;
             let written = match (object.get(&field.name), &field.default) {
                 (Some(value), _) => self.any(field.id, value, place),
                 (None, Some(default)) => {
@@ -260,7 +298,7 @@ impl Encoder<'_> {
     fn map(&mut self, item: TypeId, entries: &Map<String, Value>, place: Place) -> Result<(), Fault> {
         wire::put_long(entries.len() as i64, &mut self.out);
         for (key, value) in entries {
-            self.spend(key.len())?;
+            self.spend(1, key.len())?;
             self.put_bytes(key.as_bytes());
             self.any(item, value, place).map_err(|fault| fault.in_entry(key))?;
         }
@@ -301,13 +339,19 @@ impl Encoder<'_> {
     fn union(&mut self, id: TypeId, branches: &[TypeId], value: &Value, place: Place) -> Result<(), Fault> {
         let key = (id, std::ptr::from_ref(value).addr());
         if let Some(outcome) = self.searches.get(&key) {
-            let choice = outcome.clone()?;
+            let outcome = outcome.clone();
+            self.spend(outcome.as_ref().err().map_or(0, |fault| 4 * fault.depth() as u64), 0)?;
+            let choice = outcome?;
             return self.branch(branches, choice, value, place);
         }
-        self.spend(branches.len())?;
+        self.spend(4 * branches.len() as u64, 0)?;
+        let choices_bytes = 6 * size_of::<Choice>() * branches.len();
+        self.hold(choices_bytes)?;
         let choices = self.choices(branches, value, place);
         let outcome = self.search(branches, &choices, value, place);
+        self.budget.release(choices_bytes);
         if choices.len() > 1 && (value.is_object() || value.is_array()) {
+            self.hold(SEARCH_BYTES * (1 + outcome.as_ref().err().map_or(0, Fault::depth)))?;
             self.searches.insert(key, outcome.clone());
         }
         outcome.map(drop)
@@ -333,7 +377,7 @@ impl Encoder<'_> {
                 Ok(()) => first_fit = first_fit.or(Some(choice)),
                 Err(fault) if self.is_over_limit => return Err(fault),
                 Err(fault) => {
-                    self.spend(FAILURE_WORK * (1 + fault.depth()))?;
+                    self.spend(FAILURE_STEPS * (1 + fault.depth() as u64), 0)?;
                     let progress = (fault.depth() + usize::from(choice.is_wrapped), choice.is_wrapped);
                     if deepest.as_ref().is_none_or(|(deepest, _)| progress > *deepest) {
                         deepest = Some((progress, fault));

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Index;
+use std::sync::Arc;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::decimal::Decimal;
 
@@ -14,6 +15,12 @@ pub struct Types {
     pub root: TypeId,
     /// Whether a name is used before its definition ends. Otherwise the types form no cycle.
     pub may_recurse: bool,
+    /// The most memory that printing needs besides its output.
+    pub printing_bytes: usize,
+    /// The numbers of the schema's own text that defaults and properties hold rounded.
+    pub rounded: BTreeSet<String>,
+    /// The first name in the schema's own text that is not ASCII.
+    pub non_ascii_name: Option<String>,
 }
 
 /// An index into [`Types::nodes`].
@@ -129,7 +136,7 @@ pub struct Named {
 /// The full name of a type.
 #[derive(Clone, Debug)]
 pub struct Name {
-    full: String,
+    pub full: Arc<str>,
     /// The index after the last dot, or 0.
     short_start: usize,
 }
@@ -139,7 +146,7 @@ impl Name {
     pub fn new(name: &str, space: &str) -> Self {
         let (space, short) = name.rsplit_once('.').unwrap_or((space, name));
         let full = if space.is_empty() { short.to_owned() } else { [space, ".", short].concat() };
-        Self { short_start: full.len() - short.len(), full }
+        Self { short_start: full.len() - short.len(), full: full.into() }
     }
 
     pub fn full(&self) -> &str {
@@ -218,12 +225,6 @@ pub struct Enum {
 pub struct Properties(pub Vec<(String, Value)>);
 
 impl Properties {
-    /// Collects the attributes of `object` that are not reserved.
-    pub fn of(object: &Map<String, Value>, is_reserved: impl Fn(&str) -> bool) -> Self {
-        let others = object.iter().filter(|(key, _)| !is_reserved(key));
-        Self(others.map(|(key, value)| (key.clone(), value.clone())).collect())
-    }
-
     pub fn sorted(&self) -> BTreeMap<&str, &Value> {
         self.0.iter().map(|(key, value)| (key.as_str(), value)).collect()
     }

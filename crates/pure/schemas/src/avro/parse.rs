@@ -4,12 +4,15 @@
 //! names, repeated definitions and defaults are checked at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use ottla_budget::{Budget, OverBudget};
 use serde_json::{Map, Value};
 
 use super::decimal::Decimal;
+use super::defaults;
 use super::model::{Enum, Field, Kind, Name, Named, Names, Properties, Record, Type, TypeId, Types};
-use super::{defaults, source};
+use super::source::{Source, copy_bytes};
 use crate::format::{Import, Origin, SchemaError, without_bom};
 use crate::limits::AVRO_NAME_BYTES_MAX;
 
@@ -19,45 +22,60 @@ const FIELD_ATTRIBUTES: [&str; 6] = ["name", "type", "doc", "default", "order", 
 /// The largest fixed type that Avro for Java accepts.
 const FIXED_BYTES_MAX: u64 = i32::MAX as u64 - 8;
 
+/// The memory of a named type without its name, of a name in a list, and of a list or a record without its entries.
+const NAMED_BYTES: usize = size_of::<Named>() + 150;
+const ENTRY_BYTES: usize = 170;
+const LIST_BYTES: usize = 500;
+
 type Object = Map<String, Value>;
 
 /// Parses a schema after its imports. Those are stored schemas, whatever `origin` is.
-pub fn parse(text: &str, imports: &[Import<'_>], origin: Origin) -> Result<Types, SchemaError> {
-    let mut parser = Parser::default();
+pub fn parse(
+    text: &str,
+    imports: &[Import<'_>],
+    origin: Origin,
+    budget: &Budget,
+) -> Result<Types, SchemaError> {
+    let (types, names, repeated) = Default::default();
+    let mut parser = Parser { budget, types, document: Document::Import, names, repeated };
+    let held = budget.bytes_held();
     for import in imports {
-        let parsed = source::read(without_bom(import.text)).and_then(|json| parser.any(&json, Scope::ROOT));
+        let parsed = parser.read(without_bom(import.text));
         parsed.map_err(|reason| SchemaError(format!("in the reference {:.200}: {reason}", import.name)))?;
     }
     parser.document = Document::Own(origin);
-    let json = source::read(text).map_err(SchemaError)?;
-    parser.types.root = parser.any(&json, Scope::ROOT).map_err(SchemaError)?;
-    let types = parser.finish().map_err(SchemaError)?;
+    parser.types.root = parser.read(text).map_err(SchemaError)?;
+    let mut types = parser.finish().map_err(SchemaError)?;
+    types.printing_bytes += budget.bytes_held() - held;
     if origin == Origin::New {
-        defaults::check(&types, text.len()).map_err(SchemaError)?;
+        defaults::check(&types, text.len(), budget)?;
     }
     Ok(types)
 }
 
-#[derive(Default)]
-struct Parser {
+fn too_large(cause: OverBudget) -> String {
+    SchemaError::from(cause).0
+}
+
+struct Parser<'a> {
+    budget: &'a Budget,
     types: Types,
     document: Document,
     /// The named types by their full names.
-    names: BTreeMap<String, (TypeId, Progress)>,
+    names: BTreeMap<Arc<str>, (TypeId, Progress)>,
     /// The first and a later definition of the same name.
     repeated: Vec<(TypeId, TypeId)>,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Document {
-    #[default]
     Import,
     Own(Origin),
 }
 
 enum Progress {
-    /// The name has only been used. This is the error if it is never defined.
-    Used(String),
+    /// The name has only been used, first in this type and field.
+    Used(Option<Arc<str>>, Option<String>),
     Open,
     Defined,
 }
@@ -67,7 +85,7 @@ enum Progress {
 struct Scope<'a> {
     space: &'a str,
     /// The full name of the innermost named type, and the field of it.
-    owner: Option<&'a str>,
+    owner: Option<&'a Arc<str>>,
     field: Option<&'a str>,
     is_root: bool,
 }
@@ -120,30 +138,81 @@ fn text<'j>(object: &'j Object, key: &str) -> Option<&'j str> {
     object.get(key)?.as_str()
 }
 
-fn properties(object: &Object) -> Properties {
-    let is_enum = text(object, "type") == Some("enum");
-    Properties::of(object, |key| TYPE_ATTRIBUTES.contains(&key) || (is_enum && key == "default"))
-}
-
-impl Parser {
+impl Parser<'_> {
     fn is_strict(&self) -> bool {
         self.document == Document::Own(Origin::New)
     }
 
-    fn add(&mut self, kind: Kind, properties: Properties) -> TypeId {
+    fn charge(&self, bytes: usize) -> Result<(), String> {
+        self.budget.allocate(bytes).map_err(too_large)
+    }
+
+    /// Charges building a name, and finding it among others that begin alike.
+    fn look_up(&self, name: &str) -> Result<(), String> {
+        self.budget.spend(16 + name.len() as u64 / 8).map_err(too_large)
+    }
+
+    /// Parses one text, and returns its root.
+    fn read(&mut self, text: &str) -> Result<TypeId, String> {
+        let held = self.budget.bytes_held();
+        let source =
+            Source::scan(text, self.budget).map_err(too_large)?.map_err(|it| format!("the schema {it}"))?;
+        let json =
+            source.parse(self.budget).map_err(too_large)?.map_err(|it| format!("invalid JSON: {it}"))?;
+        let temporary_bytes = self.budget.bytes_held() - held;
+        for number in source.rounded.iter().filter(|_| self.document != Document::Import) {
+            self.charge(ENTRY_BYTES + number.len())?;
+            self.types.rounded.insert((*number).to_owned());
+        }
+        self.types.printing_bytes += 4 * text.len();
+        let root = self.any(&json, Scope::ROOT);
+        self.budget.release(temporary_bytes);
+        root
+    }
+
+    fn add(&mut self, kind: Kind, properties: Properties) -> Result<TypeId, String> {
+        self.charge(3 * size_of::<Type>())?;
         self.types.nodes.push(Type { kind, named: None, properties });
-        TypeId(self.types.nodes.len() - 1)
+        Ok(TypeId(self.types.nodes.len() - 1))
     }
 
     /// Adds a named type whose definition follows.
-    fn reserve(&mut self, name: Name) -> TypeId {
-        let id = self.add(Kind::Null, Properties::default());
+    fn reserve(&mut self, name: Name) -> Result<TypeId, String> {
+        self.charge(NAMED_BYTES + 2 * name.full().len())?;
+        let id = self.add(Kind::Null, Properties::default())?;
         let named = Named { name, doc: None, aliases: Names::default(), is_imported: false };
         self.types.nodes[id.0].named = Some(named.into());
-        id
+        Ok(id)
     }
 
-    fn check_name(&self, name: &str, subject: &str, scope: Scope<'_>) -> Result<(), String> {
+    fn insert(&self, names: &mut Names, name: &str) -> Result<bool, String> {
+        self.charge(if names.list().is_empty() { LIST_BYTES } else { 0 } + ENTRY_BYTES + 2 * name.len())?;
+        self.look_up(name).map(|()| names.insert(name))
+    }
+
+    fn copy_text(&self, object: &Object, key: &str) -> Result<Option<String>, String> {
+        text(object, key).map(|it| self.charge(it.len()).map(|()| it.to_owned())).transpose()
+    }
+
+    /// Copies the attributes that are not reserved.
+    fn properties(&self, object: &Object, is_reserved: impl Fn(&str) -> bool) -> Result<Properties, String> {
+        let others = || object.iter().filter(|(key, _)| !is_reserved(key));
+        self.charge(others().map(|(key, value)| ENTRY_BYTES + key.len() + copy_bytes(value)).sum())?;
+        let mut entries = Vec::with_capacity(others().count());
+        entries.extend(others().map(|(key, value)| (key.clone(), value.clone())));
+        Ok(Properties(entries))
+    }
+
+    fn type_properties(&self, object: &Object) -> Result<Properties, String> {
+        let is_enum = text(object, "type") == Some("enum");
+        self.properties(object, |key| TYPE_ATTRIBUTES.contains(&key) || (is_enum && key == "default"))
+    }
+
+    fn check_name(&mut self, name: &str, subject: &str, scope: Scope<'_>) -> Result<(), String> {
+        self.budget.spend(name.len() as u64 / 4).map_err(too_large)?;
+        if !name.is_ascii() && self.document != Document::Import {
+            self.types.non_ascii_name.get_or_insert_with(|| format!("{name:.100}"));
+        }
         let is_valid = name.starts_with(|it: char| it.is_alphabetic() || it == '_')
             && name.chars().all(|it| (it.is_alphanumeric() || it == '_') && it.len_utf16() == 1);
         if is_valid || !self.is_strict() {
@@ -165,12 +234,13 @@ impl Parser {
 
     fn reference(&mut self, name: &str, scope: Scope<'_>) -> Result<TypeId, String> {
         if let Some(kind) = Kind::primitive(name) {
-            return Ok(self.add(kind, Properties::default()));
+            return self.add(kind, Properties::default());
         }
         if name.starts_with('.') && self.is_strict() {
             return Err(scope.error(format!("the name '{name:.100}' must not start with a dot")));
         }
         let qualified = scope.name(name, scope.space)?;
+        self.look_up(qualified.full())?;
         for candidate in [qualified.full(), name] {
             if let Some((id, Progress::Defined)) = self.names.get(candidate) {
                 return Ok(*id);
@@ -180,24 +250,28 @@ impl Parser {
         if let Some((id, _)) = self.names.get(qualified.full()) {
             return Ok(*id);
         }
-        let full = qualified.full().to_owned();
-        let error = scope.error(format!("the type '{full:.200}' is not defined here or in a reference"));
-        let id = self.reserve(qualified);
-        self.names.insert(full, (id, Progress::Used(error)));
+        self.charge(scope.field.map_or(0, |name| name.len().min(400)))?;
+        let used = Progress::Used(scope.owner.cloned(), scope.field.map(|name| format!("{name:.100}")));
+        let id = self.reserve(qualified.clone())?;
+        self.names.insert(qualified.full, (id, used));
         Ok(id)
     }
 
     fn union(&mut self, branches: &[Value], scope: Scope<'_>) -> Result<TypeId, String> {
+        self.charge((size_of::<TypeId>() + ENTRY_BYTES) * branches.len())?;
         let ids: Box<[_]> = branches.iter().map(|it| self.any(it, scope)).collect::<Result<_, _>>()?;
         let mut labels = BTreeSet::new();
         for branch in ids.iter().map(|id| &self.types[*id]) {
+            self.look_up(branch.label())?;
             if matches!(branch.kind, Kind::Union(_)) {
                 return Err(scope.error("a union must not directly contain another union"));
             } else if !labels.insert(branch.label()) {
                 return Err(scope.error(format!("a union contains {:.200} twice", branch.label())));
             }
         }
-        Ok(self.add(Kind::Union(ids), Properties::default()))
+        drop(labels);
+        self.budget.release(ENTRY_BYTES * branches.len());
+        self.add(Kind::Union(ids), Properties::default())
     }
 
     fn object(&mut self, object: &Object, scope: Scope<'_>) -> Result<TypeId, String> {
@@ -216,15 +290,15 @@ impl Parser {
             }
             _ => return self.wrapped(object, scope),
         };
-        Ok(self.add(kind, properties(object)))
+        self.add(kind, self.type_properties(object)?)
     }
 
-    /// Parses `{"type": T}` for a name or a schema `T`, which only older parsers accept.
+    /// Parses `{"type": T}` for a name `T`, or for a schema `T`, which only older parsers accept.
     fn wrapped(&mut self, object: &Object, scope: Scope<'_>) -> Result<TypeId, String> {
         match object.get("type") {
-            Some(json) if !self.is_strict() => self.any(json, scope),
+            Some(json) if json.is_string() || !self.is_strict() => self.any(json, scope),
             Some(json) => Err(scope.error(format!(
-                "\"type\" must be a primitive type, record, error, enum, array, map or fixed, not {:.100}",
+                "\"type\" must be the name of a type, record, error, enum, array, map or fixed, not {:.100}",
                 json.to_string()
             ))),
             None => Err(scope.error("a schema needs a \"type\"")),
@@ -234,8 +308,9 @@ impl Parser {
     fn definition(&mut self, kind: &str, object: &Object, outer: Scope<'_>) -> Result<TypeId, String> {
         let space = text(object, "namespace").unwrap_or(outer.space);
         let name = outer.name(outer.text(object, "name", &format!("the {kind} type"))?, space)?;
+        self.look_up(name.full())?;
         self.check_name(name.short(), "name", outer)?;
-        let scope = Scope { space: name.space(), owner: Some(name.full()), field: None, is_root: false };
+        let scope = Scope { space: name.space(), owner: Some(&name.full), field: None, is_root: false };
         if !name.space().is_empty() {
             name.space().split('.').try_for_each(|it| self.check_name(it, "part of a namespace", scope))?;
         } else if Kind::primitive(name.full()).is_some() {
@@ -243,12 +318,12 @@ impl Parser {
         }
 
         let (id, first) = match self.names.get(name.full()) {
-            Some((id, Progress::Used(_))) => (*id, None),
-            Some(&(first, _)) => (self.reserve(name.clone()), Some(first)),
-            None => (self.reserve(name.clone()), None),
+            Some((id, Progress::Used(..))) => (*id, None),
+            Some(&(first, _)) => (self.reserve(name.clone())?, Some(first)),
+            None => (self.reserve(name.clone())?, None),
         };
         if first.is_none() {
-            self.names.insert(name.full().to_owned(), (id, Progress::Open));
+            self.names.insert(name.full.clone(), (id, Progress::Open));
         }
         let kind = match kind {
             "enum" => self.symbols(object, scope)?,
@@ -257,14 +332,15 @@ impl Parser {
         };
         let named = Named {
             name: name.clone(),
-            doc: text(object, "doc").map(str::to_owned),
+            doc: self.copy_text(object, "doc")?,
             aliases: self.type_aliases(object, scope)?,
             is_imported: self.document == Document::Import,
         };
-        self.types.nodes[id.0] = Type { kind, named: Some(named.into()), properties: properties(object) };
+        self.types.nodes[id.0] =
+            Type { kind, named: Some(named.into()), properties: self.type_properties(object)? };
 
         let Some(first) = first else {
-            self.names.insert(name.full().to_owned(), (id, Progress::Defined));
+            self.names.insert(name.full.clone(), (id, Progress::Defined));
             return Ok(id);
         };
         self.repeated.push((first, id));
@@ -272,21 +348,21 @@ impl Parser {
         Ok(if outer.is_root { id } else { first })
     }
 
-    fn type_aliases(&self, object: &Object, scope: Scope<'_>) -> Result<Names, String> {
+    fn type_aliases(&mut self, object: &Object, scope: Scope<'_>) -> Result<Names, String> {
         let mut aliases = Names::default();
         for alias in scope.aliases(object)? {
             let (space, short) = alias.rsplit_once('.').unwrap_or((scope.space, alias));
             self.check_name(short, "alias", scope)?;
-            aliases.insert(if space == scope.space { short } else { alias });
+            self.insert(&mut aliases, if space == scope.space { short } else { alias })?;
         }
         Ok(aliases)
     }
 
-    fn symbols(&self, object: &Object, scope: Scope<'_>) -> Result<Kind, String> {
+    fn symbols(&mut self, object: &Object, scope: Scope<'_>) -> Result<Kind, String> {
         let mut symbols = Names::default();
         for symbol in scope.strings(object, "symbols")? {
             self.check_name(symbol, "symbol", scope)?;
-            if !symbols.insert(symbol) {
+            if !self.insert(&mut symbols, symbol)? {
                 return Err(scope.error(format!("the symbol '{symbol:.100}' is defined twice")));
             }
         }
@@ -294,15 +370,19 @@ impl Parser {
         if let Some(default) = default.filter(|it| self.is_strict() && symbols.position(it).is_none()) {
             return Err(scope.error(format!("the default '{default:.100}' is not one of its symbols")));
         }
-        Ok(Kind::Enum(Enum { symbols, default: default.map(str::to_owned) }.into()))
+        Ok(Kind::Enum(Enum { symbols, default: self.copy_text(object, "default")? }.into()))
     }
 
     fn record(&mut self, object: &Object, scope: Scope<'_>) -> Result<Kind, String> {
-        let mut record = Record { is_error: text(object, "type") == Some("error"), ..Record::default() };
-        for (position, json) in scope.list(object, "fields")?.iter().enumerate() {
+        let (is_error, list) = (text(object, "type") == Some("error"), scope.list(object, "fields")?);
+        self.charge(LIST_BYTES + size_of::<Field>() * list.len())?;
+        let mut record = Record { is_error, fields: Vec::with_capacity(list.len()), ..Record::default() };
+        for (position, json) in list.iter().enumerate() {
             let object = json.as_object().ok_or_else(|| scope.error("each field must be an object"))?;
             let name = scope.text(object, "name", "each field")?;
             self.check_name(name, "field name", scope)?;
+            self.charge(ENTRY_BYTES + 2 * name.len())?;
+            self.look_up(name)?;
             if record.positions.insert(name.to_owned(), position).is_some() {
                 return Err(scope.error(format!("the field '{name:.100}' is defined twice")));
             }
@@ -321,26 +401,28 @@ impl Parser {
         };
         let mut aliases = Names::default();
         for alias in scope.aliases(object)? {
-            aliases.insert(alias);
+            self.insert(&mut aliases, alias)?;
         }
+        self.charge(object.get("default").map_or(0, copy_bytes))?;
         Ok(Field {
             name: name.to_owned(),
             id,
-            doc: text(object, "doc").map(str::to_owned),
+            doc: self.copy_text(object, "doc")?,
             default: object.get("default").map(|it| defaults::canonical(&self.types[id].kind, it)),
             order,
             aliases,
-            properties: Properties::of(object, |key| FIELD_ATTRIBUTES.contains(&key)),
+            properties: self.properties(object, |key| FIELD_ATTRIBUTES.contains(&key))?,
         })
     }
 
     fn finish(self) -> Result<Types, String> {
-        let undefined = self.names.values().filter_map(|(id, progress)| match progress {
-            Progress::Used(error) => Some((id, error)),
+        let undefined = self.names.iter().filter_map(|(name, (id, progress))| match progress {
+            Progress::Used(owner, field) => Some((id, name, owner.as_ref(), field.as_deref())),
             _ => None,
         });
-        if let Some((_, error)) = undefined.min() {
-            return Err(error.clone());
+        if let Some((_, name, owner, field)) = undefined.min_by_key(|it| it.0) {
+            let reason = format!("the type '{name:.200}' is not defined here or in a reference");
+            return Err(Scope { owner, field, ..Scope::ROOT }.error(reason));
         }
         let types = &self.types;
         if let Some((id, _)) = self.repeated.iter().find(|(a, b)| !is_same(types, &types[*a], &types[*b])) {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_budget::{Budget, OverBudget};
 use serde_json::Value;
 
 use super::model::{Field, Kind, Name, Named, Names, Properties, Type, TypeId, Types};
@@ -20,11 +21,17 @@ pub enum Style {
     Identity,
     /// As `Plain`, with the definitions of imported types.
     Resolved,
+    /// As `Identity`, with the definitions of imported types.
+    ResolvedIdentity,
 }
 
 impl Style {
     fn is_sorted(self) -> bool {
-        matches!(self, Self::Sorted | Self::Identity)
+        self == Self::Sorted || self.is_identity()
+    }
+
+    fn is_identity(self) -> bool {
+        matches!(self, Self::Identity | Self::ResolvedIdentity)
     }
 }
 
@@ -36,7 +43,8 @@ pub struct Printed {
     pub is_ambiguous: bool,
 }
 
-pub fn print(types: &Types, style: Style) -> Printed {
+pub fn print(types: &Types, style: Style, budget: &Budget) -> Result<Printed, OverBudget> {
+    budget.allocate(types.printing_bytes)?;
     let mut printer = Printer {
         types,
         style,
@@ -46,17 +54,27 @@ pub fn print(types: &Types, style: Style) -> Printed {
         out: Printed::default(),
     };
     while let Some(task) = printer.tasks.pop() {
+        let before = printer.out.text.len();
         match task {
-            Task::Type(id, space) => printer.any(id, space),
+            Task::Type(id, space) => {
+                // A name is looked up among all others.
+                budget.spend(24 + (types[id].label().len() + space.len()) as u64 / 8)?;
+                if let Kind::Union(branches) = &types[id].kind {
+                    budget.allocate(7 * size_of::<Task<'_>>() * branches.len())?;
+                }
+                printer.any(id, space);
+            }
             Task::Text(text) => printer.out.text += &text,
             Task::Defined(id) => printer.progress[id.0] = Progress::Defined,
         }
+        // While the text grows, it has three times its size.
+        budget.allocate(3 * (printer.out.text.len() - before))?;
     }
-    printer.out
+    Ok(printer.out)
 }
 
 /// Prints a JSON value.
-pub fn json(value: &Value, style: Style) -> String {
+fn json(value: &Value, style: Style) -> String {
     if style.is_sorted() { sorted(value, style).to_string() } else { value.to_string() }
 }
 
@@ -69,7 +87,7 @@ fn sorted(value: &Value, style: Style) -> Value {
             Value::Object(entries.into_iter().map(|(key, it)| (key.clone(), sorted(it, style))).collect())
         }
         // JavaScript prints 1.0 as 1.
-        Value::Number(number) if style == Style::Identity && number.is_f64() => {
+        Value::Number(number) if style.is_identity() && number.is_f64() => {
             let whole = number.as_f64().filter(|it| it.fract() == 0.0 && it.abs() < 9e18);
             whole.map_or_else(|| value.clone(), |it| (it as i64).into())
         }
@@ -119,7 +137,7 @@ impl<'a> Printer<'a> {
     fn any(&mut self, id: TypeId, space: &'a str) {
         let node = &self.types[id];
         if let Some(named) = &node.named {
-            if named.is_imported && self.style != Style::Resolved {
+            if named.is_imported && !matches!(self.style, Style::Resolved | Style::ResolvedIdentity) {
                 self.progress[id.0] = Progress::Defined;
             }
             return match self.progress[id.0] {
@@ -152,7 +170,7 @@ impl<'a> Printer<'a> {
         if name.space().is_empty() && !space.is_empty() {
             let is_shadowed = self.full_names.contains(Name::new(short, space).full());
             self.out.is_ambiguous |= is_shadowed || progress == Progress::Open;
-            let dot = if self.style == Style::Identity { "." } else { "" };
+            let dot = if self.style.is_identity() { "." } else { "" };
             self.out.text += &quoted(&[dot, short].concat());
             return;
         }

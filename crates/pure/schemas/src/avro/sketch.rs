@@ -6,26 +6,26 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use ottla_budget::{Budget, OverBudget};
 use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use super::model::Name;
-use super::source;
+use super::source::Source;
 
 /// The attributes that the sketch reads.
 const KEYS: [&str; 8] = ["type", "name", "namespace", "doc", "fields", "symbols", "items", "values"];
 
 /// Returns the sketch, which is empty for a text that is not JSON.
-pub fn sketch(text: &str) -> String {
-    // Few texts have comments, and the JSON parser limits its own depth.
+pub fn sketch(text: &str, budget: &Budget) -> Result<String, OverBudget> {
     let mut out = String::new();
-    if let Ok(json) = serde_json::from_str::<Outline<'_>>(text) {
-        json.root(&mut out);
-    } else if let Ok(clean) = source::without_comments(text)
-        && let Ok(json) = serde_json::from_slice::<Outline<'_>>(&clean)
-    {
-        json.root(&mut out);
+    if let Ok(source) = Source::scan(text, budget)? {
+        // An outline takes less than half the memory of a tree.
+        budget.allocate(source.tree_bytes / 2 + 4 * text.len())?;
+        if let Ok(json) = serde_json::from_slice::<Outline<'_>>(&source.clean) {
+            json.root(&mut out);
+        }
     }
-    out
+    Ok(out)
 }
 
 /// JSON with only the attributes of [`KEYS`], which borrows its strings where it can.

@@ -1,17 +1,41 @@
 //! Tests through the interface of the format. The black-box suite `avro` compares it with Avro for Java.
 
 mod evolution;
+mod generated;
 mod payloads;
 mod properties;
 mod texts;
 
+use ottla_budget::{Budget, OverBudget};
 use serde_json::{Value, json};
 
 use super::AvroSchema;
-use crate::format::Origin;
+use crate::format::{Origin, PayloadError};
 
 fn try_parse(text: &str, origin: Origin) -> Result<AvroSchema, String> {
-    AvroSchema::parse(text, &[], origin).map_err(|error| error.0)
+    AvroSchema::parse(text, &[], origin, &Budget::default()).map_err(|error| error.0)
+}
+
+/// Returns the text that `print` returns within a budget of its own.
+fn printed(schema: &AvroSchema, print: fn(&AvroSchema, &Budget) -> Result<String, OverBudget>) -> String {
+    print(schema, &Budget::default()).unwrap()
+}
+
+fn sketch(text: &str) -> String {
+    AvroSchema::sketch(text, &Budget::default()).unwrap()
+}
+
+fn validate(schema: &AvroSchema, payload: &[u8]) -> Result<(), PayloadError> {
+    schema.validate(payload, &Budget::default())
+}
+
+fn decode(schema: &AvroSchema, payload: &[u8]) -> Result<Value, PayloadError> {
+    schema.decode(payload, &Budget::default()).map(|text| text.parse().unwrap())
+}
+
+fn encode(schema: &AvroSchema, value: &(impl ToString + ?Sized)) -> Result<Vec<u8>, String> {
+    let mut out = Vec::new();
+    schema.encode(&value.to_string(), &mut out, &Budget::default()).map(|()| out).map_err(|error| error.0)
 }
 
 fn parse(json: &Value) -> AvroSchema {

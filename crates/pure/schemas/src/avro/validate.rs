@@ -4,23 +4,34 @@
 //! Nulls and records take no bytes of their own, so a few bytes can stand for any number of values. Fields and items
 //! are therefore counted against an allowance that grows with the payload.
 
+use ottla_budget::{Budget, OverBudget};
+
 use super::fault::Fault;
 use super::model::{Kind, Record, TypeId, Types};
 use super::wire::{self, Cursor};
 use crate::limits::{AVRO_VALUES_BASE, AVRO_VALUES_PER_BYTE, PAYLOAD_DEPTH_MAX};
 
-pub fn validate(types: &Types, payload: &[u8]) -> Result<(), Fault> {
-    let values = AVRO_VALUES_BASE + AVRO_VALUES_PER_BYTE * payload.len() as u64;
+/// The fields and items, and the bytes, that are checked in one step.
+const VALUES_PER_STEP: u64 = 3;
+const BYTES_PER_STEP: u64 = 32;
+
+/// Returns the verdict, unless the budget ends first.
+#[inline]
+pub fn validate(types: &Types, payload: &[u8], budget: &Budget) -> Result<Result<(), Fault>, OverBudget> {
+    let allowed = AVRO_VALUES_BASE + AVRO_VALUES_PER_BYTE * payload.len() as u64;
+    let values = allowed.min(budget.steps_left().saturating_mul(VALUES_PER_STEP));
     let mut validator = Validator { types, cursor: Cursor(payload), values };
-    validator.any(types.root, 0)?;
-    match validator.cursor.0.len() {
+    let verdict = validator.any(types.root, 0).and_then(|()| match validator.cursor.0.len() {
         0 => Ok(()),
         rest => Err(Fault::new(format_args!(
             "the value ends after {} of {} bytes",
             payload.len() - rest,
             payload.len()
         ))),
-    }
+    });
+    budget
+        .spend(1 + (values - validator.values) / VALUES_PER_STEP + payload.len() as u64 / BYTES_PER_STEP)?;
+    Ok(verdict)
 }
 
 struct Validator<'a> {
@@ -68,7 +79,8 @@ impl Validator<'_> {
 
     #[inline]
     fn count(&mut self, values: u64) -> Result<(), Fault> {
-        self.values = self.values.checked_sub(values).ok_or_else(|| {
+        let left = std::mem::take(&mut self.values);
+        self.values = left.checked_sub(values).ok_or_else(|| {
             Fault::new(format_args!(
                 "the payload has too many values for its size: the limit is {AVRO_VALUES_BASE}, and \
                  {AVRO_VALUES_PER_BYTE} more per byte"

@@ -1,11 +1,13 @@
 //! Compatibility.
 
+use ottla_budget::{Budget, OverBudget};
+
 use super::*;
-use crate::limits::{Budget, COMPARISON_STEPS_MAX, INCOMPATIBILITIES_MAX, OverBudget};
+use crate::limits::{INCOMPATIBILITIES_MAX, REQUEST_STEPS_MAX};
 
 /// Returns `RULE at path` for each incompatibility.
 fn problems(reader: &Value, writer: &Value) -> Vec<String> {
-    let found = parse(reader).check_reads(&parse(writer), &mut Budget::default()).unwrap();
+    let found = parse(reader).check_reads(&parse(writer), &Budget::default()).unwrap();
     found.iter().map(|it| format!("{} at {}", it.rule, it.path)).collect()
 }
 
@@ -93,8 +95,8 @@ fn long_chain_of_shared_types_needs_little_stack_and_work() {
 #[test]
 fn comparison_stops_when_the_budget_is_spent() {
     let union = parse(&(0..1000).map(|n| record(&format!("R{n}"), &[])).collect());
-    let mut budget = Budget::default();
-    budget.spend(COMPARISON_STEPS_MAX - 100_000).unwrap();
-    assert_eq!(union.check_reads(&union, &mut budget), Err(OverBudget));
-    assert_eq!(union.check_reads(&union, &mut Budget::default()), Ok(Vec::new()));
+    let budget = Budget::default();
+    budget.spend(REQUEST_STEPS_MAX - 100_000).unwrap();
+    assert_eq!(union.check_reads(&union, &budget), Err(OverBudget::Steps));
+    assert_eq!(union.check_reads(&union, &Budget::default()), Ok(Vec::new()));
 }

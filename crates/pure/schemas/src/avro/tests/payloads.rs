@@ -2,13 +2,8 @@
 
 use super::*;
 
-fn encode(schema: &AvroSchema, value: &Value) -> Result<Vec<u8>, String> {
-    let mut out = Vec::new();
-    schema.encode(value, &mut out).map(|()| out).map_err(|error| error.0)
-}
-
 fn long(value: i64) -> Vec<u8> {
-    encode(&parse(&json!("long")), &value.into()).unwrap()
+    encode(&parse(&json!("long")), &value).unwrap()
 }
 
 fn decimal(of: Value, precision: u32, scale: u32) -> Value {
@@ -43,9 +38,9 @@ fn values_have_the_specified_encoding() {
     for (schema, value, payload) in cases {
         let parsed = parse(&schema);
         assert_eq!(encode(&parsed, &value).as_deref(), Ok(payload), "{schema}");
-        assert_eq!(parsed.decode(payload), Ok(value), "{schema}");
+        assert_eq!(decode(&parsed, payload), Ok(value), "{schema}");
     }
-    assert_eq!(parse(&array("int")).decode(&[3, 4, 2, 4, 2, 6, 0]), Ok(json!([1, 2, 3])));
+    assert_eq!(decode(&parse(&array("int")), &[3, 4, 2, 4, 2, 6, 0]), Ok(json!([1, 2, 3])));
 }
 
 #[test]
@@ -65,9 +60,9 @@ fn invalid_payload_is_rejected_with_its_field() {
     ];
     for (of, payload, message) in cases {
         let schema = parse(&record("R", &[field("f", of)]));
-        let error = schema.validate(payload).unwrap_err();
+        let error = validate(&schema, payload).unwrap_err();
         assert!(error.0.starts_with(message), "{error}");
-        assert_eq!(schema.decode(payload), Err(error));
+        assert_eq!(decode(&schema, payload), Err(error));
     }
 }
 
@@ -76,7 +71,7 @@ fn validation_does_not_allocate() {
     let map = json!({"type": "map", "values": ["null", "string", money()]});
     let schema = parse(&array(record("R", &[field("m", map), field("e", symbols("E", &["A"]))])));
     let payload = encode(&schema, &json!([{"m": {"a": null, "b": "é", "c": 1}, "e": "A"}])).unwrap();
-    assert_eq!(allocation_counter::measure(|| schema.validate(&payload).unwrap()).count_total, 0);
+    assert_eq!(allocation_counter::measure(|| validate(&schema, &payload).unwrap()).count_total, 0);
 }
 
 #[test]
@@ -88,38 +83,38 @@ fn values_without_bytes_are_limited() {
         (array(record("Empty", &[])), [long(1000).repeat(1000), vec![0]].concat()),
         (doubling, vec![0]),
     ] {
-        let error = parse(&schema).validate(&payload).unwrap_err();
+        let error = validate(&parse(&schema), &payload).unwrap_err();
         assert!(error.0.contains("too many values for its size"), "{error}");
     }
-    assert_eq!(parse(&array("null")).decode(&[6, 0]), Ok(json!([null, null, null])));
+    assert_eq!(decode(&parse(&array("null")), &[6, 0]), Ok(json!([null, null, null])));
 }
 
 #[test]
 fn depth_of_a_value_is_limited() {
     let list = parse(&record("L", &[field("next", json!(["null", "L"]))]));
     let payload = |depth: usize| [vec![2; depth - 1], vec![0]].concat();
-    let deepest = list.decode(&payload(100)).unwrap();
+    let deepest = decode(&list, &payload(100)).unwrap();
     assert_eq!(encode(&list, &deepest), Ok(payload(100)));
     let endless = parse(&record("R", &[optional("r", "R", json!({}))]));
     for error in [
-        list.validate(&payload(101)).unwrap_err().0,
+        validate(&list, &payload(101)).unwrap_err().0,
         encode(&list, &json!({"next": deepest})).unwrap_err(),
-        endless.validate(&[]).unwrap_err().0,
+        validate(&endless, &[]).unwrap_err().0,
         encode(&endless, &json!({})).unwrap_err(),
     ] {
-        assert!(error.ends_with("nested more than 100 deep"), "{error}");
+        assert!(error.contains("nested more than 100 deep"), "{error}");
     }
 }
 
 #[test]
 fn size_of_the_decoded_value_is_limited() {
     let items = |count: usize| [long(count as i64), vec![0; count + 1]].concat();
-    let error = parse(&array("int")).decode(&items(1 << 20)).unwrap_err();
+    let error = decode(&parse(&array("int")), &items(1 << 20)).unwrap_err();
     assert!(error.0.contains("more than 1048576 values"), "{error}");
     let error =
-        parse(&array(record("R", &[field(&"n".repeat(100_000), "int")]))).decode(&items(1000)).unwrap_err();
-    assert!(error.0.contains("exceeds 67108864 bytes"), "{error}");
-    let error = parse(&money()).decode(&[long(100_000), vec![1; 100_000]].concat()).unwrap_err();
+        decode(&parse(&array(record("R", &[field(&"n".repeat(100_000), "int")]))), &items(1000)).unwrap_err();
+    assert!(error.0.contains("too large to decode"), "{error}");
+    let error = decode(&parse(&money()), &[long(100_000), vec![1; 100_000]].concat()).unwrap_err();
     assert_eq!(error.0, "a decimal has more than 1000 digits");
 }
 
@@ -134,7 +129,7 @@ fn encoding_applies_defaults_and_accepts_wrappers() {
             optional("rate", "float", "NaN"),
         ],
     ));
-    let round_trip = |value: Value| schema.decode(&encode(&schema, &value).unwrap()).unwrap();
+    let round_trip = |value: Value| decode(&schema, &encode(&schema, &value).unwrap()).unwrap();
     assert_eq!(round_trip(json!({})), json!({"u": null, "price": "0.01", "rate": "NaN"}));
     for (given, decoded) in [
         (json!({"string": "x"}), json!("x")),
@@ -180,12 +175,12 @@ fn union_takes_the_branch_that_keeps_the_value() {
     let schema = parse(&json!(branches));
     for (n, index) in [(json!(0.5), 0), (json!(0.123_456_789_012), 1), (json!(i64::MAX), 2)] {
         let payload = encode(&schema, &json!({"n": n})).unwrap();
-        assert_eq!((payload[0] / 2, schema.decode(&payload)), (index, Ok(json!({"n": n}))));
+        assert_eq!((payload[0] / 2, decode(&schema, &payload)), (index, Ok(json!({"n": n}))));
     }
     let fields = [field("next", json!(["null", "A", "B"])), field("n", "float")];
     let rounding = parse(&json!([record("A", &fields), record("B", &fields)]));
     let value = (0..90).fold(Value::Null, |next, _| json!({"next": next, "n": 1}));
-    assert_eq!(rounding.decode(&encode(&rounding, &value).unwrap()).unwrap()["n"], 1.0);
+    assert_eq!(decode(&rounding, &encode(&rounding, &value).unwrap()).unwrap()["n"], 1.0);
 }
 
 #[test]
@@ -194,7 +189,7 @@ fn nested_unions_of_similar_records_are_searched_once() {
     let schema = parse(&json!([record("A", &fields("int")), record("B", &fields("string"))]));
     let nest = |innermost| (0..90).fold(innermost, |next, _| json!({"next": next, "last": "b"}));
     let value = nest(Value::Null);
-    assert_eq!(schema.decode(&encode(&schema, &value).unwrap()), Ok(value));
+    assert_eq!(decode(&schema, &encode(&schema, &value).unwrap()), Ok(value));
     assert!(encode(&schema, &nest(json!(1))).unwrap_err().ends_with("expected one of [null, A, B], found 1"));
 }
 
@@ -205,6 +200,15 @@ fn defaults_that_expand_without_bound_are_rejected() {
     let text = doubling.to_string().replace(r#""type":"null""#, r#""type":"null","default":null"#);
     let huge = parse(&decimal(fixed("F", 2_000_000_000), 5, 0));
     for (schema, value) in [(try_parse(&text, Origin::New).unwrap(), json!({"top": {}})), (huge, json!(1))] {
-        assert!(encode(&schema, &value).unwrap_err().ends_with("too large or too complex to encode"));
+        assert!(encode(&schema, &value).unwrap_err().contains("too large or too complex to encode"));
     }
+}
+
+#[test]
+fn number_is_never_rounded_to_fit_an_integer_or_a_decimal() {
+    for (of, message) in [(json!("long"), "expected long"), (money(), "as a string")] {
+        let error = encode(&parse(&of), "1.00000000000000000001").unwrap_err();
+        assert!(error.contains(message), "{error}");
+    }
+    assert_eq!(encode(&parse(&json!("double")), "1.00000000000000000001"), Ok(1f64.to_le_bytes().into()));
 }

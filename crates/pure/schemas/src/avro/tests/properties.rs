@@ -6,7 +6,6 @@ use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::limits::Budget;
 
 /// Returns a schema in which `#` stands for a unique number, and a value as `decode` prints it.
 fn example() -> impl Strategy<Value = (Value, Value)> {
@@ -63,11 +62,18 @@ fn mutated(mut bytes: Vec<u8>, edits: &[(Index, Option<u8>)]) -> Vec<u8> {
 }
 
 fn check_printing(text: &str, schema: &AvroSchema) {
-    for printed in [schema.text(), schema.normalized(), schema.resolved()] {
-        assert_eq!(try_parse(&printed, Origin::Stored).unwrap().identity(), schema.identity());
-        assert_eq!(AvroSchema::sketch(&printed), AvroSchema::sketch(text));
+    for other in [
+        printed(schema, AvroSchema::text),
+        printed(schema, AvroSchema::normalized),
+        printed(schema, AvroSchema::resolved),
+    ] {
+        assert_eq!(
+            printed(&try_parse(&other, Origin::Stored).unwrap(), AvroSchema::identity),
+            printed(schema, AvroSchema::identity)
+        );
+        assert_eq!(sketch(&other), sketch(text));
     }
-    assert_eq!(schema.check_reads(schema, &mut Budget::default()), Ok(Vec::new()));
+    assert_eq!(schema.check_reads(schema, &Budget::default()), Ok(Vec::new()));
 }
 
 proptest! {
@@ -80,12 +86,12 @@ proptest! {
 
     #[test]
     fn schemas_and_values_survive_a_round_trip((json, value) in example()) {
-        let (text, mut payload) = (numbered(&json), Vec::new());
+        let text = numbered(&json);
         let schema = try_parse(&text, Origin::New).unwrap();
         check_printing(&text, &schema);
-        schema.encode(&value, &mut payload).unwrap();
-        prop_assert_eq!(schema.decode(&payload), Ok(value));
-        prop_assert!((0..payload.len()).all(|end| schema.validate(&payload[..end]).is_err()));
+        let payload = encode(&schema, &value).unwrap();
+        prop_assert_eq!(decode(&schema, &payload), Ok(value));
+        prop_assert!((0..payload.len()).all(|end| validate(&schema, &payload[..end]).is_err()));
     }
 
     #[test]
@@ -93,18 +99,18 @@ proptest! {
         (json, value) in example(),
         edits in vec(any::<(Index, Option<u8>)>(), 1..3),
     ) {
-        let (text, mut payload) = (numbered(&json), Vec::new());
+        let text = numbered(&json);
         let schema = try_parse(&text, Origin::New).unwrap();
-        schema.encode(&value, &mut payload).unwrap();
+        let payload = encode(&schema, &value).unwrap();
         let damaged = mutated(payload.clone(), &edits);
-        prop_assert_eq!(schema.validate(&damaged).is_ok(), schema.decode(&damaged).is_ok());
+        prop_assert_eq!(validate(&schema, &damaged).is_ok(), decode(&schema, &damaged).is_ok());
 
         let text = String::from_utf8_lossy(&mutated(text.into_bytes(), &edits)).into_owned();
-        AvroSchema::sketch(&text);
+        sketch(&text);
         if let Ok(changed) = try_parse(&text, Origin::Stored) {
             check_printing(&text, &changed);
-            changed.check_reads(&schema, &mut Budget::default()).unwrap();
-            let _ = (changed.decode(&payload), changed.encode(&value, &mut Vec::new()));
+            changed.check_reads(&schema, &Budget::default()).unwrap();
+            let _ = (decode(&changed, &payload), encode(&changed, &value));
         }
     }
 }
