@@ -1,92 +1,143 @@
-//! JSON Schema, drafts 4 to 2020-12.
+//! JSON Schema, drafts 4 to 2020-12. `docs/adr/0023-json-schema-is-validated-here.md` says why no library does this.
 //!
 //! | module | job |
 //! |---|---|
-//! | `text` | parses and prints JSON within limits |
-//! | `graph` | a schema and its imports as numbered subschemas, in the keywords of draft 2020-12 |
-//! | `resolve`, `link` | find the target of each `$ref`, and build the graph |
-//! | `pattern` | compiles regular expressions within limits |
-//! | `validate` | weighs a payload, and then validates it |
-//! | `covers`, `keywords`, `compatibility` | compare two graphs |
-//!
-//! The crate `jsonschema` sees only documents that are printed from a graph. They are shallow, and their references are
-//! local, so it has nothing to retrieve.
+//! | `charge`, `text` | charge a budget, and shorten texts for messages |
+//! | `tree`, `parse`, `print`, `number` | JSON that keeps the digits of its numbers |
+//! | `graph`, `assertion`, `type_set` | a schema and its imports as numbered subschemas |
+//! | `uri`, `meta`, `resolve` | find the target of each `$ref` |
+//! | `link`, `chains`, `unevaluated` | check a schema, and build its graph |
+//! | `validate`, `formats`, `mismatch` | apply a graph to a value |
+//! | `compatibility`, `keywords`, `problems`, `equality` | compare two graphs by Confluent's rules |
+//! | `covers` | proves a compatibility that the rules miss |
 
+mod assertion;
+mod chains;
+mod charge;
 mod compatibility;
 mod covers;
+mod equality;
+mod formats;
 mod graph;
 mod keywords;
 mod link;
-mod pattern;
+mod meta;
+mod mismatch;
+mod number;
+mod parse;
+mod print;
+mod problems;
 mod resolve;
 #[cfg(test)]
 mod tests;
 mod text;
+mod tree;
+mod type_set;
+mod unevaluated;
+mod uri;
 mod validate;
 
 use std::sync::OnceLock;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde_json::Value;
+use ottla_budget::{Budget, OverBudget};
 use sha2::{Digest, Sha256};
 
+use self::charge::{Fault, heap_bytes};
 use self::graph::Graph;
-use self::validate::Validator;
+use self::parse::parse;
+use self::print::{Style, print};
+use self::tree::{Document, Value};
+use self::validate::{Formats, validate};
 use crate::format::{Import, Incompatibility, Origin, PayloadError, Policy, SchemaError, without_bom};
-use crate::limits::{Budget, DECODED_VALUES_MAX, OverBudget, PAYLOAD_DEPTH_MAX, SCHEMA_DEPTH_MAX};
+use crate::limits::{JSON_VALIDATION_DEPTH_MAX, PAYLOAD_DEPTH_MAX, SCHEMA_DEPTH_MAX};
 
-/// A JSON schema. A stored one is linked and compiled at its first use, so a lookup costs only the parsing of its JSON.
+/// A JSON schema. A stored one is linked at its first use, so a lookup costs only the parsing of its JSON.
+///
+/// [`Self::parse`] and [`Self::prepare`] leave the memory charged that the schema keeps. The other methods leave only a
+/// returned `String` charged.
 #[derive(Debug)]
 pub struct JsonSchema {
-    document: Value,
+    document: Document<'static>,
     /// The name and the text of each import.
-    imports: Vec<(String, String)>,
+    imports: Vec<[Box<str>; 2]>,
     origin: Origin,
+    /// The graph, or the fault of the schema that prevents it.
     graph: OnceLock<Result<Graph, String>>,
-    validator: OnceLock<Result<Validator, String>>,
 }
 
 impl JsonSchema {
     /// Parses a schema. A stored one only has to be JSON: its other faults are reported by the calls that they affect.
-    pub fn parse(text: &str, imports: &[Import<'_>], origin: Origin) -> Result<Self, SchemaError> {
-        let schema = Self {
-            document: parse_document(text).map_err(|reason| SchemaError(format!("the schema {reason}")))?,
-            imports: imports.iter().map(|it| (it.name.to_owned(), it.text.to_owned())).collect(),
-            origin,
-            graph: OnceLock::new(),
-            validator: OnceLock::new(),
+    pub fn parse(
+        text: &str,
+        imports: &[Import<'_>],
+        origin: Origin,
+        budget: &Budget,
+    ) -> Result<Self, SchemaError> {
+        let temporary = budget.scope();
+        let document = match parse(text, SCHEMA_DEPTH_MAX, budget) {
+            Ok(document) => document.into_owned(budget)?,
+            Err(Fault::Invalid(reason)) => return Err(SchemaError(format!("the schema {reason}"))),
+            Err(Fault::OverBudget(cause)) => return Err(cause.into()),
         };
-        if origin == Origin::New {
-            schema.validator().map_err(|reason| SchemaError(reason.to_owned()))?;
-        }
+        let import_bytes =
+            imports.iter().map(|it| size_of_val(it) + heap_bytes(it.name) + heap_bytes(it.text));
+        let import_bytes: usize = import_bytes.sum();
+        budget.allocate(import_bytes)?;
+        let imports = imports.iter().map(|it| [it.name.into(), it.text.into()]).collect();
+        let schema = Self { document, imports, origin, graph: OnceLock::new() };
+        let graph_bytes = match origin {
+            Origin::New => schema.graph(budget)?.map_err(|reason| SchemaError(reason.to_owned()))?.bytes,
+            Origin::Stored => 0,
+        };
+        drop(temporary);
+        budget.allocate(size_of::<Self>() + schema.document.bytes() + import_bytes + graph_bytes)?;
         Ok(schema)
     }
 
     /// Returns a digest of the identity, or nothing for a text that is not JSON.
-    pub fn sketch(text: &str) -> String {
-        let digest = |document| BASE64_STANDARD.encode(Sha256::digest(text::sorted(document)));
-        parse_document(text).map(digest).unwrap_or_default()
+    pub fn sketch(text: &str, budget: &Budget) -> Result<String, OverBudget> {
+        let temporary = budget.scope();
+        let identity = match parse(text, SCHEMA_DEPTH_MAX, budget) {
+            Ok(document) => print(document.root(), Style::Canonical, budget)?,
+            Err(Fault::Invalid(_)) => return Ok(String::new()),
+            Err(Fault::OverBudget(cause)) => return Err(cause),
+        };
+        charge::read(3 * identity.len(), budget)?;
+        let sketch = BASE64_STANDARD.encode(Sha256::digest(identity));
+        drop(temporary);
+        budget.allocate(sketch.len()).map(|()| sketch)
+    }
+
+    /// Links a stored schema and compiles its patterns, unless that is done. A fault of the schema is no error here.
+    pub fn prepare(&self, budget: &Budget) -> Result<(), OverBudget> {
+        self.graph(budget).map(drop)
     }
 
     /// Prints compact JSON, with the keys in their given order.
-    pub fn text(&self) -> String {
-        self.document.to_string()
+    pub fn text(&self, budget: &Budget) -> Result<String, OverBudget> {
+        print(self.document.root(), Style::Given, budget)
     }
 
     /// Prints compact JSON with sorted keys.
-    pub fn normalized(&self) -> String {
-        text::sorted(self.document.clone())
+    pub fn normalized(&self, budget: &Budget) -> Result<String, OverBudget> {
+        print(self.document.root(), Style::Sorted, budget)
     }
 
-    /// Returns the normalized text, because some registries sort the keys of the schemas that they store.
-    pub fn identity(&self) -> String {
-        self.normalized()
+    /// Prints the schema with sorted keys and one spelling for each number, because registries rewrite both.
+    pub fn identity(&self, budget: &Budget) -> Result<String, OverBudget> {
+        print(self.document.root(), Style::Canonical, budget)
     }
 
     /// Returns the `title`.
     pub fn record_name(&self) -> Option<&str> {
-        self.document.get("title")?.as_str()
+        self.document.root().get("title")?.as_str()
+    }
+
+    /// Returns the names in the root's `properties`, sorted.
+    pub fn top_level_fields(&self) -> Vec<&str> {
+        self.document.root().get("properties").into_iter().flat_map(Value::members).map(|it| it.0).collect()
     }
 
     /// Returns the reasons why this schema may reject a value that `writer` accepts.
@@ -94,65 +145,101 @@ impl JsonSchema {
         &self,
         writer: &Self,
         policy: Policy,
-        budget: &mut Budget,
+        budget: &Budget,
     ) -> Result<Vec<Incompatibility>, OverBudget> {
-        if self.document == writer.document && self.imports == writer.imports {
-            return Ok(Vec::new());
-        }
-        let (side, reason) = match (self.graph(), writer.graph()) {
+        let _temporary = budget.scope();
+        let (side, reason) = match (self.graph(budget)?, writer.graph(budget)?) {
             (Ok(reader), Ok(writer)) => return compatibility::check(reader, writer, policy, budget),
             (Err(reason), _) => ("reader", reason),
             (_, Err(reason)) => ("writer", reason),
         };
+        budget.scan(self.imports.iter().flatten().map(|it| it.len()).sum())?;
+        if self.imports == writer.imports && self.identity(budget)? == writer.identity(budget)? {
+            return Ok(Vec::new());
+        }
         let description = format!("the {side} cannot be compared: {reason}");
-        Ok(vec![Incompatibility { rule: keywords::UNKNOWN, path: "#".to_owned(), description }])
+        Ok(vec![Incompatibility { rule: problems::UNKNOWN, path: "#".to_owned(), description }])
     }
 
     /// Checks that a payload is one JSON value that the schema accepts.
-    pub fn validate(&self, payload: &[u8]) -> Result<(), PayloadError> {
-        self.check(&self.decode(payload)?)
+    pub fn validate(&self, payload: &[u8], budget: &Budget) -> Result<(), PayloadError> {
+        let _temporary = budget.scope();
+        self.check(parse_payload(as_text(payload, budget)?, budget)?.root(), budget)
     }
 
-    /// Parses a payload, without validating it.
-    pub fn decode(&self, payload: &[u8]) -> Result<Value, PayloadError> {
-        text::parse(payload, PAYLOAD_DEPTH_MAX, DECODED_VALUES_MAX)
-            .map_err(|reason| PayloadError(format!("the payload {reason}")))
+    /// Prints a payload as compact JSON with its digits and its order, without validating it.
+    pub fn decode(&self, payload: &[u8], budget: &Budget) -> Result<String, PayloadError> {
+        let temporary = budget.scope();
+        let text = print(parse_payload(as_text(payload, budget)?, budget)?.root(), Style::Given, budget)?;
+        drop(temporary);
+        budget.allocate(text.len())?;
+        Ok(text)
     }
 
-    /// Validates a value, and appends it to `out` as compact JSON.
-    pub fn encode(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), PayloadError> {
-        // Validating the printed form applies the limits of a payload too.
-        let payload = value.to_string();
-        self.validate(payload.as_bytes())?;
+    /// Validates a JSON text, and appends it to `out` as compact JSON with its digits and its order.
+    pub fn encode(&self, json: &str, out: &mut Vec<u8>, budget: &Budget) -> Result<(), PayloadError> {
+        let _temporary = budget.scope();
+        let document = parse_payload(json, budget)?;
+        self.check(document.root(), budget)?;
+        let payload = print(document.root(), Style::Given, budget)?;
+        budget.allocate(out.len() + payload.len())?;
         out.extend_from_slice(payload.as_bytes());
         Ok(())
     }
 
-    fn check(&self, value: &Value) -> Result<(), PayloadError> {
-        let unusable = |reason| PayloadError(format!("the schema cannot validate records: {reason}"));
-        let (graph, validator) = self.validator().map_err(unusable)?;
-        validator.check(graph, value).map_err(PayloadError)
+    fn check(&self, value: Value<'_>, budget: &Budget) -> Result<(), PayloadError> {
+        let graph = self.graph(budget)?.and_then(|graph| graph.defect.as_deref().map_or(Ok(graph), Err));
+        let graph =
+            graph.map_err(|reason| PayloadError(format!("the schema cannot validate records: {reason}")))?;
+        match validate((graph, graph.root), value, Formats::Checked, JSON_VALIDATION_DEPTH_MAX, budget) {
+            Ok(None) => Ok(()),
+            Ok(Some(mismatch)) => Err(PayloadError(mismatch.describe(budget)?)),
+            Err(OverBudget::Depth) => Err(PayloadError(format!(
+                "validating the value nests more than {JSON_VALIDATION_DEPTH_MAX} subschemas"
+            ))),
+            Err(cause) => Err(cause.into()),
+        }
     }
 
-    fn graph(&self) -> Result<&Graph, &str> {
-        let link = || {
-            let mut imports = Vec::new();
-            for (name, text) in &self.imports {
-                let document = parse_document(without_bom(text));
-                imports.push((&**name, document.map_err(|it| format!("the reference {name:.200} {it}"))?));
+    /// Returns the graph. The call that builds it leaves it charged.
+    fn graph(&self, budget: &Budget) -> Result<Result<&Graph, &str>, OverBudget> {
+        let linked = match self.graph.get() {
+            Some(linked) => linked,
+            None => {
+                let linked = match self.link(budget) {
+                    Ok(graph) => Ok(graph),
+                    Err(Fault::Invalid(reason)) => Err(reason),
+                    Err(Fault::OverBudget(cause)) => return Err(cause),
+                };
+                budget.allocate(linked.as_ref().map_or_else(String::len, |it| it.bytes))?;
+                self.graph.get_or_init(|| linked)
             }
-            link::link(&self.document, &imports, self.origin)
         };
-        self.graph.get_or_init(link).as_ref().map_err(String::as_str)
+        Ok(linked.as_ref().map_err(String::as_str))
     }
 
-    fn validator(&self) -> Result<(&Graph, &Validator), &str> {
-        let graph = self.graph()?;
-        let validator = self.validator.get_or_init(|| Validator::compile(graph));
-        Ok((graph, validator.as_ref().map_err(String::as_str)?))
+    fn link(&self, budget: &Budget) -> Result<Graph, Fault> {
+        let (_temporary, mut imports) = (budget.scope(), Vec::new());
+        for [name, text] in &self.imports {
+            let document =
+                parse(without_bom(text), SCHEMA_DEPTH_MAX, budget).map_err(|fault| match fault {
+                    Fault::Invalid(reason) => Fault::Invalid(format!("the reference {name:.200} {reason}")),
+                    other => other,
+                })?;
+            charge::push(&mut imports, (&**name, document), budget)?;
+        }
+        link::link(self.document.root(), &imports, self.origin, budget)
     }
 }
 
-fn parse_document(text: &str) -> Result<Value, String> {
-    text::parse(text.as_bytes(), SCHEMA_DEPTH_MAX, DECODED_VALUES_MAX)
+fn as_text<'a>(payload: &'a [u8], budget: &Budget) -> Result<&'a str, PayloadError> {
+    budget.scan(payload.len())?;
+    str::from_utf8(payload).map_err(|error| PayloadError(format!("the payload is not JSON: {error}")))
+}
+
+fn parse_payload<'a>(text: &'a str, budget: &Budget) -> Result<Document<'a>, PayloadError> {
+    parse(text, PAYLOAD_DEPTH_MAX, budget).map_err(|fault| match fault {
+        Fault::Invalid(reason) => PayloadError(format!("the payload {reason}")),
+        Fault::OverBudget(cause) => cause.into(),
+    })
 }

@@ -1,11 +1,16 @@
 //! A schema and its imports as numbered subschemas, in the keywords of draft 2020-12 and without annotations.
 //!
 //! An *in-place* keyword, such as `allOf` or `$ref`, applies a subschema to the same value. The others apply it to a
-//! member or an item. In-place edges form no cycle, and `link` has bounded their chains and their fan-out.
+//! member or an item. In-place edges form no cycle, and `chains` has bounded their length.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use serde_json::{Map, Value, json};
+use ottla_budget::{Budget, OverBudget};
+
+use super::assertion::{Assertion, Expression, Values};
+use super::charge::heap_bytes;
+use super::formats::StringFormat;
+use super::type_set::Types;
 
 /// The index of a subschema in its graph.
 pub type Id = usize;
@@ -14,196 +19,233 @@ pub type Id = usize;
 pub const ANYTHING: Id = 0;
 /// The subschema that accepts nothing.
 pub const NOTHING: Id = 1;
-/// The name of an `allOf` edge that stands for a `$ref`, and the assertion that stands for one without a target.
-pub const REF: &str = "$ref";
+/// The memory of about one keyword, name or value of a subschema.
+pub const BYTES_PER_UNIT: usize = 48;
 
-/// The deepest nesting of subschemas in a printed document. It bounds the recursion of `jsonschema`'s compiler.
-const INLINE_DEPTH_MAX: usize = 4;
-
-/// The subschemas of a schema and of its imports.
+/// The subschemas that a schema uses, of its own and of its imports.
 #[derive(Debug)]
 pub struct Graph {
     pub nodes: Vec<Node>,
     pub root: Id,
+    /// The reason why a stored schema can be compared, but cannot validate: a `$ref` or a pattern that does not work.
+    pub defect: Option<String>,
+    /// The memory that it holds.
+    pub bytes: usize,
 }
 
 /// One subschema.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Node {
-    /// The keywords that have no subschemas, such as `type` and `required`. Their values are valid.
-    pub assertions: Map<String, Value>,
+    pub types: Types,
+    /// Sorted by keyword. A keyword occurs once, except for a reference without a target.
+    pub assertions: Box<[Assertion]>,
     /// Sorted by keyword and name. Those of a list are in its order.
-    pub edges: Vec<Edge>,
+    pub edges: Box<[Edge]>,
+    /// A bit for each keyword of the edges.
+    keywords: u32,
     /// A `format` that validation checks. A comparison ignores it, as Confluent's does.
-    pub format: Option<String>,
-    /// The values that `enum` and `const` allow, each printed in one way.
-    pub values: Option<BTreeSet<String>>,
+    pub format: Option<StringFormat>,
     /// Whether it has a `default`, or references a subschema that has one.
     pub has_default: bool,
-    /// Whether a `$ref` leads here.
-    pub is_target: bool,
-    /// The number of subschemas in the longest chain of in-place edges that starts here. At least 1.
-    pub height: usize,
-    /// Roughly the steps that reading its assertions and edges takes. At least 1.
-    pub size: u64,
+    /// Whether several edges lead here.
+    pub is_shared: bool,
+    /// The result of [`Graph::target`].
+    pub target: Id,
+    /// A subschema that accepts at least the values that its `unevaluatedProperties` does.
+    pub implied: Id,
+    /// A subschema that accepts at most those values, provided that its other keywords accept them.
+    pub sufficient: Id,
+    /// The memory of its assertions and edges.
+    pub bytes: usize,
+}
+
+/// A keyword that has subschemas. The in-place ones come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Keyword {
+    AllOf,
+    AnyOf,
+    OneOf,
+    Not,
+    If,
+    Then,
+    Else,
+    DependentSchemas,
+    Properties,
+    PatternProperties,
+    AdditionalProperties,
+    PropertyNames,
+    PrefixItems,
+    Items,
+    Contains,
+    UnevaluatedItems,
+    UnevaluatedProperties,
 }
 
 /// The use of a subschema by a keyword.
 #[derive(Debug)]
 pub struct Edge {
-    pub keyword: &'static str,
-    /// The key under `properties`, `patternProperties` or `dependentSchemas`, or [`REF`], or empty.
-    pub name: String,
+    pub keyword: Keyword,
+    /// The key under `properties`, `patternProperties` or `dependentSchemas`, or empty.
+    pub name: Box<str>,
+    /// The compiled name under `patternProperties`.
+    pub pattern: Option<Arc<Expression>>,
+    /// Whether this edge of `allOf` stands for a `$ref`.
+    pub is_ref: bool,
     pub to: Id,
 }
 
-/// Whether a printed document has the `format` keywords.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Formats {
-    Kept,
-    Dropped,
+impl Graph {
+    /// Follows subschemas that are only a `$ref`, apart from a `format`. Returns [`ANYTHING`] for one without keywords.
+    pub fn target(&self, id: Id) -> Id {
+        self.nodes[id].target
+    }
+}
+
+impl Keyword {
+    /// Returns the keyword as draft 2020-12 writes it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::AllOf => "allOf",
+            Self::AnyOf => "anyOf",
+            Self::OneOf => "oneOf",
+            Self::Not => "not",
+            Self::If => "if",
+            Self::Then => "then",
+            Self::Else => "else",
+            Self::DependentSchemas => "dependentSchemas",
+            Self::Properties => "properties",
+            Self::PatternProperties => "patternProperties",
+            Self::AdditionalProperties => "additionalProperties",
+            Self::PropertyNames => "propertyNames",
+            Self::PrefixItems => "prefixItems",
+            Self::Items => "items",
+            Self::Contains => "contains",
+            Self::UnevaluatedItems => "unevaluatedItems",
+            Self::UnevaluatedProperties => "unevaluatedProperties",
+        }
+    }
 }
 
 impl Edge {
     /// Returns whether the subschema applies to the same value as its parent.
+    #[inline]
     pub fn is_in_place(&self) -> bool {
-        matches!(
-            self.keyword,
-            "allOf" | "anyOf" | "oneOf" | "not" | "if" | "then" | "else" | "dependentSchemas"
-        )
+        self.keyword <= Keyword::DependentSchemas
     }
 
-    /// Returns whether the edge stands for a `$ref`.
-    pub fn is_ref(&self) -> bool {
-        self.keyword == "allOf" && self.name == REF
+    /// Returns whether the pattern matches the name of a property, or `None` if it is not compiled.
+    pub fn matches(&self, name: &str, budget: &Budget) -> Result<Option<bool>, OverBudget> {
+        self.pattern.as_ref().map_or(Ok(None), |it| it.is_found_in(name, budget))
     }
 }
 
 impl Node {
+    /// Returns a subschema with these sorted keywords.
+    pub fn new(types: Types, assertions: Box<[Assertion]>, edges: Box<[Edge]>) -> Self {
+        let parts =
+            assertions.iter().map(Assertion::bytes).chain(edges.iter().map(|it| heap_bytes(&*it.name)));
+        Self {
+            types,
+            keywords: edges.iter().fold(0, |all, it| all | 1 << it.keyword as u32),
+            format: None,
+            has_default: false,
+            is_shared: false,
+            target: ANYTHING,
+            implied: ANYTHING,
+            sufficient: NOTHING,
+            bytes: heap_bytes(&*assertions) + heap_bytes(&*edges) + parts.sum::<usize>(),
+            assertions,
+            edges,
+        }
+    }
+
+    /// Returns roughly the number of its keywords, names and values. A long text counts as several.
+    pub fn size(&self) -> u64 {
+        1 + (self.bytes / BYTES_PER_UNIT) as u64
+    }
+
+    /// Returns whether it has an edge of a keyword.
+    #[inline]
+    pub fn has(&self, keyword: Keyword) -> bool {
+        self.keywords & 1 << keyword as u32 != 0
+    }
+
     /// Returns the edges of a keyword.
-    pub fn all(&self, keyword: &str) -> &[Edge] {
+    #[inline]
+    pub fn all(&self, keyword: Keyword) -> &[Edge] {
+        if !self.has(keyword) {
+            return &[];
+        } else if self.keywords.is_power_of_two() {
+            return &self.edges;
+        }
         let rest = &self.edges[self.edges.partition_point(|it| it.keyword < keyword)..];
         &rest[..rest.partition_point(|it| it.keyword == keyword)]
     }
 
     /// Returns the subschema of a keyword that has one.
-    pub fn one(&self, keyword: &str) -> Option<Id> {
+    #[inline]
+    pub fn one(&self, keyword: Keyword) -> Option<Id> {
         self.all(keyword).first().map(|it| it.to)
     }
 
     /// Returns the subschema that `properties`, `patternProperties` or `dependentSchemas` has for a name.
-    pub fn named(&self, keyword: &str, name: &str) -> Option<Id> {
-        let found = self.edges.binary_search_by(|it| (it.keyword, it.name.as_str()).cmp(&(keyword, name)));
-        found.ok().map(|index| self.edges[index].to)
+    pub fn named(&self, keyword: Keyword, name: &str) -> Option<Id> {
+        find(self.all(keyword), name)
+    }
+
+    /// Returns the names under `properties`, `patternProperties` or `dependentSchemas`.
+    pub fn names(&self, keyword: Keyword) -> impl Iterator<Item = &str> {
+        self.all(keyword).iter().map(|it| &*it.name)
     }
 
     /// Returns the subschema for the item at an index, if there is one.
     pub fn item(&self, index: usize) -> Option<Id> {
-        self.all("prefixItems").get(index).map(|it| it.to).or_else(|| self.one("items"))
+        self.all(Keyword::PrefixItems).get(index).map(|it| it.to).or_else(|| self.one(Keyword::Items))
+    }
+
+    /// Returns the assertion of a keyword.
+    pub fn assertion(&self, keyword: &str) -> Option<&Assertion> {
+        self.assertions.iter().find(|it| it.keyword() == keyword)
     }
 
     /// Returns the names under `required`.
-    pub fn required(&self) -> impl Iterator<Item = &str> {
-        self.assertions.get("required").into_iter().flat_map(strings)
-    }
-
-    /// Returns the regular expressions of `pattern` and `patternProperties`.
-    pub fn patterns(&self) -> impl Iterator<Item = &str> {
-        let names = self.all("patternProperties").iter().map(|it| it.name.as_str());
-        names.chain(self.assertions.get("pattern").and_then(Value::as_str))
-    }
-
-    /// Returns whether it has a keyword that depends on what its in-place subschemas have evaluated.
-    pub fn has_unevaluated(&self) -> bool {
-        self.edges.last().is_some_and(|it| it.keyword.starts_with("unevaluated"))
-    }
-}
-
-/// Returns a string, or the strings of an array.
-pub fn strings(value: &Value) -> impl Iterator<Item = &str> {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
-}
-
-impl Graph {
-    /// Follows subschemas that are only a `$ref`. Returns [`ANYTHING`] for one without keywords.
-    pub fn target(&self, mut id: Id) -> Id {
-        while id != NOTHING && self.nodes[id].assertions.is_empty() {
-            match &*self.nodes[id].edges {
-                [] => return ANYTHING,
-                [edge] if edge.keyword == "allOf" => id = edge.to,
-                _ => break,
-            }
+    pub fn required(&self) -> &[Box<str>] {
+        match self.assertion("required") {
+            Some(Assertion::Required(names)) => names,
+            _ => &[],
         }
-        id
     }
 
-    /// Returns the subschemas that the root uses, directly or through others.
-    pub fn reachable(&self) -> impl Iterator<Item = &Node> {
-        let (mut seen, mut pending) = (BTreeSet::from([self.root]), vec![self.root]);
-        std::iter::from_fn(move || {
-            let node = &self.nodes[pending.pop()?];
-            pending.extend(node.edges.iter().map(|it| it.to).filter(|id| seen.insert(*id)));
-            Some(node)
+    /// Returns the values that `enum` and `const` allow.
+    pub fn values(&self) -> Option<&Values> {
+        self.assertions
+            .iter()
+            .find_map(|it| if let Assertion::Values(values) = it { Some(values) } else { None })
+    }
+
+    /// Returns the fewest and the most items that may match `contains`.
+    pub fn contained_range(&self) -> (usize, usize) {
+        self.assertions.iter().fold((1, usize::MAX), |(min, max), it| match it {
+            Assertion::MinContains(count) => (*count, max),
+            Assertion::MaxContains(count) => (min, *count),
+            _ => (min, max),
         })
     }
 
-    /// Prints the conjunction of some subschemas as a self-contained document of draft 2020-12.
-    pub fn document(&self, roots: &[Id], formats: Formats) -> Value {
-        let mut printer = Printer { graph: self, formats, numbers: BTreeMap::new(), defined: Vec::new() };
-        let roots: Vec<_> = roots.iter().map(|id| printer.subschema(*id, 1)).collect();
-        let mut definitions = Map::new();
-        while let Some(&id) = printer.defined.get(definitions.len()) {
-            definitions.insert(definitions.len().to_string(), printer.body(id, 0));
-        }
-        Value::from_iter([("allOf", Value::Array(roots)), ("$defs", Value::Object(definitions))])
+    /// Returns whether it has a keyword that depends on what its in-place subschemas have evaluated.
+    #[inline]
+    pub fn has_unevaluated(&self) -> bool {
+        self.has(Keyword::UnevaluatedItems) || self.has(Keyword::UnevaluatedProperties)
+    }
+
+    /// Returns whether only its edges constrain a value, apart from a `format`.
+    pub fn asserts_nothing(&self) -> bool {
+        self.types == Types::ALL && self.assertions.is_empty()
     }
 }
 
-struct Printer<'a> {
-    graph: &'a Graph,
-    formats: Formats,
-    /// The subschemas under `$defs`, and the index of each in that list.
-    defined: Vec<Id>,
-    numbers: BTreeMap<Id, usize>,
-}
-
-impl Printer<'_> {
-    fn subschema(&mut self, id: Id, depth: usize) -> Value {
-        if id == ANYTHING || id == NOTHING {
-            return Value::Bool(id == ANYTHING);
-        } else if depth < INLINE_DEPTH_MAX && !self.graph.nodes[id].is_target {
-            return self.body(id, depth);
-        }
-        let number = *self.numbers.entry(id).or_insert_with(|| {
-            self.defined.push(id);
-            self.defined.len() - 1
-        });
-        json!({ REF: format!("#/$defs/{number}") })
-    }
-
-    fn body(&mut self, id: Id, depth: usize) -> Value {
-        let node = &self.graph.nodes[id];
-        let mut body = node.assertions.clone();
-        if let (Some(format), Formats::Kept) = (&node.format, self.formats) {
-            body.insert("format".to_owned(), format.as_str().into());
-        }
-        if let ([edge], true) = (&*node.edges, body.is_empty())
-            && edge.is_ref()
-        {
-            return self.subschema(edge.to, depth);
-        }
-        for edges in node.edges.chunk_by(|a, b| a.keyword == b.keyword) {
-            let value = match edges[0].keyword {
-                "allOf" | "anyOf" | "oneOf" | "prefixItems" => {
-                    edges.iter().map(|it| self.subschema(it.to, depth + 1)).collect()
-                }
-                "properties" | "patternProperties" | "dependentSchemas" => {
-                    edges.iter().map(|it| (it.name.clone(), self.subschema(it.to, depth + 1))).collect()
-                }
-                _ => self.subschema(edges[0].to, depth + 1),
-            };
-            body.insert(edges[0].keyword.to_owned(), value);
-        }
-        Value::Object(body)
-    }
+/// Returns the subschema for a name among the edges of one keyword.
+#[inline]
+pub fn find(edges: &[Edge], name: &str) -> Option<Id> {
+    edges.binary_search_by(|it| (*it.name).cmp(name)).ok().map(|index| edges[index].to)
 }

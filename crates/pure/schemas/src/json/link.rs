@@ -1,352 +1,355 @@
-//! Builds the graph of a schema: translates each subschema from its draft, and checks it against the meta-schema.
+//! Builds the graph of a schema: translates each subschema from its draft, and checks its keywords.
 //!
-//! Nothing here recurses through subschemas. An invalid keyword fails a new schema, and is ignored in a stored one.
+//! Nothing here recurses through subschemas. An invalid keyword fails a new schema, and is ignored in a stored one or
+//! in an import.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod assertions;
 
-use jsonschema::Draft::{self, Draft4, Draft6, Draft7, Draft201909, Draft202012};
-use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::graph::{ANYTHING, Edge, Graph, Id, NOTHING, Node, REF};
-use super::resolve::{Resolver, address};
-use super::text::{self, segment, shortened};
+use ottla_budget::{Budget, OverBudget};
+
+use super::assertion::{Assertion, Expression};
+use super::chains;
+use super::charge::{self, Fault, heap_bytes};
+use super::formats::StringFormat;
+use super::graph::{ANYTHING, Edge, Graph, Id, Keyword, NOTHING, Node};
+use super::meta::Draft;
+use super::print::{Printer, Style};
+use super::resolve::{Resolver, Source};
+use super::text::shortened;
+use super::tree::{Document, Kind, Value};
+use super::type_set::Types;
+use super::unevaluated;
 use crate::format::Origin;
-use crate::limits::{JSON_CHAIN_MAX, JSON_FAN_OUT_MAX, JSON_SUBSCHEMAS_MAX};
+use crate::limits::JSON_SUBSCHEMAS_MAX;
 
-/// Links a schema with its imports, which are given by name.
-pub fn link(root: &Value, imports: &[(&str, Value)], origin: Origin) -> Result<Graph, String> {
-    let mut linker = Linker {
-        resolver: Resolver::new(root, imports),
-        origin,
-        sources: vec![(&Value::Bool(true), String::new()), (&Value::Bool(false), String::new())],
-        ids: BTreeMap::new(),
-        targets: Vec::new(),
-        current: ANYTHING,
-        node: Node::default(),
-    };
-    let root = linker.id(root, "#").ok_or("the schema must be an object or a boolean")?;
-    let mut nodes = Vec::new();
-    while nodes.len() < linker.sources.len() {
-        if linker.sources.len() > JSON_SUBSCHEMAS_MAX {
-            return Err(format!("the schema has more than {JSON_SUBSCHEMAS_MAX} subschemas"));
-        }
-        nodes.push(linker.translate(nodes.len())?);
+/// The keywords with subschemas that mean the same in every draft that has them, and the first such draft.
+const APPLICATORS: [(Keyword, Draft); 17] = [
+    (Keyword::Properties, Draft::V4),
+    (Keyword::PatternProperties, Draft::V4),
+    (Keyword::AdditionalProperties, Draft::V4),
+    (Keyword::Items, Draft::V4),
+    (Keyword::AllOf, Draft::V4),
+    (Keyword::AnyOf, Draft::V4),
+    (Keyword::OneOf, Draft::V4),
+    (Keyword::Not, Draft::V4),
+    (Keyword::Contains, Draft::V6),
+    (Keyword::PropertyNames, Draft::V6),
+    (Keyword::If, Draft::V7),
+    (Keyword::Then, Draft::V7),
+    (Keyword::Else, Draft::V7),
+    (Keyword::DependentSchemas, Draft::V2019),
+    (Keyword::UnevaluatedProperties, Draft::V2019),
+    (Keyword::UnevaluatedItems, Draft::V2019),
+    (Keyword::PrefixItems, Draft::V2020),
+];
+
+/// Links a schema with its named imports. Temporary values stay charged, so the caller opens a scope.
+pub fn link(
+    root: Value<'_>,
+    imports: &[(&str, Document<'_>)],
+    origin: Origin,
+    budget: &Budget,
+) -> Result<Graph, Fault> {
+    let mut resolver = Resolver::new(root, budget)?;
+    for (name, document) in imports {
+        resolver.import(name, document.root())?;
     }
-    linker.targets.iter().for_each(|id| nodes[*id].is_target = true);
-    measure(&mut nodes)
-        .map_err(|(id, reason)| format!("the subschema at {} {reason}", linker.sources[id].1))?;
-    Ok(Graph { nodes, root })
+    let source = Source { file: 0, value: root };
+    let mut linker = Linker {
+        resolver,
+        origin,
+        budget,
+        sources: Vec::new(),
+        roles: Vec::new(),
+        definitions: Vec::new(),
+        is_used: true,
+        expressions: BTreeMap::new(),
+        expression_bytes: 0,
+        defect: None,
+        printer: Printer::new(Style::Canonical, budget),
+        current: source,
+        types: Types::ALL,
+        assertions: Vec::new(),
+        edges: Vec::new(),
+    };
+    let mut nodes = Vec::new();
+    for types in [Types::ALL, Types::NONE] {
+        charge::push(&mut linker.sources, source, budget)?;
+        charge::push(&mut nodes, Node::new(types, Box::default(), Box::default()), budget)?;
+    }
+    let root = linker.id(source)?;
+    let root = root.ok_or_else(|| Fault::Invalid("the schema must be an object or a boolean".to_owned()))?;
+    linker.translate_pending(&mut nodes)?;
+    let used = nodes.len();
+    linker.is_used = false;
+    while let Some(definition) = linker.definitions.pop() {
+        linker.id(definition)?;
+        linker.translate_pending(&mut nodes)?;
+    }
+    if let Some((id, reason)) = chains::follow(&mut nodes, budget)? {
+        let place = linker.resolver.place(linker.sources[id])?;
+        return Err(Fault::Invalid(format!("the subschema at {place} {reason}")));
+    }
+    nodes.truncate(used);
+    mark_shared(&mut nodes, root, budget)?;
+    unevaluated::describe(&mut nodes, budget)?;
+    budget.allocate(size_of_val(&*nodes))?;
+    nodes.shrink_to_fit();
+    let node_bytes = size_of_val(&*nodes) + nodes.iter().map(|it| it.bytes).sum::<usize>();
+    let bytes = node_bytes + linker.expression_bytes + linker.defect.as_ref().map_or(0, String::len);
+    Ok(Graph { nodes, root, defect: linker.defect, bytes })
+}
+
+/// What an object of a document has turned out to be.
+#[derive(Clone, Copy)]
+enum Role {
+    Unknown,
+    Subschema(u32),
+    /// A part of a value under `const` or `enum`.
+    Data,
 }
 
 struct Linker<'a> {
     resolver: Resolver<'a>,
     origin: Origin,
-    /// The JSON of each subschema that has an id so far, and its place for messages.
-    sources: Vec<(&'a Value, String)>,
-    /// The id of each subschema, by its address.
-    ids: BTreeMap<usize, Id>,
-    targets: Vec<Id>,
+    budget: &'a Budget,
+    /// The JSON of each subschema that has an id so far.
+    sources: Vec<Source<'a>>,
+    /// The role of each value, by its file and its index.
+    roles: Vec<Vec<Role>>,
+    /// The definitions of a new schema, which are checked even if nothing references them.
+    definitions: Vec<Source<'a>>,
+    /// Whether the root leads to the subschemas that are being translated. The graph keeps only those.
+    is_used: bool,
+    expressions: BTreeMap<&'a str, Arc<Expression>>,
+    expression_bytes: usize,
+    defect: Option<String>,
+    printer: Printer<'a>,
     /// The subschema that is being translated, and the result so far.
-    current: Id,
-    node: Node,
+    current: Source<'a>,
+    types: Types,
+    assertions: Vec<Assertion>,
+    edges: Vec<Edge>,
 }
 
 impl<'a> Linker<'a> {
-    /// Returns the id of a subschema, which is translated later, or `None` if the value is not a schema.
-    fn id(&mut self, value: &'a Value, place: &str) -> Option<Id> {
-        match value {
-            Value::Bool(accepts) => Some(if *accepts { ANYTHING } else { NOTHING }),
-            Value::Object(_) => Some(*self.ids.entry(address(value)).or_insert_with(|| {
-                self.sources.push((value, shortened(place, 300)));
-                self.sources.len() - 1
-            })),
-            _ => None,
+    fn role(&mut self, source: Source<'_>) -> Result<&mut Role, OverBudget> {
+        while self.roles.len() <= source.file {
+            charge::push(&mut self.roles, Vec::new(), self.budget)?;
         }
+        let (roles, count) = (&mut self.roles[source.file], self.resolver.value_count(source.file));
+        if roles.is_empty() {
+            charge::reserve(roles, count, self.budget)?;
+            roles.resize(count, Role::Unknown);
+        }
+        Ok(&mut roles[source.value.index()])
     }
 
-    fn place(&self, keyword: &str) -> String {
-        format!("{}/{keyword}", self.sources[self.current].1)
+    /// Returns the id of a subschema, which is translated later, or `None` if the value is not a schema.
+    fn id(&mut self, source: Source<'a>) -> Result<Option<Id>, Fault> {
+        match source.value.kind() {
+            Kind::Boolean => return Ok(Some(if source.value.is_true() { ANYTHING } else { NOTHING })),
+            Kind::Object => {}
+            _ => return Ok(None),
+        }
+        let next = self.sources.len();
+        match self.role(source)? {
+            Role::Subschema(id) => return Ok(Some(*id as Id)),
+            Role::Data => return Err(self.data_as_subschema(source)?),
+            role => *role = Role::Subschema(next as u32),
+        }
+        if next >= JSON_SUBSCHEMAS_MAX {
+            return Err(Fault::Invalid(format!("the schema has more than {JSON_SUBSCHEMAS_MAX} subschemas")));
+        }
+        charge::push(&mut self.sources, source, self.budget)?;
+        Ok(Some(next))
     }
 
-    fn invalid(&self, keyword: &str, reason: &str) -> Result<(), String> {
-        if self.origin == Origin::Stored || self.resolver.is_imported(self.sources[self.current].0) {
+    fn data_as_subschema(&self, source: Source<'_>) -> Result<Fault, OverBudget> {
+        let place = self.resolver.place(source)?;
+        Ok(Fault::Invalid(format!(
+            "a $ref leads to {place}, which is a value of const or enum, not a subschema"
+        )))
+    }
+
+    /// Returns whether an invalid keyword of the current subschema is an error.
+    fn is_strict(&self) -> bool {
+        self.origin == Origin::New && self.current.file == 0
+    }
+
+    fn invalid(&self, value: Value<'a>, reason: &str) -> Result<(), Fault> {
+        if !self.is_strict() {
             return Ok(());
         }
-        Err(format!("{} is invalid: {}", self.place(keyword), shortened(reason, 200)))
+        Err(Fault::Invalid(format!(
+            "{} is invalid: {reason}",
+            self.resolver.place(self.current.with(value))?
+        )))
     }
 
-    fn translate(&mut self, id: Id) -> Result<Node, String> {
-        self.current = id;
-        let source = self.sources[id].0;
-        let draft = self.resolver.draft(source);
-        let is_only_ref = draft <= Draft7 && source[REF].is_string();
-        for (keyword, value) in source.as_object().into_iter().flatten() {
-            if !is_only_ref || matches!(keyword.as_str(), REF | "definitions" | "$defs" | "default") {
-                self.keyword(source, draft, keyword, value)?;
+    /// Fails a new schema. A stored one remains fit for comparisons, as another registry may have understood it.
+    fn unusable(&mut self, value: Value<'a>, reason: impl FnOnce() -> String) -> Result<(), Fault> {
+        if self.defect.is_none() {
+            let defect = format!("{}: {}", self.resolver.place(self.current.with(value))?, reason());
+            if self.origin == Origin::New {
+                return Err(Fault::Invalid(defect));
+            }
+            self.defect = Some(defect);
+        }
+        Ok(())
+    }
+
+    fn translate_pending(&mut self, nodes: &mut Vec<Node>) -> Result<(), Fault> {
+        while let Some(&source) = self.sources.get(nodes.len()) {
+            let node = self.translate(source)?;
+            charge::push(nodes, node, self.budget)?;
+        }
+        Ok(())
+    }
+
+    fn translate(&mut self, source: Source<'a>) -> Result<Node, Fault> {
+        self.budget.spend(25)?;
+        (self.current, self.types) = (source, Types::ALL);
+        let (schema, draft) = (source.value, self.resolver.draft(source));
+        let is_only_ref = draft <= Draft::V7 && schema.get("$ref").and_then(Value::as_str).is_some();
+        for (keyword, value) in schema.members() {
+            self.budget.spend(6)?;
+            if !is_only_ref || matches!(keyword, "$ref" | "definitions" | "$defs") {
+                self.keyword(draft, keyword, value)?;
             }
         }
-        self.check_assertions()?;
-        let mut node = std::mem::take(&mut self.node);
-        node.edges.sort_by(|a, b| (a.keyword, &a.name).cmp(&(b.keyword, &b.name)));
-        simplify_unevaluated(&mut node);
-        node.values = allowed_values(&node.assertions);
-        let edges = node.edges.iter().map(|it| 1 + it.name.len() as u64 / 32);
-        node.size = 1 + edges.chain(node.assertions.values().map(text::size)).sum::<u64>();
+        self.simplify_unevaluated();
+        // A stable sort needs a buffer. The members of an object come sorted by name.
+        self.budget.allocate(2 * heap_bytes(&*self.edges) + heap_bytes(&*self.assertions))?;
+        self.edges.sort_by_key(|it| it.keyword);
+        self.assertions.sort_by_key(Assertion::keyword);
+        let mut node =
+            Node::new(self.types, self.assertions.drain(..).collect(), self.edges.drain(..).collect());
+        node.has_default = schema.get("default").is_some();
+        if draft <= Draft::V7 && !is_only_ref {
+            node.format = schema.get("format").and_then(Value::as_str).and_then(StringFormat::named);
+        }
         Ok(node)
     }
 
     /// Translates one keyword. Those that its draft does not have are ignored.
-    fn keyword(
-        &mut self,
-        source: &'a Value,
-        draft: Draft,
-        keyword: &str,
-        value: &'a Value,
-    ) -> Result<(), String> {
-        let since = |first: Draft| draft >= first;
+    fn keyword(&mut self, draft: Draft, keyword: &str, value: Value<'a>) -> Result<(), Fault> {
+        let has_tuple = || self.current.value.get("items").is_some_and(|it| it.kind() == Kind::Array);
         match keyword {
-            REF => return self.reference(keyword, value, Resolver::resolve),
-            "$recursiveRef" | "$dynamicRef" if since(Draft201909) => {
-                return self.reference(keyword, value, Resolver::resolve_dynamic);
+            "$ref" => self.reference(value, Resolver::resolve),
+            "$recursiveRef" | "$dynamicRef" if draft >= Draft::V2019 => {
+                self.reference(value, Resolver::resolve_dynamic)
             }
-            "definitions" | "$defs" if self.origin == Origin::New && !self.resolver.is_imported(source) => {
-                // Linked only to be checked. Generators also keep groups and comments here.
-                for (name, definition) in value.as_object().into_iter().flatten() {
-                    self.id(definition, &self.place(&format!("{keyword}/{}", segment(name))));
+            // Generators also keep groups and comments here, so a value that is not a schema is no error.
+            "definitions" | "$defs" if self.is_strict() => Ok(value.members().try_for_each(|(_, it)| {
+                self.budget.spend(2)?;
+                charge::push(&mut self.definitions, self.current.with(it), self.budget)
+            })?),
+            "title" | "description" if value.kind() != Kind::String => {
+                self.invalid(value, "it must be a string")
+            }
+            "dependencies" if draft < Draft::V2019 => {
+                for (name, dependency) in value.members().filter(|it| it.1.kind() != Kind::Array) {
+                    self.edge(Keyword::DependentSchemas, name, dependency)?;
                 }
+                self.dependencies(value, |it| it.kind() == Kind::Array)
             }
-            "default" => self.node.has_default = true,
-            "title" | "description" if !value.is_string() => self.invalid(keyword, "it must be a string")?,
-            // Checking the format `regex` would compile an expression from a record.
-            "format" if !since(Draft201909) && value != "regex" => {
-                self.node.format = value.as_str().map(str::to_owned);
-            }
-            "minimum" if draft == Draft4 && source["exclusiveMinimum"] == true => {
-                self.assert("exclusiveMinimum", value);
-            }
-            "maximum" if draft == Draft4 && source["exclusiveMaximum"] == true => {
-                self.assert("exclusiveMaximum", value);
-            }
-            "exclusiveMinimum" | "exclusiveMaximum" if draft == Draft4 && value.is_boolean() => {}
-            "type" | "enum" | "multipleOf" | "minimum" | "maximum" | "exclusiveMinimum"
-            | "exclusiveMaximum" | "minLength" | "maxLength" | "pattern" | "minItems" | "maxItems"
-            | "uniqueItems" | "minProperties" | "maxProperties" | "required" => self.assert(keyword, value),
-            "const" if since(Draft6) => self.assert(keyword, value),
-            "minContains" | "maxContains" | "dependentRequired" if since(Draft201909) => {
-                self.assert(keyword, value);
-            }
-            "dependencies" if !since(Draft201909) => self.dependencies(value)?,
-            "items" if value.is_array() => {
-                if since(Draft202012) {
-                    self.invalid(keyword, "in draft 2020-12, a list of schemas belongs under prefixItems")?;
+            "items" if value.kind() == Kind::Array => {
+                if draft >= Draft::V2020 {
+                    self.invalid(value, "in draft 2020-12, a list of schemas belongs under prefixItems")?;
                 }
-                self.list("prefixItems", keyword, value)?;
+                self.list(Keyword::PrefixItems, value)
             }
-            "additionalItems" if source["items"].is_array() => self.edge("items", "", keyword, value)?,
-            _ => return self.applicator(draft, keyword, value),
-        }
-        Ok(())
-    }
-
-    /// Translates a keyword with subschemas that means the same in every draft that has it.
-    fn applicator(&mut self, draft: Draft, keyword: &str, value: &'a Value) -> Result<(), String> {
-        const APPLICATORS: [(&str, Draft); 17] = [
-            ("properties", Draft4),
-            ("patternProperties", Draft4),
-            ("additionalProperties", Draft4),
-            ("items", Draft4),
-            ("allOf", Draft4),
-            ("anyOf", Draft4),
-            ("oneOf", Draft4),
-            ("not", Draft4),
-            ("contains", Draft6),
-            ("propertyNames", Draft6),
-            ("if", Draft7),
-            ("then", Draft7),
-            ("else", Draft7),
-            ("dependentSchemas", Draft201909),
-            ("unevaluatedProperties", Draft201909),
-            ("unevaluatedItems", Draft201909),
-            ("prefixItems", Draft202012),
-        ];
-        let Some(&(keyword, _)) = APPLICATORS.iter().find(|it| it.0 == keyword && draft >= it.1) else {
-            return Ok(());
-        };
-        match (keyword, value) {
-            ("allOf" | "anyOf" | "oneOf" | "prefixItems", _) => self.list(keyword, keyword, value),
-            ("properties" | "patternProperties" | "dependentSchemas", Value::Object(named)) => {
-                named.iter().try_for_each(|(name, it)| {
-                    self.edge(keyword, name, &format!("{keyword}/{}", segment(name)), it)
-                })
-            }
-            ("properties" | "patternProperties" | "dependentSchemas", _) => {
-                self.invalid(keyword, "it must be an object")
-            }
-            _ => self.edge(keyword, "", keyword, value),
+            "additionalItems" if has_tuple() => self.edge(Keyword::Items, "", value),
+            _ => match APPLICATORS.iter().find(|it| it.0.name() == keyword && draft >= it.1) {
+                Some(&(keyword, _)) => self.applicator(keyword, value),
+                None => self.assertion(draft, keyword, value),
+            },
         }
     }
 
-    fn edge(
-        &mut self,
-        keyword: &'static str,
-        name: &str,
-        written: &str,
-        value: &'a Value,
-    ) -> Result<(), String> {
-        let to = match self.id(value, &self.place(written)) {
+    fn applicator(&mut self, keyword: Keyword, value: Value<'a>) -> Result<(), Fault> {
+        match keyword {
+            Keyword::AllOf | Keyword::AnyOf | Keyword::OneOf | Keyword::PrefixItems => {
+                self.list(keyword, value)
+            }
+            Keyword::Properties | Keyword::PatternProperties | Keyword::DependentSchemas => {
+                if value.kind() != Kind::Object {
+                    return self.invalid(value, "it must be an object");
+                }
+                value.members().try_for_each(|(name, it)| self.edge(keyword, name, it))
+            }
+            _ => self.edge(keyword, "", value),
+        }
+    }
+
+    fn edge(&mut self, keyword: Keyword, name: &'a str, value: Value<'a>) -> Result<(), Fault> {
+        self.budget.spend(4)?;
+        let to = match self.id(self.current.with(value))? {
             Some(to) => to,
-            None => self.invalid(written, "a schema must be an object or a boolean").map(|()| ANYTHING)?,
+            None => self.invalid(value, "a schema must be an object or a boolean").map(|()| ANYTHING)?,
         };
-        self.node.edges.push(Edge { keyword, name: name.to_owned(), to });
-        Ok(())
+        let pattern =
+            if keyword == Keyword::PatternProperties { self.expression(name, value)? } else { None };
+        let edge = Edge { keyword, name: charge::copy(name, self.budget)?, pattern, is_ref: false, to };
+        Ok(charge::push(&mut self.edges, edge, self.budget)?)
     }
 
-    fn list(&mut self, keyword: &'static str, written: &str, value: &'a Value) -> Result<(), String> {
-        match value.as_array().filter(|it| !it.is_empty() || keyword == "prefixItems") {
-            Some(list) => {
-                (0..).zip(list).try_for_each(|(n, it)| self.edge(keyword, "", &format!("{written}/{n}"), it))
-            }
-            None => self.invalid(written, "it must be an array of at least one schema"),
+    fn list(&mut self, keyword: Keyword, value: Value<'a>) -> Result<(), Fault> {
+        if value.kind() != Kind::Array || (value.count() == 0 && keyword != Keyword::PrefixItems) {
+            return self.invalid(value, "it must be an array of at least one schema");
         }
+        value.items().try_for_each(|it| self.edge(keyword, "", it))
     }
 
-    fn dependencies(&mut self, value: &'a Value) -> Result<(), String> {
-        let Some(named) = value.as_object() else {
-            return self.invalid("dependencies", "it must be an object");
-        };
-        let mut required = Map::new();
-        for (name, dependency) in named {
-            if dependency.is_array() {
-                required.insert(name.clone(), dependency.clone());
-            } else {
-                self.edge("dependentSchemas", name, &format!("dependencies/{}", segment(name)), dependency)?;
-            }
+    fn reference(&mut self, value: Value<'a>, resolve: Resolve<'a>) -> Result<(), Fault> {
+        let Some(reference) = value.as_str() else { return self.invalid(value, "it must be a string") };
+        if let Some(target) = resolve(&mut self.resolver, self.current, reference)?
+            && let Some(to) = self.id(target)?
+        {
+            let edge =
+                Edge { keyword: Keyword::AllOf, name: Box::default(), pattern: None, is_ref: true, to };
+            return Ok(charge::push(&mut self.edges, edge, self.budget)?);
         }
-        if !required.is_empty() {
-            self.assert("dependentRequired", &Value::Object(required));
-        }
-        Ok(())
+        self.unusable(value, || {
+            format!(
+                "the $ref '{}' names no subschema of the schema or of its references; files and URLs are never read",
+                shortened(reference, 200)
+            )
+        })?;
+        self.assert(Assertion::Unresolved(charge::copy(reference, self.budget)?))
     }
 
-    fn reference(
-        &mut self,
-        keyword: &str,
-        value: &Value,
-        resolve: fn(&Resolver<'a>, &Value, &str) -> Option<&'a Value>,
-    ) -> Result<(), String> {
-        let Some(reference) = value.as_str() else { return self.invalid(keyword, "it must be a string") };
-        let target = resolve(&self.resolver, self.sources[self.current].0, reference);
-        match target.and_then(|it| self.id(it, reference)) {
-            Some(to) => {
-                self.targets.push(to);
-                self.node.edges.push(Edge { keyword: "allOf", name: REF.to_owned(), to });
-            }
-            // Another registry may have fetched it. The rest of such a schema can still be compared.
-            None if self.origin == Origin::Stored => self.assert(REF, value),
-            None => return Err(format!("{}: {}", self.place(keyword), unresolved(reference))),
-        }
-        Ok(())
-    }
-
-    fn assert(&mut self, keyword: &str, value: &Value) {
-        let mut value = value.clone();
-        if let ("required" | "type", Value::Array(names)) = (keyword, &mut value) {
-            // Confluent's registry accepts duplicates.
-            names.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
-            names.dedup();
-        }
-        self.node.assertions.insert(keyword.to_owned(), value);
-    }
-
-    /// Checks the translated assertions. The drafts' meta-schemas differ on them only where the last is more tolerant.
-    fn check_assertions(&mut self) -> Result<(), String> {
-        let meta = jsonschema::draft202012::meta::validator();
-        for (keyword, value) in std::mem::take(&mut self.node.assertions) {
-            let mut alone = Value::from_iter([(keyword.as_str(), value)]);
-            let fault =
-                if keyword == REF { None } else { meta.validate(&alone).err().map(|it| it.to_string()) };
-            match fault {
-                Some(_) if keyword == "type" => {
-                    let found = shortened(&alone[&keyword].to_string(), 60);
-                    let types = "null, boolean, integer, number, string, array and object";
-                    self.invalid(&keyword, &format!("it is {found}, but the types are {types}"))?;
-                }
-                Some(reason) => self.invalid(&keyword, &reason)?,
-                None => {
-                    let value = alone[&keyword].take();
-                    self.node.assertions.insert(keyword, value);
-                }
+    /// Replaces the `unevaluated` keywords by plainer ones where they mean the same, as those are compared better.
+    fn simplify_unevaluated(&mut self) {
+        for (unevaluated, plain, also_evaluating) in [
+            (Keyword::UnevaluatedProperties, Keyword::AdditionalProperties, None),
+            (Keyword::UnevaluatedItems, Keyword::Items, Some(Keyword::Contains)),
+        ] {
+            let Some(index) = self.edges.iter().position(|it| it.keyword == unevaluated) else { continue };
+            if self.edges.iter().any(|it| it.keyword == plain) {
+                self.edges.remove(index);
+            } else if !self.edges.iter().any(|it| it.is_in_place() || Some(it.keyword) == also_evaluating) {
+                self.edges[index].keyword = plain;
             }
         }
-        Ok(())
     }
 }
 
-/// Returns the message for a `$ref` without a target.
-pub fn unresolved(reference: &str) -> String {
-    format!(
-        "the $ref '{}' names no subschema of the schema or of its references; files and URLs are never read",
-        shortened(reference, 200)
-    )
-}
+type Resolve<'a> = fn(&mut Resolver<'a>, Source<'a>, &str) -> Result<Option<Source<'a>>, OverBudget>;
 
-/// Replaces `unevaluatedProperties` by `additionalProperties` where they mean the same, as the latter can be compared.
-fn simplify_unevaluated(node: &mut Node) {
-    if node.one("additionalProperties").is_none()
-        && !node.edges.iter().any(Edge::is_in_place)
-        && let Some(mut edge) = node.edges.pop_if(|it| it.keyword == "unevaluatedProperties")
-    {
-        edge.keyword = "additionalProperties";
-        node.edges.insert(0, edge);
-    }
-}
-
-fn allowed_values(assertions: &Map<String, Value>) -> Option<BTreeSet<String>> {
-    let print = |value: &Value| match value.as_f64() {
-        Some(number) if value.is_f64() && number.fract() == 0.0 => format!("{number:.0}"),
-        _ => text::sorted(value.clone()),
-    };
-    let listed = assertions.get("enum").and_then(Value::as_array).map(|it| it.iter().map(print).collect());
-    let Some(only) = assertions.get("const").map(print) else { return listed };
-    let is_listed = listed.is_none_or(|it: BTreeSet<_>| it.contains(&only));
-    Some(is_listed.then_some(only).into_iter().collect())
-}
-
-/// Sets the heights, children first, and checks the limits on in-place edges. An error has the subschema at fault.
-fn measure(nodes: &mut [Node]) -> Result<(), (Id, String)> {
-    let in_place = |node: &Node| node.edges.iter().filter(|it| it.is_in_place()).map(|it| it.to).collect();
-    let children: Vec<Vec<Id>> = nodes.iter().map(in_place).collect();
-    let mut parents = vec![Vec::new(); nodes.len()];
-    for (id, children) in children.iter().enumerate() {
-        children.iter().for_each(|child| parents[*child].push(id));
-    }
-    let mut waiting: Vec<_> = children.iter().map(Vec::len).collect();
-    let mut ready: Vec<_> = (0..nodes.len()).filter(|id| waiting[*id] == 0).collect();
-    let (mut fan_outs, mut tracked) = (vec![0; nodes.len()], 0);
-    while let Some(id) = ready.pop() {
-        nodes[id].height = 1 + children[id].iter().map(|it| nodes[*it].height).max().unwrap_or(0);
-        nodes[id].has_default |= nodes[id].all("allOf").iter().any(|it| nodes[it.to].has_default);
-        fan_outs[id] = 1 + children[id].iter().map(|it| fan_outs[*it]).sum::<u64>();
-        if nodes[id].has_unevaluated() {
-            // These keywords compile and apply the in-place subschemas a second time.
-            tracked += fan_outs[id];
-            fan_outs[id] *= 2;
-        }
-        if nodes[id].height > JSON_CHAIN_MAX {
-            return Err((
-                id,
-                format!("starts a chain of more than {JSON_CHAIN_MAX} subschemas for one value"),
-            ));
-        } else if fan_outs[id].max(tracked) > JSON_FAN_OUT_MAX {
-            return Err((id, format!("applies more than {JSON_FAN_OUT_MAX} subschemas to one value")));
-        }
-        for &parent in &parents[id] {
-            waiting[parent] -= 1;
-            ready.extend((waiting[parent] == 0).then_some(parent));
+fn mark_shared(nodes: &mut [Node], root: Id, budget: &Budget) -> Result<(), OverBudget> {
+    budget.allocate(nodes.len())?;
+    let mut is_reached = vec![false; nodes.len()];
+    is_reached[root] = true;
+    for id in 0..nodes.len() {
+        for index in 0..nodes[id].edges.len() {
+            let to = nodes[id].edges[index].to;
+            nodes[to].is_shared = std::mem::replace(&mut is_reached[to], true);
         }
     }
-    match waiting.iter().rposition(|it| *it > 0) {
-        Some(id) => Err((id, "leads to a cycle of $ref that passes through no property or item".to_owned())),
-        None => Ok(()),
-    }
+    Ok(())
 }

@@ -1,22 +1,25 @@
 //! Tests of JSON Schema. They run on the 2 MiB stacks of test threads.
 
+mod budgets;
 mod comparison;
 mod generated;
 mod limits;
 mod parsing;
+mod syntax;
+mod verdicts;
 
+use ottla_budget::Budget;
 use serde_json::{Value, json};
 
 use super::JsonSchema;
 use crate::format::{Import, Origin, Policy};
-use crate::limits::Budget;
 
 const DRAFT_2020: &str = "https://json-schema.org/draft/2020-12/schema";
 
 fn parse_with(schema: &Value, imports: &[(&str, Value)], origin: Origin) -> Result<JsonSchema, String> {
     let texts: Vec<_> = imports.iter().map(|(name, it)| (*name, it.to_string())).collect();
     let imports: Vec<_> = texts.iter().map(|(name, text)| Import { name, text }).collect();
-    JsonSchema::parse(&schema.to_string(), &imports, origin).map_err(|it| it.0)
+    JsonSchema::parse(&schema.to_string(), &imports, origin, &Budget::default()).map_err(|it| it.0)
 }
 
 #[track_caller]
@@ -31,12 +34,26 @@ fn assert_rejected(schema: &Value, cause: &str) {
 }
 
 fn validate(schema: &JsonSchema, value: &Value) -> Result<(), String> {
-    schema.validate(value.to_string().as_bytes()).map_err(|it| it.0)
+    validate_text(schema, &value.to_string())
+}
+
+fn validate_text(schema: &JsonSchema, text: &str) -> Result<(), String> {
+    schema.validate(text.as_bytes(), &Budget::default()).map_err(|it| it.0)
+}
+
+#[track_caller]
+fn parse_text(text: &str) -> JsonSchema {
+    JsonSchema::parse(text, &[], Origin::New, &Budget::default()).unwrap()
+}
+
+/// Returns `count` texts with commas between them.
+fn list(count: usize, item: impl FnMut(usize) -> String) -> String {
+    (0..count).map(item).collect::<Vec<_>>().join(",")
 }
 
 /// Returns the rule and the path of each incompatibility.
 fn problems(reader: &JsonSchema, writer: &JsonSchema, policy: Policy) -> Vec<String> {
-    let found = reader.check_reads(writer, policy, &mut Budget::default()).unwrap();
+    let found = reader.check_reads(writer, policy, &Budget::default()).unwrap();
     found.iter().map(|it| format!("{} {}", it.rule, it.path)).collect()
 }
 

@@ -5,13 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use super::{Comparison, STEPS_PER_UNIT, Written};
+use ottla_budget::OverBudget;
+
+use super::{BYTES_PER_ENTRY, Comparison, STEPS_PER_UNIT, Written};
 use crate::format::Policy;
-use crate::json::graph::{ANYTHING, Edge, Id, NOTHING, Node};
-use crate::json::keywords::Problems;
-use crate::json::pattern::Pattern;
+use crate::json::charge::Lease;
+use crate::json::graph::{ANYTHING, Edge, Id, Keyword, NOTHING, Node};
+use crate::json::number::Number;
+use crate::json::problems::Problems;
 use crate::json::text::segment;
-use crate::limits::{OverBudget, PATTERN_COMPILED_BYTES_MAX};
 
 /// The rules for one kind of member.
 struct Rules {
@@ -73,44 +75,77 @@ impl<'a> Comparison<'a> {
         &mut self,
         node: &'a Node,
         written: &Written<'a>,
-        problems: &mut Problems,
+        problems: &mut Problems<'a>,
     ) -> Result<(), OverBudget> {
-        let required: BTreeSet<_> = written.nodes.iter().flat_map(|it| it.required()).collect();
-        let declared: BTreeSet<_> = written.nodes.iter().flat_map(|it| names(it, "properties")).collect();
-        // While the writer has a choice, one of its branches may declare the property.
-        let is_lenient = self.policy == Policy::Lenient && written.choices.is_empty();
-        let all: BTreeSet<_> = names(node, "properties").chain(declared.iter().copied()).collect();
+        let name_count = |it: &&Node| it.required().len() + 2 * it.all(Keyword::Properties).len();
+        let name_count: usize = written.nodes.iter().chain([&node]).map(name_count).sum();
+        let _memory = Lease::new(name_count * BYTES_PER_ENTRY, self.budget)?;
+        let required: BTreeSet<_> =
+            written.nodes.iter().flat_map(|it| it.required()).map(|it| &**it).collect();
+        let declared: BTreeSet<_> =
+            written.nodes.iter().flat_map(|it| it.names(Keyword::Properties)).collect();
+        let added = node.names(Keyword::Properties).filter(|it| !declared.contains(it));
+        let mut all: Vec<_> = added.chain(declared.iter().copied()).collect();
+        all.sort();
         for name in all {
-            let by = Declared::by(node.named("properties", name).is_some(), declared.contains(name));
-            if is_lenient && !matches!(by, Declared::Both) && !required.contains(name) {
-                continue;
-            }
-            let mut theirs = Vec::new();
-            for &writer in &written.nodes {
-                theirs.extend(self.for_property(writer, name, false)?);
-            }
-            for ours in self.for_property(node, name, true)? {
-                let path = format!("/properties/{}", segment(name));
-                self.check_member(&PROPERTIES, by, &path, (ours, &theirs), problems)?;
-            }
+            let by = Declared::by(node.named(Keyword::Properties, name).is_some(), declared.contains(name));
+            self.check_property(node, written, (name, by), required.contains(name), problems)?;
         }
-        for name in node.required().filter(|it| !required.contains(it)) {
-            let property = node.named("properties", name);
-            if !property.is_some_and(|it| self.reader.nodes[it].has_default) {
-                let is_new = property.is_some() && !declared.contains(name);
-                let rule = if is_new && !self.is_open(&written.all("additionalProperties")) {
-                    "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL"
-                } else {
-                    "REQUIRED_ATTRIBUTE_ADDED"
-                };
-                let description =
-                    "the reader requires this property and has no default, but the writer may omit it";
-                problems.add(rule, &format!("/properties/{}", segment(name)), description);
-                let may_imply = |key: &String| key == "minProperties" || key == "dependentRequired";
-                problems.is_doubtful |= written.nodes.iter().any(|it| it.assertions.keys().any(may_imply));
-            }
+        for name in node.required().iter().filter(|it| !required.contains(&***it)) {
+            self.check_newly_required(node, written, name, declared.contains(&**name), problems)?;
         }
         self.check_other_properties(node, written, problems)
+    }
+
+    fn check_property(
+        &mut self,
+        node: &Node,
+        written: &Written<'a>,
+        (name, by): (&str, Declared),
+        is_always_written: bool,
+        problems: &mut Problems<'a>,
+    ) -> Result<(), OverBudget> {
+        let (mut ours, mut theirs, mut memory) = (Vec::new(), Vec::new(), Lease::empty(self.budget));
+        self.for_property(node, name, true, &mut ours, &mut memory)?;
+        for writer in &written.nodes {
+            self.for_property(writer, name, false, &mut theirs, &mut memory)?;
+        }
+        let is_waived = self.is_lenient(written)
+            && !is_always_written
+            && match by {
+                Declared::Reader => self.is_open(&theirs),
+                Declared::Writer => ours.iter().any(|it| self.reader.target(*it) == NOTHING),
+                Declared::Both | Declared::Neither => false,
+            };
+        for ours in ours.into_iter().filter(|_| !is_waived) {
+            self.check_member(&PROPERTIES, by, ("/properties/", name), (ours, &theirs), problems)?;
+        }
+        Ok(())
+    }
+
+    fn check_newly_required(
+        &self,
+        node: &Node,
+        written: &Written<'a>,
+        name: &str,
+        was_declared: bool,
+        problems: &mut Problems<'a>,
+    ) -> Result<(), OverBudget> {
+        let property = node.named(Keyword::Properties, name);
+        if property.is_some_and(|it| self.reader.nodes[it].has_default) {
+            return Ok(());
+        }
+        let is_new = property.is_some() && !was_declared;
+        let rule = if is_new && !self.is_open(&written.all(Keyword::AdditionalProperties)) {
+            "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL"
+        } else {
+            "REQUIRED_ATTRIBUTE_ADDED"
+        };
+        let may_imply =
+            |it: &&Node| it.assertion("minProperties").or(it.assertion("dependentRequired")).is_some();
+        problems.is_doubtful |= written.nodes.iter().any(may_imply);
+        let description = "the reader requires this property and has no default, but the writer may omit it";
+        problems.add(rule, &format!("/properties/{}", segment(name)), description)
     }
 
     /// Checks the properties that neither schema declares by name.
@@ -118,65 +153,80 @@ impl<'a> Comparison<'a> {
         &mut self,
         node: &Node,
         written: &Written<'a>,
-        problems: &mut Problems,
+        problems: &mut Problems<'a>,
     ) -> Result<(), OverBudget> {
-        let pattern_path = |name: &str| format!("/patternProperties/{}", segment(name));
-        for Edge { keyword, name, to } in node.all("patternProperties") {
-            let for_pattern = |it: &&Node| it.named(keyword, name).or(it.one("additionalProperties"));
+        const PATTERNS: &str = "/patternProperties/";
+        let is_lenient = self.is_lenient(written);
+        for Edge { keyword, name, to, .. } in node.all(Keyword::PatternProperties) {
+            let for_pattern = |it: &&Node| it.named(*keyword, name).or(it.one(Keyword::AdditionalProperties));
             let theirs: Vec<_> = written.nodes.iter().filter_map(for_pattern).collect();
-            let by = Declared::by(true, written.nodes.iter().any(|it| it.named(keyword, name).is_some()));
-            self.check_member(&PROPERTIES, by, &pattern_path(name), (*to, &theirs), problems)?;
+            let by = Declared::by(true, written.nodes.iter().any(|it| it.named(*keyword, name).is_some()));
+            if !(is_lenient && self.is_waived(*to, &theirs)) {
+                self.check_member(&PROPERTIES, by, (PATTERNS, name), (*to, &theirs), problems)?;
+            }
         }
-        if let Some(ours) = node.one("additionalProperties") {
-            let theirs = written.all("additionalProperties");
-            self.check_member(
-                &PROPERTIES,
-                Declared::Neither,
-                "/additionalProperties",
-                (ours, &theirs),
-                problems,
-            )?;
-            for Edge { keyword, name, to } in written.nodes.iter().flat_map(|it| it.all("patternProperties"))
-            {
-                if node.named(keyword, name).is_none() {
+        if let Some(ours) = node.one(Keyword::AdditionalProperties) {
+            let theirs = written.all(Keyword::AdditionalProperties);
+            if !(is_lenient && self.is_waived(ours, &theirs)) {
+                let path = ("/additionalProperties", "");
+                self.check_member(&PROPERTIES, Declared::Neither, path, (ours, &theirs), problems)?;
+            }
+            for edge in written.nodes.iter().flat_map(|it| it.all(Keyword::PatternProperties)) {
+                let theirs = &[edge.to];
+                if node.named(edge.keyword, &edge.name).is_none()
+                    && !(is_lenient && self.is_waived(ours, theirs))
+                {
                     self.check_member(
                         &PROPERTIES,
                         Declared::Writer,
-                        &pattern_path(name),
-                        (ours, &[*to]),
+                        (PATTERNS, &edge.name),
+                        (ours, theirs),
                         problems,
                     )?;
                 }
             }
         }
-        if let Some(ours) = node.one("propertyNames") {
-            let found = self.reads(ours, &written.all("propertyNames"))?;
+        if let Some(ours) = node.one(Keyword::PropertyNames) {
+            let found = self.reads(ours, &written.all(Keyword::PropertyNames))?;
             problems.is_doubtful |= !found.is_empty();
-            problems.nest("/propertyNames", &found);
+            problems.nest("/propertyNames", &found)?;
         }
-        problems.is_doubtful |= written.nodes.iter().any(|it| it.assertions.contains_key("maxProperties"));
+        problems.is_doubtful |= written.nodes.iter().any(|it| it.assertion("maxProperties").is_some());
         Ok(())
     }
 
-    /// Returns the subschemas that `node` applies to a property. A pattern that does not compile gives `if_unknown`.
-    fn for_property(&mut self, node: &'a Node, name: &str, if_unknown: bool) -> Result<Vec<Id>, OverBudget> {
-        self.budget.spend(STEPS_PER_UNIT)?;
-        let (mut applied, mut is_known) = (Vec::from_iter(node.named("properties", name)), true);
-        for edge in node.all("patternProperties") {
-            if !self.patterns.contains_key(&*edge.name) {
-                let pattern = Pattern::compile(&edge.name, PATTERN_COMPILED_BYTES_MAX).ok();
-                self.budget
-                    .spend(pattern.as_ref().map_or(PATTERN_COMPILED_BYTES_MAX, |it| it.bytes) as u64)?;
-                self.patterns.insert(&edge.name, pattern);
-            }
-            let pattern = self.patterns[&*edge.name].as_ref();
-            self.budget.spend(STEPS_PER_UNIT + pattern.map_or(0, |it| it.steps(name.len())))?;
-            is_known &= pattern.is_some();
-            applied.extend(pattern.map_or(if_unknown, |it| it.is_match(name)).then_some(edge.to));
+    /// Returns whether the lenient policy applies. While the writer has a choice, a branch may declare more properties.
+    fn is_lenient(&self, written: &Written<'a>) -> bool {
+        self.policy == Policy::Lenient && written.choices.is_empty()
+    }
+
+    /// Returns whether the lenient policy allows a change of the schema for undeclared properties. It does if the
+    /// reader is closed or the writer is open. Two schemas are compared, as in Confluent's registry.
+    fn is_waived(&self, ours: Id, theirs: &[Id]) -> bool {
+        self.reader.target(ours) == NOTHING || self.is_open(theirs)
+    }
+
+    /// Adds the subschemas that `node` applies to a property. A pattern that does not compile gives `if_unknown`.
+    fn for_property(
+        &self,
+        node: &Node,
+        name: &str,
+        if_unknown: bool,
+        applied: &mut Vec<Id>,
+        memory: &mut Lease<'_>,
+    ) -> Result<(), OverBudget> {
+        self.budget.spend(STEPS_PER_UNIT + name.len() as u64 / 32)?;
+        let (before, patterns, mut is_known) = (applied.len(), node.all(Keyword::PatternProperties), true);
+        memory.grow(3 * (2 + patterns.len()) * size_of::<Id>())?;
+        applied.extend(node.named(Keyword::Properties, name));
+        for edge in patterns {
+            let is_found = edge.matches(name, self.budget)?;
+            is_known &= is_found.is_some();
+            applied.extend(is_found.unwrap_or(if_unknown).then_some(edge.to));
         }
-        let is_additional = if is_known { applied.is_empty() } else { if_unknown };
-        applied.extend(node.one("additionalProperties").filter(|_| is_additional));
-        Ok(applied)
+        let is_additional = if is_known { applied.len() == before } else { if_unknown };
+        applied.extend(node.one(Keyword::AdditionalProperties).filter(|_| is_additional));
+        Ok(())
     }
 
     /// Checks the keywords for arrays.
@@ -184,13 +234,18 @@ impl<'a> Comparison<'a> {
         &mut self,
         node: &Node,
         written: &Written<'a>,
-        problems: &mut Problems,
+        problems: &mut Problems<'a>,
     ) -> Result<(), OverBudget> {
-        let our_count = node.all("prefixItems").len();
-        let their_count = written.nodes.iter().map(|it| it.all("prefixItems").len()).max().unwrap_or(0);
+        let our_count = node.all(Keyword::PrefixItems).len();
+        let their_count =
+            written.nodes.iter().map(|it| it.all(Keyword::PrefixItems).len()).max().unwrap_or(0);
         let count = our_count.max(their_count);
-        let length_max = written.nodes.iter().filter_map(|it| it.assertions.get("maxItems")?.as_u64()).min();
-        for index in (0..=count).take_while(|index| length_max.is_none_or(|it| (*index as u64) < it)) {
+        let mut end = count + 1;
+        for limit in written.nodes.iter().filter_map(|it| it.assertion("maxItems")) {
+            end = end.min(Number::read(limit.argument(), self.budget)?.to_count());
+        }
+        for index in 0..end {
+            self.budget.spend(STEPS_PER_UNIT + written.nodes.len() as u64)?;
             let theirs: Vec<_> = written.nodes.iter().filter_map(|it| it.item(index)).collect();
             if theirs.iter().any(|it| self.writer.target(*it) == NOTHING) {
                 break;
@@ -200,43 +255,65 @@ impl<'a> Comparison<'a> {
                 _ if index == count => (Declared::Neither, "/additionalItems".to_owned()),
                 _ => (Declared::by(index < our_count, index < their_count), format!("/items/{index}")),
             };
-            self.check_member(&ITEMS, by, &path, (node.item(index).unwrap_or(ANYTHING), &theirs), problems)?;
+            self.check_member(
+                &ITEMS,
+                by,
+                (&path, ""),
+                (node.item(index).unwrap_or(ANYTHING), &theirs),
+                problems,
+            )?;
         }
-        if let Some(ours) = node.one("contains") {
-            let has_counts =
-                |it: &Node| ["minContains", "maxContains"].map(|key| it.assertions.get(key).cloned());
-            let alike = written.nodes.iter().filter(|it| has_counts(it) == has_counts(node));
-            let theirs: Vec<_> = alike.filter_map(|it| it.one("contains")).collect();
-            if !self.equals_any(ours, &theirs)? {
-                problems.suspect(
-                    "CONTAINS_CHANGED",
-                    "/contains",
-                    "the reader demands other items than the writer",
-                );
-            }
+        self.check_contains(node, written, problems)
+    }
+
+    fn check_contains(
+        &mut self,
+        node: &Node,
+        written: &Written<'a>,
+        problems: &mut Problems<'a>,
+    ) -> Result<(), OverBudget> {
+        let Some(ours) = node.one(Keyword::Contains) else { return Ok(()) };
+        let alike = written.nodes.iter().filter(|it| it.contained_range() == node.contained_range());
+        let theirs: Vec<_> = alike.filter_map(|it| it.one(Keyword::Contains)).collect();
+        if self.equality.holds_for_any(ours, &theirs)? {
+            return Ok(());
         }
-        Ok(())
+        problems.suspect("CONTAINS_CHANGED", "/contains", "the reader demands other items than the writer")
     }
 
     fn is_open(&self, writers: &[Id]) -> bool {
         writers.iter().all(|it| self.writer.target(*it) == ANYTHING)
     }
 
-    /// Compares the subschemas of one member, and names the rule by the content model that it breaks.
+    /// Compares the subschemas of one member. Its path is given as a prefix and a name.
     fn check_member(
         &mut self,
         rules: &Rules,
         declared: Declared,
-        path: &str,
+        (prefix, name): (&str, &str),
         (ours, theirs): (Id, &[Id]),
-        problems: &mut Problems,
+        problems: &mut Problems<'a>,
     ) -> Result<(), OverBudget> {
         let found = self.reads(ours, theirs)?;
-        let Some(first) = found.first() else { return Ok(()) };
+        let Some(first) = found.list.first() else { return Ok(()) };
+        let path = [prefix, &segment(name)].concat();
+        match self.broken_model(rules, declared, (ours, theirs), &first.description) {
+            Some((rule, description)) => problems.add(rule, &path, &description),
+            None => problems.nest(&path, &found),
+        }
+    }
+
+    /// Returns the rule and the description for a member whose problem is one of the content model.
+    fn broken_model(
+        &self,
+        rules: &Rules,
+        declared: Declared,
+        (ours, theirs): (Id, &[Id]),
+        cause: &str,
+    ) -> Option<(&'static str, String)> {
         let (is_closed, is_open, noun) =
             (self.reader.target(ours) == NOTHING, self.is_open(theirs), rules.noun);
-        let cause = &first.description;
-        let (rule, description) = match declared {
+        Some(match declared {
             Declared::Reader if is_open => (
                 rules.added[0],
                 format!("the reader constrains this {noun}, but the writer is open and allows any value"),
@@ -255,16 +332,7 @@ impl<'a> Comparison<'a> {
                 (rules.others[0], format!("the writer allows an undeclared {noun}, but the reader does not"))
             }
             Declared::Neither if is_open => (rules.others[1], format!("for an undeclared {noun}, {cause}")),
-            Declared::Both | Declared::Neither => {
-                problems.nest(path, &found);
-                return Ok(());
-            }
-        };
-        problems.add(rule, path, description);
-        Ok(())
+            Declared::Both | Declared::Neither => return None,
+        })
     }
-}
-
-fn names<'a>(node: &'a Node, keyword: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    node.all(keyword).iter().map(|it| it.name.as_str())
 }

@@ -15,6 +15,8 @@ const RULES: &str = r##"
 {} | {"pattern":"^a"} | PATTERN_ADDED #/pattern
 {"pattern":"^b"} | {"pattern":"^a"} | PATTERN_CHANGED #/pattern !
 {"maximum":9007199254740993} | {"maximum":9007199254740992} | MAXIMUM_DECREASED #/maximum
+{"maximum":1.00000000000000000002} | {"maximum":1.00000000000000000001} | MAXIMUM_DECREASED #/maximum
+{"const":100000000000000000001} | {"const":100000000000000000002} | ENUM_ARRAY_CHANGED #/const !
 {"minimum":1} | {"minimum":1.5} | MINIMUM_INCREASED #/minimum
 {"maximum":1} | {"exclusiveMaximum":1} | EXCLUSIVE_MAXIMUM_ADDED #/exclusiveMaximum
 {"multipleOf":2} | {"multipleOf":4} | MULTIPLE_OF_EXPANDED #/multipleOf
@@ -66,6 +68,15 @@ const COMPATIBLE: &str = r##"
 {"enum":["a","ab"]} | {"type":"string","maxLength":2,"pattern":"^a"}
 {"enum":[1.0,{"a":1,"b":2}]} | {"enum":[{"b":2,"a":1},1]}
 {"type":"boolean"} | {"enum":[true,false]}
+{"type":"integer","minimum":1,"maximum":3} | {"enum":[1,2,3]}
+{"type":"number"} | {"anyOf":[{"maximum":0.5},{"exclusiveMinimum":0.5}]}
+{"multipleOf":0.3} | {"multipleOf":0.1}
+{"type":"integer"} | {"multipleOf":0.5}
+{"properties":{"a":{}},CLOSED} | {"maxProperties":1,"propertyNames":{"maxLength":1}}
+{"required":["a","b"]} | {"minProperties":2,"dependencies":{"a":["b"]}}
+{"propertyNames":{"maxLength":1}} | {"properties":{"ab":NULL}}
+{"items":NULL,"minItems":1} | {"contains":NULL}
+{"items":[{}],NO_MORE} | {"maxItems":1,"uniqueItems":true}
 {"allOf":[{"properties":{"a":NULL}},{"required":["a"]}]} | {"properties":{"a":NULL},"required":["a"]}
 {"$schema":"http://json-schema.org/draft-04/schema#","minimum":1,"exclusiveMinimum":true} | {"exclusiveMinimum":1}
 "##;
@@ -74,7 +85,7 @@ fn written(text: &str) -> JsonSchema {
     let text =
         text.replace("CLOSED", r#""additionalProperties":false"#).replace("NULL", r#"{"type":"null"}"#);
     let text = text.replace("NO_MORE", r#""additionalItems":false"#);
-    parse(&text.replace("OTHERS", r#""additionalProperties":{"type":"string"}"#).parse().unwrap())
+    parse_text(&text.replace("OTHERS", r#""additionalProperties":{"type":"string"}"#))
 }
 
 fn compare(writer: &str, reader: &str, policy: Policy) -> String {
@@ -102,7 +113,7 @@ fn compatible_changes_have_no_problems() {
 }
 
 #[test]
-fn lenient_policy_allows_only_adding_and_removing_optional_properties() {
+fn lenient_policy_allows_adding_and_removing_optional_properties() {
     let lenient = |writer, reader| compare(writer, reader, Policy::Lenient);
     assert_eq!(lenient(r#"{"items":{}}"#, r#"{"items":{"properties":{"a":NULL}}}"#), "");
     assert_eq!(lenient(r#"{"properties":{"a":NULL},CLOSED}"#, "{CLOSED}"), "");
@@ -120,6 +131,56 @@ fn lenient_policy_allows_only_adding_and_removing_optional_properties() {
             "TYPE_CHANGED #/properties/a"
         );
     }
+}
+
+#[test]
+fn lenient_policy_allows_closing_an_object_and_constraining_an_open_one() {
+    let open = r#"{"type":"object","properties":{"a":NULL}}"#;
+    let with = |more: &str| {
+        format!(r#"{{"$schema":"{DRAFT_2020}","type":"object","properties":{{"a":NULL}},{more}}}"#)
+    };
+    for (writer, reader) in [
+        (open.to_owned(), with("CLOSED")),
+        (open.to_owned(), with("OTHERS")),
+        (with("OTHERS"), with("CLOSED")),
+        (open.to_owned(), with(r#""allOf":[{}],"unevaluatedProperties":false"#)),
+        (open.to_owned(), with(r#""allOf":[{}],"unevaluatedProperties":NULL"#)),
+    ] {
+        assert_eq!(compare(&writer, &reader, Policy::Lenient), "", "{writer} {reader}");
+        assert_ne!(compare(&writer, &reader, Policy::Strict), "", "{writer} {reader}");
+    }
+}
+
+#[test]
+fn lenient_policy_still_compares_a_property_with_the_schema_for_undeclared_ones() {
+    for (writer, reader) in [
+        ("{OTHERS}", r#"{"properties":{"a":NULL},OTHERS}"#),
+        (r#"{"patternProperties":{"^a":{"type":"string"}}}"#, r#"{"properties":{"a":NULL}}"#),
+        (r#"{"properties":{"a":NULL},CLOSED}"#, "{OTHERS}"),
+        ("{OTHERS}", r#"{"additionalProperties":NULL}"#),
+    ] {
+        assert_ne!(compare(writer, reader, Policy::Lenient), "", "{writer} {reader}");
+        assert_eq!(compare(writer, reader, Policy::Lenient), compare(writer, reader, Policy::Strict));
+    }
+}
+
+#[test]
+fn unevaluated_keywords_are_compared_if_it_is_known_what_they_leave() {
+    let with = |keywords: &str| format!(r#"{{"$schema":"{DRAFT_2020}",{keywords}}}"#);
+    let object =
+        |members| with(&format!(r#""allOf":[{{"properties":{{{members}}}}}],"unevaluatedProperties":false"#));
+    let (one, two) = (object(r#""a":{}"#), object(r#""a":{},"b":NULL"#));
+    assert_eq!(compare(&one, &two, Policy::Strict), "");
+    assert_eq!(
+        compare(&two, &one, Policy::Strict),
+        "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL #/properties/b"
+    );
+    let choice = with(r#""anyOf":[{"properties":{"a":{}}},{}],"unevaluatedProperties":false"#);
+    assert_eq!(compare(&choice, &two, Policy::Strict), "");
+    assert_eq!(compare(&two, &choice, Policy::Strict), "COMPATIBILITY_UNKNOWN #/unevaluatedProperties");
+    let tuple = |items| with(&format!(r#""prefixItems":[{items}],"unevaluatedItems":NULL"#));
+    assert_eq!(compare(&tuple("{}"), &tuple("{},NULL"), Policy::Strict), "");
+    assert_ne!(compare(&tuple("{},{}"), &tuple("{}"), Policy::Strict), "");
 }
 
 #[test]
@@ -143,16 +204,16 @@ fn recursive_schemas_are_compared() {
 fn result_that_assumed_a_failing_pair_is_forgotten() {
     // While `a` is compared, `b` seems compatible. The choice then succeeds without `a`, and `b` is needed again.
     let schema = |name: &str| {
-        parse(&json!({
+        json!({
             "properties": {"x": {"anyOf": [{"$ref": "#/$defs/a"}, {"type": "object"}]}, "y": {"$ref": "#/$defs/b"}},
             "$defs": {
                 "a": {"type": "object", "properties": {"b": {"$ref": "#/$defs/b"}, "value": {"type": name}}},
                 "b": {"properties": {"a": {"$ref": "#/$defs/a"}}},
             },
-        }))
+        })
     };
-    let reader = schema("integer");
-    let mut writer = schema("number").document;
+    let reader = parse(&schema("integer"));
+    let mut writer = schema("number");
     writer["properties"]["x"] = json!({"$ref": "#/$defs/a"});
     let expected = ["TYPE_NARROWED #/properties/y/properties/a/properties/value"];
     assert_eq!(problems(&reader, &parse(&writer), Policy::Strict), expected);
@@ -164,8 +225,7 @@ fn change_in_an_import_is_found() {
         let imports = [("price.json", json!({"type": name}))];
         parse_with(&json!({"properties": {"price": {"$ref": "price.json"}}}), &imports, Origin::New).unwrap()
     };
-    let found =
-        order("integer").check_reads(&order("number"), Policy::Strict, &mut Budget::default()).unwrap();
+    let found = order("integer").check_reads(&order("number"), Policy::Strict, &Budget::default()).unwrap();
     let expected = "TYPE_NARROWED at #/properties/price: the reader accepts integer, but the writer number";
     assert_eq!(found[0].to_string(), expected);
 }
@@ -173,7 +233,7 @@ fn change_in_an_import_is_found() {
 #[test]
 fn undecided_comparison_is_incompatible_and_says_so() {
     let [reader, writer] = ["^(?=a)", "^(?=ab)"].map(|it| parse(&json!({"pattern": it})));
-    let found = reader.check_reads(&writer, Policy::Strict, &mut Budget::default()).unwrap();
+    let found = reader.check_reads(&writer, Policy::Strict, &Budget::default()).unwrap();
     assert!(found[0].description.ends_with("unknown counts as incompatible"), "{found:?}");
 }
 

@@ -1,10 +1,16 @@
 //! Schemas and payloads at and beyond the limits.
 
+use ottla_budget::OverBudget;
+use ottla_patterns::PATTERN_BYTES_MAX;
+
 use super::*;
 use crate::limits::{
-    DECODED_VALUES_MAX, JSON_CHAIN_MAX, JSON_COMPARISON_DEPTH_MAX, JSON_VALIDATION_DEPTH_MAX, OverBudget,
-    PATTERN_BYTES_MAX, PAYLOAD_DEPTH_MAX, SCHEMA_DEPTH_MAX,
+    JSON_CHAIN_MAX, JSON_COMPARISON_DEPTH_MAX, JSON_VALIDATION_DEPTH_MAX, JSON_VALUES_MAX, PAYLOAD_DEPTH_MAX,
+    SCHEMA_DEPTH_MAX,
 };
+
+/// A function that puts a subschema into another, and the levels that this adds to a comparison.
+type Wrap = (usize, fn(Value) -> Value);
 
 fn in_array(value: Value) -> Value {
     Value::Array(vec![value])
@@ -19,9 +25,9 @@ fn deepest_schema_and_payload_work_and_deeper_ones_are_rejected() {
     );
     assert_eq!(problems(&schema, &parse(&arrays(SCHEMA_DEPTH_MAX, "null")), Policy::Strict).len(), 1);
     assert_rejected(&arrays(SCHEMA_DEPTH_MAX + 1, "string"), "the schema is nested more than 100 deep");
-    assert!(schema.decode(&[b'['; 100_000]).unwrap_err().0.contains("nested more than 100 deep"));
-    let many = format!("[{}0]", "0,".repeat(DECODED_VALUES_MAX));
-    assert!(schema.decode(many.as_bytes()).unwrap_err().0.contains("more than 1048576 values"));
+    assert!(validate_text(&schema, &"[".repeat(100_000)).unwrap_err().contains("nested more than 100 deep"));
+    let many = format!("[{}0]", "0,".repeat(JSON_VALUES_MAX));
+    assert!(validate_text(&schema, &many).unwrap_err().contains("more than 1048576 values"));
 }
 
 #[test]
@@ -57,21 +63,21 @@ fn long_chain_through_properties_is_compiled_but_compared_only_to_a_depth() {
     };
     let (strings, integers) = (long(1_000, "string"), long(1_000, "integer"));
     assert_eq!(validate(&strings, &json!({"a": {"a": 1}})), Ok(()));
-    assert_eq!(strings.check_reads(&integers, Policy::Strict, &mut Budget::default()), Err(OverBudget));
+    assert_eq!(strings.check_reads(&integers, Policy::Strict, &Budget::default()), Err(OverBudget::Depth));
     let count = JSON_COMPARISON_DEPTH_MAX / 2 - 1;
     assert_eq!(problems(&long(count, "string"), &long(count, "integer"), Policy::Strict).len(), 1);
 }
 
 #[test]
-fn canonical_forms_are_compared_at_the_greatest_depth() {
+fn proof_works_at_the_greatest_depth() {
     let schema = |name: &str| {
         let item = nested(21, json!({"type": name}), |it| json!({"items": it}));
         parse(&chain(JSON_COMPARISON_DEPTH_MAX - 2, json!({"contains": item}), |it| json!({"items": it})))
     };
     let (narrow, wide) = (schema("integer"), schema("number"));
-    let found = narrow.check_reads(&wide, Policy::Strict, &mut Budget::default()).unwrap();
+    let found = narrow.check_reads(&wide, Policy::Strict, &Budget::default()).unwrap();
     assert_eq!(found[0].rule, "CONTAINS_CHANGED");
-    let found = wide.check_reads(&narrow, Policy::Strict, &mut Budget::default()).unwrap();
+    let found = wide.check_reads(&narrow, Policy::Strict, &Budget::default()).unwrap();
     assert_eq!(found, []);
 }
 
@@ -88,41 +94,78 @@ fn recursion_of_validation_is_bounded() {
 }
 
 #[test]
-fn exponential_fan_out_is_rejected_or_takes_linear_time() {
-    assert_rejected(&chain(40, json!({}), |it| json!({"allOf": [it, it]})), "more than 100000 subschemas");
+fn exponential_fan_out_takes_linear_time() {
+    let verdict = |schema: &Value, value: Value| {
+        let budget = Budget::new(200_000, 1 << 20);
+        parse(schema).validate(value.to_string().as_bytes(), &budget).map_err(|it| it.0)
+    };
+    assert_eq!(verdict(&chain(40, json!({}), |it| json!({"allOf": [it, it]})), json!(1)), Ok(()));
     let branch = |minimum| json!({"type": "array", "items": {"$ref": "#"}, "minItems": minimum});
     let deep = |innermost| nested(60, innermost, in_array);
     for keyword in ["allOf", "anyOf"] {
-        let mut doubling = json!({keyword: [branch(0), branch(0)]});
-        assert_eq!(validate(&parse(&doubling), &deep(json!([]))), Ok(()));
-        assert!(validate(&parse(&doubling), &deep(json!(1))).unwrap_err().contains("does not match"));
-        doubling["$schema"] = json!(DRAFT_2020);
-        doubling["unevaluatedItems"] = json!(false);
-        assert!(validate(&parse(&doubling), &deep(json!(1))).unwrap_err().contains("too large to validate"));
+        let mut doubling = json!({"$schema": DRAFT_2020, keyword: [branch(0), branch(0)]});
+        for rest in [true, false] {
+            doubling["unevaluatedItems"] = json!(rest);
+            assert_eq!(verdict(&doubling, deep(json!([]))), Ok(()));
+            assert!(verdict(&doubling, deep(json!(1))).unwrap_err().starts_with("at /0/0"));
+        }
     }
 }
 
 #[test]
-fn large_schema_rejects_a_large_value_only() {
-    let listed: Vec<_> = (0..10_000).collect();
-    let schema = parse(&json!({"items": {"enum": listed}}));
-    assert_eq!(validate(&schema, &json!(vec![1; 100])), Ok(()));
-    assert!(validate(&schema, &json!(vec![1; 10_000])).unwrap_err().contains("too large to validate"));
+fn deepest_validation_fits_the_stack() {
+    let wraps = [
+        |it| json!({"oneOf": [it, false]}),
+        |it| json!({"not": {"not": it}}),
+        |it| json!({"if": it, "unevaluatedProperties": {"$ref": "#"}}),
+    ];
+    for wrap in wraps {
+        let mut schema = nested(4, json!({"additionalProperties": {"$ref": "#"}}), wrap);
+        schema["$schema"] = json!(DRAFT_2020);
+        let deep = nested(PAYLOAD_DEPTH_MAX, json!(1), |it| json!({"a": it}));
+        assert!(validate(&parse(&schema), &deep).unwrap_err().contains("more than 400 subschemas"));
+    }
+}
+
+#[test]
+fn deepest_proof_on_top_of_the_deepest_comparison_fits_the_stack() {
+    let schema = |depth, name: &str, (levels, wrap): Wrap| {
+        let listed = nested(30, json!(1), |it| json!({"a": it}));
+        let members = json!({"anyOf": [{"additionalProperties": {"$ref": "#/$defs/any"}}]});
+        let last = json!({"type": name, "enum": [listed, 1.5], "$ref": "#/$defs/any"});
+        let item = nested(depth, last, |it| json!({"additionalProperties": it}));
+        let mut schema = chain((JSON_COMPARISON_DEPTH_MAX - 2) / levels, json!({"contains": item}), wrap);
+        (schema["$schema"], schema["$defs"]) = (json!(DRAFT_2020), json!({"any": members}));
+        parse(&schema)
+    };
+    let wraps: [Wrap; 4] = [
+        (1, |it| json!({"properties": {"a": it}})),
+        (1, |it| json!({"additionalProperties": it})),
+        (3, |it| json!({"items": {"anyOf": [{"anyOf": [it]}]}})),
+        (2, |it| json!({"items": {"if": {"minItems": 1}, "then": it}})),
+    ];
+    for (wrap, depth) in wraps.into_iter().zip([30, 31, 29, 60]) {
+        let [reader, writer] = ["number", "object"].map(|name| schema(depth, name, wrap));
+        let result = reader.check_reads(&writer, Policy::Strict, &Budget::new(1_500_000, 64 << 20));
+        assert_ne!(result, Ok(Vec::new()));
+    }
 }
 
 #[test]
 fn patterns_are_bounded_in_size_and_backtracking() {
-    assert_rejected(&json!({"pattern": "a".repeat(PATTERN_BYTES_MAX + 1)}), "is longer than 8192 bytes");
-    assert_rejected(&json!({"patternProperties": {"((a{999}){999}){999}x*y": {}}}), "too large");
+    assert_rejected(&json!({"pattern": "a".repeat(PATTERN_BYTES_MAX + 1)}), "is too large");
+    assert_rejected(&json!({"patternProperties": {"(((ab){999}){999}){999}x*y": {}}}), "too large");
     let check = |pattern: &str, text: &str| validate(&parse(&json!({"pattern": pattern})), &json!(text));
     let almost = format!("{}!", "a".repeat(100));
     assert!(check("^(a+)+$", &almost).is_err());
-    assert!(check("^(a|aa)+\\1(?=b)", &almost).is_err());
+    let exponential = parse(&json!({"pattern": "^(a|aa)+\\1(?=b)"}));
+    let error = exponential.validate(json!(almost).to_string().as_bytes(), &Budget::new(100_000, 1 << 20));
+    assert_eq!(error, Err(OverBudget::Steps.into()));
     assert_eq!(check("^(?!\\s*$).+", "a"), Ok(()));
     assert_eq!(check("^[\\w.-]+@\\p{L}{1,20}\\.[a-z]{2,}$", "a.b@é.de"), Ok(()));
     // A group that is nested as deeply as the length allows.
     let groups = format!("{}a{}", "(".repeat(4_000), ")".repeat(4_000));
-    assert_rejected(&json!({"pattern": groups}), "not a valid regular expression");
+    assert_rejected(&json!({"pattern": groups}), "#/pattern: the pattern");
 }
 
 #[test]
@@ -132,9 +175,9 @@ fn explosive_schemas_are_not_compatible() {
             |n: usize| json!({"anyOf": [{"required": [format!("a{n}")]}, {"required": [format!("b{n}")]}]});
         parse(&json!({"allOf": (shift..shift + 30).map(choice).collect::<Vec<_>>()}))
     };
-    let mut budget = Budget::default();
-    budget.spend(crate::limits::COMPARISON_STEPS_MAX / 100 * 98).unwrap();
-    assert_eq!(product(100).check_reads(&product(0), Policy::Strict, &mut budget), Err(OverBudget));
+    let budget = Budget::default();
+    budget.spend(crate::limits::REQUEST_STEPS_MAX / 100 * 98).unwrap();
+    assert_eq!(product(100).check_reads(&product(0), Policy::Strict, &budget), Err(OverBudget::Steps));
 }
 
 #[test]
@@ -145,9 +188,9 @@ fn ordinary_large_schemas_take_a_small_part_of_the_budget() {
         let event = |n| json!({"type": "object", "properties": properties, "required": [format!("p{n}")]});
         parse(&json!({"anyOf": (0..30).map(event).collect::<Vec<_>>()}))
     };
-    let mut budget = Budget::default();
-    budget.spend(crate::limits::COMPARISON_STEPS_MAX / 100 * 98).unwrap();
-    assert_eq!(large(20).check_reads(&large(10), Policy::Strict, &mut budget), Ok(Vec::new()));
+    let budget = Budget::default();
+    budget.spend(crate::limits::REQUEST_STEPS_MAX / 100 * 98).unwrap();
+    assert_eq!(large(20).check_reads(&large(10), Policy::Strict, &budget), Ok(Vec::new()));
     let found = problems(&large(10), &large(20), Policy::Strict);
     assert_eq!(found[0], "MAX_LENGTH_DECREASED #/anyOf/0/properties/p0/oneOf/1/maxLength");
 }

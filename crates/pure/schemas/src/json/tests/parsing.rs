@@ -14,11 +14,13 @@ fn assert_separates(schema: &JsonSchema, valid: Value, invalid: Value) {
 #[test]
 fn key_order_changes_the_text_but_not_the_identity() {
     let texts = ["{ \"type\": \"object\",\r\n \"title\": \"A\" }", r#"{"title":"A","type":"object"}"#];
-    let [first, second] = texts.map(|it| JsonSchema::parse(it, &[], Origin::New).unwrap());
-    assert_eq!(first.text(), r#"{"type":"object","title":"A"}"#);
-    assert_eq!((first.normalized(), first.identity()), (texts[1].to_owned(), second.identity()));
-    assert_eq!(JsonSchema::sketch(texts[0]), JsonSchema::sketch(texts[1]));
-    assert_ne!(JsonSchema::sketch(texts[0]), JsonSchema::sketch("{}"));
+    let ([first, second], budget) = (texts.map(parse_text), &Budget::default());
+    assert_eq!(first.text(budget).unwrap(), r#"{"type":"object","title":"A"}"#);
+    assert_eq!(first.normalized(budget).unwrap(), texts[1]);
+    assert_eq!(first.identity(budget), second.identity(budget));
+    assert_eq!(JsonSchema::sketch(texts[0], budget), JsonSchema::sketch(texts[1], budget));
+    assert_ne!(JsonSchema::sketch(texts[0], budget), JsonSchema::sketch("{}", budget));
+    assert_eq!(JsonSchema::sketch("{", budget).unwrap(), "");
     assert_eq!((first.record_name(), parse(&json!(true)).record_name()), (Some("A"), None));
 }
 
@@ -87,7 +89,8 @@ fn invalid_keyword_fails_a_new_schema_and_is_ignored_in_a_stored_one() {
     }
     assert_rejected(&json!("string"), "must be an object or a boolean");
     assert_rejected(&json!({"pattern": "("}), "the pattern '(' is not a valid regular expression");
-    assert!(JsonSchema::parse("{", &[], Origin::Stored).unwrap_err().0.starts_with("the schema is not JSON"));
+    let error = JsonSchema::parse("{", &[], Origin::Stored, &Budget::default()).unwrap_err();
+    assert!(error.0.starts_with("the schema is not JSON"));
 }
 
 #[test]
@@ -137,7 +140,7 @@ fn files_and_urls_are_never_read() {
         assert_rejected(&schema, &format!("#/properties/a/$ref: the $ref '{target}' names no subschema"));
         let stored = parse_with(&schema, &[], Origin::Stored).unwrap();
         assert!(validate(&stored, &json!({})).unwrap_err().contains(&target));
-        assert_eq!(stored.decode(b"{}"), Ok(json!({})));
+        assert_eq!(stored.decode(b"{}", &Budget::default()).unwrap(), "{}");
         let typed = parse(&json!({"properties": {"a": {"type": "string"}}}));
         assert_eq!(problems(&stored, &typed, Policy::Strict), ["COMPATIBILITY_UNKNOWN #/properties/a/$ref"]);
     }
@@ -159,15 +162,83 @@ fn validation_error_names_the_path_and_quotes_little() {
         let error = error(line);
         assert!(error.starts_with("at /lines/1") && error.chars().count() < 250, "{error}");
     }
-    assert!(schema.validate(b"{} {}").unwrap_err().0.starts_with("the payload is not JSON"));
+    assert!(validate_text(&schema, "{} {}").unwrap_err().starts_with("the payload is not JSON"));
 }
 
 #[test]
 fn encode_validates_and_decode_does_not() {
-    let (schema, mut out) = (parse(&json!({"required": ["b"]})), vec![0]);
-    let error = schema.encode(&json!({"a": 1}), &mut out).unwrap_err();
+    let (schema, mut out, budget) = (parse(&json!({"required": ["b"]})), vec![0], &Budget::default());
+    let error = schema.encode(r#"{"a": 1}"#, &mut out, budget).unwrap_err();
     assert_eq!(error.0, r#"at the root: "b" is a required property"#);
-    schema.encode(&json!({"b": 1, "a": "\"["}), &mut out).unwrap();
-    assert_eq!(out, b"\0{\"b\":1,\"a\":\"\\\"[\"}");
-    assert_eq!(schema.decode(b" [1] "), Ok(json!([1])));
+    schema.encode(r#"{"b": 1.50, "a": "\"["}"#, &mut out, budget).unwrap();
+    assert_eq!(out, b"\0{\"b\":1.50,\"a\":\"\\\"[\"}");
+    assert_eq!(schema.decode(b" [1] ", budget).unwrap(), "[1]");
+}
+
+#[test]
+fn top_level_fields_are_the_properties_of_the_root() {
+    let schema = parse(&json!({"properties": {"b": {"properties": {"c": {}}}, "a": true}}));
+    assert_eq!(schema.top_level_fields(), ["a", "b"]);
+    assert_eq!(parse(&json!(true)).top_level_fields(), [""; 0]);
+}
+
+#[test]
+fn meta_schemas_are_built_in() {
+    for (draft, pointer) in [
+        ("draft-04/schema", "draft-04/schema#/definitions/positiveInteger"),
+        ("draft-06/schema", "draft-06/schema#/definitions/nonNegativeInteger"),
+        ("draft-07/schema", "draft-07/schema#/definitions/nonNegativeInteger"),
+        ("draft/2019-09/schema", "draft/2019-09/meta/validation#/$defs/nonNegativeInteger"),
+        ("draft/2020-12/schema", "draft/2020-12/meta/validation#/$defs/nonNegativeInteger"),
+    ] {
+        let holding = |uri: String| parse(&json!({"properties": {"s": {"$ref": uri}}}));
+        let usual = holding(format!("http://json-schema.org/{draft}#"));
+        for (scheme, end) in [("http", ""), ("http", "#"), ("https", ""), ("https", "#")] {
+            let schema = holding(format!("{scheme}://json-schema.org/{draft}{end}"));
+            let nested = |name| json!({"s": {"properties": {"a": {"type": name}}}});
+            assert_separates(&schema, nested("string"), nested("strng"));
+            assert_eq!(problems(&schema, &usual, Policy::Strict), [""; 0]);
+            let count = holding(format!("{scheme}://json-schema.org/{pointer}"));
+            assert_separates(&count, json!({"s": 0}), json!({"s": -1}));
+            assert_ne!(problems(&count, &usual, Policy::Strict), [""; 0]);
+        }
+    }
+    assert_rejected(&json!({"$ref": "http://json-schema.org/draft-03/schema#"}), "names no subschema");
+}
+
+#[test]
+fn import_takes_precedence_over_a_meta_schema() {
+    let schema =
+        parse_with(&json!({"$ref": DRAFT_2020}), &[(DRAFT_2020, json!({"type": "null"}))], Origin::New);
+    assert_separates(&schema.unwrap(), json!(null), json!({}));
+}
+
+#[test]
+fn patterns_have_the_lenient_syntax_of_java_and_javascript() {
+    for (pattern, valid, invalid) in [
+        (r"^[\w-.]+$", "a-b.c", "a b"),
+        (r"^[\d-_]$", "-", "A"),
+        (r"^[+-\d]$", "-", ","),
+        (r"^\p{XDigit}\h\Q.*\E$", "f .*", "f ab"),
+        (r"^\<a\>$", "<a>", "a"),
+    ] {
+        assert_separates(&parse(&json!({"pattern": pattern})), json!(valid), json!(invalid));
+        let names = json!({"patternProperties": {pattern: {}}, "additionalProperties": false});
+        assert_separates(&parse(&names), json!({valid: 1}), json!({invalid: 1}));
+    }
+}
+
+#[test]
+fn unusable_pattern_is_named_with_its_place_and_fails_only_the_validation_of_a_stored_schema() {
+    for (pattern, cause) in [("(", "is not a valid regular expression"), ("((ab){999}){999}", "is too large")]
+    {
+        let schema = |name| json!({"type": name, "properties": {"a": {"pattern": pattern}}});
+        let message = format!("#/properties/a/pattern: the pattern '{pattern}' {cause}");
+        assert_rejected(&schema(json!("object")), &message);
+        let [narrow, wide] = [json!("object"), json!(["object", "null"])]
+            .map(|it| parse_with(&schema(it), &[], Origin::Stored).unwrap());
+        assert!(validate(&narrow, &json!({})).unwrap_err().contains(&message));
+        assert_eq!(problems(&wide, &narrow, Policy::Strict), [""; 0]);
+    }
+    parse(&json!({"definitions": {"unused": {"pattern": "("}}}));
 }
