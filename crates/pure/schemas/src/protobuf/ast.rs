@@ -3,17 +3,21 @@
 use std::fmt;
 use std::sync::Arc;
 
+use ottla_budget::{Budget, OverBudget};
 pub use prost_types::field_descriptor_proto::Type as Scalar;
 
+use super::memory::{Charge, block_bytes};
 use super::wire::{self, Item};
-use crate::limits::{PROTOBUF_EXPANDED_BYTES_MAX, PROTOBUF_NAME_BYTES_MAX, SCHEMA_DEPTH_MAX};
+use crate::limits::{PROTOBUF_NAME_BYTES_MAX, SCHEMA_DEPTH_MAX};
 
 pub const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
+/// The highest number of an extension of a message with `message_set_wire_format`.
+const MESSAGE_SET_NUMBER_MAX: i32 = i32::MAX - 1;
 
 /// The offset of a declaration in the text. A descriptor has none.
 pub type Offset = Option<usize>;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct File {
     /// The path in a descriptor. It is no part of the schema.
     pub name: Option<String>,
@@ -27,11 +31,25 @@ pub struct File {
     pub services: Vec<Service>,
 }
 
+impl File {
+    /// Returns the path of the file that this one stands for, if it is nothing but one public import.
+    pub fn wrapped(&self) -> Option<&str> {
+        let declarations =
+            self.messages.len() + self.enums.len() + self.extensions.len() + self.services.len();
+        match &self.imports[..] {
+            [only] if only.kind == DependencyKind::Public && declarations == 0 => Some(&only.path),
+            _ => None,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Syntax {
     #[default]
     Proto2,
     Proto3,
+    Edition2023,
+    Edition2024,
 }
 
 impl Syntax {
@@ -39,8 +57,15 @@ impl Syntax {
         match name {
             "proto2" => Ok(Self::Proto2),
             "proto3" => Ok(Self::Proto3),
-            "editions" => fail(at, "editions are not supported: use the syntax proto2 or proto3"),
             _ => fail(at, format!("the syntax is '{name:.40}', but must be proto2 or proto3")),
+        }
+    }
+
+    pub fn from_edition(name: &str, at: Offset) -> Result<Self, Fault> {
+        match name {
+            "2023" => Ok(Self::Edition2023),
+            "2024" => Ok(Self::Edition2024),
+            _ => fail(at, format!("the edition is '{name:.40}', but must be 2023 or 2024")),
         }
     }
 
@@ -48,8 +73,23 @@ impl Syntax {
         match self {
             Self::Proto2 => "proto2",
             Self::Proto3 => "proto3",
+            Self::Edition2023 => "2023",
+            Self::Edition2024 => "2024",
         }
     }
+
+    pub fn is_edition(self) -> bool {
+        matches!(self, Self::Edition2023 | Self::Edition2024)
+    }
+}
+
+/// The keyword in front of a message or an enum, with its number in a descriptor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Visibility {
+    #[default]
+    Unset = 0,
+    Local = 1,
+    Export = 2,
 }
 
 #[derive(Clone, Debug)]
@@ -64,12 +104,17 @@ pub enum DependencyKind {
     Plain,
     Public,
     Weak,
+    /// `import option`, which only supplies options.
+    Option,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Message {
     pub name: String,
     pub role: Role,
+    /// The way in which the source declared the message, if it is the entry of a map.
+    pub entry_form: EntryForm,
+    pub visibility: Visibility,
     pub fields: Vec<Field>,
     /// Without those that a descriptor has for `optional` in proto3.
     pub oneofs: Vec<Oneof>,
@@ -85,6 +130,22 @@ pub struct Message {
 }
 
 impl Message {
+    /// Returns the number that `max` stands for in a range.
+    pub fn number_max(&self) -> i32 {
+        let is_set = self.options.flag("message_set_wire_format", 1) == Some(true);
+        if is_set { MESSAGE_SET_NUMBER_MAX } else { FIELD_NUMBER_MAX }
+    }
+
+    pub fn is_entry_in(&self, form: EntryForm) -> bool {
+        self.role == Role::MapEntry && self.entry_form == form
+    }
+
+    /// Returns whether a `map<…>` precedes a nested message, which the text and `protoc` then count differently.
+    pub fn hides_entries(&self) -> bool {
+        let mut rest = self.messages.iter().skip_while(|it| !it.is_entry_in(EntryForm::Map));
+        rest.any(|it| it.role == Role::Declared)
+    }
+
     pub fn each_extension_range(&self) -> impl Iterator<Item = (Range, &Options)> {
         self.extension_ranges.iter().flat_map(|(ranges, options)| ranges.iter().map(move |it| (*it, options)))
     }
@@ -99,6 +160,18 @@ pub enum Role {
     MapEntry,
     /// By a `group` field.
     Group,
+}
+
+/// The way in which a source declares the entry of a map.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum EntryForm {
+    /// Only by `map<…>`.
+    #[default]
+    Map,
+    /// As a message, in a descriptor or in the text that the printer writes.
+    Message,
+    /// As a message that its field names with a leading dot, in the text that Confluent's Java serializer writes.
+    Java,
 }
 
 #[derive(Clone, Debug)]
@@ -154,7 +227,7 @@ pub enum FieldKind {
     Group(TypeName),
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct TypeName {
     /// All fields of an `extend` block share one copy.
     pub written: Arc<str>,
@@ -164,8 +237,9 @@ pub struct TypeName {
 }
 
 impl TypeName {
-    pub fn new(written: String) -> Self {
-        Self { written: written.into(), ..Self::default() }
+    pub fn new(written: &str, budget: &Budget) -> Result<Self, OverBudget> {
+        budget.allocate(block_bytes(2 * size_of::<usize>() + written.len()))?;
+        Ok(Self { written: written.into(), resolved: None, is_enum: false })
     }
 
     pub fn qualified(&self) -> &str {
@@ -186,6 +260,7 @@ pub struct Oneof {
 #[derive(Clone, Debug, Default)]
 pub struct Enum {
     pub name: String,
+    pub visibility: Visibility,
     pub values: Vec<EnumValue>,
     pub reserved: Reserved,
     pub options: Options,
@@ -232,6 +307,8 @@ pub struct Options {
     pub encoded: Vec<u8>,
     /// The known fields of `encoded`. Only the canonical form has them.
     pub decoded: Vec<Setting>,
+    /// `decoded` without the options that a descriptor or a stored text may have lost, if there are any.
+    pub retained: Option<Box<[Setting]>>,
     /// As text holds them. In the canonical form, only those remain that could not be encoded.
     pub written: Vec<Setting>,
 }
@@ -243,10 +320,15 @@ impl Options {
 
     /// Returns the value of a standard option of the type bool, which has this name and this number.
     pub fn flag(&self, name: &str, number: u32) -> Option<bool> {
-        self.get(name).and_then(Constant::as_bool).or_else(|| {
-            let fields = wire::read_fields(&self.encoded)?;
-            fields.iter().rfind(|it| it.0 == number).map(|it| matches!(it.1, Item::Number(1..)))
-        })
+        self.get(name).and_then(Constant::as_bool).or_else(|| self.encoded_number(number).map(|it| it != 0))
+    }
+
+    /// Returns the last encoded value of a numeric option.
+    pub fn encoded_number(&self, number: u32) -> Option<u64> {
+        match wire::fields(&self.encoded).filter(|it| it.0 == number).last()?.1 {
+            Item::Number(value) => Some(value),
+            Item::Bytes(_) => None,
+        }
     }
 
     /// Returns the value of the last written option with this plain name.
@@ -264,8 +346,16 @@ pub struct Setting {
 }
 
 impl Setting {
-    pub fn new(name: &str, value: Constant) -> Self {
-        Self { name: vec![name.to_owned()], value }
+    pub fn new(name: &str, value: Constant, budget: &Budget) -> Result<Self, OverBudget> {
+        let mut parts = Vec::new();
+        budget.push(&mut parts, budget.string(name)?)?;
+        Ok(Self { name: parts, value })
+    }
+
+    /// Returns the memory that the setting owns.
+    pub fn heap_bytes(&self) -> usize {
+        let parts = self.name.iter().map(|it| block_bytes(it.len())).sum::<usize>();
+        block_bytes(size_of_val(&self.name[..])) + parts + self.value.heap_bytes()
     }
 
     pub fn is(&self, name: &str) -> bool {
@@ -286,6 +376,22 @@ pub enum Constant {
 }
 
 impl Constant {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Word(word) => block_bytes(word.len()),
+            Self::Text(bytes) => block_bytes(bytes.len()),
+            Self::Integer(_) | Self::Float(_) => 0,
+            Self::Message(members) => {
+                let owned = members.iter().map(|(name, value)| block_bytes(name.len()) + value.heap_bytes());
+                block_bytes(members.capacity() * size_of::<(String, Self)>()) + owned.sum::<usize>()
+            }
+            Self::List(values) => {
+                let owned = values.iter().map(Self::heap_bytes);
+                block_bytes(values.capacity() * size_of::<Self>()) + owned.sum::<usize>()
+            }
+        }
+    }
+
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Self::Word(word) => word.parse().ok(),
@@ -309,7 +415,7 @@ impl fmt::Display for Constant {
             Self::Integer(value) => write!(f, "{value}"),
             Self::Float(value) if value.is_nan() => f.write_str("nan"),
             Self::Float(value) => write!(f, "{value:?}"),
-            Self::Text(bytes) => write_quoted(f, bytes),
+            Self::Text(bytes) => Quoted(bytes).fmt(f),
             Self::Message(members) if members.is_empty() => f.write_str("{}"),
             Self::Message(members) => {
                 f.write_str("{ ")?;
@@ -330,19 +436,24 @@ impl fmt::Display for Constant {
     }
 }
 
-fn write_quoted(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
-    f.write_str("\"")?;
-    for chunk in bytes.utf8_chunks() {
-        for char in chunk.valid().chars() {
-            match char {
-                '"' | '\\' | '\n' | '\r' | '\t' => write!(f, "{}", char.escape_default())?,
-                _ if char.is_ascii_control() => write!(f, "\\{:03o}", u32::from(char))?,
-                _ => write!(f, "{char}")?,
+/// A string literal.
+pub struct Quoted<'a>(pub &'a [u8]);
+
+impl fmt::Display for Quoted<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("\"")?;
+        for chunk in self.0.utf8_chunks() {
+            for char in chunk.valid().chars() {
+                match char {
+                    '"' | '\\' | '\n' | '\r' | '\t' => write!(f, "{}", char.escape_default())?,
+                    _ if char.is_ascii_control() => write!(f, "\\{:03o}", u32::from(char))?,
+                    _ => f.write_str(char.encode_utf8(&mut [0; 4]))?,
+                }
             }
+            chunk.invalid().iter().try_for_each(|byte| write!(f, "\\{byte:03o}"))?;
         }
-        chunk.invalid().iter().try_for_each(|byte| write!(f, "\\{byte:03o}"))?;
+        f.write_str("\"")
     }
-    f.write_str("\"")
 }
 
 pub const SCALARS: [(&str, Scalar); 15] = [
@@ -377,29 +488,43 @@ pub fn is_field_number(number: i32) -> bool {
     (1..=FIELD_NUMBER_MAX).contains(&number) && !(19_000..20_000).contains(&number)
 }
 
-/// Returns the name that a field has in JSON by default.
-pub fn camel_case(name: &str) -> String {
-    let mut parts = name.split('_');
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |all, part| all + &capitalized(part))
+/// Returns the characters of the name that a field has in JSON by default.
+pub fn camel_case(name: &str) -> impl Iterator<Item = char> {
+    let before = std::iter::once(' ').chain(name.chars());
+    let letters = before.zip(name.chars()).filter(|it| it.1 != '_');
+    letters.map(|(before, it)| if before == '_' { it.to_ascii_uppercase() } else { it })
 }
 
-/// Returns the name of the message that a map field declares.
-pub fn entry_name(field: &str) -> String {
-    capitalized(&camel_case(field)) + "Entry"
+/// Returns the characters of the name of the message that a map field declares.
+pub fn entry_name(field: &str) -> impl Iterator<Item = char> {
+    let mut rest = camel_case(field);
+    rest.next().map(|it| it.to_ascii_uppercase()).into_iter().chain(rest).chain("Entry".chars())
 }
 
-fn capitalized(word: &str) -> String {
-    let mut word = word.to_owned();
-    if let Some(first) = word.get_mut(..1) {
-        first.make_ascii_uppercase();
-    }
-    word
+/// Collects a name of at most `bytes_max` bytes.
+pub fn spell(
+    name: impl Iterator<Item = char>,
+    bytes_max: usize,
+    budget: &Budget,
+) -> Result<String, OverBudget> {
+    budget.allocate(block_bytes(bytes_max))?;
+    budget.spend(bytes_max as u64 / 4)?;
+    let mut spelled = String::with_capacity(bytes_max);
+    spelled.extend(name);
+    Ok(spelled)
 }
 
 /// Returns the full name of a declaration in `scope`, which is a package or a message.
-pub fn join(scope: &str, name: &str) -> String {
-    if scope.is_empty() { name.to_owned() } else { [scope, ".", name].concat() }
+pub fn join(scope: &str, name: &str, at: Offset, budget: &Budget) -> Result<String, Fault> {
+    let full_name = budget.concat(&[scope, if scope.is_empty() { "" } else { "." }, name])?;
+    check_length(&full_name, at).map(|()| full_name)
+}
+
+pub fn check_length(name: &str, at: Offset) -> Result<(), Fault> {
+    if name.len() > PROTOBUF_NAME_BYTES_MAX {
+        return fail(at, format!("the name '{name:.40}…' is longer than {PROTOBUF_NAME_BYTES_MAX} bytes"));
+    }
+    Ok(())
 }
 
 /// The reason why a file is invalid.
@@ -407,6 +532,12 @@ pub fn join(scope: &str, name: &str) -> String {
 pub struct Fault {
     pub at: Offset,
     pub reason: String,
+}
+
+impl From<OverBudget> for Fault {
+    fn from(cause: OverBudget) -> Self {
+        Self { at: None, reason: cause.to_string() }
+    }
 }
 
 impl Fault {
@@ -428,26 +559,4 @@ pub fn deeper(depth: usize, at: Offset) -> Result<usize, Fault> {
         return fail(at, format!("the schema is nested more than {SCHEMA_DEPTH_MAX} deep"));
     }
     Ok(depth + 1)
-}
-
-/// The size of a schema so far. A short text can use long names many times, and each use takes memory.
-#[derive(Debug, Default)]
-pub struct Allowance {
-    bytes: usize,
-}
-
-impl Allowance {
-    pub fn charge(&mut self, name: &str, at: Offset) -> Result<(), Fault> {
-        self.bytes += name.len() + 64;
-        if name.len() > PROTOBUF_NAME_BYTES_MAX {
-            fail(at, format!("the name '{name:.40}…' is longer than {PROTOBUF_NAME_BYTES_MAX} bytes"))
-        } else if self.bytes > PROTOBUF_EXPANDED_BYTES_MAX {
-            fail(
-                at,
-                format!("the schema and its imports expand to more than {PROTOBUF_EXPANDED_BYTES_MAX} bytes"),
-            )
-        } else {
-            Ok(())
-        }
-    }
 }

@@ -1,17 +1,11 @@
 //! The files that a schema can import without a reference.
 
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::borrow::Cow;
 
-use prost_reflect::DescriptorPool;
-
-use super::ast::File;
-use super::{descriptor, parser};
-
-/// Returns the built-in file with this import path.
-pub fn file(path: &str) -> Option<File> {
-    if let Some(bytes) = WELL_KNOWN.get(path) {
-        return descriptor::read(bytes).ok();
+/// Returns the text of the built-in file with this import path.
+pub fn text(path: &str) -> Option<Cow<'static, str>> {
+    if let Some(name) = path.strip_prefix("google/protobuf/") {
+        return WELL_KNOWN.iter().find(|it| it.0 == name).map(|it| it.1.into());
     }
     let (package, declarations) = match path {
         "confluent/meta.proto" => ("confluent", CONFLUENT_META),
@@ -24,13 +18,33 @@ pub fn file(path: &str) -> Option<File> {
             ("google.type", GOOGLE_TYPES.iter().find(|it| it.0 == name)?.1)
         }
     };
-    parser::parse(&format!("syntax = 'proto3'; package {package}; {declarations}")).ok()
+    Some(format!("syntax = 'proto3'; package {package}; {declarations}").into())
 }
 
-/// The descriptors of `google/protobuf/*`.
-static WELL_KNOWN: LazyLock<BTreeMap<String, Vec<u8>>> = LazyLock::new(|| {
-    DescriptorPool::global().files().map(|it| (it.name().to_owned(), it.encode_to_vec())).collect()
-});
+macro_rules! well_known {
+    ($($name:literal),* $(,)?) => {
+        [$((concat!($name, ".proto"), include_str!(concat!("well_known/", $name, ".proto")))),*]
+    };
+}
+
+/// The files of `google/protobuf/`, by their paths in that directory.
+pub const WELL_KNOWN: [(&str, &str); 15] = well_known![
+    "any",
+    "api",
+    "compiler/plugin",
+    "cpp_features",
+    "descriptor",
+    "duration",
+    "empty",
+    "field_mask",
+    "go_features",
+    "java_features",
+    "source_context",
+    "struct",
+    "timestamp",
+    "type",
+    "wrappers"
+];
 
 const CONFLUENT_META: &str = "import 'google/protobuf/descriptor.proto';
     message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3;

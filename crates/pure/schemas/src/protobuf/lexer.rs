@@ -1,13 +1,25 @@
 //! Splits `.proto` text into tokens, and reads the constants that options have as values.
 
-use super::ast::{Constant, Fault, Offset, deeper, fail};
+use std::borrow::Cow;
 
-#[derive(Clone, Debug, PartialEq)]
+use ottla_budget::{Budget, OverBudget};
+
+use super::ast::{Constant, Fault, Offset, deeper, fail};
+use super::memory::{Buffer, Charge};
+
+/// The steps of reading a token, and the bytes of tokens and comments that take one more.
+const TOKEN_STEPS: u64 = 3;
+const BYTES_PER_STEP: usize = 4;
+
+const INVALID_STRING: &str = "the string has an invalid escape, or does not end in its line";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Token<'a> {
     /// A keyword or a name, with its dots.
     Word(&'a str),
     Number(&'a str),
-    Text(Vec<u8>),
+    /// A string without its quotes, with its escapes.
+    Text(&'a [u8]),
     Symbol(char),
     End,
 }
@@ -19,6 +31,7 @@ pub struct Lexer<'a> {
     rest: &'a str,
     pub token: Token<'a>,
     pub at: Offset,
+    pub budget: &'a Budget,
 }
 
 /// Returns whether the lexer reads this as a word without dots. Other registries allow hyphens in names.
@@ -36,14 +49,15 @@ fn is_name_byte(byte: u8) -> bool {
 }
 
 impl<'a> Lexer<'a> {
-    pub fn new(text: &'a str) -> Result<Self, Fault> {
-        let mut lexer = Self { text, rest: text, token: Token::End, at: None };
+    pub fn new(text: &'a str, budget: &'a Budget) -> Result<Self, Fault> {
+        let mut lexer = Self { text, rest: text, token: Token::End, at: None, budget };
         lexer.advance()?;
         Ok(lexer)
     }
 
     /// Moves to the next token, and returns the current one.
     pub fn advance(&mut self) -> Result<Token<'a>, Fault> {
+        let before = self.rest.len();
         self.skip_comments()?;
         let next = match *self.rest.as_bytes() {
             [] => Token::End,
@@ -58,11 +72,16 @@ impl<'a> Lexer<'a> {
                 Token::Word(self.take(|_, byte| byte == b'.' || is_name_byte(byte)))
             }
             [quote @ (b'"' | b'\''), ..] => {
-                let Some((bytes, length)) = unescape(&self.rest.as_bytes()[1..], Some(quote)) else {
-                    return fail(self.at, "the string has an invalid escape, or does not end in its line");
-                };
+                let (inside, mut length) = (&self.rest.as_bytes()[1..], 0);
+                loop {
+                    match inside.get(length) {
+                        Some(byte) if *byte == quote => break,
+                        Some(b'\n') | None => return fail(self.at, INVALID_STRING),
+                        Some(byte) => length += 1 + usize::from(*byte == b'\\'),
+                    }
+                }
                 self.rest = &self.rest[length + 2..];
-                Token::Text(bytes)
+                Token::Text(&inside[..length])
             }
             _ => {
                 let mut chars = self.rest.chars();
@@ -71,6 +90,7 @@ impl<'a> Lexer<'a> {
                 Token::Symbol(symbol)
             }
         };
+        self.budget.spend(TOKEN_STEPS + ((before - self.rest.len()) / BYTES_PER_STEP) as u64)?;
         Ok(std::mem::replace(&mut self.token, next))
     }
 
@@ -125,32 +145,37 @@ impl<'a> Lexer<'a> {
 
     pub fn name(&mut self) -> Result<String, Fault> {
         match self.token {
-            Token::Word(word) if is_name(word) => self.advance().map(|_| word.to_owned()),
+            Token::Word(word) if is_name(word) => {
+                self.advance().and_then(|_| Ok(self.budget.string(word)?))
+            }
             _ => self.unexpected("a name"),
         }
     }
 
     /// Reads a name with dots, which may have spaces around them.
-    pub fn dotted_name(&mut self) -> Result<String, Fault> {
-        let (at, mut name) = (self.at, String::new());
+    pub fn dotted_name(&mut self) -> Result<Cow<'a, str>, Fault> {
+        let (at, Token::Word(first)) = (self.at, self.token) else { return self.unexpected("a name") };
+        let (mut last, mut rest) = (first, Buffer::new(self.budget));
+        self.advance()?;
         while let Token::Word(word) = self.token
-            && (name.is_empty() || name.ends_with('.') || word.starts_with('.'))
+            && (last.ends_with('.') || word.starts_with('.'))
         {
-            name.push_str(word);
+            rest.text(if rest.is_empty() { first } else { "" })?;
+            rest.text(word)?;
             self.advance()?;
+            last = word;
         }
-        match name.as_str() {
-            "" => self.unexpected("a name"),
-            _ if is_dotted_name(&name) => Ok(name),
-            _ => fail(at, format!("'{name:.40}' is not a valid name")),
-        }
+        let name = if rest.is_empty() { Cow::Borrowed(first) } else { Cow::Owned(rest.keep_text()?) };
+        if is_dotted_name(&name) { Ok(name) } else { fail(at, format!("'{name:.40}' is not a valid name")) }
     }
 
     /// Reads a string. Adjacent strings are one.
     fn bytes(&mut self) -> Result<Vec<u8>, Fault> {
         let mut all = Vec::new();
-        while let Token::Text(bytes) = &mut self.token {
-            all.append(bytes);
+        while let Token::Text(text) = self.token {
+            if !unescape(text, &mut all, self.budget)? {
+                return fail(self.at, INVALID_STRING);
+            }
             self.advance()?;
         }
         Ok(all)
@@ -202,7 +227,7 @@ impl<'a> Lexer<'a> {
         }
         let mut items = Vec::new();
         while !self.accept(']')? {
-            items.push(self.constant(depth)?);
+            self.budget.push(&mut items, self.constant(depth)?)?;
             self.accept(',')?;
         }
         Ok(Constant::List(items))
@@ -211,7 +236,7 @@ impl<'a> Lexer<'a> {
     fn constant(&mut self, depth: usize) -> Result<Constant, Fault> {
         let end = match self.token {
             Token::Text(_) => return self.bytes().map(Constant::Text),
-            Token::Word(_) => return self.dotted_name().map(Constant::Word),
+            Token::Word(_) => return Ok(Constant::Word(self.budget.string(&self.dotted_name()?)?)),
             Token::Symbol('{') => '}',
             Token::Symbol('<') => '>',
             _ => return self.number(),
@@ -221,7 +246,7 @@ impl<'a> Lexer<'a> {
         while !self.accept(end)? {
             let name = self.member_name()?;
             self.accept(':')?;
-            members.push((name, self.constants(depth)?));
+            self.budget.push(&mut members, (name, self.constants(depth)?))?;
             let _ = self.accept(',')? || self.accept(';')?;
         }
         Ok(Constant::Message(members))
@@ -231,25 +256,30 @@ impl<'a> Lexer<'a> {
         if !self.accept('[')? {
             return self.name();
         }
-        let mut name = self.dotted_name()?;
+        let mut name = Buffer::new(self.budget);
+        write!(name, "[{}", self.dotted_name()?)?;
         while self.accept('/')? {
-            name = name + "/" + &self.dotted_name()?;
+            write!(name, "/{}", self.dotted_name()?)?;
         }
-        self.expect(']').map(|()| format!("[{name}]"))
+        self.expect(']')?;
+        name.text("]")?;
+        Ok(name.keep_text()?)
     }
 }
 
-/// Resolves the escapes of a string up to `quote`, or to the end. Returns the bytes, and how many it has read.
-pub fn unescape(text: &[u8], quote: Option<u8>) -> Option<(Vec<u8>, usize)> {
-    let (mut rest, mut bytes) = (text, Vec::new());
-    while rest.first().copied() != quote {
-        match *rest.split_off_first()? {
-            b'\n' if quote.is_some() => return None,
-            b'\\' => read_escape(&mut rest, &mut bytes)?,
-            byte => bytes.push(byte),
+/// Appends the bytes that the inside of a string stands for. Returns whether all its escapes are valid.
+pub fn unescape(mut text: &[u8], bytes: &mut Vec<u8>, budget: &Budget) -> Result<bool, OverBudget> {
+    // No escape is shorter than its bytes.
+    budget.reserve(bytes, text.len())?;
+    budget.spend((text.len() / BYTES_PER_STEP) as u64)?;
+    while let Some(&byte) = text.split_off_first() {
+        if byte != b'\\' {
+            bytes.push(byte);
+        } else if read_escape(&mut text, bytes).is_none() {
+            return Ok(false);
         }
     }
-    Some((bytes, text.len() - rest.len()))
+    Ok(true)
 }
 
 fn read_escape(rest: &mut &[u8], bytes: &mut Vec<u8>) -> Option<()> {

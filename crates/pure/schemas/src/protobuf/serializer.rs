@@ -1,31 +1,39 @@
 //! Writes a `FileDescriptorProto`. The numbers here are those of the fields in `google/protobuf/descriptor.proto`.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::fmt;
+
+use ottla_budget::{Budget, OverBudget};
 
 use super::ast::{
-    Constant, DependencyKind, Enum, Field, FieldKind, File, Label, Message, Options, Range, Reserved, Role,
-    Scalar, Service, Setting, Syntax,
+    Constant, DependencyKind, EntryForm, Enum, Field, FieldKind, File, Label, Message, Options, Range,
+    Reserved, Role, Scalar, Service, Setting, Syntax, Visibility,
 };
-use super::descriptor::UNINTERPRETED_OPTION;
-use super::wire::{FIXED64, Item, VARINT, Writer};
+use super::descriptor::{EDITIONS, UNINTERPRETED_OPTION};
+use super::features::{self, Target};
+use super::memory::{Buffer, Charge, block_bytes};
+use super::wire::{FIXED64, VARINT, Writer};
+use crate::format::Origin;
 
 /// Encodes a file that is in its canonical form.
-pub fn serialize(file: &File) -> Vec<u8> {
-    let mut out = Writer::default();
+pub fn serialize<'a>(file: &File, origin: Origin, budget: &'a Budget) -> Result<Writer<'a>, OverBudget> {
+    let mut out = Writer::new(budget);
     // Confluent's registry has the same name for a schema that was registered as text.
     out.bytes(1, file.name.as_deref().unwrap_or("default"));
     if !file.package.is_empty() {
         out.bytes(2, &file.package);
     }
-    file.imports.iter().for_each(|it| out.bytes(3, &it.path));
-    file.messages.iter().for_each(|it| out.message(4, |out| message(out, it, file.syntax)));
+    let imports = file.imports.iter().filter(|it| it.kind != DependencyKind::Option);
+    imports.clone().for_each(|it| out.bytes(3, &it.path));
+    file.messages.iter().try_for_each(|it| out.message(4, |out| message(out, it, file.syntax, origin)))?;
     file.enums.iter().for_each(|it| out.message(5, |out| enumeration(out, it)));
     file.services.iter().for_each(|it| out.message(6, |out| service(out, it)));
     file.extensions.iter().for_each(|it| out.message(7, |out| field(out, it, None)));
     options(&mut out, 8, &file.options);
-    for (index, import) in (0..).zip(&file.imports) {
+    for (index, import) in (0..).zip(imports) {
         match import.kind {
-            DependencyKind::Plain => {}
+            DependencyKind::Plain | DependencyKind::Option => {}
             DependencyKind::Public => out.integer(10, index),
             DependencyKind::Weak => out.integer(11, index),
         }
@@ -33,20 +41,27 @@ pub fn serialize(file: &File) -> Vec<u8> {
     if file.syntax == Syntax::Proto3 {
         out.bytes(12, file.syntax.name());
     }
-    out.0
+    if let Some((_, number)) = EDITIONS.iter().find(|it| it.0 == file.syntax) {
+        out.bytes(12, "editions");
+        out.integer(14, *number);
+    }
+    file.imports.iter().filter(|it| it.kind == DependencyKind::Option).for_each(|it| out.bytes(15, &it.path));
+    budget.spend(1).map(|()| out)
 }
 
-fn message(out: &mut Writer, it: &Message, syntax: Syntax) {
+fn message(out: &mut Writer<'_>, it: &Message, syntax: Syntax, origin: Origin) -> Result<(), OverBudget> {
     out.bytes(1, &it.name);
     // In proto3, each `optional` field is the only member of a oneof, and these follow the declared oneofs.
-    let mut optional = Vec::new();
+    let mut optional = Buffer::new(out.budget);
     for member in &it.fields {
         let is_optional = syntax == Syntax::Proto3 && member.label == Label::Optional;
         let oneof = if is_optional { Some(it.oneofs.len() + optional.len()) } else { member.oneof };
-        optional.extend(is_optional.then_some(&member.name));
+        if is_optional {
+            optional.push(member.name.as_str())?;
+        }
         out.message(2, |out| field(out, member, oneof));
     }
-    it.messages.iter().for_each(|it| out.message(3, |out| message(out, it, syntax)));
+    nested(out, it, syntax, origin)?;
     it.enums.iter().for_each(|it| out.message(4, |out| enumeration(out, it)));
     for (numbers, range_options) in it.each_extension_range() {
         out.message(5, |out| {
@@ -55,29 +70,95 @@ fn message(out: &mut Writer, it: &Message, syntax: Syntax) {
         });
     }
     it.extensions.iter().for_each(|it| out.message(6, |out| field(out, it, None)));
-    match it.role {
-        Role::MapEntry => out.message(7, |out| out.integer(7, true)),
-        Role::Declared | Role::Group => options(out, 7, &it.options),
-    }
+    options(out, 7, &it.options);
     for oneof in &it.oneofs {
         out.message(8, |out| {
             out.bytes(1, &oneof.name);
             options(out, 2, &oneof.options);
         });
     }
-    let names = it.fields.iter().map(|it| &it.name).chain(it.oneofs.iter().map(|it| &it.name));
-    let mut names: BTreeSet<_> = names.cloned().collect();
-    for field in optional {
-        let mut name = if field.starts_with('_') { field.clone() } else { format!("_{field}") };
-        while !names.insert(name.clone()) {
-            name.insert(0, 'X');
-        }
-        out.message(8, |out| out.bytes(1, name));
-    }
+    optional_oneofs(out, it, &optional)?;
     reserved(out, 9, &it.reserved, 1);
+    visibility(out, 11, it.visibility);
+    Ok(())
 }
 
-fn field(out: &mut Writer, it: &Field, oneof: Option<usize>) {
+fn nested(out: &mut Writer<'_>, owner: &Message, syntax: Syntax, origin: Origin) -> Result<(), OverBudget> {
+    let mut messages = Buffer::collect(&owner.messages, out.budget)?;
+    // A stored text is returned unchanged, so the descriptor must count as its readers do.
+    if origin == Origin::Stored && owner.hides_entries() {
+        messages.sort_by_key(0, |it| it.is_entry_in(EntryForm::Map))?;
+    }
+    let maps = owner.fields.iter().filter(|_| syntax.is_edition()).filter_map(|it| match &it.kind {
+        FieldKind::Map(name) => Some((name.last_part(), &it.options)),
+        _ => None,
+    });
+    let mut maps = Buffer::collect(maps, out.budget)?;
+    maps.sort_by_key(maps.iter().map(|it| it.0.len()).sum(), |it| it.0)?;
+    for it in messages.iter() {
+        if it.role == Role::MapEntry {
+            out.budget.search(maps.len(), it.name.len())?;
+            let map = maps.binary_search_by_key(&it.name.as_str(), |it| it.0).ok().map(|index| maps[index].1);
+            out.budget.spend(map.map_or(0, |it| it.encoded.len() as u64))?;
+            out.message(3, |out| entry(out, it, map));
+        } else {
+            out.message(3, |out| message(out, it, syntax, origin))?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes the entry of a map. Its key and value get the features among the options of that field.
+fn entry(out: &mut Writer<'_>, it: &Message, map: Option<&Options>) {
+    out.bytes(1, &it.name);
+    for member in &it.fields {
+        out.message(2, |out| {
+            field(out, member, None);
+            for set in map.into_iter().flat_map(|it| features::encoded(it, Target::Field)) {
+                out.message(8, |out| out.bytes(Target::Field as u32, set));
+            }
+        });
+    }
+    out.message(7, |out| out.integer(7, true));
+}
+
+/// Writes the oneof of each of these fields, with the name that `protoc` gives it.
+fn optional_oneofs(out: &mut Writer<'_>, it: &Message, fields: &[&str]) -> Result<(), OverBudget> {
+    if fields.is_empty() {
+        return Ok(());
+    }
+    let budget = out.budget;
+    let names = it.fields.iter().map(|it| &it.name).chain(it.oneofs.iter().map(|it| &it.name));
+    let before = budget.bytes_held();
+    budget.tree(names.clone().count() + fields.len(), names.clone().map(String::len).sum())?;
+    let mut charged = budget.bytes_held() - before;
+    let mut names: BTreeSet<_> = names.map(|it| Cow::Borrowed(it.as_str())).collect();
+    for field in fields {
+        let mut name = budget.concat(&[if field.starts_with('_') { "" } else { "_" }, field])?;
+        while budget.search(names.len(), name.len()).map(|()| names.contains(name.as_str()))? {
+            let longer = budget.concat(&["X", &name])?;
+            budget.free(std::mem::replace(&mut name, longer).into_bytes());
+        }
+        out.message(8, |out| out.bytes(1, &name));
+        charged += block_bytes(name.len());
+        names.insert(name.into());
+    }
+    budget.release(charged);
+    Ok(())
+}
+
+fn visibility(out: &mut Writer<'_>, number: u32, it: Visibility) {
+    if it != Visibility::Unset {
+        out.integer(number, it as i32);
+    }
+}
+
+/// Writes a string field. A failed charge is reported at the end of the file.
+fn formatted(out: &mut Writer<'_>, number: u32, text: fmt::Arguments<'_>) {
+    let _ = out.message(number, |out| out.write_fmt(text));
+}
+
+fn field(out: &mut Writer<'_>, it: &Field, oneof: Option<usize>) {
     out.bytes(1, &it.name);
     if let Some(extendee) = &it.extendee {
         out.bytes(2, extendee.qualified());
@@ -100,9 +181,9 @@ fn field(out: &mut Writer, it: &Field, oneof: Option<usize>) {
         out.bytes(6, name.qualified());
     }
     match &it.default {
-        Some(Constant::Text(bytes)) if scalar == Scalar::Bytes => out.bytes(7, c_escaped(bytes)),
+        Some(Constant::Text(bytes)) if scalar == Scalar::Bytes => out.message(7, |out| c_escaped(out, bytes)),
         Some(Constant::Text(bytes)) => out.bytes(7, bytes),
-        Some(other) => out.bytes(7, other.to_string()),
+        Some(other) => formatted(out, 7, format_args!("{other}")),
         None => {}
     }
     options(out, 8, &it.options);
@@ -117,15 +198,16 @@ fn field(out: &mut Writer, it: &Field, oneof: Option<usize>) {
     }
 }
 
-fn c_escaped(bytes: &[u8]) -> String {
-    let escape = |&byte: &u8| match byte {
-        b' '..=b'~' | b'\n' | b'\r' | b'\t' => byte.escape_ascii().to_string(),
-        _ => format!("\\{byte:03o}"),
-    };
-    bytes.iter().map(escape).collect()
+fn c_escaped(out: &mut Writer<'_>, bytes: &[u8]) {
+    for &byte in bytes {
+        match byte {
+            b' '..=b'~' | b'\n' | b'\r' | b'\t' => byte.escape_ascii().for_each(|it| out.raw(&[it])),
+            _ => out.raw(&[b'\\', b'0' + (byte >> 6), b'0' + (byte >> 3 & 7), b'0' + (byte & 7)]),
+        }
+    }
 }
 
-fn enumeration(out: &mut Writer, it: &Enum) {
+fn enumeration(out: &mut Writer<'_>, it: &Enum) {
     out.bytes(1, &it.name);
     for value in &it.values {
         out.message(2, |out| {
@@ -136,9 +218,10 @@ fn enumeration(out: &mut Writer, it: &Enum) {
     }
     options(out, 3, &it.options);
     reserved(out, 4, &it.reserved, 0);
+    visibility(out, 6, it.visibility);
 }
 
-fn service(out: &mut Writer, it: &Service) {
+fn service(out: &mut Writer<'_>, it: &Service) {
     out.bytes(1, &it.name);
     for method in &it.methods {
         out.message(2, |out| {
@@ -151,26 +234,26 @@ fn service(out: &mut Writer, it: &Service) {
     options(out, 3, &it.options);
 }
 
-fn range(out: &mut Writer, (first, last): Range, excess: i32) {
+fn range(out: &mut Writer<'_>, (first, last): Range, excess: i32) {
     out.integer(1, first);
     out.integer(2, last.wrapping_add(excess));
 }
 
-fn reserved(out: &mut Writer, number: u32, it: &Reserved, excess: i32) {
+fn reserved(out: &mut Writer<'_>, number: u32, it: &Reserved, excess: i32) {
     it.ranges.iter().for_each(|it| out.message(number, |out| range(out, *it, excess)));
     it.names.iter().for_each(|name| out.bytes(number + 1, name));
 }
 
-fn options(out: &mut Writer, number: u32, it: &Options) {
+fn options(out: &mut Writer<'_>, number: u32, it: &Options) {
     if !it.is_empty() {
         out.message(number, |out| {
-            out.0.extend(&it.encoded);
+            out.raw(&it.encoded);
             it.written.iter().for_each(|it| out.message(UNINTERPRETED_OPTION, |out| uninterpreted(out, it)));
         });
     }
 }
 
-fn uninterpreted(out: &mut Writer, setting: &Setting) {
+fn uninterpreted(out: &mut Writer<'_>, setting: &Setting) {
     for part in &setting.name {
         out.message(2, |out| {
             out.bytes(1, part.trim_matches(['(', ')']));
@@ -179,15 +262,14 @@ fn uninterpreted(out: &mut Writer, setting: &Setting) {
     }
     match &setting.value {
         Constant::Word(word) => out.bytes(3, word),
-        Constant::Integer(value) => {
-            out.item(if *value < 0 { 5 } else { 4 }, VARINT, Item::Number(*value as u64))
-        }
-        Constant::Float(value) => out.item(6, FIXED64, Item::Number(value.to_bits())),
+        Constant::Integer(value) => out.number(if *value < 0 { 5 } else { 4 }, VARINT, *value as u64),
+        Constant::Float(value) => out.number(6, FIXED64, value.to_bits()),
         Constant::Text(bytes) => out.bytes(7, bytes),
-        Constant::List(_) => out.bytes(8, setting.value.to_string()),
-        Constant::Message(_) => {
-            let text = setting.value.to_string();
-            out.bytes(8, &text[1..text.len() - 1]);
+        Constant::List(_) => formatted(out, 8, format_args!("{}", setting.value)),
+        Constant::Message(members) => {
+            let _ = out.message(8, |out| {
+                members.iter().try_for_each(|(name, value)| write!(out, "{name}: {value} "))
+            });
         }
     }
 }

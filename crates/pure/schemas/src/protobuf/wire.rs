@@ -1,5 +1,10 @@
 //! The binary encoding of Protobuf.
 
+use ottla_budget::{Budget, OverBudget};
+use prost_types::field_descriptor_proto::Type as Scalar;
+
+use super::memory::Buffer;
+
 pub const VARINT: u8 = 0;
 pub const FIXED64: u8 = 1;
 pub const DELIMITED: u8 = 2;
@@ -14,6 +19,18 @@ pub enum Item<'a> {
     Number(u64),
     /// A string, a message, packed numbers or the fields of a group.
     Bytes(&'a [u8]),
+}
+
+impl<'a> Item<'a> {
+    /// Returns the bytes, of which a number has none.
+    pub fn bytes(self) -> &'a [u8] {
+        if let Self::Bytes(bytes) = self { bytes } else { &[] }
+    }
+
+    /// Returns the number, or 0 for bytes.
+    pub fn bits(self) -> u64 {
+        if let Self::Number(bits) = self { bits } else { 0 }
+    }
 }
 
 #[inline]
@@ -56,7 +73,7 @@ pub fn read_value<'a>(bytes: &mut &'a [u8], wire_type: u8) -> Option<Item<'a>> {
 }
 
 /// Reads the number and the value of a field. It does not recurse into groups.
-pub fn read_field<'a>(bytes: &mut &'a [u8]) -> Option<(u32, Item<'a>)> {
+fn read_field<'a>(bytes: &mut &'a [u8]) -> Option<(u32, Item<'a>)> {
     let (number, wire_type) = read_tag(bytes)?;
     if wire_type != GROUP_START {
         return Some((number, read_value(bytes, wire_type)?));
@@ -73,12 +90,44 @@ pub fn read_field<'a>(bytes: &mut &'a [u8]) -> Option<(u32, Item<'a>)> {
     }
 }
 
-pub fn read_fields(mut bytes: &[u8]) -> Option<Vec<(u32, Item<'_>)>> {
-    let mut fields = Vec::new();
-    while !bytes.is_empty() {
-        fields.push(read_field(&mut bytes)?);
+/// Returns the fields of a message, up to the first malformed one.
+pub fn fields(mut bytes: &[u8]) -> impl Iterator<Item = (u32, Item<'_>)> {
+    std::iter::from_fn(move || read_field(&mut bytes))
+}
+
+/// As [`read_field`], and charges the work. Finding the end of a group takes a pass over it.
+#[inline]
+pub fn next_field<'a>(bytes: &mut &'a [u8], budget: &Budget) -> Result<Option<(u32, Item<'a>)>, OverBudget> {
+    let (is_group, before) = (bytes.first().is_some_and(|tag| tag & 7 == GROUP_START), bytes.len());
+    let field = read_field(bytes);
+    budget.spend(1 + if is_group { (before - bytes.len()) as u64 / 3 } else { 0 }).map(|()| field)
+}
+
+/// Returns the varint or the bits of an integer, if it is a value of that type.
+pub fn bits_of(scalar: Scalar, integer: i128) -> Option<u64> {
+    let zigzag = |value: i64| ((value << 1) ^ (value >> 63)) as u64;
+    Some(match scalar {
+        Scalar::Int32 | Scalar::Sfixed32 => i32::try_from(integer).ok()? as u64,
+        Scalar::Int64 | Scalar::Sfixed64 => i64::try_from(integer).ok()? as u64,
+        Scalar::Uint32 | Scalar::Fixed32 => u32::try_from(integer).ok()?.into(),
+        Scalar::Uint64 | Scalar::Fixed64 => u64::try_from(integer).ok()?,
+        Scalar::Sint32 => zigzag(i32::try_from(integer).ok()?.into()),
+        Scalar::Sint64 => zigzag(i64::try_from(integer).ok()?),
+        _ => return None,
+    })
+}
+
+/// Returns the integer that a varint or these bits stand for.
+pub fn integer_of(scalar: Scalar, bits: u64) -> i128 {
+    let zigzag = |bits: u64| (bits >> 1) as i64 ^ -((bits & 1) as i64);
+    match scalar {
+        Scalar::Int32 | Scalar::Sfixed32 => (bits as i32).into(),
+        Scalar::Int64 | Scalar::Sfixed64 => (bits as i64).into(),
+        Scalar::Uint32 | Scalar::Fixed32 => (bits as u32).into(),
+        Scalar::Sint32 => zigzag((bits as u32).into()).into(),
+        Scalar::Sint64 => zigzag(bits).into(),
+        _ => bits.into(),
     }
-    Some(fields)
 }
 
 /// Converts a float to the double with the same shortest decimal form, so that 0.1 stays 0.1.
@@ -86,43 +135,83 @@ pub fn widen(value: f32) -> f64 {
     value.to_string().parse().unwrap_or(value.into())
 }
 
-/// An encoded message that fields are appended to.
-#[derive(Debug, Default)]
-pub struct Writer(pub Vec<u8>);
+/// An encoded message that fields are appended to. After a failed charge it stays incomplete, so its user must charge
+/// the budget once more before relying on it.
+pub type Writer<'a> = Buffer<'a, u8>;
 
-impl Writer {
-    fn varint(&mut self, value: u64) {
-        prost::encoding::encode_varint(value, &mut self.0);
+/// Returns the bytes of a varint, and how many there are.
+fn varint(mut value: u64) -> ([u8; 10], usize) {
+    let (mut bytes, mut last) = ([0; 10], 0);
+    while value >= 0x80 {
+        bytes[last] = value as u8 | 0x80;
+        (value, last) = (value >> 7, last + 1);
+    }
+    bytes[last] = value as u8;
+    (bytes, last + 1)
+}
+
+impl Writer<'_> {
+    /// Appends bytes that are encoded already.
+    pub fn raw(&mut self, bytes: &[u8]) {
+        let _ = self.append(bytes);
     }
 
-    pub fn item(&mut self, number: u32, wire_type: u8, item: Item<'_>) {
+    fn varint(&mut self, value: u64) {
+        let (bytes, length) = varint(value);
+        self.raw(&bytes[..length]);
+    }
+
+    fn tag(&mut self, number: u32, wire_type: u8) {
         self.varint(u64::from(number) << 3 | u64::from(wire_type));
-        match (item, wire_type) {
-            (Item::Number(bits), FIXED64) => self.0.extend(bits.to_le_bytes()),
-            (Item::Number(bits), FIXED32) => self.0.extend((bits as u32).to_le_bytes()),
-            (Item::Number(value), _) => self.varint(value),
-            (Item::Bytes(bytes), GROUP_START) => {
-                self.0.extend(bytes);
-                self.varint(u64::from(number) << 3 | u64::from(GROUP_END));
-            }
-            (Item::Bytes(bytes), _) => {
-                self.varint(bytes.len() as u64);
-                self.0.extend(bytes);
-            }
+    }
+
+    /// Appends a number without a tag, as in a packed field.
+    pub fn packed(&mut self, wire_type: u8, bits: u64) {
+        match wire_type {
+            FIXED64 => self.raw(&bits.to_le_bytes()),
+            FIXED32 => self.raw(&(bits as u32).to_le_bytes()),
+            _ => self.varint(bits),
         }
     }
 
+    pub fn number(&mut self, number: u32, wire_type: u8, bits: u64) {
+        self.tag(number, wire_type);
+        self.packed(wire_type, bits);
+    }
+
     pub fn integer(&mut self, number: u32, value: impl Into<i64>) {
-        self.item(number, VARINT, Item::Number(value.into() as u64));
+        self.number(number, VARINT, value.into() as u64);
     }
 
     pub fn bytes(&mut self, number: u32, bytes: impl AsRef<[u8]>) {
-        self.item(number, DELIMITED, Item::Bytes(bytes.as_ref()));
+        self.tag(number, DELIMITED);
+        self.varint(bytes.as_ref().len() as u64);
+        self.raw(bytes.as_ref());
     }
 
-    pub fn message(&mut self, number: u32, write: impl FnOnce(&mut Self)) {
-        let mut inner = Self::default();
-        write(&mut inner);
-        self.bytes(number, inner.0);
+    pub fn message<T>(&mut self, number: u32, write: impl FnOnce(&mut Self) -> T) -> T {
+        self.nested(number, DELIMITED, write)
+    }
+
+    /// Appends a message or a group whose fields `write` appends.
+    pub fn nested<T>(&mut self, number: u32, wire_type: u8, write: impl FnOnce(&mut Self) -> T) -> T {
+        self.tag(number, wire_type);
+        let start = self.len();
+        let result = write(self);
+        if wire_type == GROUP_START {
+            self.tag(number, GROUP_END);
+        } else {
+            self.insert_length(start);
+        }
+        result
+    }
+
+    fn insert_length(&mut self, start: usize) {
+        let end = self.len();
+        let (length, size) = varint((end - start) as u64);
+        if self.budget.scan(end - start).and_then(|()| self.append(&length[..size])).is_ok() {
+            self.copy_within(start..end, start + size);
+            self[start..start + size].copy_from_slice(&length[..size]);
+        }
     }
 }

@@ -1,12 +1,9 @@
 //! Each rule of the comparison.
 
-use super::*;
-use crate::limits::{Budget, COMPARISON_STEPS_MAX, INCOMPATIBILITIES_MAX, OverBudget};
+use ottla_budget::OverBudget;
 
-fn findings(writer: &ProtobufSchema, reader: &ProtobufSchema) -> Vec<String> {
-    let found = reader.check_reads(writer, &mut Budget::default()).unwrap();
-    found.iter().map(|it| format!("{} {}", it.rule, it.path)).collect()
-}
+use super::*;
+use crate::limits::{INCOMPATIBILITIES_MAX, REQUEST_STEPS_MAX};
 
 /// Compares two bodies of the message `M`.
 fn changes(writer: &str, reader: &str) -> Vec<String> {
@@ -48,6 +45,8 @@ fn safe_changes_are_allowed() {
         ("oneof o { int32 a = 1; }", "oneof o { int32 a = 1; int32 b = 2; }"),
         ("oneof o { int32 a = 1; int32 b = 2; }", "oneof renamed { int32 a = 1; int32 b = 2; }"),
         ("int32 a = 1;", "oneof o { int32 a = 1; int32 b = 2; }"),
+        ("oneof o { int32 a = 1; int32 b = 2; }", ""),
+        ("oneof o { int32 a = 1; int32 b = 2; }", "oneof x { int32 a = 1; } oneof y { int32 b = 2; }"),
         ("message X {} message Y {}", "message Y {} message X {}"),
     ] {
         assert_eq!(changes(writer, reader), [""; 0], "{writer} -> {reader}");
@@ -79,6 +78,14 @@ fn unsafe_changes_name_their_rule_and_field() {
             "oneof o { A a = 1; A b = 2; }",
             "FIELD_MOVED_TO_EXISTING_ONEOF M.b",
         ),
+        (
+            "oneof x { A a = 1; } oneof y { A b = 2; }",
+            "oneof x { A a = 1; A b = 2; }",
+            "MULTIPLE_FIELDS_MOVED_TO_ONEOF M.x",
+        ),
+        ("oneof x { A a = 1; A b = 2; }", "oneof y { A a = 1; }", "ONEOF_FIELD_REMOVED M.b"),
+        ("oneof x { A a = 1; A b = 2; }", "A a = 1;", "ONEOF_FIELD_REMOVED M.b"),
+        ("oneof x { A a = 1; }", "oneof x { A b = 2; }", "ONEOF_FIELD_REMOVED M.a"),
         ("A a = 1;", "oneof o { bool a = 1; }", "FIELD_KIND_CHANGED M.a"),
     ] {
         assert_eq!(changes(writer, reader), [expected], "{writer} -> {reader}");
@@ -106,7 +113,7 @@ fn imported_messages_are_compared_if_a_field_uses_them() {
 fn findings_and_work_are_bounded() {
     let fields = |kind| (1..100).map(|number| format!("{kind} f{number} = {number};")).collect::<String>();
     assert_eq!(changes(&fields("int32"), &fields("string")).len(), INCOMPATIBILITIES_MAX);
-    let (schema, mut budget) = (parse(ORDERS[0]), Budget::default());
-    budget.spend(COMPARISON_STEPS_MAX - 100).unwrap();
-    assert_eq!(schema.check_reads(&schema, &mut budget), Err(OverBudget));
+    let (schema, budget) = (parse(ORDERS[0]), Budget::default());
+    budget.spend(REQUEST_STEPS_MAX - 100).unwrap();
+    assert_eq!(schema.0.check_reads(&schema.0, &budget), Err(OverBudget::Steps));
 }

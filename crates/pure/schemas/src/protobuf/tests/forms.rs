@@ -3,15 +3,15 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost::Message;
-use prost_reflect::DescriptorPool;
+
 use prost_types::FileDescriptorProto;
 
 use super::*;
-use crate::protobuf::built_in::GOOGLE_TYPES;
+use crate::protobuf::built_in::{GOOGLE_TYPES, WELL_KNOWN};
 
 /// Asserts that each printed form is the same schema, and that printing it again changes nothing.
 #[track_caller]
-fn assert_round_trips(schema: &ProtobufSchema) {
+fn assert_round_trips(schema: &Schema) {
     for printed in [schema.text(), schema.serialized()] {
         assert_eq!(parse(&printed).identity(), schema.identity());
         assert_eq!(parse(&printed).normalized(), schema.normalized());
@@ -19,19 +19,19 @@ fn assert_round_trips(schema: &ProtobufSchema) {
     assert_eq!(parse(&schema.text()).text(), schema.text());
     assert_eq!(parse(&schema.normalized()).normalized(), schema.normalized());
     for printed in [schema.serialized(), schema.normalized()] {
-        assert_eq!(ProtobufSchema::sketch(&printed), ProtobufSchema::sketch(&schema.text()));
+        assert_eq!(sketch(&printed), sketch(&schema.text()));
     }
 }
 
-fn message_names(schema: &ProtobufSchema) -> Vec<&str> {
-    schema.types.messages.iter().map(|it| it.full_name.as_str()).collect()
+fn message_names(schema: &Schema) -> Vec<&str> {
+    schema.0.types.messages.iter().map(|it| it.full_name.as_str()).collect()
 }
 
 #[test]
 fn text_and_descriptor_of_protoc_have_one_identity() {
-    for [text, descriptor] in [ANNOTATIONS, LEGACY, ORDERS] {
+    for [text, descriptor] in [ANNOTATIONS, LEGACY, ORDERS, RARE, EDITION_2023, EDITION_2024] {
         assert_eq!(parse(text).identity(), parse(descriptor).identity());
-        assert_eq!(ProtobufSchema::sketch(text), ProtobufSchema::sketch(descriptor));
+        assert_eq!(sketch(text), sketch(descriptor));
         assert_round_trips(&parse(text));
         assert_round_trips(&parse(descriptor));
     }
@@ -63,14 +63,13 @@ fn serialized_form_has_the_fields_and_oneofs_that_protoc_writes() {
 fn text_has_the_layout_of_confluents_registry() {
     let schema = proto3(
         "package a; option go_package='x'; import 'google/type/date.proto'; enum E { Z = 0; }
-        message M { oneof o { bool b = 3; } map<string, E> m = 2; message N {}
+        message M { oneof o { bool b = 3; } message N {} map<string, E> m = 2;
             optional N n_n = 1 [json_name='nN']; reserved 9; }",
     );
     let expected = "syntax = \"proto3\";\npackage a;\n\nimport \"google/type/date.proto\";\n\n\
         option go_package = \"x\";\n\n\
-        message M {\n  reserved 9;\n\n  map<string, E> m = 2;\n  optional N n_n = 1;\n\n  \
-        oneof o {\n    bool b = 3;\n  }\n\n  \
-        message N {}\n}\nenum E {\n  Z = 0;\n}\n";
+        message M {\n  reserved 9;\n\n  message N {}\n  map<string, E> m = 2;\n  optional N n_n = 1;\n\n  \
+        oneof o {\n    bool b = 3;\n  }\n}\nenum E {\n  Z = 0;\n}\n";
     assert_eq!(schema.text(), expected);
 }
 
@@ -174,10 +173,10 @@ fn built_in_files_are_imported_without_references() {
 #[test]
 fn well_known_files_can_be_registered_and_referenced() {
     let mut stored = Vec::new();
-    for file in DescriptorPool::global().files() {
-        let schema = parse(&BASE64_STANDARD.encode(file.encode_to_vec()));
+    for (name, text) in WELL_KNOWN {
+        let schema = parse(text);
         assert_round_trips(&schema);
-        stored.push((file.name().to_owned(), schema.text()));
+        stored.push((format!("google/protobuf/{name}"), schema.text()));
     }
     let mut imports: Vec<_> = stored.iter().map(|(name, text)| Import { name, text }).collect();
     imports.extend(IMPORTS);
@@ -187,10 +186,44 @@ fn well_known_files_can_be_registered_and_referenced() {
 #[test]
 fn indexes_count_map_entries_unless_they_lead_to_one() {
     let schema = parse(ORDERS[0]);
-    let name = |path: &[usize]| schema.message_name(path).ok();
+    let name = |path: &[usize]| schema.0.message_name(path).ok();
     assert_eq!(name(&[1]), Some("shop.v1.Receipt"));
     assert_eq!(name(&[0, 0]), Some("shop.v1.Order.Line"));
     assert_eq!(name(&[0, 2, 0]), Some("shop.v1.Order.Voucher.Issuer"));
     assert_eq!(name(&[0, 1]), Some("shop.v1.Order.Voucher"));
     assert_eq!([name(&[2]), name(&[0, 4]), name(&[1, 0]), name(&[])], [None; 4]);
+}
+
+#[test]
+fn message_set_ends_at_its_own_maximum() {
+    let bytes = BASE64_STANDARD.decode(parse(RARE[0]).serialized()).unwrap();
+    let set = FileDescriptorProto::decode(&bytes[..]).unwrap().message_type.remove(0);
+    assert_eq!(set.extension_range[0].end, Some(i32::MAX));
+    assert!(parse(RARE[1]).text().contains("extensions 4 to max;"));
+}
+
+#[test]
+fn options_for_the_compiler_stay_in_the_text_and_are_no_part_of_the_identity() {
+    let schema = parse(RARE[0]);
+    for option in
+        ["feature_support = { edition_introduced: EDITION_2023 }", "declaration = {", "(rare.note) = "]
+    {
+        assert!(parse(&schema.serialized()).text().contains(option), "{option}");
+        assert!(!schema.identity().contains(option), "{option}");
+    }
+}
+
+#[test]
+fn sketch_is_a_digest_and_empty_for_an_invalid_text() {
+    assert_eq!([sketch(ORDERS[0]).len(), sketch("message").len()], [44, 0]);
+    assert_ne!(sketch("message A { bool a = 1; }"), sketch("message A { bool b = 1; }"));
+}
+
+#[test]
+fn top_level_fields_are_those_outside_oneofs_groups_and_nested_messages() {
+    let schema = parse(
+        "message A { bool a = 1; map<int32, A> m = 2; oneof o { bool b = 3; } group G = 4 {} message N { bool c = 1; } }
+        message B { bool d = 1; extensions 2; } extend B { bool e = 2; }",
+    );
+    assert_eq!(schema.0.top_level_fields(), ["a", "m", "d"]);
 }

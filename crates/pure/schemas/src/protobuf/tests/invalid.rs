@@ -2,18 +2,12 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+
 use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::limits::{Budget, SCHEMA_DEPTH_MAX};
-use crate::protobuf::wire::Writer;
-
-#[track_caller]
-fn assert_rejected(text: &str, reason: &str) {
-    let error = ProtobufSchema::parse(text, IMPORTS, Origin::New).map(drop).expect_err(reason).0;
-    assert!(error.contains(reason), "{error}");
-}
+use crate::limits::SCHEMA_DEPTH_MAX;
 
 #[test]
 fn errors_name_the_line_the_column_and_the_cause() {
@@ -22,8 +16,8 @@ fn errors_name_the_line_the_column_and_the_cause() {
         "line 2, column 21: expected a number, but found ';'",
     );
     assert_rejected("message M {\n  Nope a = 1;\n}", "line 2, column 3: the type 'Nope' is not defined");
-    assert_rejected("edition = \"2023\";", "editions are not supported");
-    assert_rejected(&BASE64_STANDARD.encode(b"\x0a\x01a\x62\x08editions"), "editions are not supported");
+    assert_rejected("edition = \"2026\";", "must be 2023 or 2024");
+    assert_rejected(&BASE64_STANDARD.encode(b"\x0a\x01a\x62\x08editions"), "must be 2023 or 2024");
     assert_rejected("syntax = 'proto4';", "must be proto2 or proto3");
     assert_rejected(" // nothing", "the schema is empty");
     assert_rejected("{\"type\": \"string\"}", "line 1, column 1: expected syntax");
@@ -52,10 +46,10 @@ fn only_stored_schemas_may_break_the_rules_of_the_language() {
         ("import 'google/type/../../Cargo.toml'; message M {}", "is not the name of one of the references"),
     ] {
         assert_rejected(text, reason);
-        let stored = ProtobufSchema::parse(text, &[], Origin::Stored).unwrap();
-        let again = ProtobufSchema::parse(&stored.text(), &[], Origin::Stored).unwrap();
+        let stored = Schema::parse(text, &[], Origin::Stored).unwrap();
+        let again = Schema::parse(&stored.text(), &[], Origin::Stored).unwrap();
         assert_eq!(again.identity(), stored.identity());
-        assert!(stored.decode(&[stored.types.top_level.len() - 1], &[]).unwrap().is_object(), "{text}");
+        assert!(stored.decode(&[stored.0.types.top_level.len() - 1], &[]).unwrap().is_object(), "{text}");
     }
 }
 
@@ -67,7 +61,7 @@ fn imports_may_form_a_cycle_and_their_errors_name_them() {
         Import { name: "c", text: "\nmessage" },
     ];
     assert_eq!(parse_with("import 'a'; message M { A a = 1; }", &imports).decode(&[0], &[]), Ok(json!({})));
-    let error = ProtobufSchema::parse("import 'c';", &imports, Origin::New).unwrap_err();
+    let error = Schema::parse("import 'c';", &imports, Origin::New).unwrap_err();
     assert!(error.0.contains("the import 'c' is invalid: line 2, column 8"), "{error}");
 }
 
@@ -84,17 +78,14 @@ fn nesting_is_accepted_up_to_its_limit() {
     };
     let schema = parse(&nested(SCHEMA_DEPTH_MAX, SCHEMA_DEPTH_MAX));
     assert_eq!(parse(&schema.serialized()).identity(), parse(&schema.text()).identity());
-    assert_eq!(schema.check_reads(&schema, &mut Budget::default()), Ok(Vec::new()));
+    assert_eq!(schema.0.check_reads(&schema.0, &Budget::default()), Ok(Vec::new()));
     assert_eq!(schema.decode(&[0; SCHEMA_DEPTH_MAX], &[]), Ok(json!({"m": {}})));
     for text in [nested(SCHEMA_DEPTH_MAX + 1, 1), nested(1, SCHEMA_DEPTH_MAX + 1), nested(50_000, 50_000)] {
         assert_rejected(&text, "nested more than 100 deep");
     }
     assert_rejected(&format!("option {} = 1;", "a.".repeat(1000)), "nested more than 100 deep");
     let descriptor = (0..2000).rev().fold(Vec::new(), |inner, level| {
-        let mut out = Writer::default();
-        out.bytes(1, "M");
-        out.bytes(if level == 0 { 4 } else { 3 }, inner);
-        out.0
+        [wrapped(1, b"M"), wrapped(if level == 0 { 4 } else { 3 }, &inner)].concat()
     });
     assert_rejected(&BASE64_STANDARD.encode(descriptor), "nested more than 100 deep");
 }
@@ -107,11 +98,12 @@ fn short_schemas_that_expand_too_far_are_rejected() {
         "message M { extensions 1, 2, 3, 4, 5, 6, 7, 8, 9 [a = 1]; }",
         "more than 8 extension ranges",
     );
-    let fields: String = (1..18_000).map(|number| format!("M f{number} = {number};")).collect();
-    assert_rejected(
-        &format!("package {}; message M {{ {fields} }}", "p".repeat(1000)),
-        "expand to more than",
+    let (name, values) = ("V".repeat(1000), "0, ".repeat(150_000));
+    let aliases = format!(
+        "import 'google/protobuf/descriptor.proto'; enum E {{ {name} = 0; }} option (e) = [{values}];
+        extend google.protobuf.FileOptions {{ repeated E e = 5000; }}"
     );
+    assert_rejected(&aliases, "needs more memory");
 }
 
 proptest! {
@@ -119,7 +111,7 @@ proptest! {
 
     #[test]
     fn mutated_schemas_never_panic_and_print_as_themselves(
-        golden in prop::sample::select(&[ANNOTATIONS, LEGACY, ORDERS][..]),
+        golden in prop::sample::select(&[ANNOTATIONS, LEGACY, ORDERS, RARE, EDITION_2023, EDITION_2024][..]),
         is_descriptor: bool,
         edits in prop::collection::vec((any::<prop::sample::Index>(), any::<prop::sample::Index>()), 1..3),
     ) {
@@ -129,12 +121,12 @@ proptest! {
             *to.get_mut(&mut bytes) = *from.get(&bytes);
         }
         let text = if is_descriptor { BASE64_STANDARD.encode(bytes) } else { String::from_utf8_lossy(&bytes).into() };
-        if let Ok(schema) = ProtobufSchema::parse(&text, IMPORTS, Origin::Stored) {
-            prop_assert_eq!(schema.check_reads(&schema, &mut Budget::default()).is_ok(), true);
+        if let Ok(schema) = Schema::parse(&text, IMPORTS, Origin::Stored) {
+            prop_assert_eq!(schema.0.check_reads(&schema.0, &Budget::default()).is_ok(), true);
             let _ = (schema.serialized(), schema.normalized(), schema.decode(&[0], b"\x0a\x00"));
-            let _ = schema.encode(&json!({}), &mut Vec::new());
+            let _ = schema.encode("{}");
         }
-        if let Ok(schema) = ProtobufSchema::parse(&text, IMPORTS, Origin::New) {
+        if let Ok(schema) = Schema::parse(&text, IMPORTS, Origin::New) {
             prop_assert_eq!(parse(&schema.text()).identity(), schema.identity());
             prop_assert_eq!(parse(&schema.serialized()).identity(), schema.identity());
         }
