@@ -46,7 +46,7 @@ pub struct Target {
 pub const CERTIFICATE_PATH: Target =
     Target { name: "certificate_path", check: certificate_path::check, memory_base: 64 << 10 };
 pub const CHECKPOINT: Target = Target { name: "checkpoint", check: checkpoint::check, memory_base: 64 << 10 };
-/// A short regular expression can compile to several automata of up to 10 MB each.
+/// Compiling and matching a regular expression have a budget of 64 MiB.
 pub const CONFIG_VALUE: Target =
     Target { name: "config_value", check: config_value::check, memory_base: 128 << 20 };
 pub const COORDINATOR: Target =
@@ -67,15 +67,15 @@ pub const SASL_CLIENT: Target =
     Target { name: "sasl_client", check: sasl_client::check, memory_base: 64 << 10 };
 pub const SASL_SERVER: Target =
     Target { name: "sasl_server", check: sasl_server::check, memory_base: 64 << 10 };
-/// A short input can decode or encode to 64 MiB, and a comparison can remember two million pairs of types.
-pub const SCHEMAS: Target = Target { name: "schemas", check: schemas::check, memory_base: 256 << 20 };
+/// Three schemas and one operation each have a budget of 4 MiB.
+pub const SCHEMAS: Target = Target { name: "schemas", check: schemas::check, memory_base: 20 << 20 };
 pub const SEGMENT_RECOVERY: Target =
     Target { name: "segment_recovery", check: segment_recovery::check, memory_base: 4 << 20 };
 pub const STORED_RECORD: Target =
     Target { name: "stored_record", check: stored_record::check, memory_base: 1 << 20 };
-/// The limit of 1 MiB applies to each of an expression's automata.
+/// An expression has at most 200,000 instructions, and a match remembers at most 8 MiB of choices.
 pub const SUBSCRIPTION_REGEX: Target =
-    Target { name: "subscription_regex", check: subscription_regex::check, memory_base: 16 << 20 };
+    Target { name: "subscription_regex", check: subscription_regex::check, memory_base: 64 << 20 };
 pub const ZOOKEEPER: Target = Target { name: "zookeeper", check: zookeeper::check, memory_base: 1 << 20 };
 pub const ZOOKEEPER_IMPORT: Target =
     Target { name: "zookeeper_import", check: zookeeper_import::check, memory_base: 1 << 20 };

@@ -2,13 +2,15 @@
 
 use std::fmt;
 
+use ottla_budget::OverBudget;
+
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Format {
     /// Apache Avro.
     #[default]
     Avro,
-    /// Protocol Buffers, in proto2 or proto3 syntax.
+    /// Protocol Buffers, in proto2, proto3 or an edition.
     Protobuf,
     /// JSON Schema.
     Json,
@@ -63,7 +65,8 @@ pub enum Policy {
     /// The reader must accept every value that the writer accepts.
     #[default]
     Strict,
-    /// Optional properties may also be added and removed, whatever `additionalProperties` says.
+    /// Optional properties may also be added to an open object and removed from a closed one, and an open object may
+    /// be closed.
     Lenient,
 }
 
@@ -76,6 +79,18 @@ pub struct SchemaError(pub String);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct PayloadError(pub String);
+
+impl From<OverBudget> for SchemaError {
+    fn from(cause: OverBudget) -> Self {
+        Self(format!("the schema is too large or too complex: {cause}"))
+    }
+}
+
+impl From<OverBudget> for PayloadError {
+    fn from(cause: OverBudget) -> Self {
+        Self(format!("the payload is too large to validate: {cause}"))
+    }
+}
 
 /// One reason why a reader's schema cannot read the records of a writer's schema.
 #[derive(Clone, Debug, PartialEq, Eq)]

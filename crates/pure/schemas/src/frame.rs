@@ -140,8 +140,9 @@ impl<'a> Framed<'a> {
 }
 
 /// Returns the bytes in front of a payload with this schema id.
-pub(crate) fn prefix(id: i32) -> Vec<u8> {
-    [&[MAGIC_ID][..], &id.to_be_bytes()].concat()
+pub(crate) fn prefix(id: i32) -> [u8; 5] {
+    let [a, b, c, d] = id.to_be_bytes();
+    [MAGIC_ID, a, b, c, d]
 }
 
 /// Reads a zigzag varint that is not negative.

@@ -3,27 +3,33 @@
 //! | module | job |
 //! |---|---|
 //! | `format`, `limits` | the terms, errors and limits that the three formats share |
+//! | `json_text`, `cache` | JSON that is kept as text; the most recently used parsed schemas |
 //! | `avro`, `protobuf`, `json` | one format each: parsing, printing, compatibility, and its payloads |
 //! | `frame` | the schema id in front of a payload, or in a header |
 //! | `schema` | a parsed schema of any format |
 //! | [`store`] | the registry's topic: records in, and a request to its records and its response |
 //! | [`validation`] | whether a produced record has a schema of its topic, and fits it |
 //!
-//! Schemas and payloads come from the network. Neither causes a panic, unbounded recursion or unbounded work, and no
-//! schema makes this crate read a file or a URL.
+//! Schemas and payloads come from the network. Neither causes a panic or unbounded recursion, all work on them is
+//! charged to the request's [`Budget`], and no schema makes this crate read a file or a URL.
 
 #![warn(missing_docs)]
 
 mod avro;
+mod cache;
 mod format;
 mod frame;
 mod json;
+mod json_text;
 pub mod limits;
 mod protobuf;
 mod schema;
 pub mod store;
 pub mod validation;
 
+pub use cache::Cache;
 pub use format::{Format, Import, Incompatibility, Origin, PayloadError, Policy, SchemaError};
 pub use frame::{Framed, Guid, Part, SchemaKey};
+pub use json_text::{CompactJson, Json, JsonObject};
+pub use ottla_budget::{Budget, OverBudget};
 pub use schema::Schema;

@@ -1,16 +1,24 @@
 //! The limits on schemas and payloads. `docs/limits.md` lists them.
 
+use ottla_budget::Budget;
+pub use ottla_budget::{REQUEST_BYTES_MAX, REQUEST_STEPS_MAX};
+
+/// Returns the budget of a request if schemas may have this size. It grows with a size above the default of 1 MiB.
+pub fn budget_for(schema_bytes_max: usize) -> Budget {
+    let factor = schema_bytes_max.div_ceil(1 << 20).max(1);
+    Budget::new(REQUEST_STEPS_MAX * factor as u64, REQUEST_BYTES_MAX.saturating_mul(factor))
+}
+
 /// The deepest nesting of a schema's text: objects and arrays in JSON, or braces in a `.proto` file.
 pub const SCHEMA_DEPTH_MAX: usize = 100;
 /// The most bytes of a name in a Protobuf schema, with its package and the messages around it.
 pub const PROTOBUF_NAME_BYTES_MAX: usize = 1024;
 /// The most parts of a Protobuf package's name.
 pub const PROTOBUF_PACKAGE_PARTS_MAX: usize = 32;
-/// The size of a Protobuf schema with its imports, if each declaration, use of a type and value of an option counts as
-/// 64 bytes and its full name.
-pub const PROTOBUF_EXPANDED_BYTES_MAX: usize = 32 << 20;
 /// The most ranges in one `extensions` statement that has options.
 pub const PROTOBUF_RANGES_WITH_OPTIONS_MAX: usize = 8;
+/// The work of validating one produced payload: about a second.
+pub const PAYLOAD_STEPS_MAX: u64 = 50_000_000;
 /// The deepest nesting of a payload.
 pub const PAYLOAD_DEPTH_MAX: usize = 100;
 /// The most values that a payload is decoded to. Each takes about 100 bytes of memory.
@@ -31,55 +39,20 @@ pub const REFERENCE_DEPTH_MAX: usize = 32;
 pub const REFERENCES_MAX: usize = 256;
 /// The most bytes of the schemas that one schema references, directly or through others.
 pub const REFERENCED_BYTES_MAX: usize = 8 << 20;
+/// The memory of the parsed schemas that a registry or a broker keeps.
+pub const PARSED_BYTES_MAX: usize = 96 << 20;
 /// The most bytes of a subject.
 pub const SUBJECT_BYTES_MAX: usize = 1024;
 /// The most incompatibilities that one comparison reports.
 pub const INCOMPATIBILITIES_MAX: usize = 20;
-/// The work that the comparisons of one request may do. A step is about 20 ns, so this is about two seconds.
-pub const COMPARISON_STEPS_MAX: u64 = 100_000_000;
 
+/// The most values of a JSON schema or a JSON payload. Each takes 12 bytes of memory, and so does each name.
+pub const JSON_VALUES_MAX: usize = 1 << 20;
 /// The most subschemas of a JSON schema, with those that it uses of its references.
 pub const JSON_SUBSCHEMAS_MAX: usize = 100_000;
 /// The longest chain of subschemas that a JSON schema applies to one value, through `$ref`, `allOf` and the like.
 pub const JSON_CHAIN_MAX: usize = 100;
-/// The most subschemas that such chains apply to one value, each counted once for every path to it.
-pub const JSON_FAN_OUT_MAX: u64 = 100_000;
 /// The most subschemas that validation may be inside at once: the sum of those chains along a path into the payload.
 pub const JSON_VALIDATION_DEPTH_MAX: usize = 400;
-/// The work that validating one JSON payload may take, in steps of about 20 ns.
-pub const JSON_VALIDATION_STEPS_MAX: u64 = 50_000_000;
 /// The deepest nesting of subschemas, through references too, at which two JSON schemas may differ.
 pub const JSON_COMPARISON_DEPTH_MAX: usize = 200;
-/// The most bytes of a regular expression in a JSON schema.
-pub const PATTERN_BYTES_MAX: usize = 8 << 10;
-/// The most bytes that a regular expression is compiled to.
-pub const PATTERN_COMPILED_BYTES_MAX: usize = 4 << 20;
-/// The most bytes that all regular expressions of a schema are compiled to. Each counts for at least 8 KiB.
-pub const PATTERNS_COMPILED_BYTES_MAX: usize = 32 << 20;
-/// The most times that a match with look-around or back-references backtracks. Beyond it, the record is invalid.
-pub const PATTERN_BACKTRACKS_MAX: usize = 10_000;
-
-/// The work that is left to the comparisons of a request. Counting steps bounds their time without a clock.
-#[derive(Debug)]
-pub struct Budget {
-    steps: u64,
-}
-
-/// A comparison needs more work than [`COMPARISON_STEPS_MAX`], or deeper recursion than its format allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the schemas are too large or too complex to compare within the limit of about two seconds")]
-pub struct OverBudget;
-
-impl Default for Budget {
-    fn default() -> Self {
-        Self { steps: COMPARISON_STEPS_MAX }
-    }
-}
-
-impl Budget {
-    /// Charges work before it is done.
-    pub fn spend(&mut self, steps: u64) -> Result<(), OverBudget> {
-        self.steps = self.steps.checked_sub(steps).ok_or(OverBudget)?;
-        Ok(())
-    }
-}

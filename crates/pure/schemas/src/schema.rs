@@ -1,6 +1,6 @@
 //! A parsed schema of any format.
 
-use serde_json::Value;
+use ottla_budget::{Budget, OverBudget};
 
 use crate::avro::AvroSchema;
 use crate::format::{
@@ -8,7 +8,7 @@ use crate::format::{
 };
 use crate::frame::{self, Framed};
 use crate::json::JsonSchema;
-use crate::limits::{Budget, OverBudget};
+use crate::json_text::CompactJson;
 use crate::protobuf::ProtobufSchema;
 
 /// A parsed schema, together with the schemas that it references.
@@ -34,29 +34,38 @@ macro_rules! any_format {
 }
 
 impl Schema {
-    /// Parses a schema. Protobuf may be `.proto` text, or a `FileDescriptorProto` in base64.
+    /// Parses a schema. Protobuf may be `.proto` text, or a `FileDescriptorProto` in base64. The memory that the schema
+    /// holds remains charged.
     pub fn parse(
         format: Format,
         text: &str,
         imports: &[Import<'_>],
         origin: Origin,
+        budget: &Budget,
     ) -> Result<Self, SchemaError> {
         let text = without_bom(text);
         Ok(Self(match format {
-            Format::Avro => Parsed::Avro(AvroSchema::parse(text, imports, origin)?.into()),
-            Format::Protobuf => Parsed::Protobuf(ProtobufSchema::parse(text, imports, origin)?.into()),
-            Format::Json => Parsed::Json(JsonSchema::parse(text, imports, origin)?.into()),
+            Format::Avro => Parsed::Avro(AvroSchema::parse(text, imports, origin, budget)?.into()),
+            Format::Protobuf => {
+                Parsed::Protobuf(ProtobufSchema::parse(text, imports, origin, budget)?.into())
+            }
+            Format::Json => Parsed::Json(JsonSchema::parse(text, imports, origin, budget)?.into()),
         }))
+    }
+
+    /// Builds what comparing and validating would build at their first use, and leaves its memory charged.
+    pub fn prepare(&self, budget: &Budget) -> Result<(), OverBudget> {
+        if let Parsed::Json(it) = &self.0 { it.prepare(budget) } else { Ok(()) }
     }
 
     /// Returns a digest that is much cheaper than parsing, and needs no imports. Schemas with the same
     /// [`Self::identity`] have the same sketch, as has their normalized text. Most others do not.
-    pub(crate) fn sketch(format: Format, text: &str) -> String {
+    pub(crate) fn sketch(format: Format, text: &str, budget: &Budget) -> Result<String, OverBudget> {
         let text = without_bom(text);
         match format {
-            Format::Avro => AvroSchema::sketch(text),
-            Format::Protobuf => ProtobufSchema::sketch(text),
-            Format::Json => JsonSchema::sketch(text),
+            Format::Avro => AvroSchema::sketch(text, budget),
+            Format::Protobuf => ProtobufSchema::sketch(text, budget),
+            Format::Json => JsonSchema::sketch(text, budget),
         }
     }
 
@@ -70,28 +79,49 @@ impl Schema {
     }
 
     /// Prints the schema as a registry stores it. The result parses to the same identity.
-    pub fn text(&self) -> String {
-        any_format!(self, it => it.text())
+    pub fn text(&self, budget: &Budget) -> Result<String, OverBudget> {
+        any_format!(self, it => it.text(budget))
     }
 
     /// Prints the schema with everything sorted whose order has no meaning.
-    pub fn normalized(&self) -> String {
-        any_format!(self, it => it.normalized())
+    pub fn normalized(&self, budget: &Budget) -> Result<String, OverBudget> {
+        any_format!(self, it => it.normalized(budget))
     }
 
     /// Returns a canonical form. Two texts of one schema have the same, whichever client or registry printed them.
-    pub fn identity(&self) -> String {
-        any_format!(self, it => it.identity())
+    pub fn identity(&self, budget: &Budget) -> Result<String, OverBudget> {
+        any_format!(self, it => it.identity(budget))
+    }
+
+    /// Returns a digest of the indexes of nested Protobuf messages, if the text settles them. Schemas with one identity
+    /// and different numberings need different ids.
+    pub(crate) fn numbering(&self) -> Option<[u8; 32]> {
+        if let Parsed::Protobuf(it) = &self.0 { it.numbering() } else { None }
+    }
+
+    /// Returns the identity that an Avro schema has when the types of its references are written out.
+    pub(crate) fn resolved_identity(&self, budget: &Budget) -> Result<String, OverBudget> {
+        if let Parsed::Avro(it) = &self.0 { it.resolved_identity(budget) } else { self.identity(budget) }
     }
 
     /// Prints the schema for a value of the `format` parameter: `serialized` for Protobuf, or `resolved` for Avro.
     /// Returns `None` for any other.
-    pub fn formatted(&self, name: &str) -> Option<String> {
+    pub fn formatted(&self, name: &str, budget: &Budget) -> Result<Option<String>, OverBudget> {
         match (&self.0, name) {
-            (Parsed::Protobuf(it), "serialized") => Some(it.serialized()),
-            (Parsed::Avro(it), "resolved") => Some(it.resolved()),
-            _ => None,
+            (Parsed::Protobuf(it), "serialized") => it.serialized(budget).map(Some),
+            (Parsed::Avro(it), "resolved") => it.resolved(budget).map(Some),
+            _ => Ok(None),
         }
+    }
+
+    /// Returns the names of the fields or properties at the top of the schema.
+    pub(crate) fn top_level_fields(&self) -> Vec<&str> {
+        any_format!(self, it => it.top_level_fields())
+    }
+
+    /// Returns a name of an Avro schema with letters beyond ASCII, which Avro's specification does not allow.
+    pub(crate) fn non_ascii_name(&self) -> Option<&str> {
+        if let Parsed::Avro(it) = &self.0 { it.non_ascii_name() } else { None }
     }
 
     /// Returns the reasons why this schema cannot read what `writer` has written. It can if there are none.
@@ -99,7 +129,7 @@ impl Schema {
         &self,
         writer: &Self,
         policy: Policy,
-        budget: &mut Budget,
+        budget: &Budget,
     ) -> Result<Vec<Incompatibility>, OverBudget> {
         match (&self.0, &writer.0) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.check_reads(writer, budget),
@@ -125,30 +155,34 @@ impl Schema {
     }
 
     /// Checks that a record's payload is one complete value of this schema.
-    pub fn validate(&self, record: &Framed<'_>) -> Result<(), PayloadError> {
+    pub fn validate(&self, record: &Framed<'_>, budget: &Budget) -> Result<(), PayloadError> {
         match &self.0 {
-            Parsed::Avro(it) => it.validate(record.payload()),
-            Parsed::Protobuf(it) => record.with_message(|path, payload| it.validate(path, payload)),
-            Parsed::Json(it) => it.validate(record.payload()),
+            Parsed::Avro(it) => it.validate(record.payload(), budget),
+            Parsed::Protobuf(it) => record.with_message(|path, payload| it.validate(path, payload, budget)),
+            Parsed::Json(it) => it.validate(record.payload(), budget),
         }
     }
 
     /// Decodes a record's payload to JSON.
-    pub fn decode(&self, record: &Framed<'_>) -> Result<Value, PayloadError> {
-        match &self.0 {
-            Parsed::Avro(it) => it.decode(record.payload()),
-            Parsed::Protobuf(it) => record.with_message(|path, payload| it.decode(path, payload)),
-            Parsed::Json(it) => it.decode(record.payload()),
-        }
+    pub fn decode(&self, record: &Framed<'_>, budget: &Budget) -> Result<CompactJson, PayloadError> {
+        let text = match &self.0 {
+            Parsed::Avro(it) => it.decode(record.payload(), budget),
+            Parsed::Protobuf(it) => record.with_message(|path, payload| it.decode(path, payload, budget)),
+            Parsed::Json(it) => it.decode(record.payload(), budget),
+        }?;
+        // The text is copied once more.
+        budget.allocate(text.len())?;
+        Ok(CompactJson::from_compact(text))
     }
 
-    /// Returns the key or value for `value`, with the schema id `id` in front. Protobuf uses its first message.
-    pub fn encode(&self, id: i32, value: &Value) -> Result<Vec<u8>, PayloadError> {
-        let mut bytes = frame::prefix(id);
+    /// Returns the key or value for the text of a JSON value, with the schema id `id` in front. Protobuf uses its first
+    /// message.
+    pub fn encode(&self, id: i32, json: &str, budget: &Budget) -> Result<Vec<u8>, PayloadError> {
+        let mut bytes = frame::prefix(id).to_vec();
         if self.format() == Format::Protobuf {
             bytes.push(0);
         }
-        any_format!(self, it => it.encode(value, &mut bytes))?;
+        any_format!(self, it => it.encode(json, &mut bytes, budget))?;
         Ok(bytes)
     }
 }

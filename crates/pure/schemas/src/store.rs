@@ -6,22 +6,31 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `subject`, `definition`, `settings`, `error` | the values of the API |
+//! | `subject`, `definition`, `settings`, `config`, `request`, `error` | the values of the API |
+//! | `attachments` | hashes, compares and merges metadata and rules |
+//! | `contract` | checks the metadata and rules of a request |
 //! | `record` | the keys and values of the topic |
-//! | `stored` | a schema with its id, and the cache of parsed ones |
-//! | `catalog` | the state, and its lookups |
+//! | `stored` | a schema with its id |
+//! | `catalog` | the state, and its lookups by name and id |
 //! | `parsing` | resolves references, and parses a schema on first use |
+//! | `candidate`, `lookup` | a request's schema as it would be stored, and the search for it |
 //! | `register`, `compatibility`, `delete`, `configure` | the requests |
 
+mod attachments;
+mod candidate;
 mod catalog;
 mod compatibility;
+mod config;
 mod configure;
+mod contract;
 mod definition;
 mod delete;
 mod error;
+mod lookup;
 mod parsing;
 mod record;
 mod register;
+mod request;
 mod settings;
 mod stored;
 mod subject;
@@ -30,13 +39,15 @@ mod tests;
 
 pub use catalog::{Catalog, Deleted, Outcome, Selector, Version};
 pub use compatibility::Against;
-pub use configure::Force;
+pub use config::{Config, ConfigUpdate};
+pub use configure::Depth;
 pub use definition::{Definition, Reference};
 pub use delete::Deletion;
 pub use error::{Code, StoreError};
 pub use parsing::Imports;
 pub use record::{BARRIER_KEY, Record, Unreadable};
-pub use register::{Normalize, Registration};
-pub use settings::{Config, Level, Mode};
+pub use register::{Authority, Plan};
+pub use request::{Normalize, Registration, WantedVersion};
+pub use settings::{Force, Level, Mode};
 pub use stored::StoredSchema;
 pub use subject::{DEFAULT_CONTEXT, Subject};

@@ -5,15 +5,23 @@
 
 use std::sync::Arc;
 
-use crate::format::{Format, SchemaError};
-use crate::frame::{Framed, Part, SchemaKey};
+use ottla_budget::Budget;
+
+use crate::format::{Format, PayloadError, SchemaError};
+use crate::frame::{self, Framed, Part, SchemaKey};
+use crate::limits::PAYLOAD_STEPS_MAX;
 use crate::schema::Schema;
 use crate::store::{Catalog, DEFAULT_CONTEXT, StoredSchema, Subject};
 
 /// The most schemas that a checker remembers besides the last one.
 const REMEMBERED_MAX: usize = 64;
+/// The work of looking for an id in one context.
+const CONTEXT_STEPS: u64 = 8;
 /// The most characters of a cause, which can quote a payload.
 const CAUSE_CHARS_MAX: usize = 500;
+
+/// The start of the cause for the record at which the budget ends. It may be valid in a smaller batch.
+pub const OVER_BUDGET: &str = "it, or its batch, is too large to validate";
 
 /// The way in which the subject of a record is derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +50,7 @@ pub struct Rule<'a> {
 /// The work that a checker may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effort {
-    /// It parses no schema, and checks no payload against a JSON schema.
+    /// It parses no schema.
     Quick,
     /// Any.
     Full,
@@ -64,10 +72,15 @@ pub struct Checker<'a> {
     catalog: &'a Catalog,
     rule: Rule<'a>,
     effort: Effort,
+    budget: &'a Budget,
     last: Option<Accepted>,
+    /// The first bytes of a record with the last accepted id, if it needs nothing else.
+    last_prefix: Option<[u8; 5]>,
     earlier: Vec<Accepted>,
     /// The catalog caches only successes, and a failure can take as long.
     unparsable: Vec<(&'a Arc<StoredSchema>, SchemaError)>,
+    /// The schemas that the current record does not fit, so that none validates it twice.
+    misfits: Vec<(Arc<Schema>, PayloadError)>,
 }
 
 /// A schema that is registered under the subject.
@@ -86,30 +99,36 @@ struct ContentRule {
 
 impl Accepted {
     #[inline]
-    fn admits(&self, record: &Framed<'_>) -> bool {
-        self.key == record.key && self.content.as_ref().is_none_or(|content| content.admits(record))
-    }
-}
-
-impl ContentRule {
-    fn admits(&self, record: &Framed<'_>) -> bool {
-        self.message.as_deref().is_none_or(|name| self.schema.record_name(record) == Ok(name))
-            && (!self.checks_payloads || self.schema.validate(record).is_ok())
+    fn admits(
+        &self,
+        record: &Framed<'_>,
+        budget: &Budget,
+        misfits: &mut Vec<(Arc<Schema>, PayloadError)>,
+    ) -> bool {
+        self.key == record.key
+            && self.content.as_ref().is_none_or(|ContentRule { schema, message, checks_payloads }| {
+                message.as_deref().is_none_or(|name| schema.record_name(record) == Ok(name))
+                    && (!checks_payloads
+                        || validate(schema, record, budget)
+                            .map_err(|it| misfits.push((schema.clone(), it)))
+                            .is_ok())
+            })
     }
 }
 
 impl<'a> Checker<'a> {
-    /// Returns a checker for one batch.
+    /// Returns a checker for one batch. Once `budget` is used up, every record that needs work is invalid.
     #[inline]
-    pub fn new(catalog: &'a Catalog, rule: Rule<'a>, effort: Effort) -> Self {
-        Self { catalog, rule, effort, last: None, earlier: Vec::new(), unparsable: Vec::new() }
+    pub fn new(catalog: &'a Catalog, rule: Rule<'a>, effort: Effort, budget: &'a Budget) -> Self {
+        let (last, last_prefix, earlier, unparsable, misfits) = Default::default();
+        Self { catalog, rule, effort, budget, last, last_prefix, earlier, unparsable, misfits }
     }
 
     /// Checks a key or value that is not null. `header` is the value of the record's last [`Part::header`].
-    #[inline]
+    #[inline(always)]
     pub fn check(&mut self, bytes: &[u8], header: Option<&[u8]>) -> Result<(), Rejection> {
-        match (Framed::parse(bytes, header), &self.last) {
-            (Some(record), Some(last)) if last.admits(&record) => Ok(()),
+        match (bytes.first_chunk(), &self.last_prefix, header) {
+            (Some(prefix), Some(last), None) if prefix == last => Ok(()),
             _ => self.check_other(bytes, header),
         }
     }
@@ -125,9 +144,23 @@ impl<'a> Checker<'a> {
                 }
             })
         })?;
-        let accepted = match self.earlier.iter().position(|it| it.admits(&record)) {
+        let (budget, misfits) = (self.budget, &mut self.misfits);
+        misfits.clear();
+        if self.last.as_ref().is_some_and(|it| it.admits(&record, budget, misfits)) {
+            return Ok(());
+        }
+        let accepted = match self.earlier.iter().position(|it| it.admits(&record, budget, misfits)) {
             Some(at) => self.earlier.swap_remove(at),
-            None => self.look_up(&record)?,
+            None => self.look_up(&record).map_err(|rejection| match budget.failure() {
+                Some(cause) => {
+                    Rejection::Invalid(format!("{OVER_BUDGET} with schema id {}: {cause}", record.key))
+                }
+                None => rejection,
+            })?,
+        };
+        self.last_prefix = match accepted {
+            Accepted { key: SchemaKey::Id(id), content: None } => Some(frame::prefix(id)),
+            _ => None,
         };
         let previous = self.last.replace(accepted);
         self.earlier.extend(previous.filter(|_| self.earlier.len() < REMEMBERED_MAX));
@@ -136,7 +169,7 @@ impl<'a> Checker<'a> {
 
     /// Tries the schema that the record names in each context. Nearly always that is the default one.
     fn look_up(&mut self, record: &Framed<'_>) -> Result<Accepted, Rejection> {
-        let (catalog, mut rejection) = (self.catalog, None);
+        let (catalog, budget, mut rejection) = (self.catalog, self.budget, None);
         let mut attempt = |stored| match self.accept(stored, record) {
             Ok(accepted) => Some(Ok(accepted)),
             Err(Rejection::Slow) => Some(Err(Rejection::Slow)),
@@ -154,6 +187,8 @@ impl<'a> Checker<'a> {
         let outcome = match record.key {
             SchemaKey::Guid(guid) => catalog.schemas_with_guid(guid).iter().find_map(attempt),
             SchemaKey::Id(id) => catalog.schema(DEFAULT_CONTEXT, id).and_then(&mut attempt).or_else(|| {
+                // Each record of a batch can have another id, and any writer can add contexts.
+                budget.spend(catalog.context_count() as u64 * CONTEXT_STEPS).ok()?;
                 let others = catalog.contexts().into_iter().filter(|context| *context != DEFAULT_CONTEXT);
                 others.filter_map(|context| catalog.schema(context, id)).find_map(attempt)
             }),
@@ -182,12 +217,14 @@ impl<'a> Checker<'a> {
         }
         let schema = schema.map_or_else(|| self.parse(stored), Ok)?;
         if checks_payloads {
-            if self.effort == Effort::Quick && schema.format() == Format::Json {
-                return Err(Rejection::Slow);
-            }
-            schema.validate(record).map_err(|error| {
-                Rejection::Invalid(printable(format!("its payload does not fit schema id {key}: {error}")))
-            })?;
+            let known = self.misfits.iter().find(|(other, _)| Arc::ptr_eq(other, &schema));
+            known
+                .map_or_else(|| validate(&schema, record, self.budget), |(_, error)| Err(error.clone()))
+                .map_err(|error| {
+                    Rejection::Invalid(printable(format!(
+                        "its payload does not fit schema id {key}: {error}"
+                    )))
+                })?;
         }
         Ok(Accepted { key, content: Some(ContentRule { schema, message, checks_payloads }) })
     }
@@ -215,13 +252,21 @@ impl<'a> Checker<'a> {
         }
         let parsed = match self.unparsable.iter().find(|(known, _)| Arc::ptr_eq(known, stored)) {
             Some((_, error)) => Err(error.clone()),
-            None => self.catalog.parse(stored).inspect_err(|it| self.unparsable.push((stored, it.clone()))),
+            None => self
+                .catalog
+                .parse(stored, self.budget)
+                .inspect_err(|it| self.unparsable.push((stored, it.clone()))),
         };
         let id = stored.id;
         parsed.map_err(|error| {
             Rejection::Unknown(printable(format!("schema id {id} cannot be parsed: {error}")))
         })
     }
+}
+
+#[inline]
+fn validate(schema: &Schema, record: &Framed<'_>, budget: &Budget) -> Result<(), PayloadError> {
+    budget.within(PAYLOAD_STEPS_MAX, || schema.validate(record, budget))
 }
 
 /// Shortens a cause and escapes its control characters, because clients log it.
@@ -255,7 +300,8 @@ mod tests {
     }
 
     fn checker(catalog: &Catalog, strategy: Strategy, checks_payloads: bool, effort: Effort) -> Checker<'_> {
-        Checker::new(catalog, Rule { topic: "t", part: Part::Value, strategy, checks_payloads }, effort)
+        let rule = Rule { topic: "t", part: Part::Value, strategy, checks_payloads };
+        Checker::new(catalog, rule, effort, Box::leak(Box::default()))
     }
 
     fn framed(id: u8, payload: &[u8]) -> Vec<u8> {
@@ -330,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn quick_checker_neither_parses_nor_checks_json() {
+    fn quick_checker_uses_only_schemas_that_are_parsed_already() {
         let catalog =
             catalog(&[("t-value", 1, "AVRO", ORDER), ("t-value", 2, "JSON", r#"{"type":"integer"}"#)]);
         let check = |effort| {
@@ -339,7 +385,26 @@ mod tests {
         };
         assert_eq!(check(Effort::Quick), [Err(Rejection::Slow), Err(Rejection::Slow)]);
         assert_eq!(check(Effort::Full), [Ok(()), Ok(())]);
-        assert_eq!(check(Effort::Quick), [Ok(()), Err(Rejection::Slow)]);
+        assert_eq!(check(Effort::Quick), [Ok(()), Ok(())]);
+    }
+
+    #[test]
+    fn records_of_a_batch_share_one_budget_and_an_invalid_one_is_validated_once() {
+        let catalog = catalog(&[("t-value", 1, "AVRO", r#"{"type":"array","items":"int"}"#)]);
+        let rule =
+            Rule { topic: "t", part: Part::Value, strategy: Strategy::TopicName, checks_payloads: true };
+        let (budget, valid) =
+            (Budget::new(10_000, 1 << 20), framed(1, &[&[0x80, 0x40][..], &[0; 4097]].concat()));
+        let mut checker = Checker::new(&catalog, rule, Effort::Full, &budget);
+        let mut steps_of = |record: &[u8]| {
+            let before = budget.steps_spent();
+            (checker.check(record, None), budget.steps_spent() - before)
+        };
+        assert_eq!(steps_of(&valid).0, Ok(()));
+        let (once, (result, steps)) = (steps_of(&valid).1, steps_of(&valid[..valid.len() - 1]));
+        assert!(result.is_err() && steps <= once + 20, "{steps} steps, and {once} for a valid record");
+        let rejection = (0..10).find_map(|_| steps_of(&valid).0.err());
+        assert!(matches!(rejection, Some(Rejection::Invalid(it)) if it.contains("too large to validate")));
     }
 
     #[test]

@@ -1,32 +1,48 @@
 //! The registry's state: subjects, versions, ids, configs and modes.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use imbl::OrdMap;
 
+use super::config::Config;
 use super::definition::Definition;
 use super::error::StoreError;
-use super::record::{self, Content, Key, Record, Unreadable};
-use super::settings::{Config, Level, Mode};
-use super::stored::{ParsedCache, StoredSchema};
+use super::record::{self, Content, Key, Reach, Record, Unreadable};
+use super::settings::{Level, Mode};
+use super::stored::{Marks, StoredSchema};
 use super::subject::{DEFAULT_CONTEXT, Subject};
+use crate::cache::Cache;
 use crate::frame::Guid;
+use crate::limits::{PARSED_BYTES_MAX, SUBJECT_BYTES_MAX};
+use crate::schema::Schema;
+
+/// Parsed schemas by the address of their [`StoredSchema`], which each entry keeps alive.
+pub(super) type ParsedCache = Cache<usize, (Arc<StoredSchema>, Arc<Schema>)>;
 
 /// The state after a prefix of the topic. A clone is cheap, and is not affected by later records.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Catalog {
     /// The versions of each subject in ascending order, with the soft-deleted ones. No list is empty.
-    subjects: OrdMap<Subject, Arc<Vec<Version>>>,
+    pub(super) subjects: OrdMap<Subject, Arc<Vec<Version>>>,
     contexts: OrdMap<Arc<str>, Context>,
     guids: OrdMap<Guid, Vec<Arc<StoredSchema>>>,
     pub(super) configs: OrdMap<Subject, Config>,
     pub(super) modes: OrdMap<Subject, Mode>,
+    /// The contexts to which the config and the mode of the default context apply.
+    pub(super) config_reach: Reach,
+    pub(super) mode_reach: Reach,
     /// The bytes of the keys in the topic that differ from [`Key::bytes`]. A deletion must remove each.
     spellings: OrdMap<Key, Vec<Bytes>>,
     /// The level that applies if the topic has none.
     pub(super) default_level: Level,
-    pub(super) parsed: Arc<ParsedCache>,
+    pub(super) parsed: Arc<Mutex<ParsedCache>>,
+}
+
+impl Default for Catalog {
+    fn default() -> Self {
+        Self::new(Level::default())
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -102,10 +118,31 @@ pub struct Outcome<T> {
     pub response: T,
 }
 
+impl<T> Outcome<T> {
+    /// Returns the same records with another response.
+    pub fn map<U>(self, respond: impl FnOnce(T) -> U) -> Outcome<U> {
+        Outcome { records: self.records, response: respond(self.response) }
+    }
+}
+
 impl Catalog {
     /// Returns the state of an empty topic.
     pub fn new(default_level: Level) -> Self {
-        Self { default_level, ..Self::default() }
+        let (subjects, contexts, guids, configs, modes, config_reach, mode_reach, spellings) =
+            Default::default();
+        let parsed = Arc::new(Mutex::new(Cache::new(PARSED_BYTES_MAX)));
+        Self {
+            subjects,
+            contexts,
+            guids,
+            configs,
+            modes,
+            config_reach,
+            mode_reach,
+            spellings,
+            default_level,
+            parsed,
+        }
     }
 
     /// Applies the record at `offset`. After an error the caller continues with the next record.
@@ -124,6 +161,11 @@ impl Catalog {
             } else if spellings.is_empty() {
                 self.spellings.remove(&key);
             }
+        }
+        match &key {
+            Key::Config(scope) if scope.is_global() => self.config_reach = Reach::of(value),
+            Key::Mode(scope) if scope.is_global() => self.mode_reach = Reach::of(value),
+            _ => {}
         }
         match (key, content) {
             (Key::Schema(subject, number), Content::Schema { id, guid, definition, is_deleted }) => {
@@ -176,7 +218,8 @@ impl Catalog {
             Some(known) if known.definition == definition => known,
             replaced => {
                 replaced.iter().for_each(|replaced| self.remove_guid(replaced));
-                let schema = StoredSchema::new(subject.context().into(), id, guid, definition);
+                let marks = Marks::of(&definition, subject.context());
+                let schema = StoredSchema::new(subject.context(), id, guid, definition, marks);
                 self.guids.entry(guid).or_default().push(schema.clone());
                 schema
             }
@@ -232,15 +275,36 @@ impl Catalog {
         selector: Selector,
         deleted: Deleted,
     ) -> Result<&Version, StoreError> {
-        let mut visible =
-            self.versions(subject.as_str()).iter().rev().filter(|it| deleted.admits(it)).peekable();
-        let latest = *visible.peek().ok_or_else(|| StoreError::subject_not_found(subject))?;
-        match selector {
-            Selector::Latest => Ok(latest),
-            Selector::Number(number) => {
-                visible.find(|it| it.number == number).ok_or_else(|| StoreError::version_not_found(number))
-            }
+        let versions = self.versions(subject.as_str());
+        let latest = || {
+            versions
+                .iter()
+                .rfind(|it| deleted.admits(it))
+                .ok_or_else(|| StoreError::subject_not_found(subject))
+        };
+        let Selector::Number(number) = selector else { return latest() };
+        match versions.binary_search_by_key(&number, |it| it.number).map(|at| &versions[at]) {
+            Ok(found) if deleted.admits(found) => Ok(found),
+            _ => latest().and(Err(StoreError::version_not_found(number))),
         }
+    }
+
+    /// Runs `find` for a subject. If that has no qualifier and is not found, it tries the subjects of the same name in
+    /// the other contexts. Returns the subject that has the result, or else the first error.
+    pub fn in_any_context<T>(
+        &self,
+        subject: &Subject,
+        mut find: impl FnMut(&Subject) -> Result<T, StoreError>,
+    ) -> Result<(Subject, T), StoreError> {
+        let error = match find(subject) {
+            Err(error) if error.may_be_stale() && subject.context() == DEFAULT_CONTEXT => error,
+            result => return result.map(|found| (subject.clone(), found)),
+        };
+        let others = self.contexts.keys().filter(|it| &***it != DEFAULT_CONTEXT);
+        let is_possible = subject.as_str().len() <= SUBJECT_BYTES_MAX;
+        let others = others.take_while(|_| is_possible).map(|it| Subject::in_context(it, subject.name()));
+        let mut existing = others.filter(|it| self.subjects.contains_key(it));
+        existing.find_map(|other| find(&other).ok().map(|found| (other, found))).ok_or(error)
     }
 
     /// Returns every subject in ascending order, with all its versions.
@@ -248,7 +312,7 @@ impl Catalog {
         self.subjects.iter().map(|(subject, versions)| (subject, &versions[..]))
     }
 
-    /// Returns the versions of a subject, of a context, or of the whole registry.
+    /// Returns the versions of a subject or of a named context. For the default context, it returns those of all.
     pub(super) fn versions_in<'a>(
         &'a self,
         scope: &'a Subject,
@@ -266,6 +330,11 @@ impl Catalog {
         let others =
             self.contexts.iter().filter(|(name, it)| &***name != DEFAULT_CONTEXT && !it.ids.is_empty());
         [DEFAULT_CONTEXT].into_iter().chain(others.map(|(name, _)| &**name)).collect()
+    }
+
+    /// Returns the number of contexts that have ever had a schema.
+    pub(crate) fn context_count(&self) -> usize {
+        self.contexts.len()
     }
 
     /// Returns the schema with this id in a context. It is found even if all its versions are soft-deleted.
@@ -343,5 +412,5 @@ impl Catalog {
 }
 
 fn highest_id_record(context: &str, id: i32) -> Record {
-    Key::HighestId(Subject::in_context(context, "")).record(&id.into())
+    Key::HighestId(Subject::in_context(context, "")).record(id.to_string().into_bytes())
 }

@@ -1,11 +1,10 @@
 //! Deletes versions and subjects.
 
-use serde_json::json;
-
 use super::catalog::{Catalog, Deleted, Outcome, Selector, Version};
 use super::error::{Code, StoreError};
 use super::record::{Key, Record, schema_record};
 use super::subject::Subject;
+use crate::json_text::JsonObject;
 
 /// The most referencing versions that an error names.
 const REFERRERS_SHOWN: usize = 5;
@@ -77,13 +76,17 @@ impl Catalog {
             _ => {}
         }
         let affected = if deletion == Deletion::Soft { &live } else { &all };
-        let referrers = self.referrers(subject, |it| affected.contains(&it));
+        let referrers = self.referrers(subject, |it| affected.binary_search(&it).is_ok());
         check_unreferenced(&name, referrers.filter(|(user, _)| *user != subject), deletion)?;
         Ok(match deletion {
             // The record replaces an earlier one of its key, so it covers the versions that are deleted already too.
             Deletion::Soft => {
-                let value = json!({ "subject": subject.as_str(), "version": all.last() });
-                Outcome { records: vec![Key::DeleteSubject(subject.clone()).record(&value)], response: live }
+                let value =
+                    JsonObject::default().with("subject", subject.as_str()).with("version", all.last());
+                Outcome {
+                    records: vec![Key::DeleteSubject(subject.clone()).record(value.into_bytes())],
+                    response: live,
+                }
             }
             Deletion::Permanent => {
                 let mut records = self.remove(subject, &all);

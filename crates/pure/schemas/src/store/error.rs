@@ -1,11 +1,15 @@
 //! The errors of the registry's API.
 
-use crate::limits::OverBudget;
+use ottla_budget::OverBudget;
+
+use crate::format::SchemaError;
 
 /// Confluent's `error_code`. Its first three digits are the HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each name says what the code means")]
 pub enum Code {
+    /// The change needs [`Authority::Registry`](super::Authority::Registry).
+    NeedsAuthority = 40301,
     SubjectNotFound = 40401,
     VersionNotFound = 40402,
     SchemaNotFound = 40403,
@@ -25,6 +29,7 @@ pub enum Code {
     IdMismatch = 42207,
     InvalidSubject = 42208,
     TooLarge = 42209,
+    InvalidRuleSet = 42210,
     ContextNotEmpty = 42211,
 }
 
@@ -47,6 +52,23 @@ impl StoreError {
     /// Returns the error for a schema id or guid that no version has.
     pub fn schema_not_found(key: impl std::fmt::Display) -> Self {
         Self::new(Code::SchemaNotFound, format!("Schema {key} not found"))
+    }
+
+    /// Returns the error for a schema that no version of a subject has.
+    pub fn no_match() -> Self {
+        Self::new(Code::SchemaNotFound, "Schema not found")
+    }
+
+    /// Returns the error for a schema or a config above `schema.registry.max.schema.bytes`.
+    pub(super) fn too_large(what: &str, bytes: usize, bytes_max: usize) -> Self {
+        Self::new(
+            Code::TooLarge,
+            format!("{what} {bytes} bytes; schema.registry.max.schema.bytes is {bytes_max}"),
+        )
+    }
+
+    pub(super) fn not_permitted(message: impl Into<String>) -> Self {
+        Self::new(Code::NotPermitted, message)
     }
 
     pub(super) fn subject_not_found(subject: impl std::fmt::Display) -> Self {
@@ -73,8 +95,14 @@ impl StoreError {
     }
 }
 
+impl From<SchemaError> for StoreError {
+    fn from(error: SchemaError) -> Self {
+        Self::invalid_schema(error)
+    }
+}
+
 impl From<OverBudget> for StoreError {
-    fn from(error: OverBudget) -> Self {
-        Self::new(Code::TooLarge, format!("Cannot check compatibility: {error}"))
+    fn from(cause: OverBudget) -> Self {
+        SchemaError::from(cause).into()
     }
 }

@@ -3,12 +3,14 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
+use super::config::Config;
 use super::definition::Definition;
-use super::settings::{Config, Mode};
+use super::settings::Mode;
 use super::subject::Subject;
 use crate::frame::Guid;
+use crate::json_text::{Json, JsonObject};
 
 /// The key of the record that a writer appends before it reads to the end of the topic. It has no value.
 pub const BARRIER_KEY: &[u8] = br#"{"keytype":"NOOP","magic":0}"#;
@@ -37,6 +39,27 @@ pub(super) enum Key {
     ClearSubject(Subject),
     /// The highest id that was ever given in the context of this scope. To other registries it is a NOOP.
     HighestId(Subject),
+}
+
+/// The contexts to which the config or the mode of the default context applies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Reach {
+    #[default]
+    DefaultContext,
+    /// All, as in Ottla 0.3.0.
+    AllContexts,
+}
+
+impl Reach {
+    /// Recognizes the values of Ottla 0.3.0 by their first field. Confluent's registry leaves it out, and today Ottla
+    /// writes it last. Karapace has no contexts.
+    pub fn of(value: Option<&[u8]>) -> Self {
+        if value.is_some_and(|it| it.starts_with(br#"{"subject":null,"#)) {
+            Self::AllContexts
+        } else {
+            Self::DefaultContext
+        }
+    }
 }
 
 /// The meaning of a value.
@@ -78,14 +101,19 @@ impl Key {
         format!(r#"{{"keytype":"{keytype}","subject":{subject},"magic":0}}{end}"#).into()
     }
 
-    pub fn record(&self, value: &Value) -> Record {
-        Record { key: self.bytes(), value: Some(value.to_string().into()) }
+    pub fn record(&self, value: Vec<u8>) -> Record {
+        Record { key: self.bytes(), value: Some(value.into()) }
     }
 }
 
-/// Returns the subject, or null for the whole registry.
-pub(super) fn subject_json(scope: &Subject) -> Value {
+/// Returns the subject, or null for the default context.
+fn subject_json(scope: &Subject) -> Value {
     if scope.is_global() { Value::Null } else { scope.as_str().into() }
+}
+
+/// Returns the record of a config or a mode. See [`Reach::of`] for the place of the subject.
+pub(super) fn setting_record(key: fn(Subject) -> Key, scope: &Subject, fields: JsonObject) -> Record {
+    key(scope.clone()).record(fields.with("subject", subject_json(scope)).into_bytes())
 }
 
 /// Returns the record of a version. It has the guid only if that cannot be computed from the rest.
@@ -94,16 +122,13 @@ pub(super) fn schema_record(
     (id, guid, definition): (i32, Guid, &Definition),
     is_deleted: bool,
 ) -> Record {
-    let mut value = Map::from_iter(
-        [("subject", json!(subject.as_str())), ("version", json!(version)), ("id", json!(id))]
-            .map(|(name, value)| (name.to_owned(), value)),
-    );
+    let mut value =
+        JsonObject::default().with("subject", subject.as_str()).with("version", version).with("id", id);
     if guid != definition.guid() {
-        value.insert("md5".into(), STANDARD.encode(guid.0).into());
+        value.put("md5", STANDARD.encode(guid.0));
     }
-    definition.write_json(&mut value);
-    value.insert("deleted".into(), is_deleted.into());
-    Key::Schema(subject.clone(), version).record(&value.into())
+    Key::Schema(subject.clone(), version)
+        .record(definition.write(value).with("deleted", is_deleted).into_bytes())
 }
 
 /// Decodes the record at `offset`. Returns `None` for one that has no effect on the catalog.
@@ -117,14 +142,15 @@ pub(super) fn decode(
     if key_bytes == BARRIER_KEY {
         return Ok(None);
     }
-    let fields = object(key_bytes, "key")?;
+    let [keytype, subject, version, seq] =
+        object(key_bytes, "key")?.fields(["keytype", "subject", "version", "seq"]);
     // A writer of Redpanda names the offset that it expects. Its record is void if another came first.
-    if value.is_some() && fields.get("seq").and_then(Value::as_i64).is_some_and(|seq| seq != offset) {
+    if value.is_some() && seq.as_scalar::<i64>().is_some_and(|seq| seq != offset) {
         return Ok(None);
     }
-    let subject = Subject::new(fields.get("subject").and_then(Value::as_str).unwrap_or_default());
-    let key = match fields.get("keytype").and_then(Value::as_str).unwrap_or_default() {
-        "SCHEMA" => Key::Schema(subject, number(&fields, "version")?),
+    let subject = Subject::new(&subject.as_str().unwrap_or_default());
+    let key = match &*keytype.as_str().unwrap_or_default() {
+        "SCHEMA" => Key::Schema(subject, number(version, "version")?),
         "CONFIG" => Key::Config(subject),
         "MODE" => Key::Mode(subject),
         "DELETE_SUBJECT" => Key::DeleteSubject(subject),
@@ -138,13 +164,14 @@ pub(super) fn decode(
         (Key::Schema(..), Some(value)) => decode_schema(object(value, "value")?)?,
         (Key::Config(_), Some(value)) => Content::Config(Config::from_record(object(value, "value")?)),
         (Key::Mode(_), Some(value)) => {
-            let fields = object(value, "value")?;
-            let name = fields.get("mode").and_then(Value::as_str).unwrap_or_default();
+            let name = object(value, "value")?.field("mode").as_str().unwrap_or_default();
             Content::Mode(
-                Mode::parse(name).map_err(|_| Unreadable(format!("its mode `{name:.40}` is unknown")))?,
+                Mode::parse(&name).map_err(|_| Unreadable(format!("its mode `{name:.40}` is unknown")))?,
             )
         }
-        (Key::DeleteSubject(_), Some(value)) => Content::Number(number(&object(value, "value")?, "version")?),
+        (Key::DeleteSubject(_), Some(value)) => {
+            Content::Number(number(object(value, "value")?.field("version"), "version")?)
+        }
         (Key::ClearSubject(_), Some(_)) => Content::Clear,
         (Key::HighestId(_), Some(value)) => Content::Number(
             serde_json::from_slice(value)
@@ -157,28 +184,36 @@ pub(super) fn decode(
 /// Returns the context and the id of a SCHEMA record that is otherwise unreadable. That id must not be given again.
 pub(super) fn salvage_id(key: &[u8], value: Option<&[u8]>) -> Option<(Subject, i32)> {
     let (key, value) = (object(key, "key").ok()?, object(value?, "value").ok()?);
-    let subject = key.get("subject").filter(|_| key.get("keytype").is_some_and(|it| it == "SCHEMA"))?;
-    Some((Subject::new(subject.as_str()?), number(&value, "id").ok()?))
+    let subject = key
+        .field("subject")
+        .as_str()
+        .filter(|_| key.field("keytype").as_str().as_deref() == Some("SCHEMA"))?;
+    Some((Subject::new(&subject), number(value.field("id"), "id").ok()?))
 }
 
-fn decode_schema(mut fields: Map<String, Value>) -> Result<Content, Unreadable> {
-    let (id, is_deleted) = (number(&fields, "id")?, fields.get("deleted").is_some_and(|it| it == true));
-    let definition = Definition::from_json(&mut fields).map_err(|error| Unreadable(error.message))?;
+fn decode_schema(value: Json<'_>) -> Result<Content, Unreadable> {
+    let [id, deleted, guid, md5] = value.fields(["id", "deleted", "guid", "md5"]);
+    let (id, is_deleted) = (number(id, "id")?, deleted.as_scalar() == Some(true));
+    let definition = Definition::read(value).map_err(|error| Unreadable(error.message))?;
     if definition.text.is_empty() {
         return Err(Unreadable("its value has no schema".to_owned()));
     }
-    let text = |name| fields.get(name).and_then(Value::as_str);
-    let md5 = || Some(Guid(STANDARD.decode(text("md5")?).ok()?.try_into().ok()?));
-    let guid = text("guid").and_then(|it| it.parse().ok()).or_else(md5).unwrap_or_else(|| definition.guid());
+    let md5 = || Some(Guid(STANDARD.decode(&*md5.as_str()?).ok()?.try_into().ok()?));
+    let guid = guid.as_str().and_then(|it| it.parse().ok()).or_else(md5).unwrap_or_else(|| definition.guid());
     Ok(Content::Schema { id, guid, definition, is_deleted })
 }
 
-fn object(bytes: &[u8], part: &str) -> Result<Map<String, Value>, Unreadable> {
-    serde_json::from_slice(bytes)
-        .map_err(|error| Unreadable(format!("its {part} is not a JSON object: {error}")))
+fn object<'a>(bytes: &'a [u8], part: &str) -> Result<Json<'a>, Unreadable> {
+    match Json::parse(bytes) {
+        Ok(json) if json.is_object() => Ok(json),
+        Ok(_) => Err(Unreadable(format!("its {part} is not a JSON object"))),
+        Err(error) => Err(Unreadable(format!("its {part} is not a JSON object: {error}"))),
+    }
 }
 
-fn number(fields: &Map<String, Value>, name: &str) -> Result<i32, Unreadable> {
-    let number = fields.get(name).and_then(Value::as_i64).and_then(|it| i32::try_from(it).ok());
-    number.filter(|it| *it >= 0).ok_or_else(|| Unreadable(format!("its {name} is missing or out of range")))
+fn number(value: Json<'_>, name: &str) -> Result<i32, Unreadable> {
+    value
+        .as_scalar()
+        .filter(|it| *it >= 0)
+        .ok_or_else(|| Unreadable(format!("its {name} is missing or out of range")))
 }

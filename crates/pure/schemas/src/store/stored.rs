@@ -1,16 +1,13 @@
-//! A schema in the catalog, and the cache that keeps the most recently used ones parsed.
+//! A schema in the catalog, with the digests by which lookups compare it.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use sha2::{Digest, Sha256};
+
+use super::attachments::{VERSION_PROPERTY, essence};
 use super::definition::Definition;
+use super::subject::Subject;
 use crate::frame::Guid;
-use crate::schema::Schema;
-
-/// The most bytes of text, with the imports, whose schemas are in each of the cache's two generations.
-const GENERATION_BYTES_MAX: usize = 8 << 20;
-/// The least that a schema counts for in the cache, which therefore holds at most 2,048.
-const ENTRY_BYTES_MIN: usize = 8 << 10;
 
 /// A schema with its id.
 #[derive(Debug)]
@@ -23,60 +20,72 @@ pub struct StoredSchema {
     pub guid: Guid,
     /// The schema, exactly as its record has it.
     pub definition: Definition,
-    /// The fingerprints of the schema's sketch and of its identity, once a lookup has needed them.
+    pub(super) marks: Marks,
+    /// The fingerprints of the schema's forms, once a lookup has needed them.
     pub(super) sketch: OnceLock<Fingerprint>,
     pub(super) identity: OnceLock<Fingerprint>,
+    pub(super) resolved_identity: OnceLock<Fingerprint>,
+    /// Set before `identity`.
+    pub(super) numbering: OnceLock<Option<Fingerprint>>,
 }
 
 /// The SHA-256 of a text.
 pub(super) type Fingerprint = [u8; 32];
 
+/// The parts of a definition besides its text. They are computed when it is read, so a lookup pays nothing for the
+/// size of what other users have stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Marks {
+    /// Of the references in any order, if there are some.
+    pub references: Option<Fingerprint>,
+    /// Of the metadata and the rules without `confluent:version`, if anything remains.
+    pub attachments: Option<Fingerprint>,
+    /// Of the property `confluent:version`.
+    pub version: Option<Fingerprint>,
+}
+
 impl StoredSchema {
-    pub(super) fn new(context: Arc<str>, id: i32, guid: Guid, definition: Definition) -> Arc<Self> {
-        Arc::new(Self { context, id, guid, definition, sketch: OnceLock::new(), identity: OnceLock::new() })
+    pub(super) fn new(context: &str, id: i32, guid: Guid, definition: Definition, marks: Marks) -> Arc<Self> {
+        let (context, (sketch, identity, resolved_identity, numbering)) =
+            (context.into(), Default::default());
+        Arc::new(Self {
+            context,
+            id,
+            guid,
+            definition,
+            marks,
+            sketch,
+            identity,
+            resolved_identity,
+            numbering,
+        })
     }
 }
 
-/// Parsed schemas by the address of their [`StoredSchema`], which each entry keeps alive. When the newer generation is
-/// full, the older one is dropped.
-#[derive(Debug, Default)]
-pub(super) struct ParsedCache(Mutex<[Generation; 2]>);
-
-#[derive(Debug, Default)]
-struct Generation {
-    entries: BTreeMap<usize, Entry>,
-    bytes: usize,
-}
-
-#[derive(Debug)]
-pub(super) struct Entry {
-    pub stored: Arc<StoredSchema>,
-    pub parsed: Arc<Schema>,
-    /// The size of the text with its imports.
-    pub bytes: usize,
-}
-
-impl ParsedCache {
-    pub fn get(&self, stored: &Arc<StoredSchema>) -> Option<(Arc<Schema>, usize)> {
-        let address = Arc::as_ptr(stored).addr();
-        let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(entry) = generations[0].entries.get(&address) {
-            return Some((entry.parsed.clone(), entry.bytes));
+impl Marks {
+    /// A reference is the same whether or not it spells out `context`, which is that of the definition.
+    pub fn of(definition: &Definition, context: &str) -> Self {
+        let mut references = Vec::from_iter(definition.references.iter());
+        references.sort_unstable_by_key(|it| (&it.name, it.version));
+        let references = references.iter().flat_map(|it| {
+            let subject = Subject::relative(&it.subject, context);
+            [it.name.clone(), subject.as_str().to_owned(), it.version.to_string()]
+        });
+        let attachments = definition.attachments().map(essence);
+        Self {
+            references: (!definition.references.is_empty()).then(|| fingerprint(references)),
+            attachments: attachments.iter().any(|it| !it.is_empty()).then(|| fingerprint(&attachments)),
+            version: definition.property(VERSION_PROPERTY).map(|it| fingerprint([it])),
         }
-        let entry = generations[1].entries.remove(&address)?;
-        drop(generations);
-        Some(self.insert(entry))
     }
+}
 
-    pub fn insert(&self, entry: Entry) -> (Arc<Schema>, usize) {
-        let (found, mut dropped) = ((entry.parsed.clone(), entry.bytes), Generation::default());
-        let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if generations[0].bytes >= GENERATION_BYTES_MAX {
-            generations.swap(0, 1);
-            std::mem::swap(&mut generations[0], &mut dropped);
-        }
-        generations[0].bytes += entry.bytes.max(ENTRY_BYTES_MIN);
-        generations[0].entries.insert(Arc::as_ptr(&entry.stored).addr(), entry);
-        found
+/// Returns the digest of a list of texts.
+pub(super) fn fingerprint(parts: impl IntoIterator<Item = impl AsRef<str>>) -> Fingerprint {
+    let mut digest = Sha256::new();
+    for part in parts {
+        digest.update(part.as_ref().len().to_le_bytes());
+        digest.update(part.as_ref());
     }
+    digest.finalize().into()
 }

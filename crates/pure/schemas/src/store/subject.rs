@@ -10,9 +10,12 @@ use crate::limits::SUBJECT_BYTES_MAX;
 /// The context of a subject without a qualifier.
 pub const DEFAULT_CONTEXT: &str = ".";
 
+/// The scope whose config and mode are the last fallback of every context.
+const ALL_CONTEXTS: &str = ":.__GLOBAL:";
+
 /// A subject, written `name` or `:.context:name`.
 ///
-/// With an empty name it is the scope of a config or a mode: a context, or for the default context the whole registry.
+/// With an empty name it is the scope of a config or a mode: a context, or [all of them](Self::all_contexts).
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subject(Arc<str>);
 
@@ -51,14 +54,26 @@ impl Subject {
         &self.0
     }
 
-    /// Returns whether this is the scope of the whole registry.
+    /// Returns the scope `:.__GLOBAL:`.
+    pub fn all_contexts() -> Self {
+        Self(ALL_CONTEXTS.into())
+    }
+
+    /// Returns whether this is the scope `:.__GLOBAL:`.
+    pub fn is_all_contexts(&self) -> bool {
+        self.as_str() == ALL_CONTEXTS
+    }
+
+    /// Returns whether this is the scope of the default context, which `/config` and `/mode` name.
     pub fn is_global(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Returns this subject, its context and the whole registry, which is the order in which configs apply.
-    pub(super) fn scopes(&self) -> [Self; 3] {
-        [self.clone(), Self::in_context(self.context(), ""), Self::default()]
+    /// Returns whether a subject is this one, or is in the context or contexts that this scope names.
+    pub(super) fn covers(&self, subject: &Self) -> bool {
+        self == subject
+            || self.is_all_contexts()
+            || (self.name().is_empty() && self.context() == subject.context())
     }
 
     /// Returns whether the subject matches the parameter `subjectPrefix`, in which `:*:` stands for any context.
@@ -73,7 +88,10 @@ impl Subject {
             format!("it is longer than {SUBJECT_BYTES_MAX} bytes")
         } else if self.0.contains(char::is_control) {
             "it contains a control character".to_owned()
-        } else if self.0.starts_with(":*:") || ["__GLOBAL", "__EMPTY"].contains(&self.name()) {
+        } else if self.0.starts_with(":*:")
+            || (self.0.starts_with(ALL_CONTEXTS) && !self.is_all_contexts())
+            || ["__GLOBAL", "__EMPTY"].contains(&self.name())
+        {
             "the name is reserved".to_owned()
         } else {
             return Ok(());

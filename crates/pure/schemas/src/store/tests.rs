@@ -1,12 +1,19 @@
 //! Runs requests against a topic in memory, which can be compacted and read again.
 
+mod contracts;
+mod limits;
 mod requests;
+mod scopes;
 mod takeover;
 
 use bytes::Bytes;
+use ottla_budget::Budget;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::json_text::Json;
+
+const BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default)]
 struct Topic {
@@ -37,18 +44,23 @@ impl Topic {
 
     /// Registers the body of a request. Returns the id and the version.
     fn register(&mut self, subject: &str, body: Value) -> Result<(i32, i32), u32> {
-        let version = self.run(|catalog| catalog.register(&Subject::new(subject), &request(body)?))?;
+        let version = self.run(|catalog| register(catalog, subject, body))?;
         Ok((version.schema.id, version.number))
     }
 
     fn find(&self, subject: &str, body: Value) -> Option<i32> {
-        Some(
-            self.catalog
-                .find(&Subject::new(subject), &request(body).unwrap(), Deleted::Hidden)
-                .ok()?
-                .schema
-                .id,
-        )
+        let found = self.catalog.find(
+            &Subject::new(subject),
+            &request(body).unwrap(),
+            Deleted::Hidden,
+            &Budget::default(),
+        );
+        Some(found.ok()?.schema.id)
+    }
+
+    /// Returns the message of a registration that fails.
+    fn rejection(&self, subject: &str, body: Value) -> String {
+        register(&self.catalog, subject, body).unwrap_err().message
     }
 
     fn delete(&mut self, subject: &str, version: i32, deletion: Deletion) -> Result<i32, u32> {
@@ -58,11 +70,13 @@ impl Topic {
     }
 
     fn configure(&mut self, scope: &str, body: Value) -> Result<(), u32> {
-        self.run(|it| it.set_config(&Subject::new(scope), &Config::from_request(body.as_object().unwrap())?))
+        let text = body.to_string();
+        let update = ConfigUpdate::read(Json::parse(text.as_bytes()).unwrap());
+        self.run(|catalog| catalog.set_config(&Subject::new(scope), &update?, BYTES_MAX))
     }
 
     fn set_mode(&mut self, scope: &str, mode: Mode, force: Force) -> Result<(), u32> {
-        self.run(|catalog| catalog.set_mode(&Subject::new(scope), mode, force))
+        self.run(|catalog| catalog.set_mode(&Subject::new(scope), Some(mode), force))
     }
 
     /// Returns the numbers of a subject's versions, negative if they are soft-deleted.
@@ -90,7 +104,11 @@ impl Topic {
 }
 
 fn request(body: Value) -> Result<Registration, StoreError> {
-    Registration::from_json(body.as_object().unwrap().clone(), Normalize::AsConfigured)
+    Registration::read(Json::parse(body.to_string().as_bytes()).unwrap(), BYTES_MAX, &Budget::default())
+}
+
+fn register(catalog: &Catalog, subject: &str, body: Value) -> Result<Outcome<Version>, StoreError> {
+    catalog.register(&Subject::new(subject), &request(body)?, Authority::Registry, &Budget::default())
 }
 
 /// Returns the text of an Avro record with these fields. One whose name ends in `?` has a default.

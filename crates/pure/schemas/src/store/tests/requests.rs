@@ -40,8 +40,8 @@ fn records_have_the_keys_and_values_of_confluent() {
                 r#"{"keytype":"SCHEMA","subject":"a\"b","version":1,"magic":1}|"#,
                 r#"{"subject":"a\"b","version":1,"id":1,"schema":"\"string\"","deleted":false}"#
             ),
-            r#"{"keytype":"CONFIG","subject":null,"magic":0}|{"subject":null,"compatibilityLevel":"FULL"}"#,
-            r#"{"keytype":"MODE","subject":"s","magic":0}|{"subject":"s","mode":"READONLY"}"#,
+            r#"{"keytype":"CONFIG","subject":null,"magic":0}|{"compatibilityLevel":"FULL","subject":null}"#,
+            r#"{"keytype":"MODE","subject":"s","magic":0}|{"mode":"READONLY","subject":"s"}"#,
             r#"{"keytype":"DELETE_SUBJECT","subject":"a\"b","magic":0}|{"subject":"a\"b","version":1}"#,
             r#"{"keytype":"NOOP","magic":0} |1"#,
             r#"{"keytype":"SCHEMA","subject":"a\"b","version":1,"magic":1}|null"#,
@@ -79,11 +79,7 @@ fn each_level_compares_in_its_directions_and_with_its_versions() {
 fn incompatible_schema_gets_a_message_with_the_field_the_rule_and_the_version() {
     let mut topic = Topic::default();
     topic.register("s", body(&["x"])).unwrap();
-    let message = topic
-        .catalog
-        .register(&Subject::new("s"), &request(body(&["x", "price"])).unwrap())
-        .unwrap_err()
-        .message;
+    let message = topic.rejection("s", body(&["x", "price"]));
     for part in
         ["incompatible with an earlier schema", "price", "READER_FIELD_MISSING_DEFAULT_VALUE", "version 1"]
     {
@@ -166,10 +162,7 @@ fn references_beyond_the_depth_limit_are_rejected() {
         json!({ "schema": json!({ "type": "record", "name": format!("R{n}"), "fields": fields }).to_string(), "references": references })
     };
     (0..=REFERENCE_DEPTH_MAX).for_each(|n| assert!(topic.register(&n.to_string(), link(n)).is_ok()));
-    let error = topic
-        .catalog
-        .register(&Subject::new("s"), &request(link(REFERENCE_DEPTH_MAX + 1)).unwrap())
-        .unwrap_err();
+    let error = register(&topic.catalog, "s", link(REFERENCE_DEPTH_MAX + 1)).unwrap_err();
     assert!(error.code == Code::InvalidSchema && error.message.contains("nested more than 32"), "{error}");
 }
 
@@ -188,7 +181,7 @@ fn import_keeps_ids_versions_and_texts_and_can_be_repeated() {
     assert_eq!(topic.register("s", import(&["x"], 8, 3)), Err(42207));
     assert_eq!(topic.register("s", body(&["y"])), Err(42205));
     topic.register("s", json!({ "schema": r#"{ "type": "int" }"#, "id": 6 })).unwrap();
-    assert_eq!(topic.catalog.schema(".", 6).unwrap().definition.text, r#"{ "type": "int" }"#);
+    assert_eq!(&*topic.catalog.schema(".", 6).unwrap().definition.text, r#"{ "type": "int" }"#);
     assert_eq!((topic.versions("s"), topic.register("t", body(&["new"]))), (vec![1, 3, 4], Ok((8, 1))));
 }
 
@@ -218,21 +211,105 @@ fn nulls_and_unknown_fields_are_accepted_and_numbers_are_range_checked() {
 }
 
 #[test]
-fn subject_inherits_config_and_mode_from_its_context_and_the_registry() {
-    let (mut topic, subject) = (Topic::default(), Subject::new(":.eu:s"));
-    topic.configure("", json!({ "compatibility": "FULL" })).unwrap();
-    topic.configure(":.eu:s", json!({ "normalize": true })).unwrap();
-    assert_eq!(topic.catalog.config(&subject).level(), Level::Full);
-    topic.configure(":.eu:", json!({ "compatibility": "NONE" })).unwrap();
-    assert_eq!(topic.catalog.config(&subject).level(), Level::None);
-    assert_eq!(topic.configure("", json!({ "compatibility": "sideways" })), Err(42203));
-    topic.register(":.eu:s", body(&["x"])).unwrap();
-    topic.set_mode("", Mode::ReadOnly, Force::No).unwrap();
-    assert_eq!(topic.register(":.eu:s", body(&["x"])), Ok((1, 1)));
-    assert_eq!(topic.register(":.eu:s", body(&["y"])), Err(42205));
-    assert_eq!(topic.delete(":.eu:s", 1, Deletion::Soft), Err(42205));
-    topic.set_mode(":.eu:s", Mode::ReadWrite, Force::No).unwrap();
-    assert_eq!(topic.register(":.eu:s", body(&["y"])), Ok((2, 2)));
-    topic.set_mode("", Mode::ReadOnlyOverride, Force::No).unwrap();
-    assert_eq!(topic.register(":.eu:s", body(&["z"])), Err(42205));
+fn avro_schema_is_found_with_the_types_of_its_references_written_out() {
+    let mut topic = Topic::default();
+    let record = |name: &str, of: Value| json!({ "type": "record", "name": name, "fields": [{ "name": "f", "type": of }] });
+    let using = |name: &str, used: &str| {
+        let references = json!([{ "name": used, "subject": used, "version": 1 }]);
+        json!({ "schema": record(name, used.into()).to_string(), "references": references })
+    };
+    let geo = record("shop.Geo", "int".into());
+    topic.register("shop.Geo", json!({ "schema": geo.to_string() })).unwrap();
+    topic.register("shop.Addr", using("shop.Addr", "shop.Geo")).unwrap();
+    assert_eq!(topic.register("s", using("shop.Cust", "shop.Addr")), Ok((3, 1)));
+    let (stored, budget) = (topic.catalog.schema(".", 3).unwrap(), Budget::default());
+    let resolved = topic.catalog.parse(stored, &budget).unwrap().formatted("resolved", &budget).unwrap();
+    for text in [record("shop.Cust", record("Addr", geo)).to_string(), resolved.unwrap()] {
+        assert_eq!(topic.find("s", json!({ "schema": text })), Some(3));
+        assert_eq!(topic.register("s", json!({ "schema": text })), Ok((3, 1)));
+        assert_eq!(topic.find("s", json!({ "schema": text.replace("int", "long") })), None);
+    }
+}
+
+#[test]
+fn lax_avro_names_and_defaults_need_validate_new_schemas_off() {
+    let mut topic = Topic::default();
+    for (subject, from, to) in
+        [("a", "\"R\"", "\"db-1.shop.R\""), ("b", ":0", ":null"), ("c", "\"R\"", "\"Größe\"")]
+    {
+        let lax = json!({ "schema": avro(&["x?"]).replace(from, to) });
+        let message = topic.rejection(subject, lax.clone());
+        assert!(message.ends_with("validateNewSchemas=false permits that"), "{message}");
+        topic.configure(subject, json!({ "validateNewSchemas": false })).unwrap();
+        topic.compact_and_restart();
+        assert!(topic.register(subject, lax).is_ok());
+    }
+    assert!(!topic.rejection("d", json!({ "schema": "\"Missing\"" })).contains("validateNewSchemas"));
+    topic.configure("c", json!({ "validateNewSchemas": null })).unwrap();
+    let evolved = json!({ "schema": avro(&["x?", "y?"]).replace("\"R\"", "\"Größe\"") });
+    assert_eq!(topic.register("c", evolved), Ok((4, 2)));
+}
+
+#[test]
+fn importing_an_unused_id_up_to_the_highest_needs_authority_over_the_registry() {
+    let mut topic = Topic::default();
+    for (subject, fields) in [("theirs", ["a"]), ("kept", ["b"])] {
+        topic.register(subject, body(&fields)).unwrap();
+    }
+    topic.delete("theirs", 1, Deletion::Soft).unwrap();
+    topic.delete("theirs", 1, Deletion::Permanent).unwrap();
+    topic.set_mode("mine", Mode::Import, Force::No).unwrap();
+    let mut import = |field, id, authority| {
+        let request = request(with(body(&[field]), json!({ "id": id }))).unwrap();
+        topic.run(|it| it.register(&Subject::new("mine"), &request, authority, &Budget::default())).map(drop)
+    };
+    assert_eq!([1, 1 << 30].map(|id| import("c", id, Authority::Subject)), [Err(40301); 2]);
+    assert_eq!([("b", 2), ("c", 9)].map(|(field, id)| import(field, id, Authority::Subject)), [Ok(()); 2]);
+    assert_eq!([Authority::Subject, Authority::Registry].map(|it| import("d", 8, it)), [Err(40301), Ok(())]);
+}
+
+#[test]
+fn plan_is_committed_only_while_what_it_has_checked_is_unchanged() {
+    let user =
+        json!({ "schema": r#"["null","R"]"#, "references": [{ "name": "R", "subject": "r", "version": 1 }] });
+    let committed_id = |change: fn(&mut Topic)| {
+        let (mut topic, budget) = (Topic::default(), Budget::default());
+        topic.register("r", body(&["x"])).unwrap();
+        topic.register("s", json!({ "schema": "\"null\"" })).unwrap();
+        let plan = topic.catalog.plan(&Subject::new("s"), &request(user.clone()).unwrap(), &budget).unwrap();
+        change(&mut topic);
+        topic.catalog.commit(&plan, Authority::Subject, &budget).unwrap().map(|it| it.response.schema.id)
+    };
+    assert_eq!(committed_id(|it| assert!(it.register("other", body(&["y"])).is_ok())), Some(4));
+    let changes: [fn(&mut Topic); 5] = [
+        |it| assert!(it.register("s", json!({ "schema": r#"["null","int"]"# })).is_ok()),
+        |it| assert!(it.delete("s", 1, Deletion::Soft).is_ok()),
+        |it| assert!(it.delete("r", 1, Deletion::Soft).is_ok()),
+        |it| it.configure("", json!({ "compatibility": "FULL" })).unwrap(),
+        |it| it.set_mode("", Mode::ReadOnly, Force::No).unwrap(),
+    ];
+    assert_eq!(changes.map(committed_id), [None; 5]);
+}
+
+#[test]
+fn protobuf_schemas_share_an_id_only_if_their_nested_messages_have_the_same_indexes() {
+    let (mut topic, nested) = (Topic::default(), "message A { string a = 1; }");
+    let proto = |members: [&str; 2]| {
+        let text = format!("syntax = \"proto3\"; message Outer {{ {} }}", members.concat());
+        json!({ "schemaType": "PROTOBUF", "schema": text })
+    };
+    let map = "map<string, string> tags = 1;";
+    let entry = "repeated TagsEntry tags = 1;
+                 message TagsEntry { option map_entry = true; string key = 1; string value = 2; }";
+    assert_eq!(topic.register("s", proto([map, nested])), Ok((1, 1)));
+    let stored = topic.catalog.schema(".", 1).unwrap().clone();
+    assert!(stored.definition.text.contains("message TagsEntry"), "{}", stored.definition.text);
+    let budget = Budget::default();
+    let descriptor = topic.catalog.parse(&stored, &budget).unwrap().formatted("serialized", &budget).unwrap();
+    for same in [proto([entry, nested]), json!({ "schemaType": "PROTOBUF", "schema": descriptor })] {
+        assert_eq!(topic.register("s", same), Ok((1, 1)));
+    }
+    assert_eq!(topic.find("s", proto([nested, map])), Some(1));
+    assert_eq!(topic.register("s", proto([nested, map])), Ok((2, 2)));
+    assert_eq!([[entry, nested], [nested, entry]].map(|it| topic.find("s", proto(it))), [Some(1), Some(2)]);
 }

@@ -80,7 +80,7 @@ fn replay_accepts_the_orders_that_compaction_leaves_and_skips_what_is_unreadable
         json!({ "schema": r#"["null","R"]"#, "references": [{ "name": "R", "subject": "r", "version": 1 }] });
     topic.append(&key("u", 1), Some(&value("u", 1, 2, user.clone()))).unwrap();
     let stored = topic.catalog.schema(".", 2).unwrap().clone();
-    assert!(topic.catalog.parse(&stored).unwrap_err().0.contains("subject 'r'"));
+    assert!(topic.catalog.parse(&stored, &Budget::default()).unwrap_err().0.contains("subject 'r'"));
     topic.append(&key("r", 1), Some(&value("r", 1, 1, body(&["x"])))).unwrap();
     assert_eq!(topic.find("u", user), Some(2));
 
@@ -125,7 +125,7 @@ fn schema_is_found_whichever_registry_has_printed_it_and_its_text_is_unchanged()
         topic.append(&key(&subject, 1), Some(&value(&subject, 1, id, stored.clone()))).unwrap();
         assert_eq!(topic.register(&subject, given.clone()), Ok((id, 1)));
         assert_eq!(topic.register(&format!("other-{id}"), given), Ok((id, 1)));
-        assert_eq!(topic.catalog.schema(".", id).unwrap().definition.text, stored["schema"]);
+        assert_eq!(&*topic.catalog.schema(".", id).unwrap().definition.text, stored["schema"]);
     }
     assert_eq!(topic.find("1", body(&["x"])), None, "a default is part of the schema");
 }
@@ -153,4 +153,17 @@ fn guid_of_a_record_survives_a_soft_deletion() {
     );
     let text = Definition { text: r#""string""#.into(), ..Definition::default() };
     assert_eq!(text.guid().to_string(), "095d71cf-1255-6b9d-5e33-0ad575b3df5d");
+}
+
+#[test]
+fn new_metadata_gives_a_text_that_hides_entries_a_successor_that_counts_them() {
+    let text = "syntax = 'proto3'; message O { map<string, string> m = 1; message A {} message B {} }";
+    let (mut topic, proto) = (Topic::default(), json!({ "schemaType": "PROTOBUF", "schema": text }));
+    let stored = with(proto.clone(), json!({ "id": 1 })).to_string();
+    topic.append(r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#, Some(&stored)).unwrap();
+    assert_eq!(topic.register("s", proto.clone()), Ok((1, 1)));
+    let marked = with(proto.clone(), json!({ "metadata": { "properties": { "indexes": "protoc" } } }));
+    assert_eq!(topic.register("s", marked), Ok((2, 2)));
+    assert!(topic.catalog.schema(".", 2).unwrap().definition.text.contains("message MEntry"));
+    assert_eq!((topic.register("s", proto.clone()), topic.find("s", proto)), (Ok((2, 2)), Some(2)));
 }
