@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::future::poll_fn;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,11 +11,12 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use hyper::http::Extensions;
 use ottla_transport::Pending;
 use tower_service::Service;
 
-/// A request with its complete body. Its extensions contain the [`Peer`], and the connection's
-/// [`Holder`](ottla_transport::Holder).
+/// A request with its complete body. Its extensions contain the [`Peer`], the
+/// [`BodyCharge`](crate::BodyCharge), and the connection's [`Holder`](ottla_transport::Holder).
 pub type Request = hyper::Request<Full<Bytes>>;
 /// The body of a response, which may stream for as long as the peer reads it.
 pub type Body = UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;
@@ -27,6 +28,14 @@ pub type Response = hyper::Response<Body>;
 pub struct Peer {
     pub address: SocketAddr,
     pub is_https: bool,
+}
+
+impl Peer {
+    /// Returns the address of a request's connection, or the unspecified address for a request from this process.
+    /// Headers such as `X-Forwarded-For` do not count, because any client can send them.
+    pub fn address_of(extensions: &Extensions) -> IpAddr {
+        extensions.get::<Self>().map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.address.ip().to_canonical())
+    }
 }
 
 /// A function that responds to requests.

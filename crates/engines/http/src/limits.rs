@@ -4,7 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_transport::{Admission, Budget};
+use ottla_transport::Admission;
+
+use crate::fair_queue::FairQueue;
 
 /// What peers may hold of a listener.
 #[derive(Clone, Copy, Debug)]
@@ -17,9 +19,9 @@ pub struct Limits {
     pub transfer_timeout: Duration,
     /// The size of one request's body.
     pub body_bytes_max: usize,
-    /// The size of all large bodies that are being received or handled. Further ones wait.
+    /// The size of all large bodies that are being handled, and of those that are being received. Further ones wait.
     pub bodies_bytes_max: u64,
-    /// Whether a body may come without a `Content-Length`. It then counts as one of the largest size.
+    /// Whether a body may come without a `Content-Length`.
     pub accepts_chunks: bool,
 }
 
@@ -56,7 +58,7 @@ impl Default for Limits {
 pub struct Usage {
     /// Counts all connections under `None`, and each under its address.
     pub(crate) connections: Arc<Admission<Option<IpAddr>>>,
-    pub(crate) bodies: Arc<Budget>,
+    pub(crate) bodies: Arc<FairQueue>,
 }
 
 impl Usage {
@@ -65,8 +67,8 @@ impl Usage {
         self.connections.count(&None)
     }
 
-    /// Returns the budget of large request bodies.
-    pub fn bodies(&self) -> &Budget {
-        &self.bodies
+    /// Returns the bytes of the large request bodies that are being handled, and their limit.
+    pub fn bodies(&self) -> (usize, usize) {
+        self.bodies.usage()
     }
 }

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use ottla_tls::ServerTls;
 use ottla_transport::WhenFull::Evict;
-use ottla_transport::{
-    Acceptor, Budget, FairSemaphore, Holder, LISTEN_BACKLOG, ListenError, ListenOptions, Network, Stream, Tcp,
-};
+use ottla_transport::{Acceptor, Holder, LISTEN_BACKLOG, ListenError, ListenOptions, Network, Stream, Tcp};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
+use crate::body::Bodies;
 use crate::connection::{Client, Connections};
+use crate::fair_queue::FairQueue;
 use crate::handler::{Handler, Peer};
 use crate::limits::{Limits, Usage};
 
@@ -59,7 +59,8 @@ impl HttpListener {
         let bound = Tcp.bind(options).await?;
         let address =
             bound.local_addr().map_err(|source| ListenError::Resolve { host: host.into(), port, source })?;
-        let usage = Usage { connections: Arc::default(), bodies: Budget::new(limits.bodies_bytes_max) };
+        let bodies = Arc::new(FairQueue::new(limits.bodies_bytes_max as usize));
+        let usage = Usage { connections: Arc::default(), bodies };
         Ok(Self { acceptor: bound.listen()?, address, tls, limits, usage })
     }
 
@@ -85,10 +86,9 @@ impl HttpListener {
     }
 
     async fn accept(&self, handler: Handler) {
-        let (tls, limits, bodies) = (self.tls.clone(), self.limits, Arc::clone(&self.usage.bodies));
-        let uploads =
-            FairSemaphore::new((limits.bodies_bytes_max as usize / limits.body_bytes_max.max(1)).max(1));
-        let connections = Arc::new(Connections { handler, tls, limits, bodies, uploads });
+        let (tls, limits) = (self.tls.clone(), self.limits);
+        let bodies = Bodies::new(limits, Arc::clone(&self.usage.bodies));
+        let connections = Arc::new(Connections { handler, tls, limits, bodies });
         let mut tasks = JoinSet::new();
         let mut warned: Option<Instant> = None;
         let mut report = |cause: String| {

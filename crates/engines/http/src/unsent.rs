@@ -1,41 +1,37 @@
 //! Bounds the memory of large responses that their peers have not read yet.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::fair_queue::{FairQueue, Place};
+use crate::party::Party;
 
 /// A response of at most this size is not counted, so that ordinary ones always work.
 const UNCOUNTED_BYTES_MAX: usize = 256 << 10;
 
-/// The budget of a service's large responses.
+/// The budget of a service's large responses, with a share for each party.
 #[derive(Debug)]
-pub struct Unsent {
-    free: Arc<Semaphore>,
-    bytes_max: u32,
-}
+pub struct Unsent(FairQueue);
 
 impl Unsent {
     /// Returns a budget of this size.
     pub fn new(bytes_max: u32) -> Self {
-        Self { free: Arc::new(Semaphore::new(bytes_max as usize)), bytes_max }
+        Self(FairQueue::new(bytes_max as usize))
     }
 
-    /// Counts the body of a response until it has been sent, or returns `None` if the budget is used up. A body that
-    /// exceeds the budget by itself is sent alone.
-    pub fn count(&self, body: Bytes) -> Option<Bytes> {
+    /// Counts the body of a response until it has been sent, or returns `None` if the party's share is used up. A body
+    /// that exceeds the budget by itself is sent alone.
+    pub fn count(&self, party: &Party, body: Bytes) -> Option<Bytes> {
         if body.len() <= UNCOUNTED_BYTES_MAX {
             return Some(body);
         }
-        let bytes = body.len().min(self.bytes_max as usize) as u32;
-        let _permit = self.free.clone().try_acquire_many_owned(bytes).ok()?;
-        Some(Bytes::from_owner(Counted { body, _permit }))
+        let _place = self.0.try_acquire_many(party, body.len())?;
+        Some(Bytes::from_owner(Counted { body, _place }))
     }
 }
 
 struct Counted {
     body: Bytes,
-    _permit: OwnedSemaphorePermit,
+    _place: Place,
 }
 
 impl AsRef<[u8]> for Counted {

@@ -1,17 +1,24 @@
 //! A socket whose writes fail once the peer has stopped reading, so that it cannot hold a response for ever.
+//! It also reports a close that follows bytes which have not been read.
 
 use std::io::{self, IoSlice};
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
+/// The interval at which a [`CloseWatch`] checks its socket.
+const CLOSE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
 /// A socket with a limit on the time that one write may wait.
 pub(crate) struct WriteTimeout {
-    stream: TcpStream,
+    /// Only the connection's task locks it.
+    stream: Arc<Mutex<TcpStream>>,
     timeout: Duration,
     /// Set while a write waits.
     deadline: Option<Pin<Box<Sleep>>>,
@@ -19,17 +26,38 @@ pub(crate) struct WriteTimeout {
 
 impl WriteTimeout {
     pub fn new(stream: TcpStream, timeout: Duration) -> Self {
-        Self { stream, timeout, deadline: None }
+        Self { stream: Arc::new(Mutex::new(stream)), timeout, deadline: None }
+    }
+
+    pub fn close_watch(&self) -> CloseWatch {
+        CloseWatch(Arc::clone(&self.stream))
+    }
+}
+
+/// Notices that the peer has closed a socket. hyper does so only if no further bytes follow the current request.
+pub(crate) struct CloseWatch(Arc<Mutex<TcpStream>>);
+
+impl CloseWatch {
+    pub async fn closed(&self) {
+        // A socket with unread bytes is always ready, so there is no event to wait for.
+        loop {
+            sleep(CLOSE_CHECK_INTERVAL).await;
+            if self.is_closed() {
+                return;
+            }
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        let stream = self.0.lock();
+        let readiness = pin!(stream.ready(Interest::READABLE)).poll(&mut Context::from_waker(Waker::noop()));
+        matches!(readiness, Poll::Ready(Ok(ready)) if ready.is_read_closed())
     }
 }
 
 impl AsyncRead for WriteTimeout {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        room: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, room)
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.stream.lock()).poll_read(cx, room)
     }
 }
 
@@ -43,7 +71,8 @@ impl AsyncWrite for WriteTimeout {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if let Poll::Ready(written) = Pin::new(&mut self.stream).poll_write_vectored(cx, slices) {
+        let polled = Pin::new(&mut *self.stream.lock()).poll_write_vectored(cx, slices);
+        if let Poll::Ready(written) = polled {
             self.deadline = None;
             return Poll::Ready(written);
         }
@@ -56,11 +85,11 @@ impl AsyncWrite for WriteTimeout {
         true
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.stream.lock()).poll_flush(cx)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.stream.lock()).poll_shutdown(cx)
     }
 }

@@ -178,3 +178,70 @@ async fn https_listener_serves_only_tls() {
     assert!(exchange(stream.await.unwrap(), GET).await.ends_with("0 bytes, https true\n"));
     assert!(!send(address, GET).await.contains("HTTP"));
 }
+
+/// Returns a handler that never responds to `/never`. It reports the arrival of such a request with a receiver that
+/// closes when the handler's future is dropped.
+fn stalling() -> (Handler, mpsc::UnboundedReceiver<mpsc::Receiver<()>>) {
+    let (arrivals, arrived) = mpsc::unbounded_channel();
+    let handler = Handler::new(move |request: Request| match request.uri().path() {
+        "/never" => {
+            let (held, dropped) = mpsc::channel(1);
+            arrivals.send(dropped).unwrap();
+            Box::pin(async move {
+                let _held = held;
+                std::future::pending().await
+            })
+        }
+        _ => echo().call(request),
+    });
+    (handler, arrived)
+}
+
+#[tokio::test]
+async fn handler_is_dropped_when_the_peer_closes_its_connection() {
+    let (handler, mut arrived) = stalling();
+    let (address, _) = start(Limits::default(), None, handler).await;
+    for rest in ["\r\n", "Content-Length: 2\r\n\r\n{}", "\r\n\r\n", &format!("\r\n{GET}")] {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(format!("POST /never HTTP/1.1\r\n{rest}").as_bytes()).await.unwrap();
+        let mut dropped = arrived.recv().await.unwrap();
+        drop(stream);
+        assert_eq!(dropped.recv().await, None);
+    }
+}
+
+#[tokio::test]
+async fn chunked_body_is_charged_with_its_size() {
+    let listener = HttpListener::bind_with("127.0.0.1", 0, None, Limits::for_programs(0)).await.unwrap();
+    let ((handler, mut arrived), address, usage) = (stalling(), listener.address(), listener.usage());
+    tokio::spawn(listener.serve(handler));
+    let mut open = Vec::new();
+    for count in 1..=20 {
+        let head = "POST /never HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream
+            .write_all(format!("{head}8000\r\n{}\r\n0\r\n\r\n", "x".repeat(0x8000)).as_bytes())
+            .await
+            .unwrap();
+        open.push((stream, arrived.recv().await));
+        assert_eq!(usage.bodies().0, count * 0x8000);
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn bodies_of_one_address_leave_room_for_those_of_another() {
+    let (handler, mut arrived) = stalling();
+    let limits = Limits { body_bytes_max: 20_000, bodies_bytes_max: 80_000, ..Limits::default() };
+    let ((address, _), mut crowd) = (start(limits, None, handler).await, Vec::new());
+    for _ in 0..8 {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+        let mut stream = socket.connect(address).await.unwrap();
+        stream.write_all(post(20_000, 20_000).replacen('/', "/never", 1).as_bytes()).await.unwrap();
+        crowd.push(stream);
+    }
+    let _handled = (arrived.recv().await, arrived.recv().await);
+    assert!(send(address, &post(20_000, 20_000)).await.starts_with("HTTP/1.1 200 "));
+    assert!(arrived.is_empty());
+}
