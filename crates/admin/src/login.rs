@@ -1,14 +1,19 @@
 //! The Kafka logins of the HTTP services. The brokers verify a person's credentials, through a client of that person.
 
-use std::time::{Duration, SystemTime};
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ottla_auth::{ScramMechanism, Secret};
 use ottla_client::config::{COMMON, OAuthToken};
 use ottla_client::{ClientConfig, Error};
+use ottla_protocol::api::caller_address::CallerAddressRequest;
+use parking_lot::Mutex;
 use serde_json::Value;
-use tracing::info;
+use tracing::{debug, warn};
 
 /// The mechanism whose credential is a token.
 pub const OAUTHBEARER: &str = "OAUTHBEARER";
@@ -17,6 +22,8 @@ pub const MECHANISMS: [&str; 4] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", OA
 /// The most bytes of a user name, password or token.
 pub const CREDENTIAL_BYTES_MAX: usize = 16 << 10;
 const API_TIMEOUT: &str = "default.api.timeout.ms";
+/// The minimum interval between a service's warnings of one [`LoginFailure`].
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The principal as which a service sends its users' requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +32,47 @@ pub enum Identity {
     Login(Vec<&'static str>),
     /// All users share one client, which has the service's client config.
     Shared,
+}
+
+type Present = dyn Fn(IpAddr) -> Option<CallerAddressRequest> + Send + Sync;
+
+/// The means by which a service makes the brokers apply ACLs to its callers' addresses. Only a node's services have
+/// any. With the default, the brokers see the address of the service.
+#[derive(Clone, Default)]
+pub struct CallerAddresses(Option<Arc<Present>>);
+
+impl CallerAddresses {
+    /// Returns those of a node. `present` returns `None` while no ACL names a host.
+    pub fn new(present: impl Fn(IpAddr) -> Option<CallerAddressRequest> + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(present)))
+    }
+
+    /// Returns where a request comes from, as far as it matters to the brokers now.
+    pub fn origin(&self, address: IpAddr) -> Origin {
+        Origin(self.0.as_ref().and_then(|present| present(address)).map(|request| (address, request)))
+    }
+}
+
+impl fmt::Debug for CallerAddresses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.0.is_some() { "presented" } else { "not presented" })
+    }
+}
+
+/// The address that a client presents for its caller, if any. A client serves only callers with its own address.
+#[derive(Clone)]
+pub struct Origin(Option<(IpAddr, CallerAddressRequest)>);
+
+impl Origin {
+    /// Returns the address, or `None` if all addresses can share a client.
+    pub fn address(&self) -> Option<IpAddr> {
+        self.0.as_ref().map(|(address, _)| *address)
+    }
+
+    /// Returns the config of a client for callers with this origin.
+    pub fn client_config(&self, config: &ClientConfig) -> ClientConfig {
+        config.clone().for_caller(self.0.clone().map(|(_, request)| request))
+    }
 }
 
 /// What a person has entered.
@@ -107,15 +155,44 @@ impl Credentials {
         };
         Ok(builder.build()?)
     }
+}
 
-    /// Logs the error of a client with these credentials, and returns what their owner may learn of it.
-    pub fn failure(&self, service: &str, error: &Error) -> LoginFailure {
-        info!("the {service} login of {} failed: {error}", ottla_auth::quote(&self.user));
-        match error {
+/// The rate-limited warnings about the failed logins of one service.
+pub struct FailureLog {
+    service: &'static str,
+    /// The time of the last warning of each [`LoginFailure`].
+    warned: Mutex<[Option<Instant>; 3]>,
+}
+
+impl FailureLog {
+    /// Returns the log of a service. Its name precedes "login".
+    pub fn new(service: &'static str) -> Self {
+        Self { service, warned: Mutex::default() }
+    }
+
+    /// Logs the error of a client with these credentials, and returns what their owner may learn of it. The line is at
+    /// debug level if the same failure was logged recently.
+    pub fn record(&self, credentials: &Credentials, address: IpAddr, error: &Error) -> LoginFailure {
+        let failure = match error {
             _ if error.is_authentication() => LoginFailure::Rejected,
             _ if error.is_retriable() => LoginFailure::Unavailable,
             _ => LoginFailure::Misconfigured,
+        };
+        let (service, user) = (self.service, ottla_auth::quote(&credentials.user));
+        match self.is_due(failure) {
+            true => warn!("the {service} login of {user} from {address} failed: {error}"),
+            false => debug!("the {service} login of {user} from {address} failed: {error}"),
         }
+        failure
+    }
+
+    fn is_due(&self, failure: LoginFailure) -> bool {
+        let warned = &mut self.warned.lock()[failure as usize];
+        let is_due = warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            *warned = Some(Instant::now());
+        }
+        is_due
     }
 }
 

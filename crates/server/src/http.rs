@@ -7,6 +7,7 @@
 mod in_sync;
 mod port;
 
+use std::future::ready;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -131,6 +132,15 @@ impl NodeHttp {
     /// Passes all requests but those for metrics and health to `handler`. Only the first call has an effect.
     pub fn mount(&self, handler: Handler) {
         self.routes.mounted.get_or_init(|| handler);
+    }
+
+    /// Responds with `message` and the remaining paths in the place of a handler, unless one is mounted.
+    pub(crate) fn report_off(&self, message: &str) {
+        let page = format!("{message}\n\n{INDEX}");
+        self.mount(Handler::new(move |request| {
+            let is_index = request.uri().path() == "/";
+            ready(text(if is_index { StatusCode::OK } else { StatusCode::NOT_FOUND }, &page))
+        }));
     }
 
     /// Adds the series that `write` writes to every page of metrics. It runs on a blocking thread.

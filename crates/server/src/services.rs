@@ -35,7 +35,17 @@ type Start = dyn Fn(ServiceContext<'_>) -> Result<Task, String> + Send + Sync;
 pub struct Service {
     name: &'static str,
     listener: ListenerChoice,
+    port: Option<HttpPort>,
     start: Arc<Start>,
+}
+
+/// The port on which a service is served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HttpPort {
+    /// The paths of `http.listener` besides metrics and health checks.
+    Node,
+    Registry,
+    Proxy,
 }
 
 /// The arguments with which a service starts.
@@ -68,6 +78,18 @@ pub(crate) struct Host<'a> {
     pub cluster: &'a ClusterWatch,
 }
 
+impl Host<'_> {
+    /// Makes a port say that its service is off. It omits the reason, because its callers have not logged in.
+    fn report_off(&self, port: HttpPort, name: &str) {
+        let message = format!("The {name} is off. The node's log has the cause");
+        match port {
+            HttpPort::Node => self.http.iter().for_each(|http| http.report_off(&message)),
+            HttpPort::Registry => self.ports.registry.iter().for_each(|port| port.report_off(&message)),
+            HttpPort::Proxy => self.ports.proxy.iter().for_each(|port| port.report_off(&message)),
+        }
+    }
+}
+
 /// The signal that a service's node is about to stop.
 pub struct StopSignal(watch::Receiver<bool>);
 
@@ -87,12 +109,17 @@ impl Service {
         start: impl Fn(ServiceContext<'_>) -> Result<F, String> + Send + Sync + 'static,
     ) -> Self {
         let start: Arc<Start> = Arc::new(move |context| Ok(Box::pin(start(context)?)));
-        Self { name, listener: ListenerChoice::MostProtected, start }
+        Self { name, listener: ListenerChoice::MostProtected, port: None, start }
     }
 
     /// Sets the listener that the service connects to. The default is the most protected one.
     pub fn with_listener(self, listener: ListenerChoice) -> Self {
         Self { listener, ..self }
+    }
+
+    /// Sets the port that reports the service as off if it cannot start.
+    pub fn with_port(self, port: HttpPort) -> Self {
+        Self { port: Some(port), ..self }
     }
 }
 
@@ -113,7 +140,7 @@ impl RunningServices {
     pub fn start(services: &[Service], host: &Host<'_>, runtime: &Handle) -> Self {
         let &Host { config, bound, http, ports, security, cluster } = host;
         let ((is_stopping, stop), mut tasks) = (watch::channel(false), JoinSet::new());
-        for Service { name, listener, start } in services.iter().filter(|_| config.roles.broker) {
+        for Service { name, listener, port, start } in services.iter().filter(|_| config.roles.broker) {
             let (client, stop) = (ClientAccess::new(config, bound, listener), StopSignal(stop.clone()));
             let started = client.and_then(|client| {
                 let node_client = NodeAccess::new(config, bound, security.to_brokers().security())?;
@@ -129,7 +156,10 @@ impl RunningServices {
             });
             match started {
                 Ok(task) => drop(tasks.spawn_on(task, runtime)),
-                Err(reason) => warn!("the {name} is off: {reason}"),
+                Err(reason) => {
+                    warn!("the {name} is off: {reason}");
+                    port.iter().for_each(|port| host.report_off(*port, name));
+                }
             }
         }
         Self { is_stopping, tasks }

@@ -12,6 +12,7 @@ use ottla_protocol::{ApiKey, Str, Versions, decode_response, encode_request};
 use ottla_tls::ClientTls;
 use tokio::time::{Instant, timeout};
 
+use crate::caller;
 use crate::channel::Channel;
 use crate::connection::{Connection, Expect};
 use crate::diagnosis;
@@ -76,13 +77,25 @@ pub async fn connect<T>(
     }
     let mut connection = Connection::new(Channel::new(socket), client_id, names);
     let peer = negotiate(&mut connection, setup, began).await;
-    let peer = peer.map_err(|error| diagnosis::of_api_versions(error, tls.is_some(), names))?;
+    let peer = peer.map_err(|error| match tls.is_none() && network.is_plaintext_peer(address) {
+        true => diagnosis::of_known_peer(error, names),
+        false => diagnosis::of_api_versions(error, tls.is_some(), names),
+    })?;
+    if tls.is_none() {
+        network.note_plaintext_peer(address);
+    }
     if let Some(login) = sasl {
         let session = Session::new(login, &address.host, names, &peer)?;
         let login = timeout(setup.remaining(began), connection.authenticate(session)).await;
         login
             .map_err(|_| setup.expired("connected, but the SASL authentication did not complete"))?
             .map_err(diagnosis::of_first_login)?;
+    }
+    if let Some(request) = network.caller() {
+        let presented = timeout(setup.remaining(began), caller::present(&mut connection, &peer, request));
+        presented
+            .await
+            .map_err(|_| setup.expired("connected, but the caller's address was not confirmed"))??;
     }
     Ok(connection.established(peer))
 }
@@ -122,7 +135,7 @@ async fn negotiate(
             return Ok(response);
         }
         let (_, rejection) = decode_response::<ApiVersionsRequest>(frame, 0)?;
-        let code = ErrorCode::from_code(rejection.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let code = ErrorCode::from_wire(rejection.error_code);
         let older = match &rejection.api_keys[..] {
             [] => (version > 0).then_some(0),
             listed => common_version(listed, ApiKey::ApiVersions, Versions::new(0, version - 1)),

@@ -10,6 +10,7 @@
 
 #![warn(missing_docs)]
 
+mod caller;
 mod channel;
 mod connection;
 mod diagnosis;

@@ -1,21 +1,19 @@
 //! The HTTP ports that belong to one hosted service each.
 //!
 //! The node opens them with its other ports, so that one that is taken stops the start. They respond with 503 until
-//! their service has started.
+//! their service has started, and for good if it cannot start.
 
+use std::future::ready;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
-use ottla_http::{Handler, HttpListener, Limits, ListenError, StatusCode};
+use ottla_http::{Handler, HttpListener, Limits, ListenError, Response, StatusCode};
 use ottla_tls::ServerTls;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::config::{HttpConfig, PROXY_LISTENER, REGISTRY_LISTENER, ServerConfig};
-
-const STARTING: &str = r#"{"error_code":50301,"message":"The node is starting"}"#;
 
 /// The ports of a broker's hosted services.
 #[derive(Default)]
@@ -77,13 +75,10 @@ impl ServicePort {
         let service = Arc::clone(&mounted);
         let handler = Handler::new(move |request| {
             let response = service.get().map(|handler| handler.call(request));
-            let starting = Bytes::from_static(STARTING.as_bytes());
             async move {
                 match response {
                     Some(response) => response.await,
-                    None => {
-                        ottla_http::response(StatusCode::SERVICE_UNAVAILABLE, "application/json", starting)
-                    }
+                    None => unavailable("The node is starting"),
                 }
             }
         });
@@ -104,6 +99,18 @@ impl ServicePort {
     pub fn mount(&self, handler: Handler) {
         self.mounted.get_or_init(|| handler);
     }
+
+    /// Responds to all requests with `message`, unless a handler is mounted.
+    pub(crate) fn report_off(&self, message: &str) {
+        let message = message.to_owned();
+        self.mount(Handler::new(move |_| ready(unavailable(&message))));
+    }
+}
+
+/// Returns the error of a service that is not running. `message` must need no escapes in JSON.
+fn unavailable(message: &str) -> Response {
+    let body = format!(r#"{{"error_code":50301,"message":"{message}"}}"#);
+    ottla_http::response(StatusCode::SERVICE_UNAVAILABLE, "application/json", body.into())
 }
 
 impl Drop for ServicePort {

@@ -109,8 +109,7 @@ impl Gate {
         if security.tls.is_some() {
             tokio::spawn(watch_stores(Arc::clone(&security), Arc::clone(stopping)));
         }
-        let delay = listener.node.broker().context.config.layers().broker(FAILURE_DELAY);
-        let delay_ms = delay.and_then(|value| value.as_i64()).unwrap_or(0);
+        let delay_ms = listener.node.broker().context.config.layers().get(FAILURE_DELAY);
         Arc::new(Self {
             listener: Arc::clone(listener),
             security,

@@ -6,6 +6,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use ottla_metadata::broker_key;
+
 use crate::config::security::ListenerConfigs;
 use crate::config::{Endpoint, SecurityProtocol, ServerConfig};
 
@@ -60,9 +62,8 @@ impl ClientAccess {
         let tls = |name| own.get(name).filter(|_| protocol.is_tls());
         configs.extend(TRUST_CONFIGS.into_iter().filter_map(|name| Some((name, tls(name)?))));
         let requires_certificate =
-            tls("ssl.client.auth").is_some_and(|it| it.eq_ignore_ascii_case("required"));
-        let enabled = own.get("sasl.enabled.mechanisms").unwrap_or_default();
-        let mechanisms = enabled.split_terminator(',').map(|name| name.trim().to_owned()).collect();
+            tls(broker_key!("ssl.client.auth").name()).is_some_and(|it| it.eq_ignore_ascii_case("required"));
+        let mechanisms = own.value(broker_key!("sasl.enabled.mechanisms")).unwrap_or_default();
         Ok(Self { configs, endpoint: endpoint.clone(), requires_certificate, mechanisms })
     }
 }

@@ -1,6 +1,7 @@
 //! What a hosted service can know about the cluster without a request: the dynamic configs, and whether it is on the
 //! one broker that does the work which a cluster needs once.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,12 +9,14 @@ use ottla_metadata::ConfigsImage;
 use ottla_metadata::configs::{ConfigMap, Layers};
 use ottla_metadata::mirrors::MirrorConfigs;
 use ottla_model::NodeId;
+use ottla_protocol::api::caller_address::CallerAddressRequest;
 use ottla_runtime::watch;
 use tokio::time::{Instant, timeout};
 
 use super::StopSignal;
 use super::access::NodeAccess;
 use crate::broker::Broker;
+use crate::broker::callers::CallerProofs;
 use crate::broker::context::BrokerContext;
 use crate::broker::mirror::Mirrors;
 use crate::broker::session::Session;
@@ -27,6 +30,7 @@ pub struct ClusterWatch {
     context: Arc<BrokerContext>,
     session: Arc<Session>,
     mirrors: Arc<Mirrors>,
+    caller_proofs: Arc<CallerProofs>,
     /// Signals a change of a broker's registration or of a dynamic config.
     changes: watch::Receiver<()>,
 }
@@ -37,6 +41,7 @@ impl ClusterWatch {
             context: Arc::clone(&broker.context),
             session: Arc::clone(&broker.session),
             mirrors: Arc::clone(&broker.mirrors),
+            caller_proofs: Arc::clone(&broker.caller_proofs),
             changes,
         }
     }
@@ -60,6 +65,12 @@ impl ClusterWatch {
     /// Returns the ids of the unfenced brokers.
     pub fn live_brokers(&self) -> Vec<NodeId> {
         self.context.image().cluster.alive_brokers().map(|broker| broker.id).collect()
+    }
+
+    /// Returns the request with which a service's client presents the address of its caller, or `None` while no ACL
+    /// names a host. The caller must never see it.
+    pub fn present_caller(&self, address: IpAddr) -> Option<CallerAddressRequest> {
+        self.caller_proofs.present(address)
     }
 
     /// Returns the way to a mirror's source, within the node's allow-lists, or a message without credentials. Blocks.
