@@ -6,16 +6,16 @@ pub mod validation;
 use std::future::pending;
 
 use anyhow::{Context, Result};
-use ottla_admin::login::{Identity, MECHANISMS};
+use ottla_admin::login::{CallerAddresses, Identity, MECHANISMS};
+use ottla_commands::connect::{self, Options};
+use ottla_commands::exit::usage;
+use ottla_commands::interrupt::Interrupt;
 use ottla_http::{HttpAddress, HttpListener, Limits};
 use ottla_registry::{AccessConfig, Registry, SchemaTopic, TopicConfig};
 use ottla_schemas::store::Level;
 use tracing::{info, warn};
 
-use crate::connect::{self, Options};
-use crate::exit::usage;
-use crate::http_service::{Certificate, has_private_key};
-use crate::interrupt::Interrupt;
+use crate::http_service::{Certificate, has_private_key, warn_of_host_acls};
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -71,7 +71,8 @@ pub fn run(args: &Args) -> Result<()> {
             let (tls, limits) = (args.certificate.load(address)?, Limits::for_programs(text_bytes));
             let listener = HttpListener::bind_with(&address.host, address.port, tls, limits).await?;
             let (client, identity, address) = (client.clone(), identity.clone(), listener.address().ip());
-            anyhow::Ok((listener, AccessConfig { client, identity, address, allows_anonymous }))
+            let addresses = CallerAddresses::default();
+            anyhow::Ok((listener, AccessConfig { client, identity, address, allows_anonymous, addresses }))
         };
         let (listener, access) = bind(&args.listen, schema_bytes_max, args.anonymous_writes).await?;
         let proxy = match &args.proxy {
@@ -96,6 +97,7 @@ pub fn run(args: &Args) -> Result<()> {
             () = topic.clone().run() => {}
             () = load => {}
             () = serve_proxy => {}
+            () = warn_of_host_acls(&client) => {}
             () = interrupt.received() => {}
         }
         Ok(())

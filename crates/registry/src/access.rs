@@ -4,19 +4,25 @@
 //! machine, or if the operator has allowed anonymous use.
 
 mod logins;
+mod producers;
+mod sessions;
+mod table;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use ottla_admin::login::Identity;
+use ottla_admin::login::{CallerAddresses, Identity, with_defaults};
 use ottla_auth::acl::Operation;
 use ottla_client::ClientConfig;
-use ottla_http::Method;
 use ottla_http::origin::{header_text, is_cross_origin, is_forwarded, own_host};
-use ottla_schemas::store::Subject;
+use ottla_http::{Method, Party};
+use ottla_schemas::limits::SUBJECT_BYTES_MAX;
+use ottla_schemas::store::{Code, StoreError, Subject};
 
-pub use self::logins::Session;
 use self::logins::{Login, Logins};
+pub use self::producers::Lease;
+pub use self::sessions::Session;
+use self::sessions::Sessions;
 use crate::call::Call;
 use crate::describe::{cluster_operations, describe_topic};
 use crate::error::{ApiError, FORBIDDEN};
@@ -32,6 +38,8 @@ pub struct AccessConfig {
     pub address: IpAddr,
     /// Whether callers on other machines are trusted without a login.
     pub allows_anonymous: bool,
+    /// The means by which the brokers learn the callers' addresses.
+    pub addresses: CallerAddresses,
 }
 
 impl AccessConfig {
@@ -44,9 +52,17 @@ impl AccessConfig {
 pub struct Gate {
     config: AccessConfig,
     logins: Logins,
+    sessions: Sessions,
 }
 
-pub enum Caller {
+/// The sender of a request that the gate has admitted.
+pub struct Caller {
+    trust: Trust,
+    /// The address of its connection.
+    pub address: IpAddr,
+}
+
+enum Trust {
     User(Login),
     /// The cluster has no logins, and the caller is on this machine or anonymous use is allowed.
     Trusted,
@@ -54,18 +70,34 @@ pub enum Caller {
 }
 
 impl Caller {
+    /// A part of this process, which may only read.
+    pub const READER: Self = Self { trust: Trust::Untrusted, address: IpAddr::V4(Ipv4Addr::UNSPECIFIED) };
+
     /// Returns the caller's name for the log.
     pub fn name(&self) -> String {
-        match self {
-            Self::User(login) => ottla_auth::quote(login.user()).to_string(),
-            _ => "an anonymous caller".to_owned(),
-        }
+        self.login().map_or("an anonymous caller".to_owned(), |it| ottla_auth::quote(it.user()).to_string())
+    }
+
+    /// Returns the key of the caller's share of places: its user, or else its address.
+    pub fn party(&self) -> Party {
+        self.login().map_or(self.address.into(), Login::party)
+    }
+
+    /// Returns whether the caller has no login, and is not trusted without one.
+    pub fn is_untrusted(&self) -> bool {
+        matches!(self.trust, Trust::Untrusted)
+    }
+
+    fn login(&self) -> Option<&Login> {
+        if let Trust::User(login) = &self.trust { Some(login) } else { None }
     }
 }
 
 impl Gate {
-    pub fn new(config: AccessConfig) -> Self {
-        Self { logins: Logins::new(&config.client), config }
+    /// Returns the gate of a service, whose name is for the log.
+    pub fn new(config: AccessConfig, service: &'static str) -> Self {
+        let client = with_defaults(&config.client, "ottla-http");
+        Self { logins: Logins::new(client.clone(), service), sessions: Sessions::new(client), config }
     }
 
     /// Checks where a request comes from, and its credentials.
@@ -80,33 +112,40 @@ impl Gate {
         } else if call.method != Method::GET && is_cross_origin(headers) {
             return Err(ApiError::new(FORBIDDEN, "A page of another site has sent this request"));
         }
-        if let Identity::Login(mechanisms) = &self.config.identity {
-            return self
-                .logins
-                .verify(header_text(headers, "authorization"), mechanisms)
-                .await
-                .map(Caller::User);
-        }
         let is_nearby = is_local && host.is_some_and(|host| !is_forwarded(&host, headers));
-        Ok(if is_nearby || self.config.allows_anonymous { Caller::Trusted } else { Caller::Untrusted })
+        let trust = match &self.config.identity {
+            Identity::Login(mechanisms) => {
+                let header = header_text(headers, "authorization");
+                Trust::User(self.logins.verify(header, call.address, mechanisms).await?)
+            }
+            Identity::Shared if is_nearby || self.config.allows_anonymous => Trust::Trusted,
+            Identity::Shared => Trust::Untrusted,
+        };
+        Ok(Caller { trust, address: call.address })
     }
 
-    /// Returns the client that acts as the caller.
+    /// Returns the client that acts as the caller, with its login and its address.
     pub fn session(&self, caller: &Caller) -> Result<Arc<Session>, ApiError> {
-        let login = if let Caller::User(login) = caller { Some(login) } else { None };
-        self.logins.session(login).map_err(|error| ApiError::of_client("connect to the cluster", &error))
+        let origin = self.config.addresses.origin(caller.address);
+        let session = self.sessions.get(caller.login(), &origin, caller.party());
+        session.map_err(|error| ApiError::of_client("connect to the cluster", &error))
     }
 
     /// Checks that the caller may change a subject, a context or the whole registry. The brokers' ACLs decide.
     pub async fn check_change(&self, caller: &Caller, scope: &Subject) -> Result<(), ApiError> {
-        match caller {
-            Caller::Trusted => return Ok(()),
-            Caller::Untrusted => {
+        match caller.trust {
+            Trust::Trusted => return Ok(()),
+            Trust::Untrusted => {
                 let message = "The registry is read-only for other machines, because the cluster has no logins. \
                                Set schema.registry.anonymous.writes=true to allow changes";
                 return Err(ApiError::new(FORBIDDEN, message));
             }
-            Caller::User(_) => {}
+            Trust::User(_) => {}
+        }
+        // A broker closes the connection of a request with a very long name.
+        if scope.as_str().len() > SUBJECT_BYTES_MAX {
+            let message = format!("The specified subject is longer than {SUBJECT_BYTES_MAX} bytes");
+            return Err(StoreError::new(Code::InvalidSubject, message).into());
         }
         let (session, name) = (self.session(caller)?, scope.name());
         let topic = name.strip_suffix("-key").or(name.strip_suffix("-value")).unwrap_or(name);

@@ -1,5 +1,7 @@
 //! A request to either API after parsing, and its response.
 
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -7,9 +9,13 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use ottla_http::header::{HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use ottla_http::origin::header_text;
-use ottla_http::{Blocking, Method, Request, Response, StatusCode, Unsent};
+use ottla_http::{BodyCharge, FairQueue, Method, Party, Peer, Request, Response, StatusCode, Unsent};
+use ottla_schemas::Json;
 use percent_encoding::percent_decode_str;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+use serde_json::value::RawValue;
 
 use crate::error::{ApiError, TIMED_OUT, UNAVAILABLE};
 
@@ -17,7 +23,7 @@ use crate::error::{ApiError, TIMED_OUT, UNAVAILABLE};
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The most bytes of large responses that callers of one API have yet to receive.
 pub const UNSENT_BYTES_MAX: u32 = 64 << 20;
-/// The most commas and opening brackets of a body, outside its strings. A parsed value takes about 100 bytes.
+/// The most commas and opening brackets of a body, outside its strings.
 const BODY_VALUES_MAX: usize = 500_000;
 
 pub struct Call {
@@ -27,6 +33,9 @@ pub struct Call {
     pub params: Params,
     pub headers: HeaderMap,
     pub body: Bytes,
+    /// The address of the connection, or the unspecified one for a request from this process.
+    pub address: IpAddr,
+    charge: BodyCharge,
 }
 
 /// The parameters of the query.
@@ -39,7 +48,15 @@ impl Call {
         let Ok(body) = body.collect().await;
         let target = head.uri.path_and_query().map_or("", |target| target.as_str());
         let method = if head.method == Method::HEAD { Method::GET } else { head.method };
-        Ok(Self { method, headers: head.headers, body: body.to_bytes(), ..Self::get(target)? })
+        let (address, charge) = (Peer::address_of(&head.extensions), head.extensions.get().cloned());
+        let (body, charge) = (body.to_bytes(), charge.unwrap_or_default());
+        Ok(Self { method, headers: head.headers, body, address, charge, ..Self::get(target)? })
+    }
+
+    /// Frees the memory of a body that the request does not need.
+    pub fn discard_body(&mut self) {
+        self.body = Bytes::new();
+        self.charge.release();
     }
 
     /// Returns the GET request for a path with its query.
@@ -54,6 +71,8 @@ impl Call {
             params: Params(form_urlencoded::parse(query.as_bytes()).into_owned().collect()),
             headers: HeaderMap::new(),
             body: Bytes::new(),
+            address: Ipv4Addr::UNSPECIFIED.into(),
+            charge: BodyCharge::default(),
         })
     }
 
@@ -86,7 +105,16 @@ impl Call {
 }
 
 /// Parses a body, which must be a JSON object.
-pub fn json_object(body: &[u8]) -> Result<Map<String, Value>, ApiError> {
+pub fn json_object(body: &[u8]) -> Result<Json<'_>, ApiError> {
+    parse_object(body, Json::parse)
+}
+
+/// Returns the text of each member of a body, which must be a JSON object.
+pub fn json_fields(body: &[u8]) -> Result<BTreeMap<String, &RawValue>, ApiError> {
+    parse_object(body, serde_json::from_slice)
+}
+
+fn parse_object<'a, T>(body: &'a [u8], parse: fn(&'a [u8]) -> serde_json::Result<T>) -> Result<T, ApiError> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     if count_values(body) > BODY_VALUES_MAX {
         return Err(ApiError::new(
@@ -94,8 +122,13 @@ pub fn json_object(body: &[u8]) -> Result<Map<String, Value>, ApiError> {
             format!("The request body has more than {BODY_VALUES_MAX} JSON values"),
         ));
     }
-    match serde_json::from_slice(body) {
-        Ok(Value::Object(object)) => Ok(object),
+    // A map's deserializer would also accept `null`, and would not report the syntax errors of other values.
+    let parsed = match body.trim_ascii_start().first() {
+        Some(b'{') => parse(body).map(Some),
+        _ => serde_json::from_slice::<IgnoredAny>(body).map(|_| None),
+    };
+    match parsed {
+        Ok(Some(object)) => Ok(object),
         Err(error) if !body.is_empty() => {
             Err(ApiError::new(400, format!("The request body is not JSON: {error}")))
         }
@@ -138,7 +171,7 @@ impl Params {
     }
 }
 
-pub fn json_body(value: &Value) -> Bytes {
+pub fn json_body(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).expect("invariant: a JSON value can be printed").into()
 }
 
@@ -151,10 +184,11 @@ pub fn error_body(error: &ApiError) -> (StatusCode, Bytes) {
 pub fn respond(
     result: Result<(&'static str, Bytes), ApiError>,
     error_type: &'static str,
-    unsent: &Unsent,
+    (unsent, party): (&Unsent, &Party),
 ) -> Response {
     let busy = || ApiError::new(UNAVAILABLE, "Too many large responses are being sent. Try again");
-    let error = match result.and_then(|(kind, body)| Ok((kind, unsent.count(body).ok_or_else(busy)?))) {
+    let error = match result.and_then(|(kind, body)| Ok((kind, unsent.count(party, body).ok_or_else(busy)?)))
+    {
         Ok((content_type, body)) => return ottla_http::response(StatusCode::OK, content_type, body),
         Err(error) => error,
     };
@@ -177,18 +211,21 @@ pub async fn within<T>(
 }
 
 /// A kind of work that runs on other threads, because the services share theirs with the health checks.
-pub struct Offload(Blocking);
+pub struct Offload(FairQueue);
 
 impl Offload {
     /// Returns a kind of which this many pieces run at once, even if their requests are cancelled.
     pub fn new(threads: usize) -> Self {
-        Self(Blocking::new(threads))
+        Self(FairQueue::new(threads))
     }
 
+    /// Runs `work` when it is the turn of `party`, which has at most half of the threads, or the only one.
     pub async fn run<T: Send + 'static>(
         &self,
+        party: &Party,
         work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
-        self.0.run(work).await.map_err(|_| ApiError::new(UNAVAILABLE, "The request was interrupted"))?
+        let result = self.0.run_blocking(party, work).await;
+        result.map_err(|_| ApiError::new(UNAVAILABLE, "The request was interrupted"))?
     }
 }

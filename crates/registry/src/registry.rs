@@ -6,23 +6,30 @@
 
 mod changes;
 mod queries;
+mod reply;
 mod routes;
+mod work;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_http::{Handler, Method, Request, Response, StatusCode, Unsent};
-use ottla_schemas::store::{Catalog, Code, Deleted, Normalize, Registration, StoreError, Subject};
-use serde_json::{Value, json};
+use ottla_http::{FairQueue, Handler, Method, Party, Peer, Request, Response, StatusCode, Unsent};
+use ottla_schemas::Budget;
+use ottla_schemas::store::{
+    Authority, Catalog, Code, Outcome, Plan, Registration, StoreError, Subject, Version,
+};
+use serde_json::json;
 use tokio::time::timeout;
 use tracing::info;
 
-use self::changes::Change;
-use self::queries::{Cost, Query};
+use self::changes::{Change, registration};
+use self::queries::Query;
+use self::reply::{Reply, changes_schema};
 use self::routes::Route;
+use self::work::{Work, quick_budget};
 use crate::access::{AccessConfig, Caller, Gate};
-use crate::call::{self, Call, Offload, REQUEST_TIMEOUT, UNSENT_BYTES_MAX, json_body, json_object};
+use crate::call::{self, Call, REQUEST_TIMEOUT, UNSENT_BYTES_MAX, json_body};
 use crate::error::{ApiError, TIMED_OUT, UNAVAILABLE};
 use crate::topic::SchemaTopic;
 
@@ -46,16 +53,17 @@ struct Shared {
     topic: SchemaTopic,
     gate: Gate,
     unsent: Unsent,
-    /// Scans and parsing. Comparisons, which can take seconds, do not delay them.
-    lookups: Offload,
-    comparisons: Offload,
+    work: Work,
+    /// The callers take turns at the topic's writer.
+    changes: FairQueue,
 }
 
 impl Registry {
     /// Returns an instance on `topic`, whose [`SchemaTopic::run`] the caller polls.
     pub fn new(topic: SchemaTopic, access: AccessConfig) -> Self {
-        let (gate, unsent) = (Gate::new(access), Unsent::new(UNSENT_BYTES_MAX));
-        Self(Arc::new(Shared { topic, gate, unsent, lookups: Offload::new(2), comparisons: Offload::new(1) }))
+        let (gate, unsent) = (Gate::new(access, "schema registry"), Unsent::new(UNSENT_BYTES_MAX));
+        let work = Work::new(topic.config().schema_bytes_max);
+        Self(Arc::new(Shared { topic, gate, unsent, work, changes: FairQueue::new(1) }))
     }
 
     /// Returns the handler of the API.
@@ -67,7 +75,7 @@ impl Registry {
     /// Answers a GET request within this process, for a caller whose login has been checked. Returns the status and
     /// the body. It must be polled on a tokio runtime.
     pub async fn read(&self, path_and_query: &str) -> (u16, Bytes) {
-        let served = async { self.serve(Call::get(path_and_query)?, &Caller::Untrusted).await };
+        let served = async { self.serve(Call::get(path_and_query)?, &Caller::READER).await };
         let result = call::within(REQUEST_TIMEOUT, served).await;
         let (status, body) =
             result.map_or_else(|error| call::error_body(&error), |body| (StatusCode::OK, body));
@@ -76,9 +84,11 @@ impl Registry {
 
     async fn respond(self, request: Request) -> Response {
         let mut content_type = MEDIA_TYPES[0];
+        let mut party = Party::from(Peer::address_of(request.extensions()));
         let served = async {
             let call = Call::of(request).await?;
             let caller = self.0.gate.admit(&call).await?;
+            party = caller.party();
             content_type = call.negotiate(&MEDIA_TYPES[..3])?;
             let given = call.content_type();
             if [Method::POST, Method::PUT].contains(&call.method)
@@ -90,7 +100,7 @@ impl Registry {
             self.serve(call, &caller).await
         };
         let result = call::within(REQUEST_TIMEOUT, served).await;
-        call::respond(result.map(|body| (content_type, body)), content_type, &self.0.unsent)
+        call::respond(result.map(|body| (content_type, body)), content_type, (&self.0.unsent, &party))
     }
 
     async fn serve(&self, call: Call, caller: &Caller) -> Result<Bytes, ApiError> {
@@ -102,31 +112,26 @@ impl Registry {
                 let clusters = json!({ "kafka-cluster": &*id, "schema-registry-cluster": "schema-registry" });
                 json!({ "scope": { "path": [], "clusters": clusters }, "id": &*id })
             }
-            Route::Query(query) => return self.query(query, call).await,
-            Route::Change(scope, change) => self.change(scope, change, call, caller).await?,
+            Route::Query(query) => return self.query(query, call, &caller.party()).await,
+            Route::Register(subject) => return self.register(subject, Arc::new(call), caller).await,
+            Route::Change(scope, change) => return self.change(scope, change, call, caller).await,
         };
         Ok(json_body(&value))
     }
 
-    async fn query(&self, query: Query, call: Call) -> Result<Bytes, ApiError> {
-        let (cost, bytes_max) = (query.cost(&call.params), self.0.topic.config().schema_bytes_max);
+    async fn query(&self, query: Query, call: Call, party: &Party) -> Result<Bytes, ApiError> {
+        let (is_small, bytes_max) = (query.is_small(&call.params), self.0.topic.config().schema_bytes_max);
         if query.is_immutable(&call.params)
             && let Some(catalog) = self.0.topic.catalog()
-            && let Ok(body) = query.run(&catalog, &call, bytes_max)
+            && let Ok(body) = query.run(&catalog, &call, bytes_max, &quick_budget())
         {
             return Ok(body);
         }
         let request = Arc::new((query, call));
         self.fresh_catalog(|catalog| {
             let request = request.clone();
-            let run = move || request.0.run(&catalog, &request.1, bytes_max);
-            async move {
-                match cost {
-                    Cost::Small => run(),
-                    Cost::Large => self.0.lookups.run(run).await,
-                    Cost::Comparison => self.0.comparisons.run(run).await,
-                }
-            }
+            let run = move |budget: &Budget| request.0.run(&catalog, &request.1, bytes_max, budget);
+            async move { if is_small { run(&quick_budget()) } else { self.0.work.run(party, run).await } }
         })
         .await
     }
@@ -164,49 +169,108 @@ impl Registry {
         Err(if is_loading { ApiError { code: UNAVAILABLE, ..error } } else { error })
     }
 
+    /// Plans a registration, checks the caller's rights, and commits it. It starts again if the plan is out of date.
+    async fn register(&self, subject: Subject, call: Arc<Call>, caller: &Caller) -> Result<Bytes, ApiError> {
+        let (party, bytes_max) = (caller.party(), self.0.topic.config().schema_bytes_max);
+        let mut authority = Authority::Subject;
+        let (catalog, version) = loop {
+            // An alias is resolved once, so that the rights are checked for the subject that changes.
+            let plan = |catalog: Arc<Catalog>| {
+                let (subject, call) = (catalog.resolve_alias(&subject), call.clone());
+                self.0.work.run(&party, move |budget| {
+                    let request = registration(&call, bytes_max, budget)?;
+                    let plan = catalog.plan(&subject, &request, budget)?;
+                    Ok(Arc::new(Planned {
+                        catalog: catalog.clone(),
+                        subject: subject.clone(),
+                        request,
+                        plan,
+                    }))
+                })
+            };
+            let planned = match (self.fresh_catalog(plan).await, self.0.topic.catalog()) {
+                (Ok(planned), _) => planned,
+                (Err(error), Some(known)) if error.status().is_client_error() => {
+                    return self
+                        .0
+                        .gate
+                        .check_change(caller, &known.resolve_alias(&subject))
+                        .await
+                        .and(Err(error));
+                }
+                (Err(error), _) => return Err(error),
+            };
+            // Serializers register their schema at every start. That needs no right, and waits for no other change.
+            if let Some(existing) = planned.plan.existing() {
+                break (planned.catalog.clone(), existing.clone());
+            }
+            self.0.gate.check_change(caller, &planned.subject).await?;
+            let describe = |added: &Option<Version>| {
+                let (id, number) = added.as_ref().map(|it| (it.schema.id, it.number)).unwrap_or_default();
+                format!("registered schema {id} as version {number} of")
+            };
+            let shared = planned.clone();
+            match self.write(&planned.subject, caller, move |it| shared.commit(it, authority), describe).await
+            {
+                Ok(Some(version)) => break (planned.catalog.clone(), version),
+                Ok(None) => {}
+                Err(reason)
+                    if reason.code == Code::NeedsAuthority as u32 && authority == Authority::Subject =>
+                {
+                    let explained =
+                        |error: ApiError| ApiError { message: format!("{error}: {reason}"), ..error };
+                    self.0.gate.check_change(caller, &Subject::default()).await.map_err(explained)?;
+                    authority = Authority::Registry;
+                }
+                Err(error) => return Err(error),
+            }
+        };
+        let is_small = !changes_schema(&call.params);
+        let respond = move |budget: &Budget| {
+            let reply = Reply { catalog: &catalog, params: &call.params, budget };
+            Ok(reply.registered(&version)?.into_bytes().into())
+        };
+        if is_small { respond(&quick_budget()) } else { self.0.work.run(&party, respond).await }
+    }
+
     async fn change(
         &self,
         scope: Subject,
         change: Change,
         call: Call,
         caller: &Caller,
-    ) -> Result<Value, ApiError> {
-        let (call, bytes_max) = (Arc::new(call), self.0.topic.config().schema_bytes_max);
-        // An alias is resolved once, so that the rights are checked for the subject that changes.
-        let find = |catalog: Arc<Catalog>| {
-            let (scope, call) = (
-                if change.follows_alias() { catalog.resolve_alias(&scope) } else { scope.clone() },
-                call.clone(),
-            );
-            async move {
-                if change != Change::Register {
-                    return Ok((scope, None));
-                }
-                self.0
-                    .lookups
-                    .run(move || Ok((scope.clone(), registered(&catalog, &scope, &call, bytes_max))))
-                    .await
-            }
-        };
-        let (scope, existing) = self.fresh_catalog(find).await?;
-        // Serializers register their schema at every start. That needs no right, and waits for no other change.
-        if let Some(existing) = existing {
-            return Ok(existing);
-        }
-        self.0.gate.check_change(caller, &scope).await?;
-        let target = scope.clone();
-        let request = self.0.lookups.run(move || change.parse(target, &call, bytes_max)).await?;
-        if request.takes_reserved_id() {
-            self.0.gate.check_change(caller, &Subject::default()).await?;
-        }
-        let (response, has_changed) = self.0.topic.change(move |catalog| request.decide(catalog)).await?;
-        if has_changed {
-            let scope = if scope.is_global() {
-                "the registry".to_owned()
+    ) -> Result<Bytes, ApiError> {
+        let resolve = |catalog: Arc<Catalog>| {
+            std::future::ready(Ok(if change.follows_alias() {
+                catalog.resolve_alias(&scope)
             } else {
-                ottla_auth::quote(scope.as_str()).to_string()
+                scope.clone()
+            }))
+        };
+        let (scope, bytes_max) = (self.fresh_catalog(resolve).await?, self.0.topic.config().schema_bytes_max);
+        self.0.gate.check_change(caller, &scope).await?;
+        let action = self.0.work.run(&caller.party(), move |_| change.parse(&call, bytes_max)).await?;
+        let target = scope.clone();
+        let decide = move |catalog: &Catalog| action.decide(&target, catalog);
+        Ok(json_body(&self.write(&scope, caller, decide, |response| change.describe(response)).await?))
+    }
+
+    /// Decides and stores a change when it is the caller's turn, and logs it.
+    async fn write<T: Send + 'static>(
+        &self,
+        scope: &Subject,
+        caller: &Caller,
+        decide: impl Fn(&Catalog) -> Result<Outcome<T>, StoreError> + Send + Sync + 'static,
+        describe: impl FnOnce(&T) -> String,
+    ) -> Result<T, ApiError> {
+        let _turn = self.0.changes.acquire(&caller.party()).await;
+        let (response, has_changed) = self.0.topic.change(&caller.party(), decide).await?;
+        if has_changed {
+            let scope = match scope.is_global() {
+                true => "the registry".to_owned(),
+                false => ottla_auth::quote(scope.as_str()).to_string(),
             };
-            info!("{} {} {scope}", caller.name(), change.describe(&response));
+            info!("{} {} {scope} from {}", caller.name(), describe(&response), caller.address);
         }
         Ok(response)
     }
@@ -218,25 +282,29 @@ impl std::fmt::Debug for Registry {
     }
 }
 
-/// Returns the response to a registration whose schema the subject has already.
-fn registered(catalog: &Catalog, subject: &Subject, call: &Call, bytes_max: usize) -> Option<Value> {
-    let request = registration(call, bytes_max).ok().filter(|it| it.id.is_none())?;
-    catalog.find(subject, &request, Deleted::Hidden).ok().map(changes::registered)
+/// A registration that has passed its checks on `catalog`.
+struct Planned {
+    catalog: Arc<Catalog>,
+    subject: Subject,
+    request: Registration,
+    plan: Plan,
 }
 
-/// Parses the body of a request that registers, finds or checks a schema.
-fn registration(call: &Call, bytes_max: usize) -> Result<Registration, ApiError> {
-    let normalize = if call.params.flag("normalize") { Normalize::Always } else { Normalize::AsConfigured };
-    let request = Registration::from_json(json_object(&call.body)?, normalize)?;
-    let definition = &request.definition;
-    let attachments =
-        [&definition.metadata, &definition.rule_set].into_iter().flatten().map(|it| it.to_string().len());
-    let references = definition.references.iter().map(|it| it.name.len() + it.subject.len());
-    let bytes = definition.text.len() + attachments.chain(references).sum::<usize>();
-    if bytes > bytes_max {
-        let message =
-            format!("The schema has {bytes} bytes; schema.registry.max.schema.bytes is {bytes_max}");
-        return Err(StoreError::new(Code::TooLarge, message).into());
+impl Planned {
+    /// Commits the plan, or repeats it if the subject has changed. Other changes wait meanwhile, so the response is
+    /// `None` if that takes long.
+    fn commit(
+        &self,
+        catalog: &Catalog,
+        authority: Authority,
+    ) -> Result<Outcome<Option<Version>>, StoreError> {
+        let budget = quick_budget();
+        let committed = catalog.commit(&self.plan, authority, &budget).transpose();
+        let outcome =
+            committed.unwrap_or_else(|| catalog.register(&self.subject, &self.request, authority, &budget));
+        match budget.failure() {
+            Some(_) => Ok(Outcome { records: Vec::new(), response: None }),
+            None => Ok(outcome?.map(Some)),
+        }
     }
-    Ok(request)
 }

@@ -8,10 +8,10 @@ use ottla_registry::{AccessConfig, Registry, SchemaTopic, TopicConfig};
 use ottla_schemas::store::Level;
 use ottla_server::config::ServerConfig;
 use ottla_server::http::ServicePort;
-use ottla_server::services::{Service, ServiceContext};
+use ottla_server::services::{HttpPort, Service, ServiceContext};
 
 use super::announce;
-use crate::http_service::identity_at;
+use crate::http_service::{caller_addresses, identity_at};
 
 /// The registry of one broker. Its parts exist once the broker serves clients.
 #[derive(Clone, Debug, Default)]
@@ -58,6 +58,7 @@ impl NodeRegistry {
             }
             Ok(context.stop.received())
         });
+        let (registry, proxy) = (registry.with_port(HttpPort::Registry), proxy.with_port(HttpPort::Proxy));
         [registry].into_iter().chain(config.registry.proxy_listener.as_ref().map(|_| proxy)).collect()
     }
 }
@@ -95,5 +96,6 @@ fn access(
 ) -> Result<AccessConfig, String> {
     let client =
         ClientConfig::from_pairs(context.client.configs.clone()).map_err(|error| error.to_string())?;
-    Ok(AccessConfig { client, identity, address: port.address().ip(), allows_anonymous })
+    let (address, addresses) = (port.address().ip(), caller_addresses(&context.cluster));
+    Ok(AccessConfig { client, identity, address, allows_anonymous, addresses })
 }

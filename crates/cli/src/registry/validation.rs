@@ -1,22 +1,22 @@
 //! Schema validation in the broker: connects its produce path with the registry's topic and the pure checker.
 
-use std::time::{Duration, Instant};
-
 use ottla_model::{Millis, TopicPartition};
 use ottla_record::validate::{self, SchemaCheck, SchemaFailure, SubjectStrategy};
 use ottla_record::{Batch, Codec, Headers, ProduceRules, ValidBatch};
-use ottla_runtime::clock;
-use ottla_schemas::Part;
+use ottla_schemas::limits::budget_for;
 use ottla_schemas::validation::{Checker, Effort, Rejection, Rule, Strategy};
-use ottla_server::broker::schemas::{Attempt, CatchUp, NotValid, SchemaValidator};
+use ottla_schemas::{Budget, Part};
+use ottla_server::broker::schemas::{Allowance, Attempt, CatchUp, NotValid, SchemaValidator};
 
 use super::node::NodeRegistry;
 
 /// The largest uncompressed batch whose payloads are checked on a network thread. That takes less than a millisecond.
 const INLINE_PAYLOAD_BYTES_MAX: usize = 64 << 10;
-/// The CPU time after which no further payload of a batch is checked. A producer may register a schema with which each
-/// takes a second, and other requests need the same threads.
-const PAYLOADS_CPU_TIME_MAX: Duration = Duration::from_secs(3);
+/// The budget of a batch on a network thread, about 2 ms, and on the shared offloaded threads, about 0.2 s.
+const INLINE_STEPS_MAX: u64 = 100_000;
+const INLINE_BYTES_MAX: usize = 2 << 20;
+const SHARED_STEPS_MAX: u64 = 10_000_000;
+const SHARED_BYTES_MAX: usize = 16 << 20;
 
 /// Validates with the schemas that one broker has read.
 #[derive(Debug)]
@@ -39,7 +39,19 @@ impl SchemaValidator for Validator {
         if effort == Effort::Quick && schemas.checks_payloads && !is_small {
             return Err(NotValid::Postponed);
         }
-        let catalog = self.0.topic().and_then(|topic| topic.catalog()).ok_or(NotValid::Postponed)?;
+        let topic = self.0.topic().ok_or(NotValid::Postponed)?;
+        let catalog = topic.catalog().ok_or(NotValid::Postponed)?;
+        let (budget, beyond_budget) = match attempt {
+            Attempt::Inline => (Budget::new(INLINE_STEPS_MAX, INLINE_BYTES_MAX), Some(Failure::Postponed)),
+            Attempt::Offloaded(Allowance::Shared) | Attempt::CaughtUp(Allowance::Shared) => {
+                (Budget::new(SHARED_STEPS_MAX, SHARED_BYTES_MAX), Some(Failure::Costly))
+            }
+            // Half as many steps again as a request to the registry has.
+            _ => {
+                let request = budget_for(topic.config().schema_bytes_max);
+                (Budget::new(request.steps_left() / 2 * 3, request.bytes_left()), None)
+            }
+        };
         let checker = |part, strategy: Option<SubjectStrategy>| {
             let strategy = match strategy? {
                 SubjectStrategy::TopicName => Strategy::TopicName,
@@ -48,17 +60,26 @@ impl SchemaValidator for Validator {
             };
             let rule =
                 Rule { topic: &partition.topic, part, strategy, checks_payloads: schemas.checks_payloads };
-            Some(Checker::new(&catalog, rule, effort))
+            Some(Checker::new(&catalog, rule, effort, &budget))
         };
         let (key, value) = (checker(Part::Key, schemas.key), checker(Part::Value, schemas.value));
-        let limit = (effort == Effort::Full && schemas.checks_payloads).then(CpuLimit::start);
-        let (mut check, mut is_long) = (BatchCheck { key, value, attempt, limit, failure: None }, false);
+        let mut check = BatchCheck {
+            key,
+            value,
+            attempt,
+            budget: &budget,
+            beyond_budget,
+            has_named_excess: false,
+            failure: None,
+        };
+        let mut is_long = false;
         let run_long = |work: &mut dyn FnMut()| if effort == Effort::Quick { is_long = true } else { work() };
         let outcome = validate::produce_batch_checked(batch, rules, partition, now, run_long, &mut check);
         outcome.map_err(|mut invalid| {
             invalid.message.get_or_insert_with(|| invalid.reason.clone());
             match check.failure {
                 Some(Failure::Postponed) => NotValid::Postponed,
+                Some(Failure::Costly) => NotValid::Costly,
                 Some(Failure::Mismatch) => NotValid::Mismatch(invalid),
                 None if is_long => NotValid::Postponed,
                 None => NotValid::Invalid(invalid),
@@ -80,7 +101,11 @@ struct BatchCheck<'a> {
     key: Option<Checker<'a>>,
     value: Option<Checker<'a>>,
     attempt: Attempt,
-    limit: Option<CpuLimit>,
+    budget: &'a Budget,
+    /// The attempt that follows if the budget is used up. Without one, the record is invalid.
+    beyond_budget: Option<Failure>,
+    /// Whether a record has been rejected because the budget was used up.
+    has_named_excess: bool,
     /// The last one. The pass ends when a record is postponed.
     failure: Option<Failure>,
 }
@@ -89,6 +114,7 @@ struct BatchCheck<'a> {
 enum Failure {
     Mismatch,
     Postponed,
+    Costly,
 }
 
 impl SchemaCheck for BatchCheck<'_> {
@@ -114,57 +140,26 @@ impl BatchCheck<'_> {
     ) -> Result<(), SchemaFailure> {
         let checker = if part == Part::Key { &mut self.key } else { &mut self.value };
         let (Some(checker), Some(bytes)) = (checker, bytes) else { return Ok(()) };
-        if self.limit.as_mut().is_some_and(CpuLimit::is_reached) {
-            return Err(self.fail_by_limit(part));
-        }
         let header = if headers.is_empty() { None } else { id_header(part, headers) };
-        checker.check(bytes, header).map_err(|rejection| self.fail(part, rejection))
+        checker.check(bytes, header).or_else(|rejection| self.fail(part, rejection))
     }
 
     #[cold]
-    fn fail_by_limit(&mut self, part: Part) -> SchemaFailure {
-        let seconds = PAYLOADS_CPU_TIME_MAX.as_secs();
-        let cause = format!("the batch needs more than {seconds} s of CPU time; send smaller batches");
-        self.fail(part, Rejection::Invalid(cause))
-    }
-
-    #[cold]
-    fn fail(&mut self, part: Part, rejection: Rejection) -> SchemaFailure {
-        match (rejection, self.attempt) {
-            (Rejection::Invalid(cause), _) | (Rejection::Unknown(cause), Attempt::CaughtUp) => {
-                self.failure = Some(Failure::Mismatch);
-                SchemaFailure::Invalid { part: part.name(), cause }
+    fn fail(&mut self, part: Part, rejection: Rejection) -> Result<(), SchemaFailure> {
+        let is_over_budget = self.budget.failure().is_some();
+        let (failure, result) = match (rejection, self.attempt, self.beyond_budget) {
+            (.., Some(next)) if is_over_budget => (next, Err(SchemaFailure::Postponed)),
+            // The batch has failed already, and nothing is known about its further records.
+            _ if std::mem::replace(&mut self.has_named_excess, is_over_budget) => (Failure::Mismatch, Ok(())),
+            (Rejection::Invalid(cause), ..) | (Rejection::Unknown(cause), Attempt::CaughtUp(_), _) => {
+                (Failure::Mismatch, Err(SchemaFailure::Invalid { part: part.name(), cause }))
             }
-            (Rejection::Unknown(_) | Rejection::Slow, _) => {
-                self.failure = Some(Failure::Postponed);
-                SchemaFailure::Postponed
+            (Rejection::Unknown(_) | Rejection::Slow, ..) => {
+                (Failure::Postponed, Err(SchemaFailure::Postponed))
             }
-        }
-    }
-}
-
-/// The end of [`PAYLOADS_CPU_TIME_MAX`] on the calling thread.
-struct CpuLimit {
-    cpu_time_end: Duration,
-    /// The earliest time at which it can be reached. Reading the CPU time takes a system call.
-    check_at: Instant,
-}
-
-impl CpuLimit {
-    fn start() -> Self {
-        let cpu_time_end = clock::thread_cpu_time() + PAYLOADS_CPU_TIME_MAX;
-        Self { cpu_time_end, check_at: Instant::now() + PAYLOADS_CPU_TIME_MAX }
-    }
-
-    #[inline(never)]
-    fn is_reached(&mut self) -> bool {
-        let now = Instant::now();
-        if now < self.check_at {
-            return false;
-        }
-        let left = self.cpu_time_end.saturating_sub(clock::thread_cpu_time());
-        self.check_at = now + left;
-        left.is_zero()
+        };
+        self.failure = Some(failure);
+        result
     }
 }
 

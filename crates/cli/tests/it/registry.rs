@@ -43,7 +43,7 @@ pub fn register(url: &str, name: &str) -> Option<(u16, Value)> {
     call(url, &format!("POST /subjects/{name}/versions"), "application/json", &schema(name))
 }
 
-fn url_of(node: &mut Node, service: &str) -> String {
+pub fn url_of(node: &mut Node, service: &str) -> String {
     let start = format!("the {service} is at ");
     node.wait_for(&start);
     node.log.rsplit_once(&start).unwrap().1.trim().to_owned()
@@ -121,7 +121,7 @@ fn taken_port_stops_the_start_only_if_it_is_configured() {
 
 #[test]
 fn no_id_is_given_twice_and_no_schema_is_lost_while_instances_and_the_broker_are_killed() {
-    let (home, port) = (Home::new(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port());
+    let (home, port) = (Home::new(), ottla_ports::free_ports::<1>().unwrap()[0].port());
     let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:0");
     let arguments = ["--override", &listeners, "--override", "transaction.state.log.num.partitions=1"];
     let (mut node, bootstrap) = (home.start(&arguments), format!("127.0.0.1:{port}"));

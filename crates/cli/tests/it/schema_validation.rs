@@ -13,7 +13,7 @@ use ottla_protocol::{Records, Segment, decode_response, encode_request};
 use ottla_record::{BatchBuilder, Codec, Compression, Headers};
 use serde_json::{Value, json};
 
-use crate::commands::{broker, prints, remarks};
+use crate::commands::{broker, file, prints, remarks};
 use crate::console::get;
 use crate::node::{Home, Node};
 use crate::registry::{Instance, call};
@@ -259,7 +259,22 @@ fn configs_switch_validation_on_and_off_and_the_command_shows_the_cause() {
     producer.assert_accepts("t", batch(&[b"plain"]));
     prints(node.address(), "topics set t confluent.value.schema.validation=true");
     producer.await_error("t", batch(&[b"plain"]), ErrorCode::InvalidRecord);
-    remarks(node.address(), "produce t --value plain", 1, "failed schema validation: it has no schema id");
+    remarks(
+        node.address(),
+        "produce t --value plain",
+        1,
+        "record 1: The value for t-0 failed schema validation: it has no schema id",
+    );
+    // Null values pass, so only the last line is invalid.
+    let lines = file(&("{\"value\":null}\n".repeat(20) + "{\"value\":\"plain\"}\n"));
+    let words = format!("produce t --json -X linger.ms=60000 --lines {}", lines.path().display());
+    remarks(node.address(), &words, 1, "record 21: The value for t-0 failed");
+    remarks(
+        node.address(),
+        &words,
+        1,
+        "record 1: another record of its batch is invalid: The value for t-0 failed",
+    );
     prints(node.address(), "topics unset t confluent.value.schema.validation --yes");
     producer.await_error("t", batch(&[b"plain"]), ErrorCode::None);
 }
@@ -286,15 +301,21 @@ fn embedded_broker_rejects_writes_that_it_cannot_validate() {
 }
 
 #[test]
-fn batch_is_rejected_when_its_payloads_take_too_much_cpu_time() {
+fn costly_payloads_are_validated_up_to_the_limit_of_a_batch() {
     let home = Home::new();
     let (node, mut producer) = start(&home, &[("t", "--config schema.validation.payload=true")]);
-    let bounds = Value::from_iter((0..10_000).map(|bound| json!({ "minimum": -bound })));
-    let text = json!({ "allOf": bounds }).to_string();
-    let value = framed(Registry::start(node.address()).register("t-value", "JSON", &text), b"1");
-    let response = producer.send("t", batch(&vec![&value[..]; 60_000]));
-    assert_eq!(response.error_code, ErrorCode::InvalidRecord.code());
+    // Each subschema counts the characters of the string, which together takes about a tenth of a batch's budget.
+    let text = json!({ "allOf": vec![json!({ "minLength": 1 }); 20_000] }).to_string();
+    let id = Registry::start(node.address()).register("t-value", "JSON", &text);
+    let costly = framed(id, json!("x".repeat(20_000)).to_string().as_bytes());
+    let response = producer.send("t", batch(&[&costly[..]; 40]));
+    assert_eq!((response.error_code, response.record_errors.len()), (ErrorCode::InvalidRecord.code(), 1));
     let message = response.record_errors[0].batch_index_error_message.as_deref().unwrap();
-    assert!(message.contains("more than 3 s of CPU time"), "{message}");
-    assert_eq!(producer.send("t", batch(&[&value])).base_offset, 0);
+    assert!(
+        message.contains("too large to validate") && response.record_errors[0].batch_index > 2,
+        "{message}"
+    );
+    let too_costly = framed(id, json!("x".repeat(100_000)).to_string().as_bytes());
+    producer.assert_rejects("t", batch(&[&too_costly]), 0, "too large to validate");
+    assert_eq!(producer.send("t", batch(&[&costly[..]; 2])).base_offset, 0);
 }

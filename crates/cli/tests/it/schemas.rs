@@ -5,7 +5,6 @@ mod transfer;
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
 use std::process::{Child, Output, Stdio};
 
 use ottla_client::blocking::block_on;
@@ -198,7 +197,7 @@ fn files_as_people_save_them_give_the_same_schema() {
 fn mistakes_name_their_cause_and_have_their_exit_code() {
     let broker = broker();
     let shell = Shell::on_topic(&broker, "_schemas");
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let [closed] = ottla_ports::free_ports().unwrap();
     shell.write("string.txt", r#"{"type":"string"}"#);
     shell.write("cut.avsc", &FILES[0].1[..30]);
     for (words, code, expected) in [
@@ -291,4 +290,35 @@ fn console_command_uses_a_registry_but_lends_its_credentials_to_other_machines_o
         let response = get(&url, "/schemas");
         assert!(terminate(child).status.success() && response.contains(expected), "{options}: {response}");
     }
+}
+
+#[test]
+fn long_numbers_keep_their_digits_in_schemas_and_records() {
+    let broker = broker();
+    let shell = Shell::on_topic(&broker, "_schemas");
+    let record = r#"{"amount":12345678901234567.89,"wei":123456789012345678901234}"#;
+    shell.write("wei.json", r#"{"properties": {"wei": {"const": 123456789012345678901234}}}"#);
+    shell.prints("ottla schemas register t-value wei.json; ottla topics create t --partitions 1");
+    for script in ["describe t-value", "describe t-value --output json", "export"] {
+        assert!(
+            shell.prints(&format!("ottla schemas {script}")).contains("123456789012345678901234"),
+            "{script}"
+        );
+    }
+    shell.prints(&format!(
+        "echo '{record}' | ottla produce t --schema t-value
+         ottla consume t --until-end --decode > lines; ottla produce t --json --schema t-value < lines"
+    ));
+    assert_eq!(shell.prints("ottla consume t --until-end --decode").matches(record).count(), 2);
+    let other = record.replace("1234}", "1235}");
+    shell.fails(&format!("echo '{other}' | ottla produce t --schema t-value"), 2, &["wei"]);
+}
+
+#[test]
+fn produce_says_so_if_the_subject_is_found_in_another_context() {
+    let broker = broker();
+    let shell = Shell::on_topic(&broker, "_schemas");
+    shell.write("int.avsc", r#""int""#);
+    shell.prints("ottla schemas register :.dr:t-value int.avsc; ottla topics create t --partitions 1");
+    shell.fails("echo 1 | ottla produce t --schema t-value", 0, &["resolves t-value to :.dr:t-value"]);
 }

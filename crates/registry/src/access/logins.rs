@@ -1,48 +1,41 @@
-//! Verifies the credentials in `Authorization` headers, and keeps the clients that act for their users.
+//! Verifies the credentials in `Authorization` headers.
 //!
 //! Every request carries its credentials, so a successful login is remembered briefly. Only a digest of the header is
 //! stored for that.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Weak};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_admin::login::{CREDENTIAL_BYTES_MAX, Credentials, LoginFailure, with_defaults};
-use ottla_client::{Client, ClientConfig, Error, Producer};
+use ottla_admin::login::{CREDENTIAL_BYTES_MAX, Credentials, FailureLog, LoginFailure};
+use ottla_client::{Client, ClientConfig, Error};
+use ottla_http::{FairQueue, LoginQueue, Party};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use super::table::{self, Entry};
 use crate::error::{ApiError, UNAUTHENTICATED, UNAVAILABLE};
 
 /// The time for which credentials count as verified. A changed password or an expired token works for this long.
 const VERIFIED_FOR: Duration = Duration::from_secs(30);
-/// The most credentials that are remembered. Others are verified for every request.
+/// The most credentials that are remembered.
 const VERIFIED_MAX: usize = 10_000;
-/// The most first logins in progress. Others wait.
-const LOGINS_MAX: usize = 4;
-/// The most clients that are kept. Each has a thread. A further one replaces the least recently used.
-const SESSIONS_MAX: usize = 64;
-/// The time without a request after which a client is closed.
-const SESSION_IDLE: Duration = Duration::from_secs(60);
-/// The time after which a client is replaced even if it is in use.
-const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
+/// The most first logins in progress, and the most repeated ones. Others wait.
+const LOGINS_MAX: usize = 8;
 
-type HeaderDigest = [u8; 32];
-/// The sessions with the time of their last use. The anonymous one has no digest.
-type Sessions = Mutex<HashMap<Option<HeaderDigest>, (Arc<Session>, Instant)>>;
+pub type HeaderDigest = [u8; 32];
 
 pub struct Logins {
     client: ClientConfig,
     /// The mechanism that has accepted each header, and when it last did.
-    verified: Mutex<HashMap<HeaderDigest, (&'static str, Instant)>>,
+    verified: Mutex<HashMap<HeaderDigest, Entry<&'static str>>>,
     /// Known credentials have their own places, so that wrong ones cannot delay them.
-    first_logins: Semaphore,
-    repeated_logins: Semaphore,
-    sessions: Arc<Sessions>,
+    first_logins: LoginQueue,
+    repeated_logins: FairQueue,
+    failures: FailureLog,
 }
 
 /// Credentials, with the mechanism that has accepted them.
@@ -52,17 +45,25 @@ pub struct Login {
     credentials: Credentials,
 }
 
-/// The client of one user. It closes when its last request has finished.
-pub struct Session {
-    pub client: Client,
-    /// Shared by the user's requests, so that each does not need a producer id of its own.
-    pub producer: Mutex<Option<Arc<Producer>>>,
-    started: Instant,
-}
-
 impl Login {
+    /// The time after which a client is replaced even if it is in use.
+    pub const LIFETIME: Duration = Duration::from_secs(12 * 3600);
+
     pub fn user(&self) -> &str {
         self.credentials.user()
+    }
+
+    pub fn party(&self) -> Party {
+        Party::User(self.user().into())
+    }
+
+    pub fn digest(&self) -> HeaderDigest {
+        self.digest
+    }
+
+    /// Returns a service's client config with these credentials.
+    pub fn client_config(&self, service: &ClientConfig) -> Result<ClientConfig, Error> {
+        self.credentials.client_config(service, self.mechanism, Self::LIFETIME * 2)
     }
 
     fn parse(header: &str) -> Option<Self> {
@@ -80,22 +81,35 @@ impl Login {
 }
 
 impl Logins {
-    pub fn new(client: &ClientConfig) -> Self {
-        let client = with_defaults(client, "ottla-http");
-        let [first_logins, repeated_logins] = [LOGINS_MAX; 2].map(Semaphore::new);
-        Self { client, verified: Mutex::default(), first_logins, repeated_logins, sessions: Arc::default() }
+    /// Returns the logins of a service, whose name is for the log.
+    pub fn new(client: ClientConfig, service: &'static str) -> Self {
+        Self {
+            client,
+            verified: Mutex::default(),
+            first_logins: LoginQueue::new(LOGINS_MAX),
+            repeated_logins: FairQueue::new(LOGINS_MAX),
+            failures: FailureLog::new(service),
+        }
     }
 
     /// Verifies an `Authorization` header. A password is tried with each of the `offered` mechanisms that takes one.
-    pub async fn verify(&self, header: &str, offered: &[&'static str]) -> Result<Login, ApiError> {
+    pub async fn verify(
+        &self,
+        header: &str,
+        address: IpAddr,
+        offered: &[&'static str],
+    ) -> Result<Login, ApiError> {
         let missing =
             || ApiError::new(UNAUTHENTICATED, "Log in with your Kafka credentials, by HTTP Basic or Bearer");
         let mut login = Login::parse(header).ok_or_else(missing)?;
-        let remembered = |digest| self.verified.lock().get(&digest).copied();
+        let remembered = |digest| self.verified.lock().get(&digest).map(|it| (it.value, it.at));
         let is_fresh = |(_, at): &(&str, Instant)| at.elapsed() < VERIFIED_FOR;
         let known = remembered(login.digest);
-        let places = if known.is_some() { &self.repeated_logins } else { &self.first_logins };
-        let _permit = if known.filter(is_fresh).is_none() { Some(places.acquire().await) } else { None };
+        let _place = match known {
+            None => (Some(self.first_logins.acquire(address, login.user()).await), None),
+            Some(known) if is_fresh(&known) => return Ok(Login { mechanism: known.0, ..login }),
+            Some(_) => (None, Some(self.repeated_logins.acquire(&login.party()).await)),
+        };
         if let Some((mechanism, _)) = remembered(login.digest).filter(is_fresh) {
             return Ok(Login { mechanism, ..login });
         }
@@ -105,16 +119,16 @@ impl Logins {
         let mut last_error = None;
         for mechanism in mechanisms {
             login.mechanism = mechanism;
-            match async { self.connect(Some(&login))?.updated_metadata().await }.await {
-                Ok(_) => return Ok(self.remember(login)),
+            match self.log_in(&login).await {
+                Ok(()) => return Ok(self.remember(login)),
                 Err(error) => last_error = Some(error),
             }
             if last_error.as_ref().is_some_and(|error| !error.is_authentication()) {
                 break;
             }
         }
-        if last_error.is_some_and(|error| login.credentials.failure("HTTP", &error) != LoginFailure::Rejected)
-        {
+        let failure = last_error.map(|error| self.failures.record(&login.credentials, address, &error));
+        if failure.is_some_and(|failure| failure != LoginFailure::Rejected) {
             let message = "The cluster does not verify logins now. The server's log has the cause";
             return Err(ApiError::new(UNAVAILABLE, message));
         }
@@ -122,59 +136,18 @@ impl Logins {
         Err(ApiError::new(UNAUTHENTICATED, "The login failed. Check the credentials"))
     }
 
+    async fn log_in(&self, login: &Login) -> Result<(), Error> {
+        let client = Client::new(&login.client_config(&self.client)?.for_caller(None))?;
+        client.updated_metadata().await.map(drop)
+    }
+
     fn remember(&self, login: Login) -> Login {
         let mut verified = self.verified.lock();
         if verified.len() >= VERIFIED_MAX {
-            verified.retain(|_, (_, at)| at.elapsed() < VERIFIED_FOR);
+            verified.retain(|_, entry| entry.at.elapsed() < VERIFIED_FOR);
         }
-        if verified.len() < VERIFIED_MAX {
-            verified.insert(login.digest, (login.mechanism, Instant::now()));
-        }
+        let entry = Entry { value: login.mechanism, owner: login.party(), at: Instant::now() };
+        table::insert(&mut verified, VERIFIED_MAX, login.digest, entry);
         login
-    }
-
-    fn connect(&self, login: Option<&Login>) -> Result<Client, Error> {
-        let Some(Login { mechanism, credentials, .. }) = login else { return Client::new(&self.client) };
-        Client::new(&credentials.client_config(&self.client, mechanism, SESSION_LIFETIME * 2)?)
-    }
-
-    /// Returns the client of a login, or that of all anonymous callers.
-    pub fn session(&self, login: Option<&Login>) -> Result<Arc<Session>, Error> {
-        let (key, now, mut sessions) = (login.map(|it| it.digest), Instant::now(), self.sessions.lock());
-        if let Some((session, used)) =
-            sessions.get_mut(&key).filter(|it| it.0.started.elapsed() < SESSION_LIFETIME)
-        {
-            *used = now;
-            return Ok(session.clone());
-        }
-        let session =
-            Arc::new(Session { client: self.connect(login)?, producer: Mutex::default(), started: now });
-        if sessions.is_empty() {
-            tokio::spawn(close_idle(Arc::downgrade(&self.sessions)));
-        } else if sessions.len() >= SESSIONS_MAX {
-            let oldest = sessions.iter().min_by_key(|(_, (_, used))| *used).map(|(key, _)| *key);
-            sessions.retain(|key, _| Some(*key) != oldest);
-        }
-        sessions.insert(key, (session.clone(), now));
-        Ok(session)
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        self.client.close();
-    }
-}
-
-/// Removes idle sessions until none is left.
-async fn close_idle(sessions: Weak<Sessions>) {
-    loop {
-        sleep(SESSION_IDLE / 4).await;
-        let Some(sessions) = sessions.upgrade() else { return };
-        let mut sessions = sessions.lock();
-        sessions.retain(|_, (_, used)| used.elapsed() < SESSION_IDLE);
-        if sessions.is_empty() {
-            return;
-        }
     }
 }

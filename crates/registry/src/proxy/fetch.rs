@@ -1,25 +1,36 @@
 //! `GET /topics/{topic}/partitions/{partition}/records`. It reads committed records, and keeps no position.
+//!
+//! At the end of the log, a fetch polls the last stable offset. It thus holds no place, connection or batch until there
+//! are records to read.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use ottla_client::admin::OffsetSpec;
 use ottla_client::consumer::EncodedBatch;
 use ottla_client::{ClientConfig, Consumer, Error, RecordRef};
-use ottla_model::{Offset, TopicPartition};
+use ottla_http::FairQueue;
+use ottla_model::{ErrorCode, Offset, TopicPartition};
 use serde::de::IgnoredAny;
 use serde_json::Value;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
-use super::{BINARY, Embedding, Proxy, failed};
-use crate::access::Session;
-use crate::call::Params;
+use super::metadata;
+use super::terms::{BINARY, Embedding, failed};
+use crate::access::{Caller, Gate, Session};
+use crate::call::{Offload, Params};
 use crate::error::ApiError;
 
 /// The longest time that a fetch waits for records.
 pub const WAIT_MAX: Duration = Duration::from_secs(30);
 const WAIT_DEFAULT: Duration = Duration::from_secs(1);
+/// The bounds of the pause between two checks for new records. It is half of the time that the fetch has waited.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// The longest wait of one poll, after which the position is checked.
 const POLL_TIMEOUT: Duration = Duration::from_millis(50);
 /// The default and the largest `max_bytes`, which counts keys and values. The first record is returned in any case.
@@ -33,59 +44,84 @@ const BATCH_BYTES_MAX: usize = 16 << 20;
 const OUT_OF_RANGE: u32 = 40002;
 const NOT_REPRESENTABLE: u32 = 40601;
 
-impl Proxy {
-    pub(super) async fn fetch(
-        &self,
-        session: &Session,
-        (topic, index): (&str, i32),
-        embedding: Embedding,
-        params: &Params,
-    ) -> Result<Bytes, ApiError> {
+/// One fetch, with the parts of the proxy that it uses.
+pub struct Fetch<'a> {
+    pub gate: &'a Gate,
+    pub coding: &'a Offload,
+    pub reads: &'a FairQueue,
+    pub caller: &'a Caller,
+    pub partition: TopicPartition,
+    pub embedding: Embedding,
+}
+
+impl Fetch<'_> {
+    pub async fn run(&self, params: &Params) -> Result<Bytes, ApiError> {
         let wait = params.number("timeout")?.map_or(WAIT_DEFAULT, Duration::from_millis).min(WAIT_MAX);
         let bytes_max = params.number("max_bytes")?.unwrap_or(BYTES_DEFAULT).clamp(1, BYTES_MAX);
-        let (wanted, deadline) = (params.number("offset")?.map(Offset), Instant::now() + wait);
-        let (_permit, partition) = (self.fetches.acquire().await, TopicPartition::new(topic, index));
-        let failed = |error: Error| failed("fetch records", &error);
-        let mut consumer = consumer(session, bytes_max).map_err(failed)?;
-        let only = std::slice::from_ref(&partition);
-        let start = consumer
-            .beginning_offsets(only)
-            .await
-            .map_err(failed)?
-            .remove(&partition)
-            .unwrap_or(Offset::ZERO);
-        let stable =
-            consumer.end_offsets(only).await.map_err(failed)?.remove(&partition).unwrap_or(Offset::ZERO);
-        let from = wanted.unwrap_or(start);
-        let out_of_range = || {
+        let (wanted, began) = (params.number("offset")?.map(Offset), Instant::now());
+        let (session, partition) = (self.gate.session(self.caller)?, &self.partition);
+        // Keeps the partition's leader in the client's cache.
+        let interest = session.client.interest(false);
+        interest.want([partition.topic.clone()]);
+        let (offsets, only) =
+            (consumer(&session, bytes_max).map_err(not_fetched)?, std::slice::from_ref(partition));
+        let own = |mut found: BTreeMap<_, _>| found.remove(partition).unwrap_or(Offset::ZERO);
+        let start = own(offsets.beginning_offsets(only).await.map_err(not_fetched)?);
+        let mut stable = own(offsets.end_offsets(only).await.map_err(not_fetched)?);
+        let mut from = wanted.unwrap_or(start);
+        if from < start
+            || (from > stable
+                && from > metadata::offset(&session.client, partition, OffsetSpec::Latest).await?)
+        {
             let message = format!(
                 "Offset {from} is out of range: the committed records are from {start} up to {stable}"
             );
-            ApiError::new(OUT_OF_RANGE, message)
-        };
-        if from < start {
-            return Err(out_of_range());
+            return Err(ApiError::new(OUT_OF_RANGE, message));
         }
-        consumer
-            .assign([partition.clone()])
-            .and_then(|()| consumer.seek(&partition, from))
-            .map_err(failed)?;
         // The timeout applies only at the end of the log, so that a short one does not hide existing records.
         loop {
-            let batches = consumer.poll_encoded(POLL_TIMEOUT).await.map_err(|error| match error.code() {
-                Some(ottla_model::ErrorCode::OffsetOutOfRange) => out_of_range(),
-                _ => failed(error),
-            })?;
-            if !batches.is_empty()
-                && let Some(body) = self.coding.run(move || write(&batches, embedding, bytes_max)).await?
-            {
-                return Ok(body);
-            } else if Instant::now() >= deadline
-                && consumer.position(&partition).await.map_err(failed)? >= stable
-            {
+            if from < stable {
+                match self.read(from..stable, bytes_max).await? {
+                    Some(body) => return Ok(body),
+                    None => from = stable,
+                }
+            }
+            let waited = began.elapsed();
+            if waited >= wait {
                 return Ok(Bytes::from_static(b"[]"));
             }
+            sleep_until(began + wait.min(waited + (waited / 2).clamp(PAUSE_MIN, PAUSE_MAX))).await;
+            stable = own(offsets.end_offsets(only).await.map_err(not_fetched)?);
         }
+    }
+
+    /// Returns the response with the first records from the start of `offsets`, or `None` if there are none in it.
+    async fn read(&self, offsets: Range<Offset>, bytes_max: usize) -> Result<Option<Bytes>, ApiError> {
+        let (party, partition, embedding) = (self.caller.party(), &self.partition, self.embedding);
+        let _place = self.reads.acquire(&party).await;
+        // The session is another one if an ACL with a host has been created during the wait.
+        let session = self.gate.session(self.caller)?;
+        let mut consumer = consumer(&session, bytes_max).map_err(not_fetched)?;
+        consumer.assign([partition.clone()]).map_err(not_fetched)?;
+        consumer.seek(partition, offsets.start).map_err(not_fetched)?;
+        while consumer.position(partition).await.map_err(not_fetched)? < offsets.end {
+            let batches = consumer.poll_encoded(POLL_TIMEOUT).await.map_err(not_fetched)?;
+            if !batches.is_empty()
+                && let Some(body) =
+                    self.coding.run(&party, move || write(&batches, embedding, bytes_max)).await?
+            {
+                return Ok(Some(body));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn not_fetched(error: Error) -> ApiError {
+    let general = failed("fetch records", &error);
+    match error.code() {
+        Some(ErrorCode::OffsetOutOfRange) => ApiError { code: OUT_OF_RANGE, ..general },
+        _ => general,
     }
 }
 

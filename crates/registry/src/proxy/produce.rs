@@ -1,135 +1,104 @@
-//! `POST /topics/{topic}`. The whole request is checked before its first record is sent.
+//! `POST /topics/{topic}`: divides the records of a request among the partitions, and reports the result of each.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use ottla_client::{ClientConfig, Error, Producer, Record, RecordMetadata};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use ottla_http::Party;
+use ottla_model::TopicPartition;
+use ottla_model::hash::murmur2;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
-use super::{Embedding, check_partition, failed, is_denied};
+use super::append::{Appender, Outcome};
+use super::metadata::Topic;
+use super::records::Record;
+use super::terms::{failed, is_denied};
 use crate::access::Session;
-use crate::call::json_object;
+use crate::call::json_body;
 use crate::error::ApiError;
 
-/// The most records of one request.
-const RECORDS_MAX: usize = 10_000;
-const MALFORMED: u32 = 42201;
+/// The time after which the records that have not been written fail.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
+/// The most partitions of one request that are written at the same time.
+const PARTITIONS_IN_FLIGHT_MAX: usize = 32;
 
 /// The `error_code` of a record that would fail again, and of one that may be sent again.
 const NOT_RETRIABLE: u32 = 1;
 const RETRIABLE: u32 = 2;
 
-pub struct Parsed {
-    partition: Option<i32>,
-    key: Option<Vec<u8>>,
-    value: Option<Vec<u8>>,
+/// The records of a request by partition, each with its position in the request.
+pub type Plan = BTreeMap<i32, (Vec<usize>, Vec<Record>)>;
+/// The partition and the outcome of each record, in the order of the request.
+pub type Outcomes = Vec<(i32, Outcome)>;
+
+/// Returns the partition for a request's records without a key: any one that has a leader.
+pub fn any_partition(topic: &Topic<'_>) -> i32 {
+    let led: Vec<_> = topic.partitions.iter().filter(|it| it.leader_id >= 0).collect();
+    let random = RandomState::new().hash_one(()) as usize;
+    random.checked_rem(led.len()).map_or(0, |index| led[index].partition_index)
 }
 
-/// Parses the records for a topic with `count` partitions. `partition` is that of the path.
-pub(super) fn parse(
-    body: &[u8],
-    embedding: Embedding,
-    partition: Option<i32>,
-    count: usize,
-) -> Result<Vec<Parsed>, ApiError> {
-    let body = json_object(body)?;
-    let records =
-        body.get("records").and_then(Value::as_array).filter(|it| (1..=RECORDS_MAX).contains(&it.len()));
-    let records = records.ok_or_else(|| {
-        ApiError::new(MALFORMED, format!("The field records must be a list of 1 to {RECORDS_MAX} records"))
-    })?;
-    let parse = |(index, record): (usize, &Value)| {
-        let malformed =
-            |reason: String| ApiError::new(MALFORMED, format!("Record {index} is malformed: {reason}"));
-        let fields = record.as_object().ok_or_else(|| malformed("it is not an object".to_owned()))?;
-        // A misspelt `value` would otherwise become a tombstone.
-        if let Some(name) = fields.keys().find(|name| !["key", "value", "partition"].contains(&name.as_str()))
-        {
-            return Err(malformed(format!(
-                "it has the field {name:.40}; only key, value and partition are known"
-            )));
-        } else if !fields.contains_key("key") && !fields.contains_key("value") {
-            return Err(malformed("it has neither a key nor a value".to_owned()));
-        }
-        let bytes = |name: &str| match (&record[name], embedding) {
-            (Value::Null, _) => Ok(None),
-            (value, Embedding::Json) => Ok(Some(value.to_string().into_bytes())),
-            (value, Embedding::Base64) => {
-                (value.as_str().and_then(|text| STANDARD.decode(text).ok()).map(Some))
-                    .ok_or_else(|| malformed(format!("its {name} is not a string in base64")))
-            }
-        };
-        let own = match &record["partition"] {
-            Value::Null => None,
-            own if own.is_i64() => Some(check_partition(&own.to_string(), count)?),
-            _ => return Err(malformed("its partition is not an integer".to_owned())),
-        };
-        if own.zip(partition).is_some_and(|(own, partition)| own != partition) {
-            return Err(malformed("its partition differs from that of the path".to_owned()));
-        }
-        Ok(Parsed { partition: own.or(partition), key: bytes("key")?, value: bytes("value")? })
+/// Chooses the partitions among `count` as Kafka's Java producer does.
+pub fn plan(records: Vec<Record>, count: usize, without_key: i32) -> Plan {
+    let mut plan = Plan::new();
+    for (position, record) in records.into_iter().enumerate() {
+        let of_key = |key: &[u8]| ((murmur2(key) & 0x7fff_ffff) as usize % count.max(1)) as i32;
+        let partition = record.partition.or_else(|| record.key.as_deref().map(of_key));
+        let (positions, records) = plan.entry(partition.unwrap_or(without_key)).or_default();
+        positions.push(position);
+        records.push(record);
+    }
+    plan
+}
+
+/// Writes the records.
+pub async fn send(
+    session: &Session,
+    party: &Party,
+    topic: &Topic<'_>,
+    plan: Plan,
+) -> Result<Outcomes, ApiError> {
+    let (client, deadline) = (&session.client, Instant::now() + DELIVERY_TIMEOUT);
+    if client.metadata().brokers.is_empty() {
+        client.updated_metadata().await.map_err(|error| failed("find the brokers", &error))?;
+    }
+    let lease = session.producers.lease().await.map_err(|error| failed("produce", &error))?;
+    let producer = &lease;
+    let append = |(index, (positions, records)): (i32, (Vec<usize>, Vec<Record>))| async move {
+        let leader = topic.partitions.get(index as usize).map_or(-1, |it| it.leader_id);
+        let partition = TopicPartition::new(topic.name, index);
+        let outcomes = Appender::new(client, producer, partition, leader, deadline).run(&records).await;
+        Vec::from_iter(positions.into_iter().zip(outcomes.into_iter().map(|outcome| (index, outcome))))
     };
-    records.iter().enumerate().map(parse).collect()
+    let mut outcomes =
+        stream::iter(plan).map(append).buffer_unordered(PARTITIONS_IN_FLIGHT_MAX).concat().await;
+    outcomes.sort_unstable_by_key(|(position, _)| *position);
+    // After a timeout, a request may still be in flight.
+    if Instant::now() < deadline {
+        lease.finish(party);
+    }
+    Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
 }
 
-/// Sends the records, and returns the response with the result of each.
-pub(super) async fn send(session: &Session, topic: &str, records: &[Parsed]) -> Result<Value, ApiError> {
-    let producer = producer(session).map_err(|error| failed("create a producer", &error))?;
-    let mut receipts = Vec::with_capacity(records.len());
-    for Parsed { partition, key, value } in records {
-        // Each further record would wait for the same timeout.
-        let timed_out = receipts.last().and_then(|it: &Result<_, Error>| it.as_ref().err());
-        let receipt = match timed_out.filter(|it| matches!(it, Error::TimedOut { .. })) {
-            Some(error) => Err(error.clone()),
-            None => {
-                let (partition, key, value) = (*partition, key.as_deref(), value.as_deref());
-                producer.send(Record { partition, key, value, ..Record::to(topic) }).await
-            }
-        };
-        receipts.push(receipt);
+/// Returns the body of the response, or an error if the caller may write none of the records.
+pub fn response(outcomes: &Outcomes) -> Result<Bytes, ApiError> {
+    if outcomes.iter().all(|(_, outcome)| outcome.as_ref().is_err_and(is_denied))
+        && let Some((_, Err(error))) = outcomes.first()
+    {
+        return Err(failed("produce", error));
     }
-    let mut results = Vec::with_capacity(records.len());
-    for receipt in receipts {
-        results.push(async { receipt?.await }.await);
-    }
-    let errors = || results.iter().filter_map(|it| it.as_ref().err());
-    if errors().any(Error::is_fatal) {
-        session.producer.lock().take_if(|current| Arc::ptr_eq(current, &producer));
-    }
-    match errors().next() {
-        Some(error) if is_denied(error) && errors().count() == results.len() => Err(failed("produce", error)),
-        _ => Ok(
-            json!({ "offsets": Value::from_iter(results.iter().map(offset)), "key_schema_id": null, "value_schema_id": null }),
-        ),
-    }
-}
-
-fn offset(result: &Result<RecordMetadata, Error>) -> Value {
-    match result {
-        Ok(sent) => {
-            json!({ "partition": sent.partition, "offset": sent.offset.0, "error_code": null, "error": null })
+    let offsets = outcomes.iter().map(|(partition, outcome)| match outcome {
+        Ok(offset) => {
+            json!({ "partition": partition, "offset": offset.0, "error_code": null, "error": null })
         }
         Err(error) => {
-            let is_retriable = error.is_retriable() || matches!(error, Error::TimedOut { .. });
-            let code = if is_retriable { RETRIABLE } else { NOT_RETRIABLE };
+            let code = if error.is_retriable() { RETRIABLE } else { NOT_RETRIABLE };
             json!({ "partition": null, "offset": null, "error_code": code, "error": error.to_string() })
         }
-    }
-}
-
-fn producer(session: &Session) -> Result<Arc<Producer>, Error> {
-    let mut producer = session.producer.lock();
-    if let Some(producer) = &*producer {
-        return Ok(producer.clone());
-    }
-    let config = ClientConfig::from_pairs([
-        ("linger.ms", "1"),
-        ("max.request.size", "8388608"),
-        ("buffer.memory", "8388608"),
-        ("max.block.ms", "10000"),
-        ("request.timeout.ms", "10000"),
-        ("delivery.timeout.ms", "20000"),
-    ])?;
-    Ok(producer.insert(Arc::new(Producer::with_client(session.client.clone(), &config)?)).clone())
+    });
+    let offsets = Value::from_iter(offsets);
+    Ok(json_body(&json!({ "offsets": offsets, "key_schema_id": null, "value_schema_id": null })))
 }

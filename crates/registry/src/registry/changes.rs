@@ -1,22 +1,18 @@
 //! The requests that change the registry, and their responses.
 
 use ottla_schemas::store::{
-    Catalog, Config, Deletion, Force, Mode, Outcome, Registration, Selector, StoreError, Subject, Version,
+    Catalog, ConfigUpdate, Deletion, Depth, Force, Mode, Normalize, Outcome, Registration, Selector,
+    StoreError, Subject,
 };
-use serde_json::{Map, Value, json};
+use ottla_schemas::{Budget, CompactJson, Json, JsonObject};
 
-use super::registration;
+use super::reply::format_name;
 use crate::call::{Call, json_object};
 use crate::error::ApiError;
 
-/// The first id that only an administrator may import. New ids follow the highest one, even after its deletion, so a
-/// writer of one subject could otherwise use up the ids of all.
-const RESERVED_ID_MIN: i32 = 1 << 30;
-
-/// The kind of a change, as its method and path give it.
+/// The kind of a change other than a registration, as its method and path give it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    Register,
     DeleteSubject,
     DeleteVersion(Selector),
     SetConfig,
@@ -26,51 +22,60 @@ pub enum Change {
 }
 
 /// A change with its body and its parameters.
-pub struct Request {
-    scope: Subject,
-    action: Action,
-}
-
-enum Action {
-    Register(Registration),
+pub enum Action {
     DeleteSubject(Deletion),
     DeleteVersion(Selector, Deletion),
-    SetConfig(Config),
+    /// An update, and the size of the largest config.
+    SetConfig(ConfigUpdate, usize),
     DeleteConfig,
-    SetMode(Mode, Force),
-    DeleteMode,
+    SetMode(Option<Mode>, Force),
+    DeleteMode(Depth),
+}
+
+fn force(call: &Call) -> Force {
+    if call.params.flag("force") { Force::Yes } else { Force::No }
+}
+
+/// Parses a request that registers, finds or checks a schema.
+pub fn registration(call: &Call, bytes_max: usize, budget: &Budget) -> Result<Registration, ApiError> {
+    let mut request = Registration::read(json_object(&call.body)?, bytes_max, budget)?;
+    format_name(&call.params, request.definition.format)?;
+    request.normalize =
+        if call.params.flag("normalize") { Normalize::Always } else { Normalize::AsConfigured };
+    request.force = force(call);
+    Ok(request)
 }
 
 impl Change {
     /// Returns whether the change applies to the subject for which its own is an alias.
     pub fn follows_alias(self) -> bool {
-        matches!(self, Self::Register | Self::DeleteSubject | Self::DeleteVersion(_))
+        matches!(self, Self::DeleteSubject | Self::DeleteVersion(_))
     }
 
-    pub fn parse(self, scope: Subject, call: &Call, schema_bytes_max: usize) -> Result<Request, ApiError> {
+    pub fn parse(self, call: &Call, bytes_max: usize) -> Result<Action, ApiError> {
         let deletion = if call.params.flag("permanent") { Deletion::Permanent } else { Deletion::Soft };
-        let action = match self {
-            Self::Register => Action::Register(registration(call, schema_bytes_max)?),
+        Ok(match self {
             Self::DeleteSubject => Action::DeleteSubject(deletion),
             Self::DeleteVersion(version) => Action::DeleteVersion(version, deletion),
-            Self::SetConfig => Action::SetConfig(Config::from_request(&json_object(&call.body)?)?),
+            Self::SetConfig => Action::SetConfig(ConfigUpdate::read(json_object(&call.body)?)?, bytes_max),
             Self::DeleteConfig => Action::DeleteConfig,
             Self::SetMode => {
-                let body = json_object(&call.body)?;
-                let mode = Mode::parse(body.get("mode").and_then(Value::as_str).unwrap_or_default())?;
-                Action::SetMode(mode, if call.params.flag("force") { Force::Yes } else { Force::No })
+                let given = json_object(&call.body)?.members().filter(|(name, _)| name == "mode").last();
+                let mode = match given.map(|(_, value)| value) {
+                    Some(Json::NULL) => None,
+                    value => Some(Mode::parse(&value.and_then(Json::as_str).unwrap_or_default())?),
+                };
+                Action::SetMode(mode, force(call))
             }
-            Self::DeleteMode => Action::DeleteMode,
-        };
-        Ok(Request { scope, action })
+            Self::DeleteMode => {
+                Action::DeleteMode(if call.params.flag("recursive") { Depth::Recursive } else { Depth::Own })
+            }
+        })
     }
 
     /// Describes the change for the log. Its scope follows.
-    pub fn describe(self, response: &Value) -> String {
+    pub fn describe(self, response: &CompactJson) -> String {
         match self {
-            Self::Register => {
-                format!("registered schema {} as version {} of", response["id"], response["version"])
-            }
             Self::DeleteSubject => "deleted the subject".to_owned(),
             Self::DeleteVersion(_) => format!("deleted version {response} of"),
             Self::SetConfig | Self::DeleteConfig => "changed the config of".to_owned(),
@@ -79,42 +84,26 @@ impl Change {
     }
 }
 
-impl Request {
-    /// Returns whether the change needs the right to change the whole registry, although its scope is a subject.
-    pub fn takes_reserved_id(&self) -> bool {
-        matches!(&self.action, Action::Register(request) if request.id >= Some(RESERVED_ID_MIN))
-    }
-
-    pub fn decide(&self, catalog: &Catalog) -> Result<Outcome<Value>, StoreError> {
-        fn with<T>(outcome: Outcome<T>, respond: impl FnOnce(T) -> Value) -> Outcome<Value> {
-            Outcome { records: outcome.records, response: respond(outcome.response) }
-        }
-        let (scope, of_mode) = (&self.scope, |mode: Mode| json!({ "mode": mode.name() }));
-        Ok(match &self.action {
-            Action::Register(request) => {
-                with(catalog.register(scope, request)?, |version| registered(&version))
+impl Action {
+    pub fn decide(&self, scope: &Subject, catalog: &Catalog) -> Result<Outcome<CompactJson>, StoreError> {
+        let of_mode = |mode: Option<Mode>| {
+            mode.into_iter()
+                .fold(JsonObject::default(), |object, mode| object.with("mode", mode.name()))
+                .into()
+        };
+        Ok(match self {
+            Self::DeleteSubject(deletion) => {
+                catalog.delete_subject(scope, *deletion)?.map(|it| CompactJson::of(&it))
             }
-            Action::DeleteSubject(deletion) => with(catalog.delete_subject(scope, *deletion)?, Value::from),
-            Action::DeleteVersion(version, deletion) => {
-                with(catalog.delete_version(scope, *version, *deletion)?, Value::from)
+            Self::DeleteVersion(version, deletion) => {
+                catalog.delete_version(scope, *version, *deletion)?.map(|it| CompactJson::of(&it))
             }
-            Action::SetConfig(update) => {
-                with(catalog.set_config(scope, update)?, |()| update.to_update().into())
+            Self::SetConfig(update, bytes_max) => {
+                catalog.set_config(scope, update, *bytes_max)?.map(|()| update.response().into())
             }
-            Action::DeleteConfig => with(catalog.delete_config(scope)?, |old| old.fields().clone().into()),
-            Action::SetMode(mode, force) => {
-                with(catalog.set_mode(scope, *mode, *force)?, |()| of_mode(*mode))
-            }
-            Action::DeleteMode => with(catalog.delete_mode(scope)?, of_mode),
+            Self::DeleteConfig => catalog.delete_config(scope)?.map(|old| old.to_json().into()),
+            Self::SetMode(mode, force) => catalog.set_mode(scope, *mode, *force)?.map(|()| of_mode(*mode)),
+            Self::DeleteMode(depth) => catalog.delete_mode(scope, *depth)?.map(of_mode),
         })
     }
-}
-
-/// Returns the response to a registration.
-pub fn registered(Version { number, schema, .. }: &Version) -> Value {
-    let fields =
-        [("id", json!(schema.id)), ("version", json!(number)), ("guid", json!(schema.guid.to_string()))];
-    let mut object = Map::from_iter(fields.map(|(name, value)| (name.to_owned(), value)));
-    schema.definition.write_json(&mut object);
-    object.into()
 }

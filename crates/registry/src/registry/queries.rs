@@ -1,21 +1,17 @@
 //! The requests that only read the registry, and their responses.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_schemas::store::{
-    Against, Catalog, Code, Deleted, Selector, StoreError, StoredSchema, Subject, Version,
-};
-use ottla_schemas::{Format, SchemaKey};
-use serde_json::{Map, Value, json};
+use ottla_schemas::store::{Against, Catalog, Code, Deleted, Selector, StoreError, Subject, Version};
+use ottla_schemas::{Budget, CompactJson, JsonObject, SchemaKey};
+use serde_json::json;
 
-use super::registration;
-use crate::call::{Call, Params, json_body};
+use super::changes::registration;
+use super::reply::{Reply, changes_schema, unsupported, version_json};
+use crate::call::{Call, Params};
 use crate::error::ApiError;
-
-/// The most bytes of a list.
-const LIST_BYTES_MAX: usize = 32 << 20;
 
 pub enum Query {
     Contexts,
@@ -51,63 +47,52 @@ pub enum VersionView {
     Referrers,
 }
 
-/// The work of a query, which decides its thread.
-#[derive(Clone, Copy)]
-pub enum Cost {
-    Small,
-    /// It parses a schema, or scans the catalog.
-    Large,
-    Comparison,
-}
-
 impl Query {
-    pub fn cost(&self, params: &Params) -> Cost {
+    /// Returns whether the query neither parses a schema nor scans the catalog, and so needs no other thread.
+    pub fn is_small(&self, params: &Params) -> bool {
         match self {
-            Self::Check(..) => Cost::Comparison,
-            Self::Config(_) | Self::Mode(_) => Cost::Small,
+            Self::Config(_) | Self::Mode(_) => true,
             Self::Schema(.., SchemaView::Whole | SchemaView::Text)
-            | Self::Version(.., VersionView::Whole | VersionView::Text)
-                if params.text("format").is_none_or(str::is_empty) =>
-            {
-                Cost::Small
-            }
-            _ => Cost::Large,
+            | Self::Version(.., VersionView::Whole | VersionView::Text) => !changes_schema(params),
+            _ => false,
         }
     }
 
-    /// Returns whether the query is cheap, and a successful response stays true until a permanent deletion.
+    /// Returns whether the query is small, and a successful response stays true until a permanent deletion.
     pub fn is_immutable(&self, params: &Params) -> bool {
-        matches!((self, self.cost(params)), (Self::Schema(..), Cost::Small)) && !params.flag("fetchMaxId")
+        matches!(self, Self::Schema(..)) && self.is_small(params) && !params.flag("fetchMaxId")
     }
 
-    pub fn run(&self, catalog: &Catalog, call: &Call, schema_bytes_max: usize) -> Result<Bytes, ApiError> {
+    pub fn run(
+        &self,
+        catalog: &Catalog,
+        call: &Call,
+        schema_bytes_max: usize,
+        budget: &Budget,
+    ) -> Result<Bytes, ApiError> {
         let params = &call.params;
         // The second spelling is that of Confluent's Python client.
         let is_only_deleted = params.flag("deletedOnly") || params.flag("deleted_only");
         let deleted =
             if params.flag("deleted") || is_only_deleted { Deleted::Included } else { Deleted::Hidden };
-        let reply = Reply { catalog, params };
-        let value = match self {
+        let reply = Reply { catalog, params, budget };
+        let object = match self {
             Self::Contexts => {
                 let prefix = params.text("contextPrefix").unwrap_or_default();
                 return reply
-                    .list(catalog.contexts().into_iter().filter(|it| it.starts_with(prefix)), |it| {
-                        json!(it)
-                    });
+                    .list(catalog.contexts().into_iter().filter(|it| it.starts_with(prefix)), |it| it);
             }
             Self::DeleteContext(name) if catalog.contexts().contains(&name.as_str()) => {
                 let message = format!("The context '{name}' is not empty. Delete its subjects permanently.");
                 return Err(StoreError::new(Code::ContextNotEmpty, message).into());
             }
-            Self::DeleteContext(_) => json!({}),
-            Self::Config(scope) if params.flag("defaultToGlobal") => {
-                catalog.config(scope).fields().clone().into()
-            }
-            Self::Config(scope) => catalog.own_config(scope)?.fields().clone().into(),
+            Self::DeleteContext(_) => JsonObject::default(),
+            Self::Config(scope) if params.flag("defaultToGlobal") => catalog.config(scope).to_json(),
+            Self::Config(scope) => catalog.own_config(scope)?.to_json(),
             Self::Mode(scope) if params.flag("defaultToGlobal") => {
-                json!({ "mode": catalog.mode(scope).name() })
+                JsonObject::default().with("mode", catalog.mode(scope).name())
             }
-            Self::Mode(scope) => json!({ "mode": catalog.own_mode(scope)?.name() }),
+            Self::Mode(scope) => JsonObject::default().with("mode", catalog.own_mode(scope)?.name()),
             Self::Subjects(prefix) => {
                 let is_listed = |versions: &[Version]| match is_only_deleted {
                     true => versions.iter().all(|it| it.is_deleted),
@@ -115,188 +100,162 @@ impl Query {
                 };
                 let subjects =
                     catalog.subjects().filter(|(it, versions)| it.has_prefix(prefix) && is_listed(versions));
-                return reply.list(subjects, |(subject, _)| json!(subject.as_str()));
+                return reply.list(subjects, |(subject, _)| subject.as_str());
             }
-            Self::Schemas(prefix) => {
-                let subjects = catalog.subjects().filter(|(subject, _)| subject.has_prefix(prefix));
-                let versions = subjects.flat_map(|(subject, versions)| {
-                    let latest = versions
-                        .iter()
-                        .rposition(|it| deleted.admits(it))
-                        .filter(|_| params.flag("latestOnly"));
-                    versions[latest.unwrap_or(0)..]
-                        .iter()
-                        .filter(|it| deleted.admits(it))
-                        .map(move |it| (subject, it))
-                });
-                return reply.list(versions, |(subject, version)| version_json(subject, version).into());
-            }
+            Self::Schemas(prefix) => return schemas(&reply, prefix, deleted),
             Self::Schema(key, subject, view) => {
-                return reply.schema(*key, &catalog.resolve_alias(subject), *view, deleted);
+                return schema(&reply, *key, &catalog.resolve_alias(subject), *view, deleted);
             }
             Self::Versions(subject) => {
-                let versions = catalog.visible_versions(&catalog.resolve_alias(subject), deleted)?;
-                return reply.list(versions.iter().filter(|it| it.is_deleted || !is_only_deleted), |it| {
-                    json!(it.number)
-                });
+                let subject = catalog.resolve_alias(subject);
+                let versions = catalog.visible_versions(&subject, deleted)?;
+                if params.flag("deletedAsNegative") {
+                    let all = catalog.versions(subject.as_str()).iter();
+                    return reply.list(all, |it| if it.is_deleted { -it.number } else { it.number });
+                }
+                return reply
+                    .list(versions.iter().filter(|it| it.is_deleted || !is_only_deleted), |it| it.number);
             }
-            Self::Version(subject, selector, view) => {
+            Self::Version(subject, selector, VersionView::Referrers) => {
                 let subject = catalog.resolve_alias(subject);
                 let version = catalog.version(&subject, *selector, deleted)?;
-                match view {
-                    VersionView::Whole => reply.version(&subject, version)?,
-                    VersionView::Text => return reply.text(&version.schema),
-                    VersionView::Referrers => {
-                        let referrers = catalog.referrers(&subject, |number| number == version.number);
-                        let ids = referrers.filter(|(_, it)| deleted.admits(it)).map(|(_, it)| it.schema.id);
-                        return reply.list(BTreeSet::from_iter(ids).into_iter(), Value::from);
-                    }
+                let referrers = catalog.referrers(&subject, |number| number == version.number);
+                let ids = referrers.filter(|(_, it)| deleted.admits(it)).map(|(_, it)| it.schema.id);
+                return reply.list(BTreeSet::from_iter(ids).into_iter(), |id| id);
+            }
+            Self::Version(subject, selector, view) => {
+                let find = |subject: &Subject| catalog.version(subject, *selector, deleted);
+                let (subject, version) = catalog.in_any_context(&catalog.resolve_alias(subject), find)?;
+                if matches!(view, VersionView::Text) {
+                    return reply.text(&version.schema);
                 }
+                reply.version(&subject, version)?
             }
             Self::WithMetadata(subject) => {
                 let subject = catalog.resolve_alias(subject);
-                let wanted = || params.all("key").zip(params.all("value"));
-                let has_all = |it: &&Version| {
-                    wanted().all(|(key, value)| it.schema.definition.property(key) == Some(value))
-                };
-                let found = catalog.visible_versions(&subject, deleted)?.into_iter().rfind(has_all);
-                reply.version(
-                    &subject,
-                    found.ok_or_else(|| StoreError::new(Code::SchemaNotFound, "Schema not found"))?,
-                )?
+                reply
+                    .version(&subject, with_metadata(&reply, catalog.visible_versions(&subject, deleted)?)?)?
             }
             Self::Find(subject) => {
-                let subject = catalog.resolve_alias(subject);
-                reply.version(
-                    &subject,
-                    catalog.find(&subject, &registration(call, schema_bytes_max)?, deleted)?,
-                )?
+                let request = registration(call, schema_bytes_max, budget)?;
+                let find = |subject: &Subject| catalog.find(subject, &request, deleted, budget);
+                let found = catalog.in_any_context(&catalog.resolve_alias(subject), find);
+                // The errors of other contexts are dropped, but that of the budget must not become "not found".
+                let (subject, version) =
+                    found.map_err(|error| budget.failure().map_or(error, StoreError::from))?;
+                reply.version(&subject, version)?
             }
             Self::Check(subject, against) => {
-                let (request, is_verbose) = (registration(call, schema_bytes_max)?, params.flag("verbose"));
-                let messages =
-                    match catalog.check_compatibility(&catalog.resolve_alias(subject), &request, *against) {
-                        Err(error) if is_verbose && error.code == Code::InvalidSchema => vec![error.message],
-                        checked => checked?,
-                    };
-                match is_verbose || !messages.is_empty() {
-                    true => json!({ "is_compatible": messages.is_empty(), "messages": messages }),
-                    false => json!({ "is_compatible": true }),
-                }
+                let (request, is_verbose) =
+                    (registration(call, schema_bytes_max, budget)?, params.flag("verbose"));
+                let messages = match catalog.check_compatibility(
+                    &catalog.resolve_alias(subject),
+                    &request,
+                    *against,
+                    budget,
+                ) {
+                    Err(error)
+                        if is_verbose && error.code == Code::InvalidSchema && budget.failure().is_none() =>
+                    {
+                        vec![error.message]
+                    }
+                    checked => checked?,
+                };
+                let verdict = JsonObject::default().with("is_compatible", messages.is_empty());
+                if is_verbose || !messages.is_empty() { verdict.with("messages", messages) } else { verdict }
             }
         };
-        Ok(json_body(&value))
+        Ok(object.into_bytes().into())
     }
 }
 
-/// Writes responses as the parameters `format`, `offset` and `limit` request.
-struct Reply<'a> {
-    catalog: &'a Catalog,
-    params: &'a Params,
+/// Lists the versions of the subjects with a prefix, or of those for which an alias with it stands.
+fn schemas(reply: &Reply<'_>, prefix: &str, deleted: Deleted) -> Result<Bytes, ApiError> {
+    let Reply { catalog, params, budget } = *reply;
+    if let Some(name) =
+        ["resourceType", "associationType", "lifecycle"].into_iter().find(|it| params.text(it).is_some())
+    {
+        return Err(unsupported(name));
+    }
+    let mut aliases = BTreeMap::<_, Vec<_>>::new();
+    for (alias, target) in
+        catalog.aliases().take_while(|_| params.flag("aliases")).filter(|it| it.0.has_prefix(prefix))
+    {
+        aliases.entry(target).or_default().push(alias.as_str());
+    }
+    let (rule_type, is_only_latest) =
+        (params.text("ruleType").unwrap_or_default(), params.flag("latestOnly"));
+    let has_rule = |Version { schema, .. }: &Version| {
+        rule_type.is_empty()
+            || (budget.spend(schema.definition.attachment_bytes() as u64 / 4).is_ok()
+                && schema.definition.has_rule_of_type(rule_type))
+    };
+    let subjects = catalog
+        .subjects()
+        .filter(|(subject, _)| subject.has_prefix(prefix) || aliases.contains_key(*subject));
+    let versions = subjects.flat_map(|(subject, versions)| {
+        let latest = versions.iter().rposition(|it| deleted.admits(it)).filter(|_| is_only_latest);
+        versions[latest.unwrap_or(0)..]
+            .iter()
+            .filter(|it| deleted.admits(it) && has_rule(it))
+            .map(move |it| (subject, it))
+    });
+    reply.list(versions, |(subject, version)| {
+        let object = version_json(subject, version, &version.schema.definition);
+        CompactJson::from(
+            aliases.get(subject).into_iter().fold(object, |object, names| object.with("aliases", names)),
+        )
+    })
 }
 
-impl Reply<'_> {
-    fn schema(
-        &self,
-        key: SchemaKey,
-        subject: &Subject,
-        view: SchemaView,
-        deleted: Deleted,
-    ) -> Result<Bytes, ApiError> {
-        let catalog = self.catalog;
-        let schemas = match key {
-            SchemaKey::Id(id) => catalog.schema_for(subject, id).map_or(&[][..], std::slice::from_ref),
-            SchemaKey::Guid(guid) => catalog.schemas_with_guid(guid),
-        };
-        let schema = schemas.first().ok_or_else(|| StoreError::schema_not_found(key))?;
-        let versions = || {
-            let visible = catalog.versions_of(schema).filter(|(_, version)| deleted.admits(version));
-            BTreeSet::from_iter(visible.map(|(subject, version)| (subject.as_str(), version.number)))
-                .into_iter()
-        };
-        match view {
-            SchemaView::Whole => {
-                let mut object = Map::new();
-                schema.definition.write_json(&mut object);
-                if self.params.flag("fetchMaxId") {
-                    object.insert("maxId".into(), catalog.highest_id(&schema.context).into());
-                }
-                Ok(json_body(&self.formatted(object, schema)?))
+fn schema(
+    reply: &Reply<'_>,
+    key: SchemaKey,
+    subject: &Subject,
+    view: SchemaView,
+    deleted: Deleted,
+) -> Result<Bytes, ApiError> {
+    let catalog = reply.catalog;
+    let schemas = match key {
+        SchemaKey::Id(id) => catalog.schema_for(subject, id).map_or(&[][..], std::slice::from_ref),
+        SchemaKey::Guid(guid) => catalog.schemas_with_guid(guid),
+    };
+    let schema = schemas.first().ok_or_else(|| StoreError::schema_not_found(key))?;
+    let versions = || {
+        let visible = catalog.versions_of(schema).filter(|(_, version)| deleted.admits(version));
+        BTreeSet::from_iter(visible.map(|(subject, version)| (subject.as_str(), version.number))).into_iter()
+    };
+    match view {
+        SchemaView::Whole => {
+            let mut object = reply.definition(schema)?.write(JsonObject::default());
+            if reply.params.flag("fetchMaxId") {
+                object.put("maxId", catalog.highest_id(&schema.context));
             }
-            SchemaView::Text => self.text(schema),
-            SchemaView::Versions => {
-                self.list(versions(), |(name, number)| json!({ "subject": name, "version": number }))
-            }
-            SchemaView::Subjects => {
-                self.list(BTreeSet::from_iter(versions().map(|it| it.0)).into_iter(), Value::from)
-            }
-            SchemaView::Ids => {
-                self.list(schemas.iter(), |it| json!({ "context": &*it.context, "id": it.id }))
-            }
+            Ok(object.into_bytes().into())
         }
-    }
-
-    fn version(&self, subject: &Subject, version: &Version) -> Result<Value, ApiError> {
-        self.formatted(version_json(subject, version), &version.schema)
-    }
-
-    fn formatted(
-        &self,
-        mut object: Map<String, Value>,
-        schema: &Arc<StoredSchema>,
-    ) -> Result<Value, ApiError> {
-        object.extend(self.other_text(schema)?.map(|text| ("schema".to_owned(), text.into())));
-        Ok(object.into())
-    }
-
-    fn text(&self, schema: &Arc<StoredSchema>) -> Result<Bytes, ApiError> {
-        Ok(self.other_text(schema)?.unwrap_or_else(|| schema.definition.text.clone()).into())
-    }
-
-    /// Returns the schema in the requested format, unless that is the stored text.
-    fn other_text(&self, schema: &Arc<StoredSchema>) -> Result<Option<String>, ApiError> {
-        let name = self.params.text("format").unwrap_or_default().to_ascii_lowercase();
-        if !matches!(
-            (schema.definition.format, &*name),
-            (Format::Protobuf, "serialized") | (Format::Avro, "resolved")
-        ) {
-            return Ok(None);
+        SchemaView::Text => reply.text(schema),
+        SchemaView::Versions => {
+            reply.list(versions(), |(name, number)| json!({ "subject": name, "version": number }))
         }
-        let invalid =
-            |cause| StoreError::new(Code::InvalidSchema, format!("Invalid schema {}: {cause}", schema.id));
-        Ok(self.catalog.parse(schema).map_err(invalid)?.formatted(&name))
-    }
-
-    /// Returns the part of a list that `offset` and `limit` select. A negative limit means none.
-    fn list<T>(&self, items: impl Iterator<Item = T>, write: impl Fn(T) -> Value) -> Result<Bytes, ApiError> {
-        let count =
-            |name| self.params.number::<i64>(name).map(|it| it.and_then(|it| usize::try_from(it).ok()));
-        let mut body = b"[".to_vec();
-        for item in items.skip(count("offset")?.unwrap_or(0)).take(count("limit")?.unwrap_or(usize::MAX)) {
-            if body.len() > LIST_BYTES_MAX {
-                let message = format!(
-                    "The list exceeds {LIST_BYTES_MAX} bytes. Request it in parts, with offset and limit"
-                );
-                return Err(StoreError::new(Code::TooLarge, message).into());
-            } else if body.len() > 1 {
-                body.push(b',');
-            }
-            body.extend_from_slice(&json_body(&write(item)));
+        SchemaView::Subjects => {
+            reply.list(BTreeSet::from_iter(versions().map(|it| it.0)).into_iter(), |it| it)
         }
-        body.push(b']');
-        Ok(body.into())
+        SchemaView::Ids => reply.list(schemas.iter(), |it| json!({ "context": &*it.context, "id": it.id })),
     }
 }
 
-fn version_json(subject: &Subject, Version { number, schema, is_deleted }: &Version) -> Map<String, Value> {
-    let fields = [
-        ("subject", json!(subject.as_str())),
-        ("version", json!(number)),
-        ("id", json!(schema.id)),
-        ("guid", json!(schema.guid.to_string())),
-    ];
-    let mut object = Map::from_iter(fields.map(|(name, value)| (name.to_owned(), value)));
-    schema.definition.write_json(&mut object);
-    object.extend(is_deleted.then(|| ("deleted".to_owned(), true.into())));
-    object
+/// Returns the last version that has the properties which the parameters `key` and `value` list.
+fn with_metadata<'a>(reply: &Reply<'_>, versions: Vec<&'a Version>) -> Result<&'a Version, StoreError> {
+    let wanted = reply.params.all("key").zip(reply.params.all("value"));
+    let wanted: BTreeSet<(Cow<'_, str>, Cow<'_, str>)> =
+        wanted.map(|(key, value)| (key.into(), value.into())).collect();
+    for version in versions.into_iter().rev() {
+        let definition = &version.schema.definition;
+        reply.budget.spend(1 + definition.attachment_bytes() as u64)?;
+        let found: BTreeSet<_> = definition.properties().filter(|it| wanted.contains(it)).collect();
+        if found.len() == wanted.len() {
+            return Ok(version);
+        }
+    }
+    Err(StoreError::no_match())
 }

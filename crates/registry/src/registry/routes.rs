@@ -16,7 +16,8 @@ pub enum Route {
     Readiness,
     ClusterId,
     Query(Query),
-    /// A change of a subject, a context or the whole registry.
+    Register(Subject),
+    /// Another change of a subject, a context or all contexts.
     Change(Subject, Change),
 }
 
@@ -64,7 +65,7 @@ impl Route {
             // Serializers that find no association use the topic's name.
             ("GET", ["associations", ..]) => return Ok(Some(Self::Constant(json!([])))),
 
-            ("POST", ["subjects", name, "versions"]) => return change(subject(name), Change::Register),
+            ("POST", ["subjects", name, "versions"]) => return Ok(Some(Self::Register(subject(name)))),
             ("DELETE", ["subjects", name]) => return change(subject(name), Change::DeleteSubject),
             ("DELETE", ["subjects", name, "versions", version]) => {
                 return change(subject(name), Change::DeleteVersion(Selector::parse(version)?));

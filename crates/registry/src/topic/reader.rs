@@ -14,10 +14,10 @@ use ottla_client::consumer::EncodedBatch;
 use ottla_client::{Admin, ClientConfig, Consumer, Error};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
 use ottla_protocol::api::metadata::MetadataResponseTopic;
-use ottla_schemas::store::{BARRIER_KEY, Catalog};
+use ottla_schemas::store::{BARRIER_KEY, Catalog, DEFAULT_CONTEXT};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{error, warn};
 
 use super::{TopicConfig, View};
 use crate::describe::describe_topic;
@@ -110,7 +110,15 @@ impl Reader {
                 }
                 Err(error @ Error::TimedOut { .. }) if !is_replaced => return Err(failed(error)),
                 result => {
+                    let highest_id = current.state.catalog.highest_id(DEFAULT_CONTEXT);
                     *reader = None;
+                    if is_replaced && highest_id > 0 {
+                        error!(
+                            "the topic {} was deleted, with the schemas up to id {highest_id}: restore or import them \
+                             before any registration, which would give their ids to other schemas",
+                            config.name
+                        );
+                    }
                     let cause =
                         result.err().unwrap_or_else(|| Error::invalid("the topic was deleted or re-created"));
                     if is_new {

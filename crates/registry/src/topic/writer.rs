@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use ottla_client::admin::{ConfigResourceType, NewTopic, Resource};
 use ottla_client::{Admin, CallOptions, Error, Target};
+use ottla_http::Party;
 use ottla_model::{Backoff, ErrorCode, Millis, ProducerEpoch};
 use ottla_protocol::Records;
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -59,6 +60,7 @@ impl SchemaTopic {
     /// again whenever another instance has written first. Also returns whether anything has changed.
     pub(crate) async fn change<T: Send + 'static>(
         &self,
+        party: &Party,
         decide: impl Fn(&Catalog) -> Result<Outcome<T>, StoreError> + Send + Sync + 'static,
     ) -> Result<(T, bool), ApiError> {
         let (decide, mut writer) = (Arc::new(decide), self.0.writer.lock().await);
@@ -81,7 +83,10 @@ impl SchemaTopic {
                 Some(current) => current,
                 None => {
                     let (decide, catalog) = (decide.clone(), view.catalog.clone());
-                    self.0.deciding.run(move || Ok(Decision { outcome: decide(&catalog)?, catalog })).await?
+                    self.0
+                        .deciding
+                        .run(party, move || Ok(Decision { outcome: decide(&catalog)?, catalog }))
+                        .await?
                 }
             };
             if current.outcome.records.is_empty() {

@@ -9,7 +9,7 @@ use super::*;
 
 const BINARY: &str = "application/vnd.kafka.binary.v2+json";
 
-fn as_user(api: &Api, credentials: &str) -> Api {
+pub fn as_user(api: &Api, credentials: &str) -> Api {
     api.with("authorization", &format!("Basic {}", STANDARD.encode(credentials)))
 }
 
@@ -94,6 +94,11 @@ async fn writer_of_one_subject_cannot_use_up_the_ids_by_an_import() {
     let last = with_id(r#""long""#, i32::MAX);
     assert!(alice.fails(40301, line, &last).await.contains("ALTER on the cluster"));
     assert_eq!(alice.register("orders-key", schema("x")).await, 501);
+    let unused = alice.fails(40301, line, json!({ "schema": "\"long\"", "id": 7 })).await;
+    assert!(
+        unused.ends_with("ALTER on the cluster for this change: id 7 may have belonged to another schema"),
+        "{unused}"
+    );
     allow(&broker, "alice", Operation::Alter, ResourceType::Cluster, "kafka-cluster").await;
     assert_eq!(alice.ok(line, &last).await["id"], i32::MAX);
 }

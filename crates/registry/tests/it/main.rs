@@ -1,7 +1,10 @@
 //! The registry and the proxy against real brokers.
 
 mod access;
+mod addresses;
 mod api;
+mod limits;
+mod parameters;
 mod proxy;
 mod topic;
 
@@ -12,7 +15,7 @@ use http_body_util::{BodyExt, Full};
 use ottla_admin::login::Identity;
 use ottla_client::{Admin, ClientConfig};
 use ottla_http::header::HeaderName;
-use ottla_http::{Handler, Request};
+use ottla_http::{Handler, Peer, Request};
 use ottla_registry::{AccessConfig, Registry, SchemaTopic, TopicConfig};
 use ottla_schemas::store::Level;
 use ottla_testing::TestBroker;
@@ -23,11 +26,16 @@ use serde_json::{Value, json};
 struct Api {
     handler: Handler,
     headers: Vec<(&'static str, String)>,
+    address: [u8; 4],
 }
 
 impl Api {
     fn new(handler: Handler) -> Self {
-        Self { handler, headers: vec![("host", "localhost".to_owned())] }
+        Self { handler, headers: vec![("host", "localhost".to_owned())], address: [127, 0, 0, 1] }
+    }
+
+    fn at(&self, address: [u8; 4]) -> Self {
+        Self { address, ..self.clone() }
     }
 
     fn with(&self, name: &'static str, value: &str) -> Self {
@@ -36,20 +44,23 @@ impl Api {
         api
     }
 
-    /// Sends `METHOD /path`. Returns the status, and the body as JSON or else as a string.
-    async fn send(&self, line: &str, body: impl ToString) -> (u16, Value) {
+    /// Sends `METHOD /path`. Returns the status and the body.
+    async fn send_for_bytes(&self, line: &str, body: impl ToString) -> (u16, Bytes) {
         let (method, target) = line.split_once(' ').unwrap();
         let mut request = Request::new(Full::new(Bytes::from(body.to_string())));
         (*request.method_mut(), *request.uri_mut()) = (method.parse().unwrap(), target.parse().unwrap());
         for (name, value) in &self.headers {
             request.headers_mut().insert(HeaderName::from_static(name), value.parse().unwrap());
         }
+        request.extensions_mut().insert(Peer { address: (self.address, 1).into(), is_https: false });
         let (head, body) = self.handler.call(request).await.into_parts();
-        let body = body.collect().await.unwrap().to_bytes();
-        (
-            head.status.as_u16(),
-            serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into()),
-        )
+        (head.status.as_u16(), body.collect().await.unwrap().to_bytes())
+    }
+
+    /// As [`Self::send_for_bytes`], with the body as JSON or else as a string.
+    async fn send(&self, line: &str, body: impl ToString) -> (u16, Value) {
+        let (status, body) = self.send_for_bytes(line, body).await;
+        (status, serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into()))
     }
 
     async fn ok(&self, line: &str, body: impl ToString) -> Value {
@@ -92,6 +103,7 @@ fn local(client: ClientConfig) -> AccessConfig {
         identity: Identity::Shared,
         address: Ipv4Addr::LOCALHOST.into(),
         allows_anonymous: false,
+        addresses: Default::default(),
     }
 }
 

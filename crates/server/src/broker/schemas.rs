@@ -34,9 +34,18 @@ pub enum Attempt {
     /// On a network thread, which must not be occupied for long.
     Inline,
     /// On an offloaded thread.
-    Offloaded,
+    Offloaded(Allowance),
     /// On an offloaded thread, after a catch-up. A schema that is still unknown fails the batch.
-    CaughtUp,
+    CaughtUp(Allowance),
+}
+
+/// The work and the memory that an offloaded attempt may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Allowance {
+    /// As much as all threads can use at once. A batch that needs more is [`NotValid::Costly`].
+    Shared,
+    /// The limit for one batch. Only one such attempt runs at a time.
+    Full,
 }
 
 /// The reason why an attempt has not accepted a batch.
@@ -48,4 +57,6 @@ pub enum NotValid {
     Invalid(InvalidBatch),
     /// The next attempt must decide.
     Postponed,
+    /// The attempt must be repeated with [`Allowance::Full`].
+    Costly,
 }

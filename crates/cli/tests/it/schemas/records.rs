@@ -1,7 +1,5 @@
 //! Records with schemas, and numbers.
 
-use std::net::TcpListener;
-
 use serde_json::{Value, json};
 
 use super::{FORMATS, Shell};
@@ -117,7 +115,7 @@ fn undecodable_records_are_printed_with_the_cause_but_an_outage_is_an_error() {
     );
     assert!(causes[2].as_str().unwrap().starts_with("value: schema 1: "), "{causes}");
 
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let [closed] = ottla_ports::free_ports().unwrap();
     let words = format!("ottla consume t -e --decode -g g --registry {closed}");
     assert!(
         !shell

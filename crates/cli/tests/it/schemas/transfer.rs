@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use ottla_admin::schemas::{Export, RegistryClient, import};
 use ottla_client::ClientConfig;
+use ottla_registry_client::{Export, RegistryClient, import};
 use serde_json::json;
 
 use super::Shell;

@@ -156,7 +156,12 @@ def evolve(client: Client, kind: str) -> None:
     first = schema_text("order", kind)
     second = first.replace(*ADD_NOTE[kind])
     old, new = new_order("old"), new_order("new") | {"note": "fragile"}
-    client.produce(kind, client.serializer(kind, first, {}), old)
+    if kind != "protobuf":
+        # The Avro serializer then looks the schema up with its references written out.
+        registered = client.with_reference(kind, first)
+        client.registry().register_schema(f"orders-{kind}-value", registered)
+    registers = {"auto.register.schemas": kind == "protobuf"}
+    client.produce(kind, client.serializer(kind, first, registers), old)
     for config in [
         {},
         {"auto.register.schemas": False},

@@ -12,8 +12,8 @@ use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fastrand::Rng;
 use ottla_e2e::{artifacts, process};
-use ottla_schemas::limits::{Budget, INCOMPATIBILITIES_MAX};
-use ottla_schemas::{Format, Framed, Origin, Policy, Schema, SchemaError};
+use ottla_schemas::limits::INCOMPATIBILITIES_MAX;
+use ottla_schemas::{Budget, Format, Framed, Origin, Policy, Schema, SchemaError};
 use serde_json::{Value, json};
 
 use self::generator::Model;
@@ -56,7 +56,7 @@ fn java(command: &str, inputs: impl IntoIterator<Item = Value>) -> Result<Vec<Va
 }
 
 fn parse(text: &str) -> Result<Schema, SchemaError> {
-    Schema::parse(Format::Avro, text, &[], Origin::New)
+    Schema::parse(Format::Avro, text, &[], Origin::New, &Budget::default())
 }
 
 /// Returns a model's text and schema. It has none if two names clash, or if a namespace hides a type without one.
@@ -104,7 +104,7 @@ fn verdicts_equal_those_of_java() -> Result<()> {
 
     let (mut counts, mut differences) = (BTreeMap::<&str, usize>::new(), Vec::new());
     for ([reader, writer], java) in pairs.iter().zip(&results) {
-        let found = reader.1.check_reads(&writer.1, Policy::Strict, &mut Budget::default())?;
+        let found = reader.1.check_reads(&writer.1, Policy::Strict, &Budget::default())?;
         let (Some(verdict), Some(rules)) = (java["verdict"].as_str(), java["rules"].as_array()) else {
             ensure!(java.to_string().contains("matches multiple fields"), "{java}");
             continue;
@@ -147,7 +147,7 @@ fn schemas_are_accepted_and_printed_as_by_java() -> Result<()> {
     let results = java("parse", texts.iter().map(|text| json!(text)))?;
     let (mut differences, mut unchecked) = (Vec::new(), 0);
     for (text, java) in texts.iter().zip(&results) {
-        let ottla = parse(text).map(|schema| schema.text());
+        let ottla = parse(text).and_then(|schema| Ok(schema.text(&Budget::default())?));
         // Java cannot check an object as the default of a record that it has not finished.
         let has_no_verdict = java["error"].as_str().is_some_and(|it| it.ends_with("fields not set yet"));
         unchecked += usize::from(has_no_verdict);
@@ -186,15 +186,16 @@ fn values_written_by_java_are_decoded_and_encoded() -> Result<()> {
 fn check_value(schema: &Schema, java: &Value, is_unambiguous: bool) -> Result<()> {
     let text = |key: &str| java[key].as_str().context("an incomplete result");
     let framed = |key| anyhow::Ok([vec![0, 0, 0, 0, 1], BASE64_STANDARD.decode(text(key)?)?].concat());
-    let (plain, encoded) = (framed("plain")?, schema.encode(1, &java["value"])?);
+    let budget = Budget::default();
+    let (plain, encoded) = (framed("plain")?, schema.encode(1, &java["value"].to_string(), &budget)?);
     for (name, bytes) in [("plain", &plain), ("blocks", &framed("blocks")?), ("Ottla's encoding", &encoded)] {
         let record = Framed::parse(bytes, None).context("no schema id")?;
-        schema.validate(&record).context(name)?;
-        let decoded = schema.decode(&record).context(name)?;
+        schema.validate(&record, &budget).context(name)?;
+        let decoded: Value = schema.decode(&record, &budget).context(name)?.text().parse()?;
         ensure!(decoded == java["value"], "{name} is decoded to {decoded}");
     }
     if is_unambiguous {
-        let encoded = schema.encode(1, &serde_json::from_str(text("avro_json")?)?)?;
+        let encoded = schema.encode(1, text("avro_json")?, &budget)?;
         ensure!(encoded == plain, "Avro's JSON is encoded to {encoded:?}, not {plain:?}");
     }
     Ok(())

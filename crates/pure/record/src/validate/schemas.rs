@@ -21,7 +21,7 @@ pub enum SubjectStrategy {
     TopicRecordName,
 }
 
-/// Checks the records of one batch against their schemas. It may get a record more than once.
+/// Checks the records of one batch against their schemas. It gets them in order, and each at most once.
 pub trait SchemaCheck {
     /// Whether the check reads the records, which must then be decompressed at once.
     const IS_ACTIVE: bool = true;
@@ -41,6 +41,34 @@ pub enum SchemaFailure {
     Invalid { part: &'static str, cause: String },
     /// The check cannot decide now. The pass ends with an error that the caller must discard.
     Postponed,
+}
+
+/// Keeps the verdicts of the quick pass for the full one. A check has a budget, so it could decide differently again.
+pub(super) struct Screened<'a, C> {
+    pub schemas: &'a mut C,
+    /// The number of accepted records.
+    pub passed: i32,
+    /// The verdict on the record after those, at which the quick pass has ended.
+    pub failure: Option<SchemaFailure>,
+}
+
+impl<C: SchemaCheck> SchemaCheck for Screened<'_, C> {
+    const IS_ACTIVE: bool = C::IS_ACTIVE;
+
+    #[inline(always)]
+    fn check(
+        &mut self,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: Headers<&[u8]>,
+    ) -> Result<(), SchemaFailure> {
+        if let Err(failure) = self.schemas.check(key, value, headers) {
+            self.failure = Some(failure);
+            return Err(SchemaFailure::Postponed);
+        }
+        self.passed += i32::from(C::IS_ACTIVE);
+        Ok(())
+    }
 }
 
 /// Accepts every record, and compiles to nothing.

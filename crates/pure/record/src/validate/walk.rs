@@ -2,7 +2,7 @@
 
 use ottla_model::{ErrorCode, Millis, TopicPartition};
 
-use super::schemas::{SchemaCheck, SchemaFailure};
+use super::schemas::{SchemaCheck, SchemaFailure, Screened};
 use super::screen::screen;
 use super::{InvalidBatch, ProduceRules, RecordError};
 use crate::error::BatchError;
@@ -83,10 +83,12 @@ impl Walk {
 
     /// Walks all records of a batch that is there as a whole.
     pub fn slice<C: SchemaCheck>(&mut self, data: &[u8], schemas: &mut C) -> Result<(), BatchError> {
-        if let Some(max_timestamp) = self.max_timestamp_if_plainly_valid(data, schemas) {
+        let mut screened = Screened { schemas, passed: 0, failure: None };
+        if let Some(max_timestamp) = self.max_timestamp_if_plainly_valid(data, &mut screened) {
             (self.max_timestamp, self.index) = (max_timestamp, self.count);
             return Ok(());
         }
+        let Screened { schemas, passed, mut failure } = screened;
         let mut at = 0;
         while self.index < self.count {
             let start = at;
@@ -99,8 +101,8 @@ impl Walk {
                 }
             })?;
             self.check_size(view.size_bytes)?;
-            if C::IS_ACTIVE && self.blamed.len() < BLAMED_MAX {
-                match schemas.check(view.key, view.value, view.headers) {
+            if C::IS_ACTIVE && self.index >= passed && self.blamed.len() < BLAMED_MAX {
+                match failure.take().map_or_else(|| schemas.check(view.key, view.value, view.headers), Err) {
                     Ok(()) => {}
                     Err(SchemaFailure::Postponed) => {
                         return Err(self.error("its schema cannot be checked now"));

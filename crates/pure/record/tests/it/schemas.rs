@@ -53,6 +53,19 @@ fn check_gets_each_record_once_and_its_failures_are_listed_with_any_compression(
 }
 
 #[test]
+fn record_of_a_failing_batch_is_checked_once() {
+    let (mut builder, mut check) = (BatchBuilder::default(), ByValue::default());
+    for (key, value) in [("1", "a"), ("2", "bad"), ("3", "c")] {
+        builder.append(Millis(0), Some(key.as_bytes()), Some(value.as_bytes()));
+    }
+    let (batch, partition) = (Batch::parse(&builder.build()).unwrap(), TopicPartition::new("t", 0));
+    let rules = ProduceRules::default();
+    let result =
+        validate::produce_batch_checked(batch, &rules, &partition, Millis(0), |work| work(), &mut check);
+    assert_eq!((result.unwrap_err().record_errors[0].index, &check.0[..]), (1, &b"123"[..]));
+}
+
+#[test]
 fn postponed_check_fails_the_batch() {
     assert!(produce(Codec::None, &ProduceRules::default(), &[b"a", b"later"]).is_err());
 }

@@ -32,10 +32,10 @@ use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket};
 use crate::broker::partition::{
     LogWait, PartitionHandle, ShardSet, TopicRef, TransactionalRequest, VerificationMode,
 };
-use crate::broker::schemas::{Attempt, NotValid};
+use crate::broker::schemas::{Allowance, Attempt, NotValid};
 use crate::counters::ConnectionMeter;
+use crate::roles::Capacity;
 use ottla_runtime::clock;
-use ottla_runtime::offload::Offload;
 
 /// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
@@ -54,6 +54,8 @@ const UNTIMED_BYTES_MAX: usize = 256 << 10;
 /// The time after which the remaining deferred batches fail with REQUEST_TIMED_OUT, which producers retry. The cost of
 /// decompression cannot be predicted from the size.
 const DEFERRED_MS: i64 = 1_500;
+/// The same for batches that need [`Allowance::Full`], each of which may take three seconds.
+const COSTLY_MS: i64 = 500;
 
 /// A produce request whose batches are queued in their shards.
 pub struct PendingProduce<'a> {
@@ -72,6 +74,8 @@ pub struct PendingProduce<'a> {
     shards: ShardSet,
     record_errors_left: usize,
     deferred: Vec<Unvalidated>,
+    /// Whether the last deferred batch needs [`Allowance::Full`].
+    is_costly: bool,
     /// Set by the connection, which charges the request to its quotas.
     pub throttle_time_ms: i32,
 }
@@ -116,6 +120,7 @@ pub fn start<'a>(
         shards: ShardSet::default(),
         record_errors_left: RECORD_ERRORS_MAX,
         deferred: Vec::new(),
+        is_costly: false,
         throttle_time_ms: 0,
     };
     let mut index = 0;
@@ -217,6 +222,13 @@ fn transaction_of(
     }))
 }
 
+/// What has become of a batch that was not rejected.
+enum Pushed {
+    Queued,
+    /// It is still to be validated, on an offloaded thread.
+    Deferred,
+}
+
 impl PendingProduce<'_> {
     /// Checks that the sender may write to a topic, before anything can reveal whether it exists.
     fn authorize(&self, topic: &TopicProduceData) -> Result<(), ErrorCode> {
@@ -257,10 +269,9 @@ impl PendingProduce<'_> {
 
     /// Queues, fails or defers the batch of one partition.
     fn validate(&mut self, handle: &PartitionHandle, entry: Unvalidated, now: Millis, attempt: Attempt) {
-        let mut is_deferred = false;
-        match self.push(handle, &entry, now, attempt, &mut is_deferred) {
-            Ok(()) => {}
-            Err(_) if is_deferred => self.deferred.push(entry),
+        match self.push(handle, &entry, now, attempt) {
+            Ok(Pushed::Queued) => {}
+            Ok(Pushed::Deferred) => self.deferred.push(entry),
             Err(outcome) => {
                 handle.traffic.invalid_produce_requests.add(1);
                 self.ticket.fail(entry.index, outcome);
@@ -268,15 +279,14 @@ impl PendingProduce<'_> {
         }
     }
 
-    /// Queues a batch. If it sets `is_deferred`, its error must be discarded.
+    /// Validates and queues a batch, unless that would take too long for this attempt.
     fn push(
         &mut self,
         handle: &PartitionHandle,
         &Unvalidated { ref records, index, .. }: &Unvalidated,
         now: Millis,
         attempt: Attempt,
-        is_deferred: &mut bool,
-    ) -> Result<(), AppendOutcome> {
+    ) -> Result<Pushed, AppendOutcome> {
         if handle.is_internal && self.context.client_id.as_deref() != Some("__admin_client") {
             return Err(AppendOutcome::failed(ErrorCode::InvalidTopicException));
         }
@@ -296,16 +306,22 @@ impl PendingProduce<'_> {
             match schemas::validate(self.broker, batch, &rules, &handle.name, now, attempt) {
                 Ok(batch) => Ok(batch),
                 Err(NotValid::Mismatch(invalid) | NotValid::Invalid(invalid)) => Err(invalid),
-                Err(NotValid::Postponed) => {
-                    *is_deferred = true;
-                    return Err(AppendOutcome::failed(ErrorCode::RequestTimedOut));
+                Err(reason @ (NotValid::Postponed | NotValid::Costly)) => {
+                    self.is_costly = matches!(reason, NotValid::Costly);
+                    return Ok(Pushed::Deferred);
                 }
             }
         } else {
-            validate::produce_batch_with(batch, &rules, &handle.name, now, |work| match attempt {
-                Attempt::Inline => *is_deferred = true,
-                Attempt::Offloaded | Attempt::CaughtUp => work(),
-            })
+            let mut is_long = false;
+            let batch =
+                validate::produce_batch_with(batch, &rules, &handle.name, now, |work| match attempt {
+                    Attempt::Inline => is_long = true,
+                    Attempt::Offloaded(_) | Attempt::CaughtUp(_) => work(),
+                });
+            if is_long {
+                return Ok(Pushed::Deferred);
+            }
+            batch
         };
         let batch = batch.map_err(|mut invalid| {
             invalid.record_errors.truncate(self.record_errors_left);
@@ -319,7 +335,7 @@ impl PendingProduce<'_> {
         })?;
         let completion = Completion::Produce { ticket: Arc::clone(&self.ticket), index };
         self.shards.insert(handle.append(batch, self.acks, self.deadline, completion));
-        Ok(())
+        Ok(Pushed::Queued)
     }
 
     /// Returns whether [`Self::append_deferred`] must be called.
@@ -327,15 +343,15 @@ impl PendingProduce<'_> {
         !self.deferred.is_empty()
     }
 
-    /// Validates the deferred batches on `threads`, and enters the shards. This may take seconds.
-    pub async fn append_deferred(&mut self, threads: &Offload) {
+    /// Validates the deferred batches on offloaded threads, and enters the shards. This may take seconds.
+    pub async fn append_deferred(&mut self, capacity: &Capacity) {
         self.await_logs().await;
-        threads.run(async { self.validate_deferred(Attempt::Offloaded) }).await;
+        self.validate_offloaded(capacity, Attempt::Offloaded).await;
         if self.has_deferred() {
             // The wait occupies no thread and no shard, so this broker can serve the reads of the catch-up.
             let caught_up = schemas::catch_up(self.broker).await;
             if caught_up.is_ok() {
-                threads.run(async { self.validate_deferred(Attempt::CaughtUp) }).await;
+                self.validate_offloaded(capacity, Attempt::CaughtUp).await;
             }
             if self.has_deferred() {
                 let (deferred, cause) = (std::mem::take(&mut self.deferred), caught_up.err());
@@ -353,18 +369,38 @@ impl PendingProduce<'_> {
         }
     }
 
-    /// Validates the deferred batches and enters the shards. Those that name an unknown schema stay deferred.
-    fn validate_deferred(&mut self, attempt: Attempt) {
-        let (now, deadline) = (clock::now(), clock::steady() + DEFERRED_MS);
-        let mut deferred = std::mem::take(&mut self.deferred).into_iter();
-        while clock::steady() <= deadline
-            && let Some(entry) = deferred.next()
+    /// Validates the deferred batches. From the first costly one on, it takes turns with other such requests.
+    async fn validate_offloaded(&mut self, capacity: &Capacity, attempt: fn(Allowance) -> Attempt) {
+        let mut batches = std::mem::take(&mut self.deferred).into_iter();
+        let shared = async { self.validate_deferred(&mut batches, attempt(Allowance::Shared), DEFERRED_MS) };
+        capacity.large_threads.run(shared).await;
+        if std::mem::take(&mut self.is_costly) {
+            let mut batches = self.deferred.pop().into_iter().chain(batches);
+            let full = async { self.validate_deferred(&mut batches, attempt(Allowance::Full), COSTLY_MS) };
+            capacity.costly_thread.run(full).await;
+        }
+    }
+
+    /// Validates batches until one is costly, and enters the shards. Those that name an unknown schema stay deferred.
+    fn validate_deferred(
+        &mut self,
+        batches: &mut impl Iterator<Item = Unvalidated>,
+        attempt: Attempt,
+        limit_ms: i64,
+    ) {
+        let (now, deadline) = (clock::now(), clock::steady() + limit_ms);
+        while !self.is_costly
+            && clock::steady() <= deadline
+            && let Some(entry) = batches.next()
         {
             self.find_and_validate(entry, now, attempt);
         }
-        if let count @ 1.. = deferred.len() {
-            let reason = format!("{count} batches were not validated within the limit of {DEFERRED_MS} ms");
-            self.time_out(deferred, reason);
+        let late = if self.is_costly { Vec::new() } else { batches.collect() };
+        if let count @ 1.. = late.len() {
+            self.time_out(
+                late,
+                format!("{count} batches were not validated within the limit of {limit_ms} ms"),
+            );
         }
         self.enter_shards();
     }
