@@ -31,7 +31,6 @@ pub mod quorum;
 pub mod reach;
 pub mod reassign;
 pub mod reset;
-pub mod schemas;
 pub mod selection;
 pub mod start;
 pub mod streams;

@@ -1,14 +1,12 @@
 //! Turns JSON values into keys or values with the latest schema of a subject.
 
+use ottla_schemas::limits::budget_for;
 use ottla_schemas::store::{Deleted, Selector, Subject};
-use ottla_schemas::{Format, Schema};
+use ottla_schemas::{Json, Schema};
 use serde_json::Value;
 
-use super::client::RegistryClient;
-use super::error::RegistryError;
-
-/// The length of the magic byte and the schema id.
-const PREFIX_BYTES: usize = 5;
+use crate::client::RegistryClient;
+use crate::error::RegistryError;
 
 /// One version of a subject, ready to encode.
 #[derive(Debug)]
@@ -27,26 +25,21 @@ impl Encoder {
         Ok(Self { subject: found.subject, version: found.version, id: found.id, schema })
     }
 
-    /// Returns the schema id and the payload for a value. The error names the field that does not fit.
-    pub fn encode(&self, value: &Value) -> Result<Vec<u8>, String> {
-        let misfit = |error| format!("does not fit version {} of {}: {error}", self.version, self.subject);
-        self.schema.encode(self.id, value).map_err(misfit)
+    /// Returns the subject that has the schema. A registry may have found it in another context than the requested one.
+    pub fn subject(&self) -> &Subject {
+        &self.subject
     }
 
-    /// As [`Self::encode`], for the text of one JSON value.
+    /// Returns the schema id and the payload for one JSON value. The error names the field that does not fit.
     pub fn encode_text(&self, text: &str) -> Result<Vec<u8>, String> {
-        let value = serde_json::from_str(text).map_err(|error| format!("is not one JSON value: {error}"))?;
-        let mut bytes = self.encode(&value)?;
-        if self.schema.format() == Format::Json {
-            // Printing the parsed value would round long numbers.
-            bytes.splice(PREFIX_BYTES.., text.trim().bytes());
-        }
-        Ok(bytes)
+        Json::parse(text.as_bytes()).map_err(|error| format!("is not one JSON value: {error}"))?;
+        let misfit = |error| format!("does not fit version {} of {}: {error}", self.version, self.subject);
+        self.schema.encode(self.id, text, &budget_for(text.len())).map_err(misfit)
     }
 
     /// As [`Self::encode_text`], but a word that is not JSON is taken as a string.
     pub fn encode_key(&self, text: &str) -> Result<Vec<u8>, String> {
         let is_word = !text.trim_start().starts_with(['{', '[', '"']) && text.parse::<Value>().is_err();
-        if is_word { self.encode(&text.into()) } else { self.encode_text(text) }
+        if is_word { self.encode_text(&Value::from(text).to_string()) } else { self.encode_text(text) }
     }
 }

@@ -5,15 +5,16 @@ use std::fmt;
 use std::sync::Arc;
 
 use ottla_client::ClientConfig;
+use ottla_schemas::limits::budget_for;
 use ottla_schemas::store::{Definition, Deleted, Deletion, Force, Imports, Normalize, Selector, Subject};
-use ottla_schemas::{Origin, Schema, SchemaKey};
+use ottla_schemas::{CompactJson, Json, JsonObject, Origin, Schema, SchemaKey};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
-use super::access::URL_CONFIG;
-use super::error::{RegistryError, optional};
-use super::http::Http;
-use super::transport::{Method, Response, Transport};
+use crate::access::URL_CONFIG;
+use crate::error::{RegistryError, optional};
+use crate::http::Http;
+use crate::transport::{Method, Response, Transport};
 
 type Result<T> = std::result::Result<T, RegistryError>;
 
@@ -47,37 +48,37 @@ pub struct SubjectVersion {
 
 impl SubjectVersion {
     /// Parses a version as the API writes it.
-    pub(super) fn from_json(mut value: Value) -> std::result::Result<Self, String> {
-        let subject = Subject::new(value["subject"].as_str().ok_or("the field subject is missing")?);
-        let (version, id) = (number(&value["version"], "version")?, number(&value["id"], "id")?);
-        Ok(Self { subject, version, id, definition: definition(&mut value)? })
+    pub(crate) fn read(object: Json<'_>) -> std::result::Result<Self, String> {
+        let [subject, version, id] = object.fields(["subject", "version", "id"]);
+        let subject = Subject::new(&subject.as_str().ok_or("the field subject is missing")?);
+        Ok(Self {
+            subject,
+            version: number(version, "version")?,
+            id: number(id, "id")?,
+            definition: definition(object)?,
+        })
     }
 
-    /// Returns the fields as the API writes them.
-    pub fn to_json(&self) -> Map<String, Value> {
-        let mut object = Map::new();
-        object.insert("subject".into(), self.subject.as_str().into());
-        object.insert("version".into(), self.version.into());
-        object.insert("id".into(), self.id.into());
-        self.definition.write_json(&mut object);
-        object
+    /// Adds the fields besides the subject to an object, as the API writes them.
+    pub(crate) fn write(&self, object: JsonObject) -> JsonObject {
+        self.definition.write(object.with("version", self.version).with("id", self.id))
     }
 }
 
-fn number(value: &Value, name: &str) -> std::result::Result<i32, String> {
-    let number = value.as_u64().and_then(|it| i32::try_from(it).ok());
-    number.ok_or_else(|| format!("the {name} is not a number from 0 to 2^31-1"))
+fn number(value: Json<'_>, name: &str) -> std::result::Result<i32, String> {
+    value
+        .as_scalar()
+        .filter(|it| *it >= 0)
+        .ok_or_else(|| format!("the {name} is not a number from 0 to 2^31-1"))
 }
 
-fn definition(value: &mut Value) -> std::result::Result<Definition, String> {
-    let object = value.as_object_mut().filter(|it| it.get("schema").is_some_and(Value::is_string));
-    Definition::from_json(object.ok_or("the field schema is missing")?).map_err(|error| error.message)
+fn definition(object: Json<'_>) -> std::result::Result<Definition, String> {
+    object.field("schema").as_str().ok_or("the field schema is missing")?;
+    Definition::read(object).map_err(|error| error.message)
 }
 
-fn body(definition: &Definition) -> Value {
-    let mut object = Map::new();
-    definition.write_json(&mut object);
-    object.into()
+fn body(definition: &Definition) -> CompactJson {
+    definition.write(JsonObject::default()).into()
 }
 
 fn encoded(subject: &Subject) -> impl fmt::Display {
@@ -112,17 +113,19 @@ impl RegistryClient {
         Self(Arc::new(transport))
     }
 
-    fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
-        let body = body.map(Value::to_string).unwrap_or_default();
+    fn call(&self, method: Method, path: &str, body: Option<&CompactJson>) -> Result<CompactJson> {
+        let body = body.map(CompactJson::text).unwrap_or_default();
         let Response { status, body } = self.0.send(method, path, body.as_bytes())?;
-        let json = serde_json::from_slice::<Value>(&body).ok();
+        let json = Json::parse(&body).ok();
         // Only the API's own field is shown, because an error page may repeat the request with its credentials.
-        let field = |name: &str| json.as_ref().map(|it| it[name].clone()).unwrap_or_default();
+        let field = |name: &str| json.unwrap_or(Json::NULL).field(name);
         let message =
             field("message").as_str().map(|it| it.chars().take(MESSAGE_CHARS_MAX).collect::<String>());
         let foreign = |what: String| Err(RegistryError::Unreachable(format!("{self}: {what}")));
         match (status, message) {
-            (200..=299, _) => json.map_or_else(|| foreign("the response is not JSON".into()), Ok),
+            (200..=299, _) => {
+                json.map_or_else(|| foreign("the response is not JSON".into()), |it| Ok(it.into()))
+            }
             (300..=399, _) => {
                 foreign(format!("it redirects (status {status}); configure the target instead"))
             }
@@ -136,28 +139,30 @@ impl RegistryClient {
             }
             (_, message) => Err(RegistryError::Rejected {
                 status,
-                code: field("error_code").as_i64().unwrap_or(status.into()),
+                code: field("error_code").as_scalar().unwrap_or(status.into()),
                 message: message.unwrap_or_else(|| "the registry has rejected the request".into()),
             }),
         }
     }
 
-    fn get(&self, path: &str) -> Result<Value> {
+    fn get(&self, path: &str) -> Result<CompactJson> {
         self.call(Method::Get, path, None)
     }
 
     /// Fetches all pages of a list, and passes on each entry. `path` has a query.
-    fn list<T>(&self, path: &str, parse: impl Fn(Value) -> Option<T>) -> Result<Vec<T>> {
+    fn list<T>(&self, path: &str, parse: impl Fn(Json<'_>) -> Option<T>) -> Result<Vec<T>> {
         let malformed = |what: &str| RegistryError::Malformed(format!("{what} for {path}"));
         let (mut all, mut first) = (Vec::new(), None);
         while all.len() <= LIST_ENTRIES_MAX {
             let page = self.get(&format!("{path}&offset={}&limit={PAGE_ENTRIES}", all.len()))?;
-            let Value::Array(page) = page else { return Err(malformed("no list")) };
+            let list = Some(page.json()).filter(|it| it.is_array()).ok_or_else(|| malformed("no list"))?;
+            let (page, own_first) =
+                (Vec::from_iter(list.items()), list.items().next().map(CompactJson::from));
             // A registry without paging returns the whole list each time.
-            if page.first() == first.as_ref() {
+            if own_first == first {
                 return Ok(all);
             }
-            first = page.first().cloned();
+            first = own_first;
             let is_last = page.len() != PAGE_ENTRIES;
             for entry in page {
                 all.push(parse(entry).ok_or_else(|| malformed("an invalid entry"))?);
@@ -172,7 +177,7 @@ impl RegistryClient {
     /// Returns the subjects of all contexts.
     pub fn subjects(&self, deleted: Deleted) -> Result<BTreeSet<Subject>> {
         let path = format!("/subjects?{}", deleted_flag(deleted));
-        let parse = |name: Value| name.as_str().map(Subject::new);
+        let parse = |name: Json<'_>| name.as_str().map(|it| Subject::new(&it));
         // A registry without contexts takes the wildcard literally.
         let all = self.list(&format!("{path}&{ALL_CONTEXTS}"), parse)?;
         Ok(if all.is_empty() { self.list(&path, parse)? } else { all }.into_iter().collect())
@@ -180,7 +185,7 @@ impl RegistryClient {
 
     /// Returns the scopes of the contexts, other than the default one.
     pub fn contexts(&self) -> Result<Vec<Subject>> {
-        let parse = |name: Value| Some(Subject::in_context(name.as_str()?, ""));
+        let parse = |name: Json<'_>| Some(Subject::in_context(&name.as_str()?, ""));
         let all = optional(self.list("/contexts?deleted=true", parse))?.unwrap_or_default();
         Ok(all.into_iter().filter(|scope| !scope.is_global()).collect())
     }
@@ -188,7 +193,7 @@ impl RegistryClient {
     /// Returns the version numbers of a subject in ascending order, which are none if it does not exist.
     pub fn versions(&self, subject: &Subject, deleted: Deleted) -> Result<Vec<i32>> {
         let path = format!("/subjects/{}/versions?{}", encoded(subject), deleted_flag(deleted));
-        let mut all = optional(self.list(&path, |it| number(&it, "").ok()))?.unwrap_or_default();
+        let mut all = optional(self.list(&path, |it| number(it, "").ok()))?.unwrap_or_default();
         all.sort_unstable();
         Ok(all)
     }
@@ -196,7 +201,7 @@ impl RegistryClient {
     /// Returns a version of a subject.
     pub fn version(&self, subject: &Subject, selector: Selector, deleted: Deleted) -> Result<SubjectVersion> {
         let found = self.get(&format!("{}?{}", version_path(subject, selector), deleted_flag(deleted)))?;
-        SubjectVersion::from_json(found).map_err(RegistryError::Malformed)
+        SubjectVersion::read(found.json()).map_err(RegistryError::Malformed)
     }
 
     /// Returns the latest version of each subject that has one which is not deleted.
@@ -205,7 +210,7 @@ impl RegistryClient {
         if subjects.len() > PAGE_ENTRIES / 10 {
             // Not every registry has this list, so the loop below fetches whatever it lacks.
             let path = format!("/schemas?latestOnly=true&{ALL_CONTEXTS}");
-            let all = self.list(&path, |it| SubjectVersion::from_json(it).ok()).unwrap_or_default();
+            let all = self.list(&path, |it| SubjectVersion::read(it).ok()).unwrap_or_default();
             found.extend(all.into_iter().map(|it| (it.subject.clone(), it)));
         }
         let mut latest = |subject: &Subject| match found.remove(subject) {
@@ -232,40 +237,44 @@ impl RegistryClient {
 
     /// Returns a schema. `hint` is the subject under which it is expected, the scope of its context, or empty.
     pub fn schema(&self, key: SchemaKey, hint: &Subject) -> Result<Definition> {
-        let mut found = match key {
+        let found = match key {
             SchemaKey::Id(id) => {
                 self.with_hint(hint, |query| self.get(&format!("/schemas/ids/{id}?{query}")))
             }
             SchemaKey::Guid(guid) => self.get(&format!("/schemas/guids/{guid}")),
         }?;
-        definition(&mut found).map_err(RegistryError::Malformed)
+        definition(found.json()).map_err(RegistryError::Malformed)
     }
 
     /// Returns the versions that have a schema and are not deleted. For a guid, not every registry knows them.
     pub fn versions_of(&self, key: SchemaKey, hint: &Subject) -> Result<Vec<(Subject, i32)>> {
-        let parse =
-            |it: Value| Some((Subject::new(it["subject"].as_str()?), number(&it["version"], "").ok()?));
+        let parse = |it: Json<'_>| {
+            Some((Subject::new(&it.field("subject").as_str()?), number(it.field("version"), "").ok()?))
+        };
         let of_id = |id, hint: &Subject| {
             optional(self.with_hint(hint, |it| self.list(&format!("/schemas/ids/{id}/versions?{it}"), parse)))
         };
         let found = match key {
             SchemaKey::Id(id) => of_id(id, hint)?,
             SchemaKey::Guid(guid) => {
-                let ids = optional(self.get(&format!("/schemas/guids/{guid}/ids")))?.unwrap_or_default();
-                let scope = Subject::in_context(ids[0]["context"].as_str().unwrap_or("."), "");
-                number(&ids[0]["id"], "").ok().map(|id| of_id(id, &scope)).transpose()?.flatten()
+                let ids = optional(self.get(&format!("/schemas/guids/{guid}/ids")))?;
+                let first = ids.as_ref().and_then(|it| it.json().items().next()).unwrap_or(Json::NULL);
+                let scope =
+                    Subject::in_context(first.field("context").as_str().as_deref().unwrap_or("."), "");
+                number(first.field("id"), "").ok().map(|id| of_id(id, &scope)).transpose()?.flatten()
             }
         };
         Ok(found.unwrap_or_default())
     }
 
-    /// Parses a schema of `context` with its references. Also returns the size of all their texts.
+    /// Parses a schema of `context` with its references. Also returns the memory that it takes.
     pub fn parse(&self, definition: &Definition, context: &str) -> Result<(Schema, usize)> {
-        let imports = Imports::resolve(definition, context, |subject, number| {
+        let budget = budget_for(definition.text.len());
+        let imports = Imports::resolve(definition, context, &budget, |subject, number| {
             let selector = if number == -1 { Selector::Latest } else { Selector::Number(number) };
             self.version(subject, selector, Deleted::Included).map(|it| it.definition)
         })?;
-        Ok((imports.parse(definition, Origin::Stored)?, definition.text.len() + imports.bytes()))
+        Ok((imports.parse(definition, Origin::Stored, &budget)?, budget.bytes_held()))
     }
 
     /// Returns the version of a subject that has this schema, if there is one.
@@ -277,7 +286,7 @@ impl RegistryClient {
     ) -> Result<Option<SubjectVersion>> {
         let path = format!("/subjects/{}?{}", encoded(subject), deleted_flag(deleted));
         let found = optional(self.call(Method::Post, &path, Some(&body(schema))))?;
-        found.map(SubjectVersion::from_json).transpose().map_err(RegistryError::Malformed)
+        found.map(|it| SubjectVersion::read(it.json())).transpose().map_err(RegistryError::Malformed)
     }
 
     /// Registers a schema, unless the subject has it. Returns its id, and its version if the registry reveals that.
@@ -290,8 +299,8 @@ impl RegistryClient {
         let query = if normalize == Normalize::Always { "?normalize=true" } else { "" };
         let path = format!("/subjects/{}/versions{query}", encoded(subject));
         let response = self.call(Method::Post, &path, Some(&body(schema)))?;
-        let id = number(&response["id"], "id").map_err(RegistryError::Malformed)?;
-        let version = number(&response["version"], "").ok().or_else(|| {
+        let id = number(response.json().field("id"), "id").map_err(RegistryError::Malformed)?;
+        let version = number(response.json().field("version"), "").ok().or_else(|| {
             let versions = self.versions_of(SchemaKey::Id(id), subject).ok()?;
             versions.into_iter().filter(|(user, _)| user == subject).map(|(_, version)| version).max()
         });
@@ -299,11 +308,10 @@ impl RegistryClient {
     }
 
     /// Registers a schema with its id and version, in IMPORT mode. Returns the id that the registry has given it.
-    pub(super) fn register_as(&self, version: &SubjectVersion) -> Result<i32> {
-        let mut request = version.to_json();
-        request.remove("subject");
+    pub(crate) fn register_as(&self, version: &SubjectVersion) -> Result<i32> {
+        let request = version.write(JsonObject::default());
         let path = format!("/subjects/{}/versions", encoded(&version.subject));
-        number(&self.call(Method::Post, &path, Some(&request.into()))?["id"], "id")
+        number(self.call(Method::Post, &path, Some(&request.into()))?.json().field("id"), "id")
             .map_err(RegistryError::Malformed)
     }
 
@@ -327,8 +335,11 @@ impl RegistryClient {
                 None => post(version_path(subject, Selector::Latest))?,
             },
         };
-        let messages = response["messages"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        match (response["is_compatible"].as_bool(), Vec::from_iter(messages.map(str::to_owned))) {
+        let [verdict, messages] = response.json().fields(["is_compatible", "messages"]);
+        match (
+            verdict.as_scalar(),
+            Vec::from_iter(messages.items().filter_map(Json::as_str).map(String::from)),
+        ) {
             (None, _) => Err(RegistryError::Malformed("the field is_compatible is missing".into())),
             (Some(true), _) => Ok(Vec::new()),
             (Some(false), none) if none.is_empty() => Ok(vec!["the registry gives no reason".into()]),
@@ -347,30 +358,31 @@ impl RegistryClient {
             version.map_or_else(|| format!("/subjects/{}", encoded(subject)), |it| version_path(subject, it));
         let path = format!("{path}?permanent={}", deletion == Deletion::Permanent);
         let response = self.call(Method::Delete, &path, None)?;
-        let numbers = response.as_array().map_or(std::slice::from_ref(&response), Vec::as_slice);
-        numbers.iter().map(|it| number(it, "version").map_err(RegistryError::Malformed)).collect()
+        let numbers = response.json().items().chain(Some(response.json()).filter(|it| !it.is_array()));
+        numbers.map(|it| number(it, "version").map_err(RegistryError::Malformed)).collect()
     }
 
-    /// Returns the config that is set on a subject, a context or the whole registry, with the names of an update.
+    /// Returns the config that is set on a subject, a context or all contexts, with the names of an update.
     pub fn config(&self, scope: &Subject) -> Result<Option<Map<String, Value>>> {
-        let Some(Value::Object(fields)) = optional(self.get(&scoped("config", scope)))? else {
+        let found = optional(self.get(&scoped("config", scope)))?;
+        let Some(Ok(Value::Object(fields))) = found.map(|it| it.text().parse()) else {
             return Ok(None);
         };
         let renamed = |name: String| if name == LEVEL { "compatibility".to_owned() } else { name };
         Ok(Some(fields.into_iter().filter(|it| !it.1.is_null()).map(|it| (renamed(it.0), it.1)).collect()))
     }
 
-    /// Returns the mode that is set on a subject, a context or the whole registry.
+    /// Returns the mode that is set on a subject, a context or all contexts.
     pub fn mode(&self, scope: &Subject) -> Result<Option<String>> {
         let found = optional(self.get(&scoped("mode", scope)))?;
-        Ok(found.and_then(|it| it["mode"].as_str().map(str::to_owned)))
+        Ok(found.and_then(|it| it.json().field("mode").as_str().map(String::from)))
     }
 
     /// Returns the compatibility level and the mode that apply to a scope, whether it has or inherits them.
     pub fn effective(&self, scope: &Subject) -> Result<[Option<String>; 2]> {
         let read = |kind, field: &str| {
             let found = optional(self.get(&format!("{}?defaultToGlobal=true", scoped(kind, scope))))?;
-            Ok::<_, RegistryError>(found.and_then(|it| it[field].as_str().map(str::to_owned)))
+            Ok::<_, RegistryError>(found.and_then(|it| it.json().field(field).as_str().map(String::from)))
         };
         Ok([read("config", LEVEL)?, read("mode", "mode")?])
     }
@@ -378,14 +390,16 @@ impl RegistryClient {
     /// Sets these fields of a config, or with `None` removes the whole config.
     pub fn set_config(&self, scope: &Subject, update: Option<&Map<String, Value>>) -> Result<()> {
         let method = if update.is_some() { Method::Put } else { Method::Delete };
-        self.call(method, &scoped("config", scope), update.cloned().map(Value::Object).as_ref()).map(drop)
+        self.call(method, &scoped("config", scope), update.map(CompactJson::of).as_ref()).map(drop)
     }
 
     /// Sets a mode, or with `None` removes it.
     pub fn set_mode(&self, scope: &Subject, mode: Option<&str>, force: Force) -> Result<()> {
         let path = format!("{}?force={}", scoped("mode", scope), force == Force::Yes);
         match mode {
-            Some(mode) => self.call(Method::Put, &path, Some(&json!({ "mode": mode }))).map(drop),
+            Some(mode) => {
+                self.call(Method::Put, &path, Some(&CompactJson::of(&json!({ "mode": mode })))).map(drop)
+            }
             None => self.call(Method::Delete, &scoped("mode", scope), None).map(drop),
         }
     }

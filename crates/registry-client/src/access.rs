@@ -10,7 +10,7 @@ use ottla_tls::{ClientTls, Side};
 use percent_encoding::percent_decode_str;
 use ureq::http::Uri;
 
-use super::error::RegistryError;
+use crate::error::RegistryError;
 
 /// The client config that names the registry.
 pub const URL_CONFIG: &str = "schema.registry.url";

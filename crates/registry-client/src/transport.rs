@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::error::RegistryError;
+use crate::error::RegistryError;
 
 /// The HTTP methods of the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -53,6 +53,6 @@ impl RegistryError {
 }
 
 /// Turns the error for something that does not exist into `None`.
-pub(super) fn optional<T>(result: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
+pub(crate) fn optional<T>(result: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
     result.map(Some).or_else(|error| if error.is_absent() { Ok(None) } else { Err(error) })
 }

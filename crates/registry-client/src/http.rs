@@ -11,9 +11,9 @@ use ottla_tls::{Side, https};
 use ureq::Agent;
 use ureq::http::Request;
 
-use super::access::{self, Endpoint};
-use super::error::RegistryError;
-use super::transport::{Method, Response, Transport};
+use crate::access::{self, Endpoint};
+use crate::error::RegistryError;
+use crate::transport::{Method, Response, Transport};
 
 /// The size of the largest response.
 const RESPONSE_BYTES_MAX: u64 = 32 << 20;

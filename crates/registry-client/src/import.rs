@@ -4,13 +4,14 @@
 //! single subjects into IMPORT mode, so that the others stay writable, and takes them out again however it ends. If it
 //! is killed before that, the next import does so.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_schemas::store::{Deleted, Deletion, Force, Selector, Subject};
 
-use super::client::{RegistryClient, SubjectVersion};
-use super::error::RegistryError;
-use super::export::{Export, ExportedVersion};
+use crate::client::{RegistryClient, SubjectVersion};
+use crate::error::RegistryError;
+use crate::export::{Export, ExportedVersion};
 
 const IMPORT: &str = "IMPORT";
 const READWRITE: &str = "READWRITE";
@@ -94,11 +95,13 @@ fn references(version: &SubjectVersion) -> impl Iterator<Item = Key> {
     all.map(|it| (Subject::relative(&it.subject, version.subject.context()), it.version))
 }
 
-/// Returns the versions so that each follows those that it references, and the earlier ones of its subject.
+/// Returns the versions so that each follows those that it references, and the earlier ones of its subject. Otherwise
+/// the ids ascend, because an id below the highest needs more rights.
 fn in_order(source: &Export) -> Vec<&ExportedVersion> {
     let (mut order, mut seen) = (Vec::new(), BTreeSet::new());
     // Each key is visited twice: first to queue what it needs, and then to be added.
     let mut pending = Vec::from_iter(source.versions.keys().rev().map(|key| (key.clone(), false)));
+    pending.sort_by_key(|(key, _)| Reverse(source.versions[key].version.id));
     while let Some((key, is_ready)) = pending.pop() {
         let Some(entry) = source.versions.get(&key) else { continue };
         if is_ready {

@@ -8,16 +8,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_schemas::store::Subject;
-use ottla_schemas::{Schema, SchemaKey};
+use ottla_schemas::{Cache, Schema, SchemaKey};
 use parking_lot::Mutex;
 
-use super::client::RegistryClient;
-use super::error::RegistryError;
+use crate::client::RegistryClient;
+use crate::error::RegistryError;
 
-/// The most bytes of text, with the references, whose schemas are in each of the two generations.
-const GENERATION_BYTES_MAX: usize = 4 << 20;
-/// The least that a schema counts for. The cache therefore holds at most 2,048.
-const ENTRY_BYTES_MIN: usize = 4 << 10;
+/// The memory of the parsed schemas.
+const PARSED_BYTES_MAX: usize = 64 << 20;
 /// The age at which a schema is fetched again, in case the registry has been replaced.
 const SCHEMA_AGE_MAX: Duration = Duration::from_secs(5 * 60);
 /// How long a failed lookup, or an outage, is remembered.
@@ -48,11 +46,9 @@ pub enum Lookup {
 
 type Key = (SchemaKey, Subject);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct State {
-    /// The newer generation comes first. When it is full, the older one is dropped.
-    generations: [HashMap<Key, Entry>; 2],
-    newer_bytes: usize,
+    parsed: Cache<Key, Entry>,
     /// For the low ids and the guids, and for the other ids.
     failures: [HashMap<Key, (Instant, Lookup)>; 2],
     outage: Option<(Instant, RegistryError)>,
@@ -68,7 +64,9 @@ struct Entry {
 impl SchemaCache {
     /// Returns an empty cache.
     pub fn new(client: RegistryClient) -> Self {
-        Self { client, state: Mutex::default() }
+        let state =
+            State { parsed: Cache::new(PARSED_BYTES_MAX), failures: Default::default(), outage: None };
+        Self { client, state: Mutex::new(state) }
     }
 
     /// Returns a schema, and blocks if it must be fetched. `hint` is the subject under which it is expected.
@@ -77,7 +75,7 @@ impl SchemaCache {
     /// Fails if the registry cannot be used at all.
     pub fn get(&self, key: SchemaKey, hint: &Subject) -> Result<Lookup, RegistryError> {
         let (mut state, key) = (self.state.lock(), (key, hint.clone()));
-        let known = state.find(&key);
+        let known = state.parsed.get(&key).cloned();
         if let Some(entry) = known.as_ref().filter(|it| it.fetched.elapsed() < SCHEMA_AGE_MAX) {
             return Ok(Lookup::Found(entry.schema.clone()));
         }
@@ -129,23 +127,9 @@ impl SchemaCache {
 }
 
 impl State {
-    fn find(&mut self, key: &Key) -> Option<Entry> {
-        if let Some(entry) = self.generations[0].get(key) {
-            return Some(entry.clone());
-        }
-        let entry = self.generations[1].remove(key)?;
-        self.insert(key.clone(), entry.clone());
-        Some(entry)
-    }
-
     fn insert(&mut self, key: Key, entry: Entry) -> Lookup {
-        if self.newer_bytes >= GENERATION_BYTES_MAX {
-            self.generations[1] = std::mem::take(&mut self.generations[0]);
-            self.newer_bytes = 0;
-        }
-        self.newer_bytes += entry.bytes.max(ENTRY_BYTES_MIN);
-        let found = Lookup::Found(entry.schema.clone());
-        self.generations[0].insert(key, entry);
+        let (found, bytes) = (Lookup::Found(entry.schema.clone()), entry.bytes);
+        self.parsed.insert(key, entry, bytes);
         found
     }
 }
