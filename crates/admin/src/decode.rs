@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_client::{ConsumerRecord, RecordRef};
+use ottla_registry_client::{Lookup, RegistryClient, RegistryError, SchemaCache};
 use ottla_schemas::store::Subject;
-use ottla_schemas::{Format, Framed, Part, SchemaKey};
+use ottla_schemas::{Budget, CompactJson, Format, Framed, Part, SchemaKey};
 use serde_json::{Map, Value};
 
-use crate::envelope;
+use crate::envelope::{self, Line};
 use crate::internal_records::InternalTopic;
-use crate::schemas::{Lookup, RegistryClient, RegistryError, SchemaCache};
 
 /// The key and the value, in the order of all pairs in this module.
 pub const PARTS: [Part; 2] = [Part::Key, Part::Value];
@@ -77,7 +77,7 @@ pub enum Decoded {
     /// It is null, or nothing says how to decode it.
     Raw,
     /// Its JSON value, and the format of its schema if it has one.
-    Json(Value, Option<Format>),
+    Json(CompactJson, Option<Format>),
     /// The reason why it cannot be decoded.
     Failed(String),
 }
@@ -168,7 +168,9 @@ impl RecordDecoder {
 
     fn part(&self, source: &Source<'_>, at: usize) -> Result<Decoded, RegistryError> {
         if let Some((number, bytes)) = self.numbers[at].zip(source.parts[at]) {
-            return Ok(number.read(bytes).map_or_else(Decoded::Failed, |value| Decoded::Json(value, None)));
+            return Ok(number
+                .read(bytes)
+                .map_or_else(Decoded::Failed, |value| Decoded::Json(CompactJson::of(&value), None)));
         }
         let Some((schemas, framed)) = self.schemas.as_ref().zip(source.framed(at)) else {
             return Ok(Decoded::Raw);
@@ -176,7 +178,7 @@ impl RecordDecoder {
         let failed =
             |reason: &dyn std::fmt::Display| Decoded::Failed(format!("schema {}: {reason}", framed.key));
         Ok(match schemas.get(framed.key, &subject(source.topic, PARTS[at]))? {
-            Lookup::Found(schema) => match schema.decode(&framed) {
+            Lookup::Found(schema) => match schema.decode(&framed, &Budget::default()) {
                 Ok(value) => Decoded::Json(value, Some(schema.format())),
                 Err(error) => failed(&error),
             },
@@ -188,7 +190,7 @@ impl RecordDecoder {
 
     /// Returns the line of `ottla consume --decode`: that of [`envelope`] with the decoded key and value, or for an
     /// internal topic the record's fields. A part that cannot be decoded stays as it is, and [`UNDECODABLE`] says why.
-    pub fn line(&self, record: &ConsumerRecord) -> Result<Map<String, Value>, RegistryError> {
+    pub fn line(&self, record: &ConsumerRecord) -> Result<Line, RegistryError> {
         if let Some(topic) = InternalTopic::named(&record.topic).filter(|_| self.numbers == [None; 2]) {
             let mut object = Map::new();
             object.insert("topic".into(), (*record.topic).into());
@@ -199,20 +201,25 @@ impl RecordDecoder {
             {
                 object.extend(fields);
             }
-            return Ok(object);
+            return Ok(object.into());
         }
-        let (source, mut object, mut reasons) = (Source::from(record), envelope::head(record), Vec::new());
+        let (source, mut line, mut reasons) =
+            (Source::from(record), Line::from(envelope::head(record)), Vec::new());
         for ((part, bytes), decoded) in PARTS.into_iter().zip(source.parts).zip(self.decode(&source)?) {
             if let Decoded::Failed(reason) = &decoded {
                 reasons.push(format!("{}: {reason}", part.name()));
             }
             match decoded {
-                Decoded::Json(value, _) => drop(object.insert(part.name().into(), value)),
-                Decoded::Raw | Decoded::Failed(_) => envelope::put(&mut object, part.name(), bytes),
+                Decoded::Json(json, _) => {
+                    line.fields.insert(part.name().into(), Value::Null);
+                    line.decoded.push((part.name(), json));
+                }
+                Decoded::Raw | Decoded::Failed(_) => envelope::put(&mut line.fields, part.name(), bytes),
             }
         }
-        object.extend((!reasons.is_empty()).then(|| (UNDECODABLE.to_owned(), reasons.join("; ").into())));
-        Ok(object)
+        line.fields
+            .extend((!reasons.is_empty()).then(|| (UNDECODABLE.to_owned(), reasons.join("; ").into())));
+        Ok(line)
     }
 }
 
@@ -230,8 +237,9 @@ fn internal(topic: InternalTopic, source: &Source<'_>) -> [Decoded; 2] {
     }
     let mut key = Map::from_iter([("record".to_owned(), record["record"].take())]);
     key.extend(record["key"].as_object().cloned().unwrap_or_default());
-    let value = source.parts[1].map_or(Decoded::Raw, |_| Decoded::Json(record["fields"].take(), None));
-    [Decoded::Json(key.into(), None), value]
+    let value =
+        source.parts[1].map_or(Decoded::Raw, |_| Decoded::Json(CompactJson::of(&record["fields"]), None));
+    [Decoded::Json(CompactJson::of(&key), None), value]
 }
 
 #[cfg(test)]

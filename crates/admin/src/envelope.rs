@@ -8,7 +8,37 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_client::ConsumerRecord;
 use ottla_record::TimestampType;
+use ottla_schemas::CompactJson;
+use serde::ser::SerializeMap;
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
+
+/// The fields of a line. A decoded key or value stays text, because a [`Value`] would round its numbers.
+#[derive(Clone, Debug, Default)]
+pub struct Line {
+    /// The fields in their order, with a placeholder for each of `decoded`.
+    pub fields: Map<String, Value>,
+    pub(crate) decoded: Vec<(&'static str, CompactJson)>,
+}
+
+impl From<Map<String, Value>> for Line {
+    fn from(fields: Map<String, Value>) -> Self {
+        Self { fields, decoded: Vec::new() }
+    }
+}
+
+impl Serialize for Line {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = serializer.serialize_map(Some(self.fields.len()))?;
+        for (name, value) in &self.fields {
+            match self.decoded.iter().find(|(decoded, _)| decoded == name) {
+                Some((_, json)) => object.serialize_entry(name, json)?,
+                None => object.serialize_entry(name, value)?,
+            }
+        }
+        object.end()
+    }
+}
 
 /// Writes a record and a newline.
 pub fn write(record: &ConsumerRecord, out: &mut impl Write) -> io::Result<()> {
@@ -24,7 +54,7 @@ pub fn object(record: &ConsumerRecord) -> Map<String, Value> {
 }
 
 /// Writes an object and a newline.
-pub fn write_object(object: &Map<String, Value>, out: &mut impl Write) -> io::Result<()> {
+pub fn write_object(object: &impl Serialize, out: &mut impl Write) -> io::Result<()> {
     serde_json::to_writer(&mut *out, object)?;
     out.write_all(b"\n")
 }

@@ -12,7 +12,6 @@ use std::str::FromStr;
 use memchr::memmem::Finder;
 use ottla_client::RecordRef;
 use ottla_schemas::Part;
-use serde_json::Value;
 
 pub use self::condition::Condition;
 pub use self::document::{Document, Field, Path};
@@ -67,8 +66,7 @@ impl RecordFilter {
             return Ok(true);
         }
         Ok(match decode()? {
-            Decoded::Json(Value::String(text), _) => is_wanted(text.as_bytes()),
-            Decoded::Json(value, _) => is_wanted(value.to_string().as_bytes()),
+            Decoded::Json(key, _) => is_wanted(key.json().as_str().unwrap_or(key.text().into()).as_bytes()),
             Decoded::Raw | Decoded::Failed(_) => false,
         })
     }
@@ -86,8 +84,7 @@ impl RecordFilter {
         let decoded = decode()?;
         if missing.peek().is_some() {
             let Decoded::Json(value, _) = &decoded else { return Ok(false) };
-            let json = value.to_string();
-            if !missing.all(|text| text.0.find(json.as_bytes()).is_some()) {
+            if !missing.all(|text| text.0.find(value.text().as_bytes()).is_some()) {
                 return Ok(false);
             }
         }

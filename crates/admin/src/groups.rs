@@ -16,7 +16,6 @@ use ottla_model::{ErrorCode, TopicPartition};
 use crate::offsets::{self, Leaderless};
 use crate::pattern::{self, Glob};
 use crate::selection::{self, Selection};
-use crate::survey::within;
 use crate::{Error, Result};
 
 /// The group types that consumers use.
@@ -122,13 +121,8 @@ pub async fn count_members(
         }
         Ok(())
     };
-    let _ = within(admin.client(), timeout, "describing groups", count).await;
+    let _ = admin.client().within(timeout, "describing groups", count).await;
     counts
-}
-
-/// Returns whether groups of this type commit offsets. Share groups acknowledge single records instead.
-pub fn commits_offsets(listed: &GroupListing) -> bool {
-    type_of(listed) != GroupType::Share
 }
 
 /// A group's progress in one partition.

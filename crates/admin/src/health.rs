@@ -24,13 +24,12 @@ use crate::certificates::ExpiringCertificate;
 use crate::internal_topics::TIER_METADATA;
 use crate::load::diagnose;
 use crate::quorum::{self, QuorumView};
-use crate::survey::within;
 use crate::tiering::{self, Tiers};
 use crate::units::plural;
 use crate::utc::Timestamp;
 
 /// A separate connection, because a broker that cannot forward DescribeQuorum delays all later requests on it.
-pub(crate) const QUORUM_LANE: Lane = Lane::Coordinator(u64::MAX);
+pub(crate) const QUORUM_LANE: Lane = Lane::named("quorum");
 /// The number of brokers that are asked for the state of the quorum and the cluster.
 const WITNESSES_MAX: usize = 3;
 /// The number of partitions or objects that a kind of problem names.
@@ -147,7 +146,7 @@ impl Health {
         let contacts: Vec<_> = metadata.brokers.keys().map(|id| probe.contact(*id)).collect();
         let all = async { Ok(join_all(contacts).await) };
         // A request that is still pending leaves the pessimistic initial state.
-        let _ = within(client, timeout, "the health check", all).await;
+        let _ = client.within(timeout, "the health check", all).await;
         Ok(probe.health.into_inner().unwrap_or_else(PoisonError::into_inner))
     }
 

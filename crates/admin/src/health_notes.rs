@@ -20,7 +20,7 @@ use crate::health::{Health, NodeState, QUORUM_LANE, Quorum};
 use crate::quorum::parse_endpoint;
 use crate::reassign::log_dirs::{are_cordoned, is_nearly_full};
 use crate::reassign::throttle::RATES;
-use crate::survey::{Storage, within};
+use crate::survey::Storage;
 use crate::units::{self, plural};
 
 /// The source in DescribeConfigs of a value that was set on one running broker.
@@ -200,7 +200,7 @@ async fn fetch_configs(client: &Client, broker: NodeId, timeout: Duration) -> Op
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     let response =
-        within(client, timeout, "DescribeConfigs", client.call(Target::Node(broker), request)).await;
+        client.within(timeout, "DescribeConfigs", client.call(Target::Node(broker), request)).await;
     let configs = response.ok()?.results.into_iter().find(|result| result.error_code == 0)?.configs;
     let is_throttled =
         configs.iter().any(|it| it.config_source == DYNAMIC_BROKER_CONFIG && RATES.contains(&&*it.name));
@@ -214,7 +214,7 @@ async fn count_reassignments(client: &Client, broker: NodeId, timeout: Duration)
     // The broker forwards this request to the active controller.
     let options = CallOptions { lane: QUORUM_LANE, timeout: Some(timeout), version_max: None };
     let call = client.call_with(Target::Node(broker), request, options);
-    let response = within(client, timeout, "ListPartitionReassignments", call).await.ok()?;
+    let response = client.within(timeout, "ListPartitionReassignments", call).await.ok()?;
     (response.error_code == 0).then(|| response.topics.iter().map(|topic| topic.partitions.len()).sum())
 }
 

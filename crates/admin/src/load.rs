@@ -20,7 +20,6 @@ use ottla_protocol::api::diagnose::{DiagnoseRequest, DiagnoseResponse};
 pub use self::clients::{ClientRow, ClientSample, Grouping};
 pub use self::history::{Event, History, HistoryRow, Totals, events};
 pub use self::top::{BrokerRow, PartitionRow, Top, TopSample, TopicRow};
-use crate::survey::within;
 
 /// Amounts per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -36,6 +35,11 @@ pub struct Rates {
 }
 
 impl Rates {
+    /// Returns whether any rate is known to be above zero.
+    pub fn has_traffic(&self) -> bool {
+        [self.bytes_in, self.bytes_out, self.records_in, self.requests].iter().any(|it| *it > Some(0.0))
+    }
+
     /// Returns the sums of the parts that are known.
     fn plus(self, other: Self) -> Self {
         let sum = |a: Option<f64>, b: Option<f64>| a.into_iter().chain(b).reduce(|a, b| a + b);
@@ -126,7 +130,7 @@ pub async fn diagnose(
     timeout: Duration,
 ) -> Result<DiagnoseResponse> {
     let call = client.call_private(Target::Node(node), request.clone());
-    let response = within(client, timeout, "Diagnose", call).await?;
+    let response = client.within(timeout, "Diagnose", call).await?;
     Error::check(response.error_code, None::<&str>).map(|()| response)
 }
 

@@ -1,5 +1,7 @@
 //! Parses sizes and durations with units, such as `1GiB` and `7d`.
 
+use std::time::Duration;
+
 /// Decimal and binary units. A lone `K`, `M` or `G` is rejected, because tools disagree about its meaning.
 const SIZES: &[(&str, u64)] = &[
     ("", 1),
@@ -47,6 +49,17 @@ pub fn rate(text: &str) -> Result<u64, String> {
     rate.ok_or_else(|| "expected bytes per second, such as 1000000 or 50MB".into())
 }
 
+/// Returns the milliseconds of a length of time. Its unit is case-sensitive, because `1M` could be a month.
+pub(crate) fn milliseconds(text: &str) -> Option<i64> {
+    scaled(text, DURATIONS_MS)?.try_into().ok()
+}
+
+/// Parses a positive length of time: `500ms`, `90s`, `30m`, `1.5h`, `7d` or `1w`.
+pub fn period(text: &str) -> Result<Duration, String> {
+    let period = milliseconds(text).filter(|ms| *ms > 0).map(|ms| Duration::from_millis(ms.unsigned_abs()));
+    period.ok_or_else(|| "expected a period such as 90s, 30m, 12h or 7d".into())
+}
+
 /// Converts a value with a unit to the number that Kafka expects, if the name of the config or quota says that it is in
 /// milliseconds or bytes. Any other value is returned as it is, for the broker to judge.
 pub fn config_value(name: &str, value: &str) -> String {
@@ -54,8 +67,7 @@ pub fn config_value(name: &str, value: &str) -> String {
         return "-1".to_owned();
     }
     let number = if name.ends_with(".ms") {
-        // `1M` could be a month.
-        scaled(value, DURATIONS_MS)
+        milliseconds(value).map(i64::unsigned_abs)
     } else if name.ends_with(".throttled.rate") || name.ends_with("_byte_rate") {
         rate(value).ok()
     } else if name.split('.').any(|word| word == "bytes") {
@@ -69,6 +81,16 @@ pub fn config_value(name: &str, value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn periods_have_the_units_of_configs() {
+        for (text, ms) in [("500ms", 500), ("90s", 90_000), ("1.5h", 5_400_000), ("1w", 604_800_000)] {
+            assert_eq!(period(text), Ok(Duration::from_millis(ms)));
+        }
+        for wrong in ["", "5", "0s", "-1s", "1M", "1y", "20000000000w"] {
+            assert!(period(wrong).is_err(), "{wrong}");
+        }
+    }
 
     #[test]
     fn config_values_are_converted_only_if_the_unit_fits_the_name() {

@@ -17,7 +17,7 @@ use ottla_model::{ErrorCode, NodeId, TopicPartition};
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::describe_log_dirs::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::api::list_offsets::{CONSUMER, ListOffsetsPartition, ListOffsetsRequest};
 use ottla_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use ottla_protocol::{ApiKey, Str};
 
@@ -31,24 +31,6 @@ pub type Offsets = HashMap<TopicPartition, i64>;
 
 /// A number for each partition of each group; `None` if it could not be read.
 type ByGroup = HashMap<String, Vec<(TopicPartition, Option<i64>)>>;
-
-/// Returns the result of `future`, or a timeout error after `timeout`.
-pub fn within<T>(
-    client: &Client,
-    timeout: Duration,
-    what: &str,
-    future: impl Future<Output = Result<T>>,
-) -> impl Future<Output = Result<T>> {
-    // Each layer of the retry would hold a copy of the future, which overflows the stack of a debug build.
-    let mut future = Some(Box::pin(future));
-    // The attempt never fails, so it runs only once.
-    let attempt = move |_| {
-        let future = future.take().expect("there is only one attempt");
-        async { Ok(future.await) }
-    };
-    let retried = Box::pin(client.retry(timeout, what, attempt));
-    async { retried.await? }
-}
 
 /// Returns the request whose response also lists the APIs that a node advertises only to Ottla's client.
 pub fn api_versions_request() -> ApiVersionsRequest {
@@ -87,25 +69,23 @@ async fn list_offsets(
     isolation_level: i8,
     timeout: Duration,
 ) -> Offsets {
-    let mut by_leader = BTreeMap::<NodeId, Vec<ListOffsetsTopic>>::new();
+    let mut by_leader = BTreeMap::<NodeId, Vec<_>>::new();
     for topic in topics.iter().filter_map(|name| metadata.topic(name)) {
         for (partition_index, partition) in (0..).zip(&topic.partitions) {
             let Some(leader) = partition.leader else { continue };
             let timestamp = spec.timestamp();
             let wanted = ListOffsetsPartition { partition_index, current_leader_epoch: -1, timestamp };
-            let requested = by_leader.entry(leader).or_default();
-            match requested.last_mut() {
-                Some(last) if last.name.as_str() == &*topic.name => last.partitions.push(wanted),
-                _ => {
-                    requested.push(ListOffsetsTopic { name: (&*topic.name).into(), partitions: vec![wanted] })
-                }
-            }
+            by_leader.entry(leader).or_default().push((&*topic.name, wanted));
         }
     }
     let (client, timeout_ms) = (admin.client(), i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX));
-    let calls = by_leader.into_iter().map(|(leader, topics)| {
-        let request = ListOffsetsRequest { replica_id: -1, isolation_level, topics, timeout_ms };
-        within(client, timeout, "ListOffsets", client.call(Target::Node(leader), request))
+    let calls = by_leader.into_iter().map(|(leader, partitions)| {
+        let request = ListOffsetsRequest {
+            isolation_level,
+            timeout_ms,
+            ..ListOffsetsRequest::of(CONSUMER, partitions)
+        };
+        client.within(timeout, "ListOffsets", client.call(Target::Node(leader), request))
     });
     let responses = join_all(calls).await;
     let mut found = Offsets::new();
@@ -142,7 +122,7 @@ impl Storage {
         let mut calls = Vec::new();
         for id in metadata.brokers.keys() {
             let call = client.call(Target::Node(*id), request.clone());
-            calls.push(within(client, timeout, "DescribeLogDirs", call));
+            calls.push(client.within(timeout, "DescribeLogDirs", call));
         }
         let responses = join_all(calls).await;
         // Brokers before 3.2 report a denied request only by returning no directories.
@@ -201,13 +181,13 @@ impl Progress {
             commits
         };
         // The groups that a failure or the timeout affects are missing from the result.
-        let _ = within(admin.client(), timeout, "fetching the offsets of groups", both).await;
+        let _ = admin.client().within(timeout, "fetching the offsets of groups", both).await;
         found
     }
 
     /// Lists all groups and fetches their progress, each within `timeout`.
     pub async fn of_all(admin: &Admin, timeout: Duration) -> Result<(Vec<GroupListing>, Self)> {
-        let groups = within(admin.client(), timeout, "ListGroups", admin.list_groups()).await?;
+        let groups = admin.client().within(timeout, "ListGroups", admin.list_groups()).await?;
         let progress = Self::fetch(admin, &groups, timeout).await;
         Ok((groups, progress))
     }

@@ -18,7 +18,6 @@ pub use ottla_protocol::api::describe_tiering::TieringStore;
 use ottla_protocol::api::describe_tiering::{DescribeTieringRequest, DescribeTieringResponse};
 
 use crate::selection;
-use crate::survey::within;
 
 /// The topic config that turns tiering on.
 pub const ENABLE: &str = "remote.storage.enable";
@@ -65,7 +64,7 @@ impl Tiers {
         let (client, request) = (admin.client(), DescribeTieringRequest { topics, problems_only: false });
         let mut calls = Vec::new();
         for id in metadata.brokers.keys() {
-            calls.push(within(client, timeout, "DescribeTiering", describe(client, *id, request.clone())));
+            calls.push(client.within(timeout, "DescribeTiering", describe(client, *id, request.clone())));
         }
         let (responses, mut tiers) = (join_all(calls).await, Self::default());
         for (id, response) in metadata.brokers.keys().zip(responses) {
@@ -181,8 +180,7 @@ async fn is_enabled(client: &Client, topic: &str, timeout: Duration) -> Option<b
         configuration_keys: Some(vec![ENABLE.into()]),
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let response =
-        within(client, timeout, "DescribeConfigs", client.call(Target::Any, request)).await.ok()?;
+    let response = client.within(timeout, "DescribeConfigs", client.call(Target::Any, request)).await.ok()?;
     let result = response.results.into_iter().find(|result| result.error_code == 0)?;
     Some(result.configs.iter().any(|config| config.value.as_deref() == Some("true")))
 }
@@ -213,7 +211,7 @@ async fn offsets(
     timeout: Duration,
 ) -> BTreeMap<TopicPartition, i64> {
     let listing = async { Ok(admin.list_offsets(partitions, spec).await) };
-    let found = within(admin.client(), timeout, "ListOffsets", listing).await.unwrap_or_default();
+    let found = admin.client().within(timeout, "ListOffsets", listing).await.unwrap_or_default();
     found.into_iter().filter_map(|(of, found)| Some((of, found.ok()??.offset.0))).collect()
 }
 

@@ -20,7 +20,7 @@ use ottla_protocol::api::diagnose::{DiagnoseRequest, PartitionLag};
 
 use crate::groups::{self, GroupView};
 use crate::load::diagnose;
-use crate::survey::{Progress, within};
+use crate::survey::Progress;
 use crate::units;
 
 /// A group that commits offsets.
@@ -239,7 +239,7 @@ async fn add_transactional_ids(admin: &Admin, lags: &mut [GroupTimeLag], timeout
     }
     let producers: BTreeSet<_> = unnamed.iter().filter_map(|lag| lag.producer).collect();
     let filter = TransactionFilter { producer_ids: Vec::from_iter(producers), ..Default::default() };
-    let listed = within(admin.client(), timeout, "ListTransactions", admin.list_transactions(&filter)).await;
+    let listed = admin.client().within(timeout, "ListTransactions", admin.list_transactions(&filter)).await;
     let ids: BTreeMap<_, _> =
         listed.into_iter().flatten().map(|it| (it.producer_id, it.transactional_id)).collect();
     for lag in unnamed {

@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::Duration;
 
 use jiff::SignedDuration;
 use jiff::civil::{self, DateTime};
 use regex::Regex;
+
+use crate::quantity;
 
 /// A smaller number other than 0 is probably seconds or a date without hyphens, not milliseconds.
 const MS_MIN: u64 = 100_000_000_000;
@@ -30,7 +31,7 @@ impl Timestamp {
 }
 
 /// Parses milliseconds since the epoch, an ISO 8601 date or time (UTC unless it has an offset), or a time before now:
-/// `-90s`, `-30m`, `-12h`, `-7d`.
+/// `-90s`, `-30m`, `-12h`, `-7d`, `-1w`.
 impl FromStr for Timestamp {
     type Err = String;
 
@@ -43,34 +44,12 @@ impl FromStr for Timestamp {
                 ));
             }
             (Ok(ms), _) => i64::try_from(ms).ok(),
-            (_, Some(ago)) => parse_ago(ago).map(|ago| Self::now().0 - ago.as_millis() as i64),
+            (_, Some(ago)) => quantity::milliseconds(ago).map(|ago| Self::now().0 - ago),
             _ => parse_time(text).map(|since| since.as_millis() as i64),
         };
         ms.map(Self).ok_or_else(|| {
             format!("{text:?} is not a time; expected milliseconds since 1970, 2026-11-22T18:16:52Z, 2026-11-22 or -30m")
         })
-    }
-}
-
-/// Parses a positive length of time: `500ms`, `90s`, `30m`, `12h` or `7d`.
-pub fn period(text: &str) -> Result<Duration, String> {
-    let period = match text.strip_suffix("ms") {
-        Some(ms) => ms.parse::<u32>().ok().map(|ms| Duration::from_millis(ms.into())),
-        None => parse_ago(text).map(|period| period.unsigned_abs()),
-    };
-    let period = period.filter(|period| !period.is_zero());
-    period.ok_or_else(|| "expected a period such as 90s, 30m, 12h or 7d".into())
-}
-
-fn parse_ago(text: &str) -> Option<SignedDuration> {
-    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let number = i64::from(number.parse::<u32>().ok()?);
-    match unit {
-        "s" => Some(SignedDuration::from_secs(number)),
-        "m" => Some(SignedDuration::from_mins(number)),
-        "h" => Some(SignedDuration::from_hours(number)),
-        "d" => Some(SignedDuration::from_hours(number * 24)),
-        _ => None,
     }
 }
 
@@ -136,8 +115,10 @@ mod tests {
         ] {
             assert_eq!(text.parse(), Ok(Timestamp(ms)), "{text}");
         }
-        let ago = "-30m".parse::<Timestamp>().unwrap().0 - Timestamp::now().0 + 1_800_000;
-        assert!((-5000..=0).contains(&ago), "{ago}");
+        for (text, ms) in [("-30m", 1_800_000), ("-1w", 604_800_000), ("-0s", 0)] {
+            let error = text.parse::<Timestamp>().unwrap().0 - Timestamp::now().0 + ms;
+            assert!((-5000..=0).contains(&error), "{text}: {error}");
+        }
         for wrong in ["", "-", "-1", "-m", "-1y", "2023-02-29", "2023-13-01", "2023-11-14T24:00", "T", "now"]
         {
             assert!(wrong.parse::<Timestamp>().is_err(), "{wrong}");

@@ -9,7 +9,7 @@ use ottla_client::admin::{OffsetSpec, TransactionFilter};
 use ottla_client::{Admin, Result};
 use ottla_model::{ProducerId, TopicPartition};
 
-use crate::survey::{self, within};
+use crate::survey;
 use crate::utc::Timestamp;
 use crate::{transactions, units};
 
@@ -38,8 +38,7 @@ impl Withheld {
             return Vec::new();
         }
         let blocked: Vec<_> = counts.keys().cloned().collect();
-        let described =
-            within(client, timeout, "DescribeProducers", admin.describe_producers(&blocked)).await;
+        let described = client.within(timeout, "DescribeProducers", admin.describe_producers(&blocked)).await;
         let (described, mut sums) = (described.unwrap_or_default(), BTreeMap::new());
         let mut blocks = BTreeMap::new();
         for (partition, count) in counts {
@@ -60,7 +59,7 @@ impl Withheld {
         }
         // The counts are useful without the names.
         let _ =
-            within(client, timeout, "describing transactions", add_names(admin, &mut found, &blocks)).await;
+            client.within(timeout, "describing transactions", add_names(admin, &mut found, &blocks)).await;
         found
     }
 }

@@ -87,6 +87,18 @@ pub enum Lane {
     Fetch(u64),
 }
 
+impl Lane {
+    /// Returns a connection that no consumer uses. Calls with the same name share it.
+    pub const fn named(name: &str) -> Self {
+        // FNV-1a. Consumers are numbered from zero, so they never have the highest bit.
+        let (mut hash, mut rest) = (0xcbf2_9ce4_8422_2325_u64, name.as_bytes());
+        while let [byte, after @ ..] = rest {
+            (hash, rest) = ((hash ^ *byte as u64).wrapping_mul(0x100_0000_01b3), after);
+        }
+        Self::Coordinator(hash | 1 << 63)
+    }
+}
+
 /// The thread that writes a request to its socket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Writer {
@@ -176,7 +188,11 @@ impl Client {
         let network =
             RpcNetwork::with_memory(Arc::new(Sockets::new(config)), BufferPool::new(POOL_BYTES_MAX), budget);
         network.set_security(config.load_security()?);
+        if let Some(address) = config.caller_address() {
+            network.set_caller(address);
+        }
         let shared = Shared {
+            is_quiet: config.is_for_caller(),
             client_id: config.text("client.id").into(),
             network,
             setup: Backoff::new(
@@ -325,7 +341,8 @@ impl Client {
     }
 
     /// Closes this lane's connections to all brokers. Their in-flight requests fail.
-    pub(crate) fn close_lane(&self, lane: Lane) {
+    #[doc(hidden)]
+    pub fn close_lane(&self, lane: Lane) {
         self.inner.nodes.lock().retain(|(.., of), _| *of != lane);
     }
 
@@ -383,6 +400,26 @@ impl Client {
         F: Future<Output = Result<T>>,
     {
         self.retry_if(Error::is_retriable, timeout, what, attempt).await
+    }
+
+    /// Runs `operation` once, and drops it after `timeout`. That includes the time for lookups and for connecting.
+    ///
+    /// # Errors
+    ///
+    /// The operation's error, or [`Error::TimedOut`] with `what`, a description such as "describing topics".
+    pub fn within<T>(
+        &self,
+        timeout: Duration,
+        what: &str,
+        operation: impl Future<Output = Result<T>>,
+    ) -> impl Future<Output = Result<T>> {
+        // Each async layer would hold a copy of the future, which overflows the stack of a debug build.
+        let operation = Box::pin(operation);
+        async move {
+            let _waiting = self.waiting(what);
+            let result = self.timeout(timeout, operation).await;
+            result.unwrap_or_else(|| Err(self.inner.timed_out(what, timeout, None)))
+        }
     }
 
     /// Runs `attempt` like [`Self::retry`], but retries the errors that `is_retriable` accepts.

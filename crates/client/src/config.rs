@@ -101,6 +101,7 @@ pub struct ClientConfig {
     values: BTreeMap<&'static str, Secret>,
     tokens: Option<Tokens>,
     loaded: Option<security::Loaded>,
+    caller: Option<security::Caller>,
 }
 
 impl fmt::Debug for ClientConfig {
@@ -120,6 +121,7 @@ impl ClientConfig {
             values: BTreeMap::from([("bootstrap.servers", bootstrap_servers.into())]),
             tokens: None,
             loaded: None,
+            caller: None,
         }
     }
 

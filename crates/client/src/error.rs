@@ -131,12 +131,12 @@ impl Error {
 
     /// Creates an [`Error::Broker`] from a numeric error code. An unknown code becomes UNKNOWN_SERVER_ERROR.
     pub fn from_code(code: i16) -> Self {
-        ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError).into()
+        ErrorCode::from_wire(code).into()
     }
 
     /// Returns `Ok` if `code` is 0, otherwise an [`Error::Broker`]. An unknown code becomes UNKNOWN_SERVER_ERROR.
     pub fn check(code: i16, message: Option<impl AsRef<str>>) -> Result<()> {
-        match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::from_wire(code) {
             ErrorCode::None => Ok(()),
             code => Err(Self::broker(code, message)),
         }

@@ -197,7 +197,7 @@ pub fn read_reply(mut frame: &[u8]) -> Result<Reply, DecodeError> {
         }),
         _ => return Err(DecodeError::Type(kind.into())),
     };
-    let error = ErrorCode::from_code(error as i16).unwrap_or(ErrorCode::UnknownServerError);
+    let error = ErrorCode::from_wire(error as i16);
     let leader = (leader >= 0).then_some(NodeId(leader));
     let leadership = Leadership { epoch: LeaderEpoch(epoch), leader, endpoints: [].into() };
     let response = Response { error, message: None, leadership, body };

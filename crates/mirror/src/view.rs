@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_admin::mirror_topics::{call, everything};
-use ottla_admin::survey::within;
 use ottla_admin::{Error, Result};
 use ottla_client::{Admin, Target};
 use ottla_metadata::mirrors::{MirrorState, PartitionSet};
@@ -356,8 +355,7 @@ pub(crate) async fn describe(
     }
     let mut calls = Vec::new();
     for id in metadata.brokers.keys() {
-        calls.push(within(
-            client,
+        calls.push(client.within(
             timeout,
             "describing mirrors",
             call(client, Target::Node(*id), request.clone()),

@@ -13,7 +13,6 @@ use ottla_protocol::api::incremental_alter_configs::AlterConfigsResource;
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 
 use super::requests::{self, Operation, RESOURCES_MAX};
-use crate::survey::within;
 
 /// What became of an action.
 #[derive(Clone, Debug)]
@@ -112,12 +111,12 @@ impl Sender<'_> {
             Action::MoveToDir { broker, partition, path } => {
                 let paths = [(partition.clone(), path.clone())].into();
                 let call = admin.alter_replica_log_dirs(*broker, &paths);
-                let results = within(admin.client(), timeout, "AlterReplicaLogDirs", call).await?;
+                let results = admin.client().within(timeout, "AlterReplicaLogDirs", call).await?;
                 unless(&[ErrorCode::ReplicaNotAvailable], results)
             }
             Action::ElectPreferred(partitions) => {
                 let call = admin.elect_leaders(ElectionType::Preferred, Some(partitions));
-                let results = within(admin.client(), timeout, "ElectLeaders", call).await?;
+                let results = admin.client().within(timeout, "ElectLeaders", call).await?;
                 use ErrorCode::{ElectionNotNeeded, PreferredLeaderNotAvailable, UnknownTopicOrPartition};
                 unless(&[ElectionNotNeeded, PreferredLeaderNotAvailable, UnknownTopicOrPartition], results)
             }
@@ -134,7 +133,7 @@ impl Sender<'_> {
         if !changes.is_empty() {
             let send = |factor| {
                 let call = admin.alter_partition_reassignments(&changes, factor);
-                within(admin.client(), timeout, "AlterPartitionReassignments", call)
+                admin.client().within(timeout, "AlterPartitionReassignments", call)
             };
             results = match send(ReplicationFactorChange::Refused).await {
                 // Apache Kafka 4.0 lacks the check.

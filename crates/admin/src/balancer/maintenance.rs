@@ -13,7 +13,6 @@ use super::requests::{self, Operation};
 use super::settings::{Edit, MAINTENANCE, Settings};
 use super::snapshot;
 use crate::health::{Health, NodeState};
-use crate::survey::within;
 use crate::{Error, Result, selection};
 
 /// Puts a broker into maintenance. Fails with [`Error::MaintenanceUnsupported`], and changes nothing, unless the active
@@ -93,7 +92,7 @@ pub async fn check_ended(admin: &Admin, broker: NodeId, timeout: Duration) -> Re
         }
         // The next check shows the result for each partition.
         let elect = admin.elect_leaders(ElectionType::Preferred, Some(&electable));
-        within(admin.client(), timeout, "ElectLeaders", elect).await?;
+        admin.client().within(timeout, "ElectLeaders", elect).await?;
     }
     let obstacles = [
         check_offline(admin, broker, &offline, timeout).await,
@@ -123,7 +122,7 @@ async fn check_offline(
 }
 
 async fn require_registered(admin: &Admin, broker: NodeId, timeout: Duration) -> Result<()> {
-    let cluster = within(admin.client(), timeout, "DescribeCluster", admin.describe_cluster()).await?;
+    let cluster = admin.client().within(timeout, "DescribeCluster", admin.describe_cluster()).await?;
     let is_registered = cluster.brokers.iter().any(|it| it.broker_id == broker.0);
     if is_registered { Ok(()) } else { Err(Error::UnregisteredBroker(broker.0)) }
 }

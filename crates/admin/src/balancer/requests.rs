@@ -16,10 +16,8 @@ use ottla_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, OngoingTopicReassignment,
 };
 
-use crate::survey::within;
-
 /// Separate connections, because a timeout closes one, with the requests of all who share it.
-const LANE: Lane = Lane::Coordinator(u64::MAX - 1);
+const LANE: Lane = Lane::named("balancer");
 /// The most resources in one request for configs.
 pub const RESOURCES_MAX: usize = 1000;
 
@@ -47,7 +45,7 @@ pub async fn call<R: Request>(
     let (client, options) =
         (admin.client(), CallOptions { lane: LANE, timeout: Some(timeout), version_max: None });
     let response = client.call_with(Target::Node(broker), request, options);
-    within(client, timeout, &format!("{:?}", R::KEY), response).await
+    client.within(timeout, &format!("{:?}", R::KEY), response).await
 }
 
 /// Returns the live brokers, by ascending id. There is at least one.

@@ -13,7 +13,7 @@ use ottla_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
 use ottla_protocol::api::metadata::MetadataRequest;
 
 use super::requests::{self, call};
-use crate::survey::{self, within};
+use crate::survey;
 use crate::{Error, Result};
 
 /// The first version of DescribeCluster that lists fenced brokers.
@@ -70,7 +70,7 @@ pub async fn take(admin: &Admin, timeout: Duration) -> Result<Taken> {
 /// Returns the registered brokers, or `None` if `witness` does not respond or is too old to list the fenced ones.
 pub async fn registered(admin: &Admin, witness: NodeId, timeout: Duration) -> Option<Vec<NodeId>> {
     let client = admin.client();
-    let version = within(client, timeout, "ApiVersions", client.version_of(witness, ApiKey::DescribeCluster));
+    let version = client.within(timeout, "ApiVersions", client.version_of(witness, ApiKey::DescribeCluster));
     version.await.ok()?.filter(|version| *version >= FENCED_BROKERS_VERSION)?;
     let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
     let cluster = call(admin, witness, request, timeout).await.ok().filter(|it| it.error_code == 0)?;
@@ -84,7 +84,7 @@ async fn read_topics(
     timeout: Duration,
 ) -> ottla_client::Result<(NodeId, Option<Snapshot>)> {
     let client = admin.client();
-    let version = within(client, timeout, "ApiVersions", client.version_of(witness, ApiKey::DescribeCluster));
+    let version = client.within(timeout, "ApiVersions", client.version_of(witness, ApiKey::DescribeCluster));
     if version.await? < Some(FENCED_BROKERS_VERSION) {
         return Ok((witness, None));
     }

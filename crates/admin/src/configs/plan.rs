@@ -10,7 +10,6 @@ use ottla_metadata::configs::{self as table, ConfigMap, Layers};
 
 use super::risks::{MIN_ISR, Transition, Values, readable};
 use crate::selection;
-use crate::survey::within;
 use crate::topics::{self, Detail, TopicView};
 
 /// A value that takes longer to look up is unknown.
@@ -149,7 +148,7 @@ impl Change<'_> {
 
     async fn describe(&self, resource: Resource) -> Option<Vec<ConfigEntry>> {
         let described = self.admin.describe_configs(&resource);
-        within(self.admin.client(), LOOKUP_TIMEOUT, "DescribeConfigs", described).await.ok()
+        self.admin.client().within(LOOKUP_TIMEOUT, "DescribeConfigs", described).await.ok()
     }
 
     /// Returns the configs of the brokers that the change involves, as far as they can be read.

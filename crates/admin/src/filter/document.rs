@@ -6,15 +6,12 @@ use std::borrow::Cow;
 use std::str::FromStr;
 
 use ottla_model::text::UTF8_MARK;
-use ottla_schemas::Format;
 use serde::de::IgnoredAny;
 
 use crate::decode::{Decoded, Source};
 
 /// The most names in a path.
 const PATH_NAMES_MAX: usize = 100;
-/// The magic byte and the schema id in front of a payload.
-const SCHEMA_ID_BYTES: usize = 5;
 
 /// Names separated by dots, such as `items.0.price`. A number selects an element of an array. A name in the value may
 /// itself contain dots.
@@ -53,10 +50,6 @@ impl<'a> Document<'a> {
     /// Returns the decoded form of a record's value, or else its bytes if they are JSON.
     pub fn of_value(source: &Source<'a>, decoded: &Decoded) -> Option<Self> {
         match decoded {
-            // The payload has the digits that decoding may have rounded.
-            Decoded::Json(_, Some(Format::Json)) => {
-                Self::parse(source.parts[1]?.get(source.headers[1].map_or(SCHEMA_ID_BYTES, |_| 0)..)?)
-            }
             Decoded::Json(value, _) => Some(Self(value.to_string().into())),
             Decoded::Raw | Decoded::Failed(_) => Self::parse(source.parts[1]?),
         }

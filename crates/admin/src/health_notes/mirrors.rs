@@ -9,12 +9,11 @@ use ottla_mirroring::status::Finding;
 use ottla_model::NodeId;
 
 use crate::mirror_topics::{call, everything};
-use crate::survey::within;
 
 /// Returns a line for each mirror of which one of `brokers` reports a cause.
 pub async fn notes(client: &Client, brokers: &[NodeId], timeout: Duration) -> Vec<String> {
     let describe = |id: &NodeId| {
-        within(client, timeout, "describing mirrors", call(client, Target::Node(*id), everything()))
+        client.within(timeout, "describing mirrors", call(client, Target::Node(*id), everything()))
     };
     let mut causes = BTreeMap::<String, BTreeSet<&str>>::new();
     for response in join_all(brokers.iter().map(describe)).await.into_iter().flatten() {

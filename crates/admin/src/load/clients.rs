@@ -15,7 +15,6 @@ use ottla_protocol::api::diagnose::{ClientCounters, DiagnoseRequest, DiagnoseRes
 
 use super::{Interval, Rates, Reports};
 use crate::groups;
-use crate::survey::within;
 
 const TOPICS_MAX: usize = 8;
 /// The most groups that are described concurrently.
@@ -94,7 +93,7 @@ impl ClientSample {
     ) -> Result<Vec<ClientRow>> {
         let mut rows = self.counted(earlier, grouping);
         if !self.reports.unsupported.is_empty() {
-            let members = within(admin.client(), timeout, "describing the groups", members(admin)).await?;
+            let members = admin.client().within(timeout, "describing the groups", members(admin)).await?;
             add_members(&mut rows, &members, grouping);
         }
         Ok(rows)
@@ -128,6 +127,20 @@ impl ClientSample {
 }
 
 impl ClientRow {
+    /// Returns whether the client calls itself a broker or one of Ottla's services. Any client could claim that.
+    ///
+    /// The HTTP proxy and another cluster's mirror do not count, because they carry users' records.
+    pub fn is_internal(&self) -> bool {
+        const SERVICES: [&str; 4] =
+            ["ottla-balancer", "ottla-console", "ottla-mirror-sync", "ottla-registry"];
+        const BEFORE_NODE_ID: [&str; 4] =
+            ["broker-", "raft-client-", "AddPartitionsManager-client-", "Persister-client-"];
+        let id = self.client_id.as_str();
+        let of_node = BEFORE_NODE_ID.iter().find_map(|prefix| id.strip_prefix(prefix));
+        let is_node = of_node.is_some_and(|rest| rest.starts_with(|it: char| it.is_ascii_digit()));
+        self.software.as_deref() == Some("ottla") && (is_node || SERVICES.contains(&id))
+    }
+
     fn add(&mut self, counters: &ClientCounters, rates: Rates) {
         if self.principal.is_none() {
             (self.client_id, self.host) = (counters.client_id.to_string(), counters.host.to_string());

@@ -11,11 +11,11 @@ use ottla_lag::{Activity, Cause, DEFAULT_THRESHOLD_MS, FetchSearch, Outcome, Pos
 use ottla_model::{Millis, NodeId, Offset, TopicPartition, Uuid};
 
 use super::{GroupTimeLag, PartitionTimeLag, Subject};
-use crate::survey::{self, within};
+use crate::survey;
 use crate::utc::Timestamp;
 
 /// A connection that no consumer uses. A fetch quota may pause it without delaying other requests.
-const LANE: Lane = Lane::Fetch(u64::MAX);
+const LANE: Lane = Lane::named("time lag");
 /// The last version of Fetch that names topics.
 const FETCH_VERSION_MAX: i16 = 12;
 
@@ -110,6 +110,6 @@ async fn search(client: &Client, leader: NodeId, queries: &[Query], timeout: Dur
         Ok(())
     };
     // The queries that a failure or the timeout affects stay unfinished.
-    let _ = within(client, timeout, "fetching the next records of groups", rounds).await;
+    let _ = client.within(timeout, "fetching the next records of groups", rounds).await;
     search.finish()
 }

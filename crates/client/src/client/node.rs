@@ -27,6 +27,8 @@ use crate::error::{Error, Result};
 
 /// The resources and configs shared by all connections of a client.
 pub(crate) struct Shared {
+    /// Whether to log only at debug level.
+    pub is_quiet: bool,
     pub client_id: Str,
     pub network: Arc<RpcNetwork>,
     /// The connection setup timeout, which grows with consecutive failures.
@@ -177,7 +179,8 @@ impl NodeTask {
                 }
                 Err(error) => {
                     let previous = self.state.failure.lock().as_ref().map(|failure| failure.error.clone());
-                    if error.is_authentication() && previous.as_ref() != Some(&error) {
+                    if error.is_authentication() && previous.as_ref() != Some(&error) && !self.shared.is_quiet
+                    {
                         tracing::warn!("{error}");
                     } else {
                         tracing::debug!(node = %self.address, %error, "cannot connect");

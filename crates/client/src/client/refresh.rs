@@ -350,7 +350,7 @@ async fn fetch(inner: &Inner, mut wanted: Wanted) -> Result<()> {
     let known = inner.metadata.load_full();
     inner.change_metadata(|known| Some(known.updated(&response, wanted.as_ref())));
     for topic in inner.metadata.load().topics.values() {
-        if let Some(code) = topic.error
+        if let Some(code) = topic.error.filter(|_| !inner.shared.is_quiet)
             && known.topic(&topic.name).is_none_or(|known| known.error != topic.error)
         {
             tracing::warn!(topic = %topic.name, %code, "metadata response has an error for the topic");
@@ -371,7 +371,9 @@ async fn fetch_controllers(inner: &Inner) -> Result<()> {
 impl Inner {
     /// Forgets all brokers and connections, so that the next fetch goes to the bootstrap servers.
     fn forget_brokers(&self) {
-        tracing::info!("no known broker is responding; reconnecting to the bootstrap servers");
+        if !self.shared.is_quiet {
+            tracing::info!("no known broker is responding; reconnecting to the bootstrap servers");
+        }
         self.change_metadata(|known| Some(Metadata { brokers: Default::default(), ..known.clone() }));
         self.nodes.lock().clear();
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ottla_auth::{ScramMechanism, SecurityProtocol};
 use ottla_login::{ClientLogin, SystemProperties, TokenProvider};
+use ottla_protocol::api::caller_address::CallerAddressRequest;
 use ottla_rpc::{ConfigNames, Security};
 use ottla_tls::{ClientTls, Side};
 
@@ -19,6 +20,8 @@ pub(super) struct Shared<T: ?Sized>(AssertUnwindSafe<Arc<T>>);
 pub(super) type Tokens = Shared<dyn TokenProvider>;
 /// TLS and SASL settings that are loaded already.
 pub(super) type Loaded = Shared<Security>;
+/// The caller for which a service's client acts, with its address if the brokers must know it.
+pub(super) type Caller = Shared<Option<CallerAddressRequest>>;
 
 impl<T: ?Sized> Clone for Shared<T> {
     fn clone(&self) -> Self {
@@ -45,6 +48,21 @@ impl ClientConfig {
     #[doc(hidden)]
     pub fn with_loaded_security(self, security: Security) -> Self {
         Self { loaded: Some(Shared(AssertUnwindSafe(Arc::new(security)))), ..self }
+    }
+
+    /// Makes the client act for the caller of a service. Each connection presents `address`, and fails if the broker
+    /// does not accept it. The client logs only at debug level, because the caller could otherwise fill the log.
+    #[doc(hidden)]
+    pub fn for_caller(self, address: Option<CallerAddressRequest>) -> Self {
+        Self { caller: Some(Shared(AssertUnwindSafe(Arc::new(address)))), ..self }
+    }
+
+    pub(crate) fn is_for_caller(&self) -> bool {
+        self.caller.is_some()
+    }
+
+    pub(crate) fn caller_address(&self) -> Option<CallerAddressRequest> {
+        Option::clone(&self.caller.as_ref()?.0)
     }
 
     /// Sets the source of the tokens for `sasl.mechanism=OAUTHBEARER`, in place of a token endpoint. It is called on a

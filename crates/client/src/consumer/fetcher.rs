@@ -277,7 +277,7 @@ impl Fetcher {
         response: FetchResponse,
         requested: &HashMap<TopicPartition, Requested>,
     ) {
-        let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let code = ErrorCode::from_wire(response.error_code);
         let topics: Vec<(Option<Arc<str>>, Vec<PartitionData>)> = response
             .responses
             .into_iter()
@@ -348,7 +348,7 @@ impl Fetcher {
     ) -> bool {
         let shared = &self.shared;
         let now = shared.now();
-        let code = ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let code = ErrorCode::from_wire(data.error_code);
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
         // Scan the batches before taking the lock, which the application needs for every batch.
         let end = Fetched::end_of(&records);

@@ -467,13 +467,13 @@ impl Shared {
         let mut found = BTreeMap::new();
         for topic in &response.topics {
             for partition in &topic.partitions {
-                let result = match ErrorCode::from_code(partition.error_code) {
-                    Some(ErrorCode::None) => Ok((partition.offset >= 0).then_some(OffsetAndTimestamp {
+                let result = match ErrorCode::from_wire(partition.error_code) {
+                    ErrorCode::None => Ok((partition.offset >= 0).then_some(OffsetAndTimestamp {
                         offset: Offset(partition.offset),
                         timestamp: Millis(partition.timestamp),
                         leader_epoch: LeaderEpoch(partition.leader_epoch),
                     })),
-                    code => Err(code.unwrap_or(ErrorCode::UnknownServerError)),
+                    code => Err(code),
                 };
                 found.insert(TopicPartition::new(topic.name.as_str(), partition.partition_index), result);
             }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use ottla_model::{ErrorCode, TopicPartition};
-use regex::Regex;
+use ottla_patterns::{Dialect, Pattern};
 
 use super::Consumer;
 use super::command::Command;
@@ -89,13 +89,9 @@ impl Consumer {
     /// [`Error::Invalid`] if the pattern is invalid (look-around and backreferences are not supported), `group.id` is
     /// not set, or partitions are assigned manually.
     pub fn subscribe_pattern(&mut self, pattern: &str) -> Result<()> {
-        let whole = Regex::new(&format!(r"\A(?:{pattern})\z")).map_err(|error| {
-            // The last line of the error is the reason; the earlier lines show the position.
-            let error = error.to_string();
-            let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            Error::invalid(format!("invalid topic pattern {pattern:?}: {reason}"))
-        })?;
-        self.subscribe_matching(move |topic| whole.is_match(topic))
+        let whole = Pattern::new(pattern, Dialect::Rust)
+            .map_err(|reason| Error::invalid(format!("invalid topic pattern {pattern:?}: {reason}")))?;
+        self.subscribe_matching(move |topic| whole.matches_name(topic) == Ok(true))
     }
 
     /// Subscribes to all topics whose entire name matches a regular expression in

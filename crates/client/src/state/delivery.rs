@@ -1,10 +1,11 @@
 //! The delivery result of a batch and its waiters, in one allocation for all its records.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 
-use ottla_model::{Millis, Offset};
+use ottla_model::{ErrorCode, Millis, Offset};
 use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
@@ -49,6 +50,8 @@ pub struct Delivery {
     topic: Arc<str>,
     partition: i32,
     outcome: OnceLock<Outcome>,
+    /// The records that the broker has named as invalid, by index, with its reasons.
+    invalid: OnceLock<BTreeMap<u32, Arc<str>>>,
     /// With the indexes of their records.
     waiting: Mutex<Vec<(u32, Waiter)>>,
 }
@@ -76,7 +79,7 @@ impl Delivery {
 
     fn run_callback(&self, index: u32, callback: Callback) {
         let outcome = match self.outcome.get() {
-            Some(Outcome::Done(result)) => result.clone().map(|appended| self.metadata(appended, index)),
+            Some(Outcome::Done(result)) => self.result_of(result, index),
             Some(Outcome::Split(parts)) => match part_of(parts, index) {
                 Some((part, index)) => return part.call(index, callback),
                 None => Err(Error::Closed),
@@ -111,14 +114,36 @@ impl Delivery {
             }
         }
         match self.outcome.get() {
-            Some(Outcome::Done(result)) => {
-                Poll::Ready(result.clone().map(|appended| self.metadata(appended, index)))
-            }
+            Some(Outcome::Done(result)) => Poll::Ready(self.result_of(result, index)),
             Some(Outcome::Split(parts)) => match part_of(parts, index) {
                 Some((part, index)) => part.poll(index, place, waker),
                 None => Poll::Ready(Err(Error::Closed)),
             },
             None => Poll::Pending,
+        }
+    }
+
+    /// Returns the result of the record at `index`, given that of its batch.
+    fn result_of(&self, of_batch: &Result<Appended>, index: u32) -> Result<RecordMetadata> {
+        of_batch
+            .as_ref()
+            .map(|appended| self.metadata(*appended, index))
+            .map_err(|error| self.error_of(error, index))
+    }
+
+    fn error_of(&self, of_batch: &Error, index: u32) -> Error {
+        match (of_batch, self.invalid.get()) {
+            (Error::Broker { code: code @ ErrorCode::InvalidRecord, .. }, Some(invalid)) => {
+                let of_first = || {
+                    Some(
+                        format!("another record of its batch is invalid: {}", invalid.values().next()?)
+                            .into(),
+                    )
+                };
+                Error::Broker { code: *code, message: invalid.get(&index).cloned().or_else(of_first) }
+            }
+            (Error::Abortable(cause), Some(_)) => Error::Abortable(Arc::new(self.error_of(cause, index))),
+            _ => of_batch.clone(),
         }
     }
 
@@ -148,11 +173,24 @@ pub struct Decider(Arc<Delivery>);
 
 impl Decider {
     pub fn new(topic: Arc<str>, partition: i32) -> Self {
-        Self(Arc::new(Delivery { topic, partition, outcome: OnceLock::new(), waiting: Mutex::default() }))
+        Self(Arc::new(Delivery {
+            topic,
+            partition,
+            outcome: OnceLock::new(),
+            invalid: OnceLock::new(),
+            waiting: Mutex::default(),
+        }))
     }
 
     pub fn delivery(&self) -> &Arc<Delivery> {
         &self.0
+    }
+
+    /// Gives records their own reasons for INVALID_RECORD (KIP-467). Call it before [`Self::decide`].
+    pub fn name_invalid(&self, reasons: BTreeMap<u32, Arc<str>>) {
+        if !reasons.is_empty() {
+            let _ = self.0.invalid.set(reasons);
+        }
     }
 
     pub fn decide(&self, result: Result<Appended>) {

@@ -265,7 +265,8 @@ impl Membership {
             }
             Event::Heartbeat(attempt, response) if attempt == self.attempt => {
                 self.heartbeat_sent = false;
-                let error = response.map_or_else(|error| error, |response| known(response.error_code));
+                let error =
+                    response.map_or_else(|error| error, |response| ErrorCode::from_wire(response.error_code));
                 if error.is_ok() || error == ErrorCode::RebalanceInProgress {
                     self.last_response = now;
                 }
@@ -404,12 +405,14 @@ impl Membership {
     ) {
         let response = match response {
             Ok(response) if response.error_code == 0 => response,
-            Ok(response) if known(response.error_code) == ErrorCode::MemberIdRequired => {
+            Ok(response) if ErrorCode::from_wire(response.error_code) == ErrorCode::MemberIdRequired => {
                 self.member_id = response.member_id.detached();
                 self.state = State::Preparing;
                 return;
             }
-            Ok(response) => return self.attempt_failed(now, known(response.error_code), actions),
+            Ok(response) => {
+                return self.attempt_failed(now, ErrorCode::from_wire(response.error_code), actions);
+            }
             Err(error) => return self.attempt_failed(now, error, actions),
         };
         self.member_id = response.member_id.detached();
@@ -478,7 +481,9 @@ impl Membership {
     ) {
         let response = match response {
             Ok(response) if response.error_code == 0 => response,
-            Ok(response) => return self.attempt_failed(now, known(response.error_code), actions),
+            Ok(response) => {
+                return self.attempt_failed(now, ErrorCode::from_wire(response.error_code), actions);
+            }
             Err(error) => return self.attempt_failed(now, error, actions),
         };
         self.last_response = now;
@@ -590,11 +595,6 @@ impl Membership {
         self.finding = true;
         actions.push(Action::FindCoordinator);
     }
-}
-
-/// Codes that this version does not know count as the unknown error.
-fn known(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
 #[cfg(test)]

@@ -179,7 +179,7 @@ fn clone_pair((name, topic): (&Arc<str>, &Arc<TopicMetadata>)) -> (Arc<str>, Arc
 }
 
 fn merge(name: Arc<str>, known: Option<&TopicMetadata>, topic: &MetadataResponseTopic) -> TopicMetadata {
-    let error = ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
+    let error = ErrorCode::from_wire(topic.error_code);
     // The epochs of a recreated topic start from the beginning. Without an id, any topic may have been recreated.
     let known = known.filter(|known| known.id == topic.topic_id && !known.id.is_zero());
     let mut partitions: Vec<PartitionMetadata> = Vec::new();
@@ -215,7 +215,7 @@ fn merge_partition(
     {
         return known.clone();
     }
-    let error = ErrorCode::from_code(partition.error_code).unwrap_or(ErrorCode::UnknownServerError);
+    let error = ErrorCode::from_wire(partition.error_code);
     let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect();
     PartitionMetadata {
         leader: (partition.leader_id >= 0).then_some(NodeId(partition.leader_id)),

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_admin::reach::Coordinated;
-use ottla_admin::survey::within;
 use ottla_client::admin::GroupListing;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Error, Target};
@@ -50,7 +49,7 @@ fn omission(before: &Metadata, after: &Metadata) -> Option<String> {
 pub async fn list_local(admin: &Admin, timeout: Duration, findings: &Findings) -> (Listed, bool) {
     let (client, before) = (admin.client(), admin.client().metadata());
     let list = |id| {
-        within(client, timeout, "listing groups", async move {
+        client.within(timeout, "listing groups", async move {
             let response = client.call(Target::Node(id), ListGroupsRequest::default()).await?;
             Error::check(response.error_code, None::<&str>).map(|()| response.groups)
         })
@@ -92,7 +91,7 @@ pub async fn read_local(
                 }
                 Ok(group)
             };
-            match within(admin.client(), timeout, "reading offsets", read).await {
+            match admin.client().within(timeout, "reading offsets", read).await {
                 Ok(group) => drop(into.lock().insert(id, group)),
                 Err(error) => findings.failed(format_args!("read this cluster's group {id}"), error),
             }
@@ -136,7 +135,7 @@ impl SourceGroups<'_> {
             let timeout = if is_expected || gap.is_none() { REQUEST_TIMEOUT } else { UNLISTED_TIMEOUT };
             reads.push(async move {
                 let read = read_progress(self.admin, &id, group.is_share);
-                match within(self.admin.client(), timeout, "reading offsets", read).await {
+                match self.admin.client().within(timeout, "reading offsets", read).await {
                     Ok(offsets) if offsets.is_empty() && !group.exists => return,
                     Ok(offsets) => {
                         return drop(self.snapshot.lock().groups.insert(id, Group { offsets, ..group }));

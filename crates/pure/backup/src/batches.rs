@@ -38,7 +38,7 @@ pub(crate) fn read_batches(
     if size > 0 && rest.len() == size {
         return Err(LogError::Incomplete(offsets.start));
     }
-    // Without progress, compaction has removed the remaining records.
+    // A read that returns no batch in `offsets` shows that compaction has removed them all, so skip to the end.
     Ok(if position == offsets.start { offsets.end } else { position })
 }
 

@@ -1,16 +1,20 @@
 //! The end of an image's object, which describes its writer.
 
 use bytes::BufMut;
-use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::ownership::StoreOwner;
 use ottla_metadata::configs::{ConfigMap, Layers};
+use ottla_metadata::{MetadataImage, topic_key};
 use ottla_model::{NodeId, Offset, Uuid};
 use ottla_protocol::Decoder;
 
 use crate::object::{ObjectError, read_list, read_text, write_bytes};
 
 /// The topic configs whose defaults decide which records a cluster deletes.
-const RETENTION_CONFIGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+const RETENTION_CONFIGS: [&str; 3] = [
+    topic_key!("cleanup.policy").name(),
+    topic_key!("retention.bytes").name(),
+    topic_key!("retention.ms").name(),
+];
 
 /// The writer of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]

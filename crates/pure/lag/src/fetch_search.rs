@@ -158,7 +158,7 @@ impl Pending {
 }
 
 fn checked(error_code: i16) -> Result<(), ErrorCode> {
-    let error = ErrorCode::from_code(error_code).unwrap_or(ErrorCode::UnknownServerError);
+    let error = ErrorCode::from_wire(error_code);
     if error.is_ok() { Ok(()) } else { Err(error) }
 }
 

@@ -36,6 +36,14 @@ macro_rules! error_codes {
                     _ => None,
                 }
             }
+
+            /// Returns the code with this number. One that is newer than this table is UNKNOWN_SERVER_ERROR.
+            pub const fn from_wire(code: i16) -> Self {
+                match Self::from_code(code) {
+                    Some(known) => known,
+                    None => Self::UnknownServerError,
+                }
+            }
         }
     };
 }

@@ -143,8 +143,8 @@ impl Tier {
     }
 }
 
-/// Returns the leader epochs of a log whose own do not reach back to its tiered records, because their file was lost.
-/// Returns `None` if the catalog adds nothing to them.
+/// Restores the leader epochs of a log's tiered records from the catalog. A log that has lost its epoch checkpoint
+/// knows only the epochs of its local records. Returns all epochs, or `None` if the catalog adds none.
 pub fn complete_epochs(catalog: &[CatalogEntry], log: &LocalLog) -> Option<Vec<EpochStart>> {
     let mut epochs = log.epochs.clone();
     loop {

@@ -83,7 +83,7 @@ impl Sender {
         response: &ProduceResponse,
     ) -> bool {
         use ErrorCode::*;
-        let code = ErrorCode::from_code(outcome.error_code).unwrap_or(UnknownServerError);
+        let code = ErrorCode::from_wire(outcome.error_code);
         if code == None {
             let base_offset = Offset(outcome.base_offset);
             self.acknowledge(
@@ -109,6 +109,14 @@ impl Sender {
                 epoch,
                 endpoint,
             });
+        }
+        if code == InvalidRecord
+            && let Some(slot) = self.partitions.get(&sent.partition).and_then(|it| it.window.slot(sent.slot))
+        {
+            let reasons = outcome.record_errors.iter().filter_map(|it| {
+                Some((u32::try_from(it.batch_index).ok()?, it.batch_index_error_message.as_deref()?.into()))
+            });
+            slot.batch.decider.name_invalid(reasons.collect());
         }
         let error = Error::broker(code, outcome.error_message.as_deref());
         self.on_error(node, sent, Some(code), error);

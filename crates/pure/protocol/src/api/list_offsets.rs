@@ -12,7 +12,24 @@
 //! - 10: `TimeoutMs`
 //! - 11: timestamp -6: the earliest offset not yet tiered
 
+use std::collections::BTreeMap;
+
 use crate::{Message, Str};
+
+/// The timestamp that stands for the end of the log.
+pub const LATEST: i64 = -1;
+/// The timestamp that stands for the start of the log.
+pub const EARLIEST: i64 = -2;
+/// The timestamp that stands for the record with the largest timestamp.
+pub const MAX_TIMESTAMP: i64 = -3;
+/// The timestamp that stands for the start of the local log.
+pub const EARLIEST_LOCAL: i64 = -4;
+/// The timestamp that stands for the last tiered offset.
+pub const LATEST_TIERED: i64 = -5;
+/// The timestamp that stands for the first offset that is not tiered yet.
+pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
+/// The replica id of a client. Any other caller also sees the records above the high watermark.
+pub const CONSUMER: i32 = -1;
 
 /// Finds offsets of partitions by timestamp, or the special ones (earliest, latest, tiered).
 #[derive(Message, Clone, Debug, PartialEq)]
@@ -65,4 +82,20 @@ pub struct ListOffsetsPartitionResponse {
     pub offset: i64,
     #[field(versions = "4+", default = -1)]
     pub leader_epoch: i32,
+}
+
+impl ListOffsetsRequest {
+    /// Returns a request for these partitions, each with the name of its topic.
+    pub fn of<'a>(
+        replica_id: i32,
+        partitions: impl IntoIterator<Item = (&'a str, ListOffsetsPartition)>,
+    ) -> Self {
+        let mut topics = BTreeMap::<&str, Vec<_>>::new();
+        for (topic, partition) in partitions {
+            topics.entry(topic).or_default().push(partition);
+        }
+        let topics =
+            topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.into(), partitions });
+        Self { replica_id, topics: topics.collect(), ..Self::default() }
+    }
 }
