@@ -99,6 +99,18 @@ pub(crate) fn of_api_versions(error: RpcError, is_tls: bool, names: ConfigNames)
     }
 }
 
+/// Like [`of_api_versions`], for an address that has responded in plaintext before.
+pub(crate) fn of_known_peer(error: RpcError, names: ConfigNames) -> RpcError {
+    match error {
+        RpcError::Io(error) if is_closed(&error) => {
+            let reason = "the peer closed the connection at the first request: it is probably stopping, or at its \
+                          connection limit";
+            io::Error::new(error.kind(), reason).into()
+        }
+        error => of_api_versions(error, false, names),
+    }
+}
+
 /// Explains an error of a connection's first SASL authentication.
 pub(crate) fn of_first_login(error: RpcError) -> RpcError {
     match error {
@@ -122,7 +134,7 @@ pub(crate) fn check_sasl_handshake(
     mechanism: &str,
     names: ConfigNames,
 ) -> Result<(), RpcError> {
-    let reason = match code_of(response.error_code) {
+    let reason = match ErrorCode::from_wire(response.error_code) {
         ErrorCode::None => return Ok(()),
         ErrorCode::IllegalSaslState => return Err(listener_without_sasl(names)),
         ErrorCode::UnsupportedSaslMechanism => {
@@ -141,7 +153,7 @@ pub(crate) fn check_sasl_authenticate(
     response: &SaslAuthenticateResponse,
     mechanism: &str,
 ) -> Result<(), RpcError> {
-    let code = code_of(response.error_code);
+    let code = ErrorCode::from_wire(response.error_code);
     if code == ErrorCode::None {
         return Ok(());
     }
@@ -166,10 +178,6 @@ fn invalid(reason: String) -> RpcError {
     io::Error::new(ErrorKind::InvalidData, reason).into()
 }
 
-fn code_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
-}
-
 /// Shortens a peer's text and escapes its control characters.
 fn quoted(text: &str) -> String {
     let escape = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
@@ -178,15 +186,33 @@ fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::ApiKey;
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::mock_peer::Listener;
+    use crate::mock_peer::{Listener, TIMEOUT, supporting};
+    use crate::{RpcNetwork, SetupTimeout, connect};
 
     #[test]
     fn text_of_a_peer_stays_on_one_short_line() {
         assert_eq!(quoted("{\"a\"}\n\u{1b}"), "{\"a\"}\\n\\u{1b}");
         assert_eq!(quoted(&"x".repeat(5_000)).len(), QUOTED_CHARS_MAX);
+    }
+
+    #[tokio::test]
+    async fn address_that_has_worked_in_plaintext_is_not_taken_for_a_tls_listener() {
+        let (listener, network) = (Listener::bind().await, RpcNetwork::new());
+        let attempt =
+            || connect::<()>(&network, &listener.address, "test".into(), SetupTimeout::Total(TIMEOUT));
+        let responding = async {
+            let (mut peer, version) = (listener.accept().await, ApiKey::ApiVersions.stable_versions().max);
+            peer.respond(version, &supporting(ApiKey::ApiVersions, version)).await;
+            peer
+        };
+        tokio::join!(attempt(), responding).0.unwrap();
+        let closing = async { listener.accept().await.read_request().await };
+        let error = tokio::join!(attempt(), closing).0.unwrap_err().to_string();
+        assert!(error.contains("probably stopping") && !error.contains("TLS"), "{error}");
     }
 
     #[tokio::test]

@@ -1,8 +1,11 @@
 //! Addresses of peers, and the network, memory and security that a set of outbound connections shares.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::HashSet;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::{fmt, io};
 
+use ottla_protocol::api::caller_address::CallerAddressRequest;
 use ottla_transport::{Budget, BufferPool, Connection, ConnectionLimits, Network, Tcp};
 
 use crate::security::Security;
@@ -12,6 +15,8 @@ const NODE_POOL_BYTES_MAX: usize = 16 << 20;
 /// Large responses that a node may hold at once. This budget is separate from the one for client requests, because
 /// those requests may be waiting for a response from another node.
 const NODE_RESPONSE_BYTES_MAX: u64 = 256 << 20;
+/// The most addresses that are remembered to have responded.
+const KNOWN_PEERS_MAX: usize = 1024;
 
 const LIMITS: ConnectionLimits = ConnectionLimits {
     // The first bytes from a TLS or HTTP server read as a larger length, which is how such a peer is detected.
@@ -29,6 +34,9 @@ pub struct RpcNetwork {
     pool: Arc<BufferPool>,
     budget: Arc<Budget>,
     security: Mutex<Security>,
+    caller: OnceLock<CallerAddressRequest>,
+    /// The addresses that have responded to ApiVersions in plaintext.
+    plaintext_peers: Mutex<HashSet<NodeAddress>>,
 }
 
 impl RpcNetwork {
@@ -45,7 +53,14 @@ impl RpcNetwork {
     /// Connects over `network` and receives into buffers from `pool`. A large response is charged to `budget` for as
     /// long as any part of it is held.
     pub fn with_memory(network: Arc<dyn Network>, pool: Arc<BufferPool>, budget: Arc<Budget>) -> Arc<Self> {
-        Arc::new(Self { network, pool, budget, security: Mutex::default() })
+        Arc::new(Self {
+            network,
+            pool,
+            budget,
+            security: Mutex::default(),
+            caller: OnceLock::new(),
+            plaintext_peers: Mutex::default(),
+        })
     }
 
     /// Returns a network that shares this one's memory and secures its connections with `security`.
@@ -64,6 +79,32 @@ impl RpcNetwork {
     /// Returns the security of future connections.
     pub fn security(&self) -> Security {
         self.security.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Makes future connections present a caller's address, and fail if the peer does not accept it. Only the first
+    /// call has an effect.
+    pub fn set_caller(&self, request: CallerAddressRequest) {
+        self.caller.get_or_init(|| request);
+    }
+
+    pub(crate) fn caller(&self) -> Option<&CallerAddressRequest> {
+        self.caller.get()
+    }
+
+    pub(crate) fn note_plaintext_peer(&self, address: &NodeAddress) {
+        let mut peers = self.plaintext_peers.lock().unwrap_or_else(PoisonError::into_inner);
+        if peers.len() < KNOWN_PEERS_MAX && !peers.contains(address) {
+            peers.insert(address.clone());
+        }
+    }
+
+    pub(crate) fn is_plaintext_peer(&self, address: &NodeAddress) -> bool {
+        self.plaintext_peers.lock().unwrap_or_else(PoisonError::into_inner).contains(address)
+    }
+
+    /// Opens a socket to `address` and closes it again, without TLS or a request.
+    pub async fn probe(&self, address: SocketAddr) -> io::Result<()> {
+        self.network.connect(&address.ip().to_string(), address.port()).await.map(drop)
     }
 
     /// Resolves the address and opens a socket to it.

@@ -135,6 +135,15 @@ impl NodeClient {
         Ok(Some(decode_private_response::<R>(self.next_response().await?.frame, version)?.1))
     }
 
+    /// Waits until the connection ends, and returns the cause. Responses are discarded. Cancel safe.
+    pub async fn closed(&mut self) -> RpcError {
+        loop {
+            if let Err(error) = poll_fn(|cx| self.connection.poll_response(cx)).await {
+                return error;
+            }
+        }
+    }
+
     async fn discard_earlier_responses(&mut self) -> Result<(), RpcError> {
         while self.in_flight() > 1 {
             self.next_response().await?;

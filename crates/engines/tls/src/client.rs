@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 
 use crate::algorithms::CIPHER_SUITES;
@@ -11,6 +10,7 @@ use crate::credentials::Credentials;
 use crate::error::{Reload, TlsError};
 use crate::expiry::{self, Expiry};
 use crate::failure::Side;
+use crate::host::server_name;
 use crate::reload::Reloadable;
 use crate::settings::TlsSettings;
 use crate::update::ListenerUse;
@@ -67,20 +67,4 @@ impl ClientTls {
     pub fn update(&self, settings: TlsSettings) -> Result<(), TlsError> {
         self.0.update(settings)
     }
-}
-
-/// Converts a DNS name or an IP address to the name that a certificate must match. An IPv6 address may have brackets
-/// and a zone.
-pub fn server_name(host: &str) -> Result<ServerName<'static>, TlsError> {
-    let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-    let bare = bare
-        .split_once('%')
-        .filter(|(address, _)| address.contains(':'))
-        .map_or(bare, |(address, _)| address);
-    ServerName::try_from(bare.to_owned()).map_err(|_| {
-        TlsError::new(
-            "security.protocol",
-            format!("TLS needs a DNS name or an IP address, and {host:?} is neither"),
-        )
-    })
 }

@@ -5,6 +5,7 @@
 use std::sync::{Arc, OnceLock};
 
 use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::UnixTime;
 use rustls::server::{NoServerSessionStorage, ServerSessionMemoryCache};
@@ -13,6 +14,7 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::algorithms::{CIPHER_SUITES, provider};
 use crate::error::TlsError;
 use crate::key_exchange;
+use crate::key_proof::AnyServer;
 use crate::keys::{Keys, NO_KEY};
 use crate::revocation::Revocation;
 use crate::settings::{ClientAuth, KEY_STORE_LOCATION, TlsSettings};
@@ -125,11 +127,11 @@ impl Credentials {
     }
 
     pub fn client_config(&self, mode: RevocationMode) -> Result<ClientConfig, TlsError> {
-        self.client_config_with(match (self.settings.verifies_server, self.settings.verifies_host) {
-            (true, true) => ServerVerifier::ChainAndHost(self.chain_verifier(mode)?),
-            (true, false) => ServerVerifier::Chain(self.chain_verifier(mode)?),
-            (false, _) => ServerVerifier::Nothing,
-        })
+        match (self.settings.verifies_server, self.settings.verifies_host) {
+            (true, true) => self.client_config_with(ServerVerifier::ChainAndHost(self.chain_verifier(mode)?)),
+            (true, false) => self.client_config_with(ServerVerifier::Chain(self.chain_verifier(mode)?)),
+            (false, _) => self.client_config_with(AnyServer),
+        }
     }
 
     /// Returns the config of a client that accepts a trusted certificate for any host, even a revoked one.
@@ -137,7 +139,10 @@ impl Credentials {
         self.client_config_with(ServerVerifier::Chain(self.chain_verifier(RevocationMode::Skipped)?))
     }
 
-    fn client_config_with(&self, verifier: ServerVerifier) -> Result<ClientConfig, TlsError> {
+    fn client_config_with(
+        &self,
+        verifier: impl ServerCertVerifier + 'static,
+    ) -> Result<ClientConfig, TlsError> {
         let builder = ClientConfig::builder_with_provider(Arc::new(self.provider()))
             .with_protocol_versions(&self.settings.algorithms.client_versions()?)
             .map_err(|error| TlsError::new(CIPHER_SUITES, error.to_string()))?

@@ -9,6 +9,7 @@ use rustls::CertificateError;
 use rustls::pki_types::ServerName;
 
 use crate::certificate::{AltName, Certificate};
+use crate::error::TlsError;
 use crate::name;
 
 /// The most names that an error lists.
@@ -80,6 +81,22 @@ fn matches(pattern: &[u8], host: &str) -> bool {
     let between = label.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
     let after_middle = middle.split('*').fold(between, |rest, part| Some(rest?.split_once(part)?.1));
     pattern_domain == domain && after_middle.is_some()
+}
+
+/// Converts a DNS name or an IP address to the name that a certificate must match. An IPv6 address may have brackets
+/// and a zone.
+pub fn server_name(host: &str) -> Result<ServerName<'static>, TlsError> {
+    let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+    let bare = bare
+        .split_once('%')
+        .filter(|(address, _)| address.contains(':'))
+        .map_or(bare, |(address, _)| address);
+    ServerName::try_from(bare.to_owned()).map_err(|_| {
+        TlsError::new(
+            "security.protocol",
+            format!("TLS needs a DNS name or an IP address, and {host:?} is neither"),
+        )
+    })
 }
 
 #[cfg(test)]

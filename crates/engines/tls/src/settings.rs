@@ -37,7 +37,7 @@ const CERTIFICATE_PEM: &str = "ssl.certificate.pem";
 const KEY_LOCATION: &str = "ssl.key.location";
 const KEY_PEM: &str = "ssl.key.pem";
 const CRL_LOCATION: &str = "ssl.crl.location";
-pub(crate) const VERIFICATION: &str = "enable.ssl.certificate.verification";
+const VERIFICATION: &str = "enable.ssl.certificate.verification";
 
 /// Configs that select Java code, with the values whose behaviour this crate has.
 const JAVA_PLUGINS: [(&str, &[&str]); 5] = [
@@ -244,10 +244,6 @@ impl TlsSettings {
 
     pub fn client_auth(&self) -> ClientAuth {
         self.client_auth
-    }
-
-    pub fn has_key_store(&self) -> bool {
-        self.key_store.is_some()
     }
 
     /// Returns these settings with the [`RECONFIGURABLE_CONFIGS`] of `update`.

@@ -3,18 +3,16 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{CertificateError, DistinguishedName, Error};
 
-use crate::algorithms::provider;
 use crate::certificate::{Certificate, Purpose};
 use crate::host::{self, Match};
+use crate::key_proof::{handshake_signature_methods, parse};
 use crate::revocation::{Check, Revocation};
 use crate::settings::ClientAuth;
-use crate::surrogate::Surrogate;
 use crate::trust::Trust;
 
 /// A client's checks of a server's certificate. The server must always prove that it has the certificate's key.
@@ -22,7 +20,6 @@ use crate::trust::Trust;
 pub enum ServerVerifier {
     ChainAndHost(ChainVerifier),
     Chain(ChainVerifier),
-    Nothing,
 }
 
 /// A server's checks of a client's certificate.
@@ -66,36 +63,6 @@ impl ChainVerifier {
     }
 }
 
-fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<Certificate<'a>, CertificateError> {
-    Certificate::parse(der).map_err(|_| CertificateError::BadEncoding)
-}
-
-fn algorithms() -> WebPkiSupportedAlgorithms {
-    provider().signature_verification_algorithms
-}
-
-/// Defines the methods that both verifier traits have.
-macro_rules! handshake_signature_methods {
-    () => {
-        handshake_signature_methods!(verify_tls12_signature);
-        handshake_signature_methods!(verify_tls13_signature);
-
-        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            algorithms().supported_schemes()
-        }
-    };
-    ($verify:ident) => {
-        fn $verify(
-            &self,
-            message: &[u8],
-            der: &CertificateDer<'_>,
-            signature: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, Error> {
-            $verify(message, &Surrogate::of_key(&parse(der)?).der, signature, &algorithms())
-        }
-    };
-}
-
 impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
@@ -126,7 +93,6 @@ impl ServerCertVerifier for ServerVerifier {
                     now,
                 )?)?;
             }
-            Self::Nothing => {}
         }
         Ok(ServerCertVerified::assertion())
     }

@@ -1,7 +1,7 @@
 //! Checks that a crate's modules import downwards only.
 //!
 //! Two rules: no files import each other in a cycle, and sibling modules that have a declared order keep to it. A
-//! parent and its own descendants may import each other. An import counts for the file that defines the item, so a
+//! module's imports from its ancestors do not count. An import counts for the file that defines the item, so a
 //! re-export hides nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +49,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "producer_ids",
             "auto_topics",
             "peers",
+            "callers",
             "partition",
             "producer",
             "lag",
@@ -92,10 +93,8 @@ pub fn check(modules: &[Module], orders: &[Order]) -> Vec<String> {
         let mut imports = BTreeSet::new();
         for path in BTreeSet::from_iter(&module.paths) {
             let Some(found) = resolve(&tree, module, path, REEXPORTS_MAX) else { continue };
-            // In a crate with declared layers, no cycle may lead through a parent to its child either.
-            let is_exempt = module.name.starts_with(found[0])
-                || (orders.is_empty() && found[0].starts_with(&module.name));
-            if !is_exempt {
+            // Only the step to an ancestor is exempt, so a cycle that leads through a parent to its child is found.
+            if !module.name.starts_with(found[0]) {
                 let example = format!("{} uses {}", module.file, path.join("::"));
                 graph.entry(&module.name).or_default().insert(found[0], example);
             }
@@ -259,9 +258,15 @@ mod tests {
     }
 
     #[test]
-    fn cycle_through_a_parent_is_reported_in_a_crate_with_layers() {
-        let found = problems("mod child; use child::B;", "use crate::high::H;", "use crate::low::L;");
-        assert!(found[1].starts_with("import cycle: "), "{found:?}");
+    fn cycle_through_a_parent_is_reported() {
+        let modules = [
+            parsed("", "mod a; mod b;"),
+            parsed("a", "mod child; use child::C; pub struct A;"),
+            parsed("a::child", "use crate::b::B; pub struct C;"),
+            parsed("b", "use crate::a::A; pub struct B;"),
+        ];
+        let expected = "import cycle: a uses child::C; a::child uses crate::b::B; b uses crate::a::A";
+        assert_eq!(check(&modules, &[]), [expected]);
     }
 
     #[test]

@@ -5,20 +5,25 @@
 //! point needs no trust.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustls::pki_types::UnixTime;
+use rustls::{ClientConfig, ClientConnection};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use ureq::{Agent, Proxy};
 
 use super::list::List;
 use super::subject::Issuer;
-use crate::client::ClientTls;
-use crate::https;
-use crate::settings::{Proxies, TlsSettings, VERIFICATION};
+use crate::algorithms::provider;
+use crate::connector;
+use crate::host::server_name;
+use crate::key_proof::AnyServer;
+use crate::settings::Proxies;
 
 /// The age from which a list is downloaded again, as in Java.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
@@ -155,9 +160,7 @@ fn download((url, issuer): &Key, proxy: Option<Proxy>) -> Result<List, String> {
         .max_redirects(REDIRECTS_MAX)
         .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
         .timeout_global(Some(TIMEOUT));
-    // The list is signed, and verifying its server could need this same list.
-    let unverified = TlsSettings::parse(&|name| (name == VERIFICATION).then(|| "false".to_owned()));
-    let response = https::agent(config.build(), unverified.and_then(ClientTls::load).ok()).get(url).call();
+    let response = connector::agent(config.build(), Some(Box::new(handshake))).get(url).call();
     let bytes = response.and_then(|it| it.into_body().into_with_config().limit(LIST_BYTES_MAX).read_to_vec());
     let bytes = bytes.map_err(|error| match error {
         ureq::Error::BodyExceedsLimit(_) => format!("is larger than {} MiB", LIST_BYTES_MAX >> 20),
@@ -169,4 +172,13 @@ fn download((url, issuer): &Key, proxy: Option<Proxy>) -> Result<List, String> {
     list.verify(issuer)?;
     list.check_current(UnixTime::now())?;
     Ok(list)
+}
+
+/// Starts a handshake that accepts any server. The list is signed, and verifying its server could need this same list.
+fn handshake(host: &str) -> io::Result<ClientConnection> {
+    let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let builder = builder.map_err(io::Error::other)?.dangerous();
+    let config = builder.with_custom_certificate_verifier(Arc::new(AnyServer)).with_no_client_auth();
+    ClientConnection::new(Arc::new(config), server_name(host).map_err(io::Error::other)?)
+        .map_err(io::Error::other)
 }
