@@ -275,6 +275,8 @@ impl Log {
         let dirty = holder(inactive, first_dirty);
         let dirty = &inactive[dirty.min(inactive.len())..];
         let mut limit = self.last_stable_offset().min(segments[inactive.len()].base_offset);
+        // Replay would write the journal's entries into the cleaned file, which has the same name.
+        limit = limit.min(self.first_journalled_segment().unwrap_or(Offset::MAX));
         if config.min_compaction_lag_ms > 0 {
             for segment in dirty {
                 if segment.largest_timestamp()? > now + -config.min_compaction_lag_ms {
@@ -336,7 +338,9 @@ impl Log {
         let is_there = |source| self.segments().iter().any(|segment| Arc::ptr_eq(segment, source));
         let left = sources.iter().filter(|source| is_there(source)).count();
         let is_wanted = generation == self.generation() && self.config().cleanup_compact;
-        let is_valid = is_wanted && (left == 0 || left == sources.len());
+        let journalled_from = self.first_journalled_segment().unwrap_or(Offset::MAX);
+        let is_replaceable = sources.iter().all(|source| source.base_offset < journalled_from);
+        let is_valid = is_wanted && is_replaceable && (left == 0 || left == sources.len());
         if is_valid && left > 0 {
             self.replace_segments(sources, cleaned, now)?;
         } else {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use ottla_model::{Offset, TopicPartition};
 use parking_lot::Mutex;
@@ -14,6 +14,7 @@ use crate::checkpoint::{
 use crate::disk::write_file_atomically;
 use crate::error::{IoContext, StorageError};
 use crate::file_cache::FileCache;
+use crate::journal::Journal;
 use crate::names;
 use crate::reserve::Reserve;
 use crate::tail::TailBudget;
@@ -32,6 +33,7 @@ pub(crate) struct DirShared {
     pub path: PathBuf,
     pub context: LogContext,
     pub reserve: Arc<Reserve>,
+    pub journal: OnceLock<Arc<Journal>>,
     /// The `-delete` directories that have not been removed yet.
     pub deleted_dirs: Mutex<BTreeSet<PathBuf>>,
     pub lock: Mutex<Option<Box<dyn Send + Sync + Debug>>>,
@@ -50,7 +52,25 @@ pub(crate) struct DirShared {
     pub stale_cleaner_entries: Mutex<BTreeSet<TopicPartition>>,
 }
 
+/// The journal's threads may outlive the directory's lock.
+impl Drop for DirShared {
+    fn drop(&mut self) {
+        self.stop_journal();
+    }
+}
+
 impl DirShared {
+    pub(crate) fn stop_journal(&self) {
+        if let Some(journal) = self.journal.get() {
+            journal.stop();
+        }
+    }
+
+    /// Fails if the journal has failed. No log may then take the name of another, whose `void` may be missing.
+    pub(crate) fn check_journal(&self) -> Result<(), StorageError> {
+        self.journal.get().map_or(Ok(()), |journal| journal.check())
+    }
+
     /// See [`LogDir::cleaner_offset`](crate::LogDir::cleaner_offset).
     pub(crate) fn cleaner_offset(&self, partition: &TopicPartition) -> Option<Offset> {
         self.cleaner_offsets.lock().get(partition).copied()

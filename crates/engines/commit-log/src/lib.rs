@@ -7,7 +7,8 @@
 //! starts it ([`LogDir::load_all`], [`SyncJob::run_together`]).
 //!
 //! In reading order: [`disk`] (system calls), `file_cache`, the formats (`checkpoint`, `names`, `index`,
-//! [`producer_state`], [`epoch_cache`]), `segment`, [`LogView`] (reading), [`Log`] (the owner), [`LogDir`].
+//! [`producer_state`], [`epoch_cache`]), `segment`, [`LogView`] (reading), [`Log`] (the owner), [`Journal`],
+//! [`LogDir`].
 
 mod batch_run;
 mod checked_reader;
@@ -20,6 +21,7 @@ pub mod epoch_cache;
 mod error;
 mod file_cache;
 pub mod index;
+mod journal;
 mod log;
 mod log_dir;
 pub mod names;
@@ -42,6 +44,7 @@ pub use epoch_cache::EpochCache;
 pub use error::{AppendError, IoContext, ReadError, StorageError};
 pub use file_cache::{FileCache, FileCacheConfig, FileHandle};
 pub use index::AbortedTxn;
+pub use journal::{Journal, JournalConfig, JournalStats, OnDamage, Outbox, ReplayOutcome};
 pub use log::{
     AppendInfo, DeleteJob, ExportJob, ExportedIndexes, ExportedSegment, LoadOptions, LoadReport, LocalStart,
     Log, ReindexJob, ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome,

@@ -16,6 +16,7 @@ mod export;
 mod full_disk;
 mod gaps;
 mod invariants;
+mod journalling;
 mod load;
 mod loader;
 mod maintenance;
@@ -60,6 +61,7 @@ use crate::view::{LogStatus, LogView};
 pub(crate) use append::read_marker;
 pub use append::{AppendInfo, Staged};
 pub use export::{ExportJob, ExportedIndexes, ExportedSegment};
+use journalling::Journalling;
 pub(crate) use load::next_offset;
 pub use loader::{LoadOptions, LoadReport};
 pub use reindex::{ReindexJob, ReindexOutcome};
@@ -101,8 +103,10 @@ pub struct Log {
     staged: StagedBatches,
     /// The offset after the last staged batch, or else the log end. Only truncating or discarding batches lowers it.
     next_offset: Offset,
-    /// Every batch below it is durable. It is between the recovery point and the log end; only a truncation lowers it.
+    /// Every batch below it is synced. It is between the recovery point and the log end; only a truncation lowers it.
     synced_offset: Offset,
+    /// `None` unless the log has used the journal.
+    journalling: Option<Box<Journalling>>,
     /// Every segment that ends at or below it is in the tier. It is 0 until the owner has read the tier's metadata.
     tiered_offset: Offset,
     /// Every segment that ends at or below it is durable with its indexes and its producer snapshot.
@@ -208,7 +212,7 @@ impl Log {
         self.maintain_by(Millis(i64::MIN));
     }
 
-    /// Everything below is on stable storage: what `acks.durability=fsync` waits for.
+    /// Returns the offset below which every batch is synced in its segment. See also [`Self::durable_offset`].
     pub fn synced_offset(&self) -> Offset {
         self.synced_offset
     }
@@ -329,6 +333,9 @@ impl Log {
             segment: segment.clone(),
         };
         segment.set_active();
+        if let Some(journalling) = &mut self.journalling {
+            journalling.activate(next_offset);
+        }
         self.allocated_to = 0;
         self.next_offset = next_offset;
         self.shared.tail.lock().reset(segment, next_offset);

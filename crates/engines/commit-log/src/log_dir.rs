@@ -4,8 +4,8 @@
 //! the caller that opened them. Checkpoints read the logs' published state, from any thread.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ottla_model::{BrokerEpoch, Millis, Offset, TopicPartition, Uuid};
 use parking_lot::Mutex;
@@ -19,6 +19,7 @@ use crate::config::LogConfig;
 use crate::dir_shared::{DirShared, LogContext};
 use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError};
+use crate::journal::{self, Journal, JournalConfig, OnDamage, ReplayOutcome};
 use crate::log::{LoadOptions, LoadReport, Log, SyncJob};
 use crate::names::{self, METADATA_TOPIC, PartitionDir, suffixed_dir};
 use crate::reserve::Priority;
@@ -83,6 +84,7 @@ impl LogDir {
         Ok(Self {
             shared: Arc::new(DirShared {
                 reserve,
+                journal: OnceLock::new(),
                 deleted_dirs: Mutex::default(),
                 path,
                 context,
@@ -147,8 +149,33 @@ impl LogDir {
         read_meta_properties(self.disk(), self.path())
     }
 
+    /// Replaces `meta.properties`, and keeps the mark of a journal.
     pub fn write_meta_properties(&self, meta: &MetaProperties) -> Result<(), StorageError> {
-        self.write_text(META_PROPERTIES, &meta.format())
+        match journal::is_marked(self.disk(), self.path())? {
+            true => self.write_text(META_PROPERTIES, &MetaProperties::with_journal_mark(&meta.format())),
+            false => self.write_text(META_PROPERTIES, &meta.format()),
+        }
+    }
+
+    /// Returns the journal that logs may [use](Log::use_journal) after [`Self::load_all`]. `directory_id` must be that
+    /// of `meta.properties`, and `new_salt` must return numbers that producers cannot guess.
+    pub fn enable_journal(
+        &self,
+        directory_id: Uuid,
+        config: JournalConfig,
+        new_salt: fn() -> u64,
+    ) -> Arc<Journal> {
+        let (dir, disk) =
+            ((self.path().to_owned(), directory_id), (self.shared_disk(), self.shared.reserve.clone()));
+        self.shared.journal.get_or_init(|| Arc::new(Journal::new(dir, disk, config, new_salt))).clone()
+    }
+
+    /// Writes the journal that a crash has left to the segments, and removes it and its mark. No log may be open.
+    ///
+    /// Errors: [`StorageError::Corrupt`] for a damaged journal, [`StorageError::Foreign`] for an unknown version,
+    /// and faults. The mark then stays.
+    pub fn replay_journal(&self, on_damage: OnDamage) -> Result<ReplayOutcome, StorageError> {
+        journal::replay(self.path(), &self.shared.context.files, &self.shared.reserve, on_damage)
     }
 
     fn write_text(&self, name: &str, text: &str) -> Result<(), StorageError> {
@@ -167,7 +194,7 @@ impl LogDir {
     }
 
     /// Loads all logs, in parallel on `threads` threads, which also call `choose`. Call it once, after taking the lock.
-    /// It removes the clean shutdown marker first.
+    /// It removes the clean shutdown marker and replays the journal first.
     ///
     /// Directories that hold no partition, such as `lost+found`, are left alone.
     pub fn load_all(
@@ -177,6 +204,9 @@ impl LogDir {
         now: Millis,
     ) -> Result<LoadedDir, StorageError> {
         let (clean, previous_broker_epoch) = self.take_clean_marker()?;
+        if let ReplayOutcome::Replayed { writes, bytes } = self.replay_journal(OnDamage::Fail)? {
+            tracing::info!(dir = %self.path().display(), writes, bytes, "replayed the journal");
+        }
         let recovery_points = self.read_offsets(RECOVERY_POINT_CHECKPOINT)?;
         let log_starts = self.read_offsets(LOG_START_CHECKPOINT)?;
         let high_watermarks = self.read_offsets(REPLICATION_CHECKPOINT)?;
@@ -374,6 +404,7 @@ impl LogDir {
     /// A caught-up future log becomes the partition's log: its directory takes the plain name. The caller has taken the
     /// former one out of service in its own directory ([`Self::delete_log`]), if there was one.
     pub fn promote_future_log(&self, log: &mut Log) -> Result<(), StorageError> {
+        self.shared.check_journal()?;
         let path = self.path().join(log.partition().to_string());
         self.disk().rename(log.path(), &path).during("rename", || log.path().to_owned())?;
         self.sync()?;
@@ -396,6 +427,7 @@ impl LogDir {
         config: LogConfig,
         now: Millis,
     ) -> Result<Log, StorageError> {
+        self.shared.check_journal()?;
         self.remove_checkpoint_entries(partition)?;
         self.disk().create_dir(&path).during("create", || path.clone())?;
         let options = LoadOptions { is_new: true, ..LoadOptions::unknown(now) };
@@ -421,14 +453,25 @@ impl LogDir {
     }
 
     /// Like [`Self::delete_log`], for a log that is not assigned to this broker: it is kept as `-stray`.
-    pub fn stray_log(&self, log: Log) -> Result<PathBuf, StorageError> {
+    pub fn stray_log(&self, mut log: Log) -> Result<PathBuf, StorageError> {
+        log.void_journal_entries()?;
         let path = log.path().to_owned();
         Ok(self.retire_logs(vec![log], "-stray")?.pop().unwrap_or(path))
     }
 
+    /// Renames the logs' directories, and cancels their journal entries. A topic id would not keep those from the next
+    /// log with the name, because a replica can leave and return.
+    fn retire_logs(&self, logs: Vec<Log>, suffix: &str) -> Result<Vec<PathBuf>, StorageError> {
+        let numbers: Vec<_> = logs.iter().filter_map(Log::live_journal_number).collect();
+        let renamed = self.rename_logs(logs, suffix);
+        let Some(journal) = self.shared.journal.get().filter(|_| !numbers.is_empty()) else { return renamed };
+        let paths = renamed.inspect_err(|error| journal.fail(error))?;
+        journal.void(&numbers).map(|()| paths)
+    }
+
     /// Renames the logs' directories with one sync. The checkpoints list the logs until they are next written, so a
     /// deletion does not take longer with more logs.
-    fn retire_logs(&self, logs: Vec<Log>, suffix: &str) -> Result<Vec<PathBuf>, StorageError> {
+    fn rename_logs(&self, logs: Vec<Log>, suffix: &str) -> Result<Vec<PathBuf>, StorageError> {
         let mut paths = Vec::with_capacity(logs.len());
         for mut log in logs {
             let partition = log.partition().clone();
@@ -579,9 +622,10 @@ impl LogDir {
         Ok(())
     }
 
-    /// The last step of a clean stop: all logs of the directory were closed ([`Log::close`]) without error. Writes the
-    /// checkpoints, then the marker, then lets the lock go.
+    /// The last step of a clean stop: all logs of the directory were closed ([`Log::close`]) without error. Removes the
+    /// journal, writes the checkpoints, then the marker, then lets the lock go.
     pub fn close_clean(&self, broker_epoch: BrokerEpoch) -> Result<(), StorageError> {
+        self.shared.journal.get().map_or(Ok(()), |journal| journal.close())?;
         self.checkpoint_high_watermarks()?;
         self.checkpoint_recovery_points()?;
         self.checkpoint_log_starts()?;
@@ -591,6 +635,7 @@ impl LogDir {
 
     /// Lets the lock go without a marker: the next start recovers.
     pub fn unlock(&self) -> Result<(), StorageError> {
+        self.shared.stop_journal();
         // Remove the file first, so that no other process locks a file that is about to be deleted.
         remove_if_there(self.disk(), &self.path().join(LOCK))?;
         self.shared.lock.lock().take();

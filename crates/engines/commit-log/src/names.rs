@@ -19,6 +19,8 @@ pub const PARTITION_METADATA: &str = "partition.metadata";
 /// The file that holds a log directory's reserved disk space, and the prefix of the empty files that hold its
 /// reserved inodes. Apache Kafka ignores them.
 pub const RESERVE: &str = ".ottla-reserve";
+/// The prefix of the journal's files.
+const JOURNAL: &str = ".ottla-journal.";
 
 /// The longest file name that file systems allow. Longer names are shortened.
 pub const NAME_BYTES_MAX: usize = 255;
@@ -37,6 +39,16 @@ pub fn parse_offset_file(name: &str, suffix: &str) -> Option<Offset> {
         return None;
     }
     digits.parse().ok().map(Offset)
+}
+
+/// Returns the name of a file of the journal.
+pub fn journal_file(index: usize) -> String {
+    format!("{JOURNAL}{index}")
+}
+
+/// Returns whether `name` is one of [`journal_file`]'s.
+pub fn is_journal_file(name: &str) -> bool {
+    name.strip_prefix(JOURNAL).is_some_and(|index| index.parse::<usize>().is_ok())
 }
 
 /// What a directory below a log directory holds, by its name.

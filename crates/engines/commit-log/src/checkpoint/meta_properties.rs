@@ -6,6 +6,12 @@ use ottla_model::{NodeId, Uuid, properties};
 
 use super::{CheckpointError, malformed};
 
+/// The version of a directory with an open journal. Programs that cannot replay it reject a version that is not a
+/// number, and Apache Kafka's error quotes it.
+const JOURNAL_MARK: &str = "ottla-journal-start-and-stop-ottla-first";
+/// The key that holds the version while the mark replaces it.
+const FORMER_VERSION: &str = "ottla.former.version";
+
 /// What `meta.properties` says.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MetaProperties {
@@ -21,10 +27,7 @@ impl MetaProperties {
             properties::parse(text).or_else(|error| malformed(error.line, "invalid \\u escape"))?;
         let properties: BTreeMap<_, _> =
             properties.into_iter().map(|property| (property.name, property.value)).collect();
-        let version: i32 = match properties.get("version") {
-            None => 0,
-            Some(version) => version.trim().parse().or_else(|_| malformed(0, "version is not a number"))?,
-        };
+        let version: i32 = version_of(text).parse().or_else(|_| malformed(0, "version is not a number"))?;
         let node_key = match version {
             0 => "broker.id",
             1 => "node.id",
@@ -46,8 +49,20 @@ impl MetaProperties {
 
     /// Returns whether `text` has version 0, which a broker in ZooKeeper mode writes.
     pub fn is_of_zookeeper_mode(text: &str) -> bool {
-        let properties = properties::parse(text).unwrap_or_default();
-        properties.iter().rfind(|property| property.name == "version").is_none_or(|it| it.value.trim() == "0")
+        version_of(text) == "0"
+    }
+
+    /// Returns whether `text` is that of a directory whose journal is open, or was open at a crash.
+    pub fn has_journal_mark(text: &str) -> bool {
+        value_of(text, "version").is_some_and(|version| version == JOURNAL_MARK)
+    }
+
+    pub(crate) fn with_journal_mark(text: &str) -> String {
+        replace_version(text, &format!("version={JOURNAL_MARK}\n{FORMER_VERSION}={}\n", version_of(text)))
+    }
+
+    pub(crate) fn without_journal_mark(text: &str) -> String {
+        replace_version(text, &format!("version={}\n", version_of(text)))
     }
 
     /// The text of version 1.
@@ -69,9 +84,48 @@ impl MetaProperties {
     }
 }
 
+fn value_of(text: &str, key: &str) -> Option<String> {
+    let properties = properties::parse(text).ok()?;
+    properties.iter().rfind(|property| property.name == key).map(|it| it.value.trim().to_owned())
+}
+
+/// Returns the version that `text` has without the journal's mark.
+fn version_of(text: &str) -> String {
+    match value_of(text, "version") {
+        Some(version) if version == JOURNAL_MARK => value_of(text, FORMER_VERSION).unwrap_or(version),
+        version => version.unwrap_or_else(|| "0".to_owned()),
+    }
+}
+
+/// Replaces the lines with the version and the former version. All others stay as they are.
+fn replace_version(text: &str, replacement: &str) -> String {
+    let is_version =
+        |line: &&str| ["version", FORMER_VERSION].iter().any(|key| value_of(line, key).is_some());
+    let mut lines: Vec<_> = text.split_inclusive('\n').collect();
+    let at = lines.iter().position(is_version).unwrap_or(0);
+    lines.retain(|line| !is_version(line));
+    lines.insert(at, replacement);
+    lines.concat()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn journal_mark_keeps_the_former_version_and_all_other_lines() {
+        for text in [
+            "#comment\nnode.id=1\nversion=1\nother=x\ncluster.id=c",
+            "version=0\nbroker.id=1\ncluster.id=c\n",
+        ] {
+            let marked = MetaProperties::with_journal_mark(text);
+            assert!(MetaProperties::has_journal_mark(&marked) && !MetaProperties::has_journal_mark(text));
+            assert_eq!(MetaProperties::parse(&marked).unwrap(), MetaProperties::parse(text).unwrap());
+            assert_eq!(MetaProperties::is_of_zookeeper_mode(&marked), text.contains("broker.id"));
+            assert_eq!(MetaProperties::with_journal_mark(&marked), marked);
+            assert_eq!(MetaProperties::without_journal_mark(&marked), text);
+        }
+    }
 
     #[test]
     fn what_java_writes_is_read() {

@@ -31,6 +31,8 @@ pub enum CrashImage {
     LoseUnsynced,
     /// Power loss in between: some unsynced writes are there, some in part, by this seed.
     Torn(u64),
+    /// Like `Torn`, but a torn write keeps any of its sectors, not only a prefix.
+    Scattered(u64),
 }
 
 /// What goes wrong, counted in operations that change the disk (writes, lengths, syncs, names).
@@ -96,6 +98,7 @@ struct Inode {
     /// The number of failed write-backs. Only descriptors that were open at the time report them.
     write_back_errors: u64,
     is_cold: bool,
+    syncs: u64,
 }
 
 #[derive(Debug, Clone)]
@@ -157,6 +160,14 @@ impl SimDisk {
         self.state.lock().inodes.values_mut().for_each(|inode| inode.is_cold = true);
     }
 
+    /// Returns how often the existing files whose paths match have been synced.
+    pub fn syncs(&self, matches: impl Fn(&Path) -> bool) -> u64 {
+        let state = self.state.lock();
+        let files =
+            state.names.keys().filter(|path| matches(path)).filter_map(|path| state.file_id(path).ok());
+        files.map(|id| state.inodes[&id].syncs).sum()
+    }
+
     /// Returns the number of open descriptors.
     pub fn open_files(&self) -> usize {
         self.state.lock().open_files.len()
@@ -180,17 +191,33 @@ impl SimDisk {
         (state.names_max, state.open_files_max, state.sick_dir) = (None, None, None);
     }
 
+    /// Like [`CrashImage::ProcessKilled`], but unsynced writes and names stay unsynced, so a later power failure can
+    /// still lose them.
+    pub fn kill(&self) -> SimDisk {
+        let state = self.state.lock();
+        let after = State {
+            inodes: state.inodes.clone(),
+            next_inode: state.next_inode,
+            names: state.names.clone(),
+            durable_names: state.durable_names.clone(),
+            name_changes: state.name_changes.clone(),
+            clock_ms: state.clock_ms,
+            ..State::default()
+        };
+        SimDisk { state: Arc::new(Mutex::new(after)) }
+    }
+
     /// The disk as the next process finds it. This one stays as it is.
     pub fn crash(&self, image: CrashImage) -> SimDisk {
         let state = self.state.lock();
         let mut random = Random::new(match image {
-            CrashImage::Torn(seed) => seed,
+            CrashImage::Torn(seed) | CrashImage::Scattered(seed) => seed,
             _ => 0,
         });
         let names = match image {
             CrashImage::ProcessKilled => state.names.clone(),
             CrashImage::LoseUnsynced => state.durable_names.clone(),
-            CrashImage::Torn(_) => {
+            CrashImage::Torn(_) | CrashImage::Scattered(_) => {
                 let mut names = state.durable_names.clone();
                 let kept = random.below(state.name_changes.len() as u64 + 1) as usize;
                 state.name_changes[..kept].iter().for_each(|change| change.apply(&mut names));
@@ -205,6 +232,7 @@ impl SimDisk {
                 CrashImage::ProcessKilled => inode.data.clone(),
                 CrashImage::LoseUnsynced => inode.durable.clone(),
                 CrashImage::Torn(_) => inode.torn(&mut random),
+                CrashImage::Scattered(_) => inode.scattered(&mut random),
             };
             let (modified_ms, padding) = (inode.modified_ms, inode.padding);
             let inode = Inode { durable: data.clone(), data, modified_ms, padding, ..Inode::default() };
@@ -303,6 +331,28 @@ impl NameChange {
 impl Inode {
     fn len(&self) -> u64 {
         self.data.len() as u64 + self.padding
+    }
+
+    fn scattered(&self, random: &mut Random) -> Vec<u8> {
+        let mut data = self.durable.clone();
+        for change in &self.unsynced {
+            match change {
+                Change::Write { position, bytes } => {
+                    let first_len = (SECTOR_BYTES - position % SECTOR_BYTES) as usize;
+                    let (first, rest) = bytes.split_at(first_len.min(bytes.len()));
+                    let mut position = *position;
+                    for sector in [first].into_iter().chain(rest.chunks(SECTOR_BYTES as usize)) {
+                        if random.below(3) > 0 {
+                            apply(&mut data, &Change::Write { position, bytes: sector.to_vec() });
+                        }
+                        position += sector.len() as u64;
+                    }
+                }
+                Change::SetLen(_) if random.below(3) > 0 => apply(&mut data, change),
+                Change::SetLen(_) => {}
+            }
+        }
+        data
     }
 
     fn torn(&self, random: &mut Random) -> Vec<u8> {
@@ -638,6 +688,7 @@ impl DiskFile for SimFile {
         state.operate(&self.path)?;
         let fails = strikes(&mut state.fail_sync);
         let inode = self.inode(&mut state);
+        inode.syncs += 1;
         let unsynced = std::mem::take(&mut inode.unsynced);
         if fails
             || self.errors_seen.swap(inode.write_back_errors, Ordering::Relaxed) < inode.write_back_errors
@@ -658,6 +709,19 @@ impl DiskFile for SimFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn writes_of_a_killed_process_can_still_lose_any_sector() {
+        let (disk, path) = (SimDisk::new(), Path::new("/a"));
+        disk.create_dir(Path::new("/")).unwrap();
+        disk.open(path, OpenMode::Create).unwrap().write_all_at(&[1; 1024], 0).unwrap();
+        disk.sync_dir(Path::new("/")).unwrap();
+        let (killed, read) = (disk.kill(), |disk: &SimDisk| super::super::read_file(disk, path).unwrap());
+        assert_eq!(read(&killed), [1; 1024]);
+        assert_eq!(read(&killed.crash(CrashImage::LoseUnsynced)), b"");
+        let only_second = [[0; 512], [1; 512]].concat();
+        assert!((0..20).any(|seed| read(&killed.crash(CrashImage::Scattered(seed))) == only_second));
+    }
 
     #[test]
     fn a_crash_takes_unsynced_bytes_and_names() {

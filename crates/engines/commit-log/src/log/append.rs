@@ -302,6 +302,7 @@ impl Log {
             (written, failures) = (self.write_batches(), failures + 1);
         }
         let written_bytes = self.or_discard(written)?;
+        self.journal_written(written_bytes);
         self.publish_written();
         self.maintain_after_write();
         self.shared.dirty_bytes.fetch_add(written_bytes, Ordering::Relaxed);

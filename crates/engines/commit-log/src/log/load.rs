@@ -240,6 +240,7 @@ impl Loader {
             staged: StagedBatches::default(),
             next_offset: end,
             synced_offset: recovery_point,
+            journalling: None,
             tiered_offset: Offset::ZERO,
             closed_synced_offset: Offset::ZERO,
             loaded_at: options.now,

@@ -42,7 +42,8 @@ impl Log {
     fn flush_at(&self) -> Millis {
         match self.log_end_offset() - self.recovery_point() {
             ..=0 => Millis::MAX,
-            unflushed if unflushed >= self.config.flush_messages => Millis(i64::MIN),
+            // The owner of a log that uses the journal makes every append durable.
+            unflushed if unflushed >= self.config.flush_messages && !self.uses_journal() => Millis(i64::MIN),
             _ => Millis(self.last_checkpoint.0.saturating_add(self.config.flush_ms)),
         }
     }

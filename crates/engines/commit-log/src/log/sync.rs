@@ -49,6 +49,10 @@ impl NameChanges {
         self.made += 1;
     }
 
+    pub fn are_synced(&self) -> bool {
+        self.synced >= self.made
+    }
+
     fn are_new(&self) -> bool {
         self.made > self.taken
     }
@@ -442,6 +446,7 @@ impl Log {
             return self.or_offline(removed);
         }
         self.synced_offset = self.synced_offset.max(outcome.up_to);
+        self.raise_durable_offset();
         if outcome.kind == SyncKind::Checkpoint {
             if outcome.snapshot && self.snapshots.last().is_none_or(|last| *last < outcome.up_to) {
                 self.snapshots.push(outcome.up_to);

@@ -62,7 +62,7 @@ impl Log {
         now: Millis,
     ) -> Result<(), StorageError> {
         self.leader_epoch = None;
-        self.lower_recovery_point(offset)?;
+        self.prepare_truncation(offset)?;
         // Removing a marker reopens its transaction, so nothing is stable until the producers are rebuilt.
         self.shared.last_stable.store(self.log_start_offset().0, Ordering::Release);
         // Highest first: a crash in between leaves a log without holes.
@@ -71,7 +71,15 @@ impl Log {
         for segment in removed {
             self.schedule_removal(segment, now)?;
         }
+        // With a journal the truncation is durable. The names come first, or a power failure could leave a hole.
+        let is_durable = self.journalling.is_some();
+        if is_durable {
+            self.files().disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
+        }
         truncate_segment(&segment, offset, position)?;
+        if is_durable {
+            segment.file()?.sync().during("sync", || segment.log.path())?;
+        }
         self.publish_segments();
         self.activate(segment, offset)?;
         if self.epochs.truncate_from_end(offset) {
@@ -89,7 +97,7 @@ impl Log {
     pub(super) fn remove_all(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.staged = StagedBatches::default();
         self.leader_epoch = None;
-        self.lower_recovery_point(offset)?;
+        self.prepare_truncation(offset)?;
         let removed: Vec<_> = self.segments.drain(..).rev().collect();
         for segment in removed {
             self.schedule_removal(segment, now)?;
@@ -128,8 +136,9 @@ impl Log {
         self.dir.context.files.disk().sync_dir(&path).during("sync", || path)
     }
 
-    /// Lowers the recovery point on disk. This must happen before any bytes are removed.
-    fn lower_recovery_point(&mut self, offset: Offset) -> Result<(), StorageError> {
+    /// Cancels the journal's entries and lowers the recovery point on disk, before any bytes are removed.
+    fn prepare_truncation(&mut self, offset: Offset) -> Result<(), StorageError> {
+        self.void_journal_entries()?;
         self.generation += 1;
         self.retry_window.truncate_to(offset);
         (self.tiered_offset, self.closed_synced_offset) = (Offset::ZERO, Offset::ZERO);

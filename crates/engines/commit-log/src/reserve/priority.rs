@@ -10,7 +10,7 @@ const COORDINATOR_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_stat
 /// How much of the reserve a write may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Priority {
-    /// The output of compaction. It uses nothing, and its failure does not mark the directory as full.
+    /// The output of compaction, and the journal. They use nothing, and a failure does not mark the directory as full.
     Optional,
     /// Records of producers use nothing.
     Records,
@@ -39,7 +39,8 @@ impl Priority {
     /// Returns the priority of writes to `path`, which is relative to the log directory.
     pub(super) fn of_file(path: &Path) -> Self {
         let Some((dir, name)) = path.to_str().and_then(|path| path.split_once('/')) else {
-            return Self::Essential;
+            let is_journal = path.to_str().is_some_and(names::is_journal_file);
+            return if is_journal { Self::Optional } else { Self::Essential };
         };
         let records = match PartitionDir::parse(dir) {
             Some(PartitionDir::Live(partition) | PartitionDir::Future(partition)) => {
@@ -80,6 +81,7 @@ mod tests {
             ("__cluster_metadata-0/00000000000000000000.log", Priority::Essential),
             ("__cluster_metadata-0/quorum-state.tmp", Priority::Essential),
             ("__cluster_metadata-0/00000000000000000007-0000000001.checkpoint.part", Priority::Derived),
+            (".ottla-journal.0", Priority::Optional),
             ("orders-0/00000000000000000000.index", Priority::Derived),
             ("__consumer_offsets-7/00000000000000000000.log", Priority::Coordinator),
             ("orders-0/00000000000000000000.log", Priority::Records),

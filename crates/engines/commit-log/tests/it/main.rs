@@ -10,6 +10,7 @@ mod full_disk;
 mod gaps;
 mod golden;
 mod invariants;
+mod journal;
 mod life;
 mod model;
 mod retries;

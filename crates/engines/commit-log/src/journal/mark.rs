@@ -1,0 +1,46 @@
+//! The mark in `meta.properties`, with which Apache Kafka and earlier releases reject a directory that has a journal.
+
+use std::path::Path;
+
+use crate::checkpoint::{META_PROPERTIES, MetaProperties};
+use crate::disk::{Disk, write_file_atomically};
+use crate::error::{IoContext, StorageError};
+use crate::text_file::read_text;
+
+/// Returns the properties of a directory that has the mark, and `None` for any other.
+pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<MetaProperties>, StorageError> {
+    let path = dir.join(META_PROPERTIES);
+    let Some(text) = read_text(disk, &path)? else { return Ok(None) };
+    // An invalid file is no evidence that the mark is absent.
+    let meta =
+        MetaProperties::parse(&text).map_err(|error| StorageError::corrupt(path, error.to_string()))?;
+    Ok(MetaProperties::has_journal_mark(&text).then_some(meta))
+}
+
+pub(crate) fn is_marked(disk: &dyn Disk, dir: &Path) -> Result<bool, StorageError> {
+    Ok(read(disk, dir)?.is_some())
+}
+
+/// Sets the mark durably.
+pub(super) fn set(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+    rewrite(disk, dir, MetaProperties::with_journal_mark)?;
+    match is_marked(disk, dir)? {
+        true => Ok(()),
+        false => Err(StorageError::corrupt(dir.join(META_PROPERTIES), "cannot replace its version")),
+    }
+}
+
+/// Restores the former version durably.
+pub(super) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+    rewrite(disk, dir, MetaProperties::without_journal_mark)
+}
+
+fn rewrite(disk: &dyn Disk, dir: &Path, change: fn(&str) -> String) -> Result<(), StorageError> {
+    let path = dir.join(META_PROPERTIES);
+    let old = read_text(disk, &path)?.unwrap_or_default();
+    let new = change(&old);
+    if !MetaProperties::parse(&old).is_ok_and(|meta| MetaProperties::parse(&new) == Ok(meta)) {
+        return Err(StorageError::corrupt(path, "cannot replace its version"));
+    }
+    write_file_atomically(disk, &path, new.as_bytes()).during("write", || path)
+}

@@ -1,0 +1,124 @@
+//! Journals that are damaged, or do not belong to the logs beside them.
+
+use std::path::{Path, PathBuf};
+
+use ottla_commit_log::disk::{CrashImage, read_file, write_file_atomically};
+use ottla_commit_log::{Disk, OnDamage, OpenMode, ReplayOutcome, SimDisk, StorageError, checkpoint, names};
+use ottla_model::Uuid;
+use ottla_record::crc::crc32c;
+
+use super::workload::Step::*;
+use super::workload::{Workload, is_marked, journal_files, start};
+use crate::support::*;
+
+fn file(index: usize) -> PathBuf {
+    Path::new(DIR).join(names::journal_file(index))
+}
+
+fn overwrite(disk: &SimDisk, index: usize, position: u64, bytes: &[u8]) {
+    disk.open(&file(index), OpenMode::ReadWrite).unwrap().write_all_at(bytes, position).unwrap();
+}
+
+/// Returns a disk on which the first log has one batch in its segment, five in journal file 0 and two in file 1.
+fn crashed() -> SimDisk {
+    let commits = |count| [Small(0), Commit].repeat(count);
+    Workload::after(&[commits(4), vec![Maintain(0)], commits(3)].concat())
+        .disk
+        .crash(CrashImage::LoseUnsynced)
+}
+
+fn log_end(disk: &SimDisk) -> i64 {
+    start(disk).unwrap()[0].log_end_offset().0
+}
+
+#[test]
+fn damage_keeps_the_directory_offline_until_the_journal_is_discarded() {
+    type Damage = fn(&SimDisk);
+    let cases: [(Damage, &str); 7] = [
+        (|disk| overwrite(disk, 0, 2 * 4096 + 200, b"x"), "commit 2 is invalid"),
+        (|disk| overwrite(disk, 0, 5 * 4096, &[0; 4096]), "commit 5 is invalid"),
+        (|disk| overwrite(disk, 1, 4096 + 4, &[0xff; 4]), "commit 6 is invalid"),
+        (|disk| overwrite(disk, 1, 20, b"x"), "header is invalid"),
+        (|disk| overwrite(disk, 1, 0, &[0; 4096]), "header is invalid"),
+        (|disk| disk.open(&file(1), OpenMode::ReadWrite).unwrap().set_len(8192).unwrap(), "has 8192 bytes"),
+        (|disk| change_header(disk, 27), "belongs to the directory"),
+    ];
+    for (damage, reason) in cases {
+        let disk = crashed();
+        damage(&disk);
+        let error = start(&disk).unwrap_err().to_string();
+        assert!(error.contains(reason) && error.contains("--discard"), "{error}");
+        assert_eq!((journal_files(&disk), is_marked(&disk)), (2, true));
+        let outcome = open_dir(disk.clone(), DIR).replay_journal(OnDamage::Discard);
+        assert!(matches!(outcome, Ok(ReplayOutcome::Discarded(_))), "{outcome:?}");
+        assert_eq!((journal_files(&disk), is_marked(&disk), log_end(&disk)), (0, false, 1));
+    }
+}
+
+/// Increments a byte of the first file's header, and corrects the checksum.
+fn change_header(disk: &SimDisk, position: usize) {
+    let mut header = read_file(disk, &file(0)).unwrap()[..52].to_vec();
+    header[position] += 1;
+    header.extend(crc32c(&header).to_be_bytes());
+    overwrite(disk, 0, 0, &header);
+}
+
+#[test]
+fn journal_that_is_intact_or_of_an_unknown_version_is_not_discarded() {
+    let disk = crashed();
+    let outcome = open_dir(disk.clone(), DIR).replay_journal(OnDamage::Discard);
+    assert!(matches!(outcome, Ok(ReplayOutcome::Replayed { writes: 7, .. })), "{outcome:?}");
+    assert_eq!(log_end(&disk.crash(CrashImage::LoseUnsynced)), 8);
+
+    let disk = crashed();
+    change_header(&disk, 11);
+    let outcome = open_dir(disk.clone(), DIR).replay_journal(OnDamage::Discard);
+    assert!(matches!(outcome, Err(StorageError::Foreign { .. })), "{outcome:?}");
+    assert_eq!((journal_files(&disk), is_marked(&disk)), (2, true));
+}
+
+#[test]
+fn invalid_last_commit_is_torn_and_loses_no_void() {
+    let disk = crashed();
+    overwrite(&disk, 1, 2 * 4096 + 200, b"x");
+    assert_eq!(log_end(&disk), 7);
+
+    let workload = Workload::after(&[Small(0), Commit, Truncate(0, 1)]);
+    let last = workload.journal.stats().commits.load(std::sync::atomic::Ordering::Relaxed);
+    overwrite(&workload.disk, 0, last * 4096, &[0; 512]);
+    workload.check(&workload.disk.kill(), "with a damaged last commit");
+}
+
+#[test]
+fn files_without_the_mark_are_deleted_unread_and_rewriting_the_properties_keeps_it() {
+    let disk = crashed();
+    let dir = open_dir(disk.clone(), DIR);
+    let meta = dir.meta_properties().unwrap().unwrap();
+    dir.write_meta_properties(&meta).unwrap();
+    assert!(is_marked(&disk));
+    drop(dir);
+    write_file_atomically(&disk, &Path::new(DIR).join("meta.properties"), meta.format().as_bytes()).unwrap();
+    assert_eq!((log_end(&disk), journal_files(&disk)), (1, 0));
+}
+
+#[test]
+fn replay_skips_another_topic_and_creates_no_file_or_hole() {
+    const SEGMENT: &str = "00000000000000000000.log";
+    let changes: [fn(&SimDisk); 4] = [
+        |disk| {
+            let other = checkpoint::format_partition_metadata(Uuid::from_u128(9 << 80));
+            write(disk, names::PARTITION_METADATA, other.as_bytes());
+        },
+        |disk| write(disk, SEGMENT, b""),
+        |disk| disk.remove_file(&path_of(SEGMENT)).unwrap(),
+        |disk| disk.remove_dir(Path::new("/data/t-0")).unwrap(),
+    ];
+    for change in changes {
+        let disk = crashed();
+        change(&disk);
+        let before = read_file(&disk, &path_of(SEGMENT)).ok();
+        let outcome = open_dir(disk.clone(), DIR).replay_journal(OnDamage::Fail);
+        assert!(matches!(outcome, Ok(ReplayOutcome::Replayed { writes: 0, .. })), "{outcome:?}");
+        assert_eq!(read_file(&disk, &path_of(SEGMENT)).ok(), before);
+    }
+}
