@@ -6,6 +6,7 @@
 
 mod certificates;
 mod groups;
+mod journal;
 mod limits;
 mod mirrors;
 mod partitions;
@@ -117,6 +118,7 @@ impl Sources {
         telemetry::write(page, limits, self.node.telemetry());
         let is_current = !broker.session.has_expired(tokio::time::Instant::now());
         partitions::write_log_dirs(page, broker);
+        journal::write(page, limits, broker);
         if let Some(counters) = counters {
             partitions::write_traffic(page, counters, &image);
         }
@@ -163,7 +165,7 @@ pub fn render(sources: Option<&Sources>, scrape: &Scrape, of_services: impl FnOn
         sources.write(&mut page, &mut limits, scrape.quorum.as_ref());
     }
     limits.add("http_connections", WhenFull::Reject, scrape.connections);
-    limits.add("http_body_bytes", WhenFull::Wait, limits::bytes_of(scrape.http.bodies()));
+    limits.add("http_body_bytes", WhenFull::Wait, scrape.http.bodies());
     limits.write(&mut page);
     of_services(&mut page);
     page.finish()

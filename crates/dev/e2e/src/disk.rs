@@ -1,4 +1,4 @@
-//! A disk that can be broken: a loop-mounted ext4 that runs full and loses its power.
+//! A disk that can be broken: a loop-mounted ext4 or XFS that runs full and loses its power.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -15,6 +15,8 @@ pub enum Disk {
     Plain,
     /// An ext4 of so many MiB on a loop device, to be filled or to lose its power.
     Loop(u32),
+    /// The same with XFS, which needs at least 300 MiB.
+    Xfs(u32),
     /// A tmpfs of so many MiB, to be filled.
     Memory(u32),
     /// The node has a second directory, on such an ext4.
@@ -37,15 +39,18 @@ impl Mount {
                 run(&format!("mount -t tmpfs -o size={mib}m tmpfs {}", dir.display()))?;
                 Ok(Some(Mount { dir: dir.into(), image: PathBuf::new() }))
             }
-            Disk::Loop(mib) | Disk::Second(mib) => {
-                let image = dir.with_extension("ext4");
+            Disk::Loop(mib) | Disk::Second(mib) | Disk::Xfs(mib) => {
+                let (kind, force) = if disk == Disk::Xfs(mib) { ("xfs", "-f") } else { ("ext4", "-F") };
+                let image = dir.with_extension(kind);
                 let file = File::create(&image).context("create the image of a disk")?;
                 file.set_len(u64::from(mib) << 20).context("size the image of a disk")?;
-                run(&format!("mkfs.ext4 -q -F {}", image.display()))?;
+                run(&format!("mkfs.{kind} -q {force} {}", image.display()))?;
                 let mount = Mount { dir: dir.into(), image };
                 mount.attach()?;
                 // A directory that Apache Kafka takes for a partition's.
-                fs::remove_dir(dir.join("lost+found")).context("clear a disk")?;
+                if kind == "ext4" {
+                    fs::remove_dir(dir.join("lost+found")).context("clear a disk")?;
+                }
                 Ok(Some(mount))
             }
         }

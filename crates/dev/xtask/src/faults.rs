@@ -28,6 +28,7 @@ pub fn run(args: &Args) -> Result<()> {
     if args.seed.is_some() || args.only.is_some() {
         return Ok(());
     }
+    test("journal::power_loss_", vec![("E2E_CUTS", "100".into())])?;
     // Ottla's client must survive the same faults, against Ottla and against Apache Kafka.
     test("clients_suite::kills_", vec![("E2E_KILLS", "20".into())])?;
     test("clients_suite::cuts_", vec![("E2E_CUT_SECONDS", "600".into())])

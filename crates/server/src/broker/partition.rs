@@ -4,6 +4,7 @@
 //! which [`Partitions`] looks up by topic name or id.
 
 mod append;
+mod committer;
 mod follower;
 mod follower_task;
 mod leadership;
@@ -34,8 +35,8 @@ pub use releases::SharedReleases;
 #[cfg(test)]
 pub(crate) use replica::tests;
 pub use replica::{
-    IsrChangeSink, MirrorWriteError, Partition, PartitionHandle, ReplicaContext, Shard, ShardState, Syncer,
-    write_rejection,
+    Committer, DirSync, IsrChangeSink, MirrorWriteError, Partition, PartitionHandle, ReplicaContext, Shard,
+    ShardState, write_rejection,
 };
 pub use settings::{Side, TopicSettings};
 pub use shard::Slot;

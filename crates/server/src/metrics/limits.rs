@@ -37,7 +37,7 @@ impl Limits {
     }
 
     /// Adds a limit of which the node has several, each with its own `scope`.
-    fn add_in(&mut self, scope: &str, limit: &str, when_full: WhenFull, usage: Usage) {
+    pub fn add_in(&mut self, scope: &str, limit: &str, when_full: WhenFull, usage: Usage) {
         let when_full = match when_full {
             Evict => "evict",
             Wait => "wait",

@@ -20,6 +20,7 @@ mod groups;
 mod harness;
 mod hostile;
 mod intruders;
+mod journal;
 mod leaders;
 mod lost_quorum;
 mod mirrors;
@@ -94,6 +95,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("faults", faults::TESTS),
     ("disks", disks::TESTS),
     ("failures", failures::TESTS),
+    ("journal", journal::TESTS),
     ("lost_quorum", lost_quorum::TESTS),
     ("balancer", balancer::TESTS),
     ("mixed", mixed::TESTS),

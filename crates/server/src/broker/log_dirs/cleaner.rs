@@ -10,6 +10,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use ottla_commit_log::{CleanJob, CleanerLimits, LogDir, StorageError};
+use ottla_metadata::broker_key;
 use ottla_model::Uuid;
 use ottla_runtime::pacer::Pacer;
 use ottla_runtime::{clock, loops};
@@ -115,20 +116,21 @@ impl Cleaner {
 
     fn settings(&self) -> Settings {
         let layers = self.broker.layers();
-        let long = |name| layers.broker(name).and_then(|value| value.as_i64()).unwrap_or(0);
-        let double = |name| layers.broker(name).and_then(|value| value.as_f64()).unwrap_or(f64::MAX);
-        let enabled = layers.broker("log.cleaner.enable").and_then(|value| value.as_bool()).unwrap_or(true);
-        let threads = if enabled { long("log.cleaner.threads").max(0) as usize } else { 0 };
+        let enabled = layers.get(broker_key!("log.cleaner.enable"));
+        let threads =
+            if enabled { layers.get(broker_key!("log.cleaner.threads")).max(0) as usize } else { 0 };
         let map_bytes = self.broker.config.resources.cleaner_bytes(&layers) as usize / threads.max(1);
         Settings {
             threads,
-            backoff: Duration::from_millis(long("log.cleaner.backoff.ms").max(BACKOFF_MS_MIN) as u64),
+            backoff: Duration::from_millis(
+                layers.get(broker_key!("log.cleaner.backoff.ms")).max(BACKOFF_MS_MIN) as u64,
+            ),
             limits: CleanerLimits {
                 map_bytes,
-                load_factor: double("log.cleaner.io.buffer.load.factor"),
+                load_factor: layers.get(broker_key!("log.cleaner.io.buffer.load.factor")),
                 ..CleanerLimits::default()
             },
-            bytes_per_second: double("log.cleaner.io.max.bytes.per.second"),
+            bytes_per_second: layers.get(broker_key!("log.cleaner.io.max.bytes.per.second")),
         }
     }
 

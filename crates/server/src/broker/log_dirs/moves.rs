@@ -10,6 +10,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_commit_log::{AppendError, Log, LogStatus, ReadError, StorageError, SyncKind};
+use ottla_metadata::broker_key;
+use ottla_metadata::configs::BrokerKey;
 use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition, Uuid};
 use ottla_record::{BatchError, Batches};
 use ottla_replication::{EpochEnd, truncation_offset};
@@ -33,8 +35,11 @@ const CHUNK_BYTES: usize = 1 << 20;
 const UNSYNCED_BYTES_MAX: usize = 16 << 20;
 
 /// The config that limits the combined rate of all moves, and the prefix of the configs that define its window.
-const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
-const RATE_WINDOW: &str = "alter.log.dirs.replication.quota.window";
+const RATE: BrokerKey<i64> = broker_key!("replica.alter.log.dirs.io.max.bytes.per.second");
+const RATE_WINDOW: [BrokerKey<i32>; 2] = [
+    broker_key!("alter.log.dirs.replication.quota.window.num"),
+    broker_key!("alter.log.dirs.replication.quota.window.size.seconds"),
+];
 
 /// How often a throttled thread re-checks the rate limit.
 const THROTTLE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -195,8 +200,7 @@ impl LogDirMoves {
             end_wanted: OnceLock::new(),
         });
         self.running.send_modify(|running| running.push(Arc::clone(&moving)));
-        let threads = self.broker.layers().broker("num.replica.alter.log.dirs.threads");
-        let threads = threads.and_then(|value| value.as_i64());
+        let threads = self.broker.layers().get(broker_key!("num.replica.alter.log.dirs.threads"));
         let threads = threads.map_or(self.log_dirs.opened().len(), |count| count.max(1) as usize);
         let mut queue = self.queue.lock();
         queue.waiting.push_back(Task { moving, handle: Arc::clone(handle), future: begun, unsynced: 0 });

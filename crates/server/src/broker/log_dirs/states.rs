@@ -7,9 +7,10 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla_commit_log::{LogDir, StorageError};
-use ottla_metadata::{PartitionRegistration, full_directory};
+use ottla_commit_log::{Journal, JournalConfig, LogDir, StorageError};
+use ottla_metadata::{PartitionRegistration, broker_key, full_directory};
 use ottla_model::Uuid;
+use ottla_runtime::random;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tracing::error;
@@ -17,19 +18,26 @@ use tracing::error;
 use super::assignments::DirAssignments;
 use crate::broker::context::BrokerContext;
 use crate::broker::leadership::{LeadershipListeners, ReplicaRole};
-use crate::broker::partition::{Partition, PartitionHandle, Partitions, Syncer};
+use crate::broker::partition::{Committer, DirSync, Partition, PartitionHandle, Partitions};
 
 /// One log directory that was opened at the start.
 pub struct BrokerDir {
     /// `directory.id`
     pub id: Uuid,
     pub dir: LogDir,
-    pub syncer: Arc<Syncer>,
+    pub sync: DirSync,
 }
 
 impl BrokerDir {
-    pub fn new(id: Uuid, dir: LogDir) -> Self {
-        Self { id, dir, syncer: Syncer::new() }
+    /// Returns a directory whose fsync topics use a journal, if `journal` is set. Must be called inside a runtime.
+    pub fn new(id: Uuid, dir: LogDir, journal: Option<JournalConfig>) -> Self {
+        let committer = journal.map(|config| Committer::new(dir.enable_journal(id, config, random::u64)));
+        Self { id, dir, sync: DirSync::new(committer) }
+    }
+
+    /// Returns the directory's journal, unless `log.journal` is `off`.
+    pub fn journal(&self) -> Option<&Journal> {
+        self.sync.committer.as_ref().map(|committer| committer.journal())
     }
 
     /// Returns whether a replica's directory in the metadata stands for this one.
@@ -111,8 +119,7 @@ impl LogDirs {
 
     /// Returns the directories that get no new replicas: `cordoned.log.dirs` (KIP-1066).
     pub fn cordoned(&self) -> Vec<Uuid> {
-        let config = self.broker.layers().broker("cordoned.log.dirs");
-        let names = config.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
+        let names = self.broker.layers().get(broker_key!("cordoned.log.dirs"));
         let is_cordoned = |dir: &&BrokerDir| {
             names.iter().any(|name| name == "*" || dir.dir.path().as_os_str() == name.as_str())
         };
@@ -161,8 +168,13 @@ impl LogDirs {
         self.fault.subscribe()
     }
 
-    /// Fails the directory of every log that has gone offline after a disk error.
+    /// Fails the directory of every journal and log that has had a disk error.
     pub fn check(&self) {
+        for dir in &self.opened {
+            if let Some(reason) = dir.journal().and_then(Journal::failure) {
+                self.fail(dir.id, &reason);
+            }
+        }
         let failed = self.failed();
         for handle in self.partitions.table().partitions() {
             if handle.view().is_offline() {
@@ -186,6 +198,9 @@ impl LogDirs {
             failed.len() == self.opened.len()
         };
         error!(dir = %dir.dir.path().display(), %reason, "the log directory has failed");
+        if let Some(journal) = dir.journal() {
+            journal.fail(reason);
+        }
         let table = self.partitions.table();
         table.partitions().filter(|known| known.dir_id == id).for_each(|lost| self.retire(lost));
         self.changed.notify_one();

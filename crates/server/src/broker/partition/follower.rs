@@ -12,7 +12,8 @@ use tracing::{info, warn};
 
 use super::append::Durability;
 use super::follower_task::{
-    Correction, FollowError, FollowerLog, FollowerTask, FollowerTicket, QueuedTask, Replicated, TaskResult,
+    Correction, FollowError, FollowerLog, FollowerTask, FollowerTicket, HeldResult, QueuedTask, Replicated,
+    TaskResult,
 };
 use super::replica::{Partition, PartitionHandle, Work};
 use super::waiters::Change;
@@ -36,7 +37,7 @@ impl FollowerWrites {
         self.queued += 1;
     }
 
-    /// Enters the shards, and waits until all queued tasks have run.
+    /// Enters the shards, and waits until all queued tasks have run and the journal has committed their appends.
     pub async fn run(&mut self) {
         mem::take(&mut self.shards).enter();
         self.ticket.take(mem::take(&mut self.queued), &mut self.results).await;
@@ -50,13 +51,41 @@ impl FollowerWrites {
 }
 
 impl Partition {
+    /// Runs a fetcher's task. The result of a journalled append waits for the commit, which all partitions of the
+    /// response share. Otherwise each would leave the fetch session until then, and rejoin it in a further request.
+    pub(super) fn run_task(&mut self, QueuedTask { task, key, ticket }: QueuedTask, now: Millis) {
+        self.release_result();
+        let result = match task {
+            FollowerTask::Append(replicated) => {
+                let epoch = replicated.epoch;
+                let result = self.replicate(replicated, now);
+                self.wake_journal();
+                if result.is_ok() && self.log.awaits_commit() {
+                    self.held_result = Some(HeldResult { epoch, key, ticket, log: None });
+                    return;
+                }
+                result
+            }
+            FollowerTask::Correct(epoch, correction) => self.correct(epoch, correction, now),
+            FollowerTask::Position(epoch) => self.follower_position(epoch),
+        };
+        ticket.complete((key, result));
+    }
+
+    /// Sends the result that waits for a commit, if there is one, with the log's present position.
+    pub(super) fn release_result(&mut self) {
+        if let Some(mut held) = self.held_result.take() {
+            held.log = self.follower_position(held.epoch).ok();
+        }
+    }
+
     /// Checks that a fetcher in `epoch` may write to the log. Errors: [`FollowError::Fenced`].
     fn check_follows(&self, epoch: LeaderEpoch) -> Result<(), FollowError> {
         if self.follows_in(epoch) { Ok(()) } else { Err(FollowError::Fenced) }
     }
 
     fn follower_log(&self) -> FollowerLog {
-        let ((end, last_epoch), synced) = (self.log.fetch_position(), self.log.synced_offset());
+        let ((end, last_epoch), synced) = (self.log.fetch_position(), self.log.durable_offset());
         let must_be_synced =
             self.durability == Durability::Fsync || end - synced >= self.log.config().flush_messages;
         FollowerLog { end, is_durable: end <= synced || !must_be_synced, last_epoch }

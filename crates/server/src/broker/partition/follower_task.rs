@@ -107,3 +107,18 @@ pub struct QueuedTask {
     pub key: (Uuid, i32),
     pub ticket: Arc<FollowerTicket>,
 }
+
+/// The result of an append that is held back until the journal's commit. The fetcher receives it when it is dropped.
+pub struct HeldResult {
+    pub epoch: LeaderEpoch,
+    pub key: (Uuid, i32),
+    pub ticket: Arc<FollowerTicket>,
+    /// `None` stands for [`FollowError::Fenced`].
+    pub log: Option<FollowerLog>,
+}
+
+impl Drop for HeldResult {
+    fn drop(&mut self) {
+        self.ticket.complete((self.key, self.log.ok_or(FollowError::Fenced)));
+    }
+}

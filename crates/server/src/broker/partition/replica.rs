@@ -11,6 +11,7 @@ mod tier;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Waker;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_commit_log::{AppendError, AppendOrigin, Log, Staged, StorageError, VerificationGuard};
@@ -30,12 +31,12 @@ use tracing::warn;
 pub use self::handle::PartitionHandle;
 pub use self::mirror::{MirrorWriteError, write_rejection};
 use super::append::{Acks, AppendOutcome, Appended, Completion, Durability, StagedAppend};
-use super::follower_task::{FollowError, FollowerLog, FollowerTask};
+use super::follower_task::{HeldResult, QueuedTask};
 use super::leadership::{LeadershipState, ReplicaSets};
 use super::settings::{Side, TopicSettings};
 use super::shard::{self, ShardedPartition, Slot};
-use super::syncer;
 use super::waiters::{Change, Subscribers};
+use super::{committer, syncer};
 use crate::counters::{Counters, TrafficTable};
 
 /// The error message for a producer whose partition is on a full disk.
@@ -47,8 +48,22 @@ pub type Shard = shard::Shard<Partition>;
 pub type ShardState = shard::ShardState<Partition>;
 /// An entry of a [`Shard`]'s queue.
 pub type Work = shard::Work<Partition>;
-/// Syncs the partitions of one log directory.
-pub type Syncer = syncer::Syncer<PartitionHandle>;
+/// Runs the journal of one log directory.
+pub type Committer = committer::Committer<Partition>;
+
+/// The two ways in which the partitions of one log directory become durable.
+#[derive(Clone)]
+pub struct DirSync {
+    syncer: Arc<syncer::Syncer<PartitionHandle>>,
+    /// `None` with `log.journal=off`.
+    pub committer: Option<Arc<Committer>>,
+}
+
+impl DirSync {
+    pub fn new(committer: Option<Arc<Committer>>) -> Self {
+        Self { syncer: syncer::Syncer::new(), committer }
+    }
+}
 
 /// Sends a leader's ISR changes to the controller.
 pub trait IsrChangeSink: Send + Sync {
@@ -128,7 +143,11 @@ pub struct Partition {
     replicating: Purgatory<Written>,
     /// When the next check for expired acknowledgements is scheduled. In the past if none is scheduled.
     expiry: Millis,
-    syncer: Arc<Syncer>,
+    sync: DirSync,
+    /// Wakes the journal's thread. It is set while the log uses the journal.
+    journal: Option<Waker>,
+    /// A fetcher's result that waits for the journal's commit.
+    pub(super) held_result: Option<HeldResult>,
     context: Arc<ReplicaContext>,
 }
 
@@ -142,7 +161,7 @@ impl Partition {
         is_internal: bool,
         rules: ProduceRules,
         (shard, slot): (Arc<Shard>, Slot),
-        (dir_id, syncer): (Uuid, Arc<Syncer>),
+        (dir_id, sync): (Uuid, DirSync),
         context: Arc<ReplicaContext>,
     ) -> Self {
         let handle = Arc::new(PartitionHandle {
@@ -191,7 +210,9 @@ impl Partition {
             sync_awaited: None,
             replicating: Purgatory::default(),
             expiry: Millis::NONE,
-            syncer,
+            sync,
+            journal: None,
+            held_result: None,
             context,
         }
     }
@@ -221,14 +242,36 @@ impl Partition {
     fn set_durability(&mut self, durability: Durability) {
         self.durability = durability;
         self.handle.durable.store(durability == Durability::Fsync, Ordering::Relaxed);
+        let committer = self.sync.committer.as_ref().filter(|_| durability == Durability::Fsync);
+        match committer {
+            Some(committer) => {
+                self.log.use_journal(committer.outbox_of(&self.handle.shard), self.handle.slot.0)
+            }
+            None => self.log.leave_journal(),
+        }
+        self.journal = committer.cloned().map(Waker::from);
         self.sync_if_durable();
+    }
+
+    /// Arranges for the written records to become durable. [`Self::synced`] follows.
+    fn request_sync(&self) {
+        if !self.log.awaits_commit() {
+            self.sync.syncer.request(&self.handle);
+        }
+    }
+
+    /// Has the journal commit the log's entries. It must follow every write to the log.
+    pub(super) fn wake_journal(&self) {
+        if let Some(waker) = &self.journal {
+            self.handle.shard.wake_after_drain(waker);
+        }
     }
 
     /// Requests a sync of unsynced records in fsync mode. The high watermark depends on it even if no acknowledgement
     /// is pending.
     fn sync_if_durable(&self) {
-        if self.durability == Durability::Fsync && self.log.synced_offset() < self.log.log_end_offset() {
-            self.syncer.request(&self.handle);
+        if self.durability == Durability::Fsync && self.log.durable_offset() < self.log.log_end_offset() {
+            self.request_sync();
         }
     }
 
@@ -318,7 +361,7 @@ impl Partition {
             start: self.log.log_start_offset(),
             high_watermark: self.log.high_watermark(),
             end: self.log.log_end_offset(),
-            synced: self.log.synced_offset(),
+            synced: self.log.durable_offset(),
         }
     }
 
@@ -456,6 +499,7 @@ impl Partition {
     pub fn write_staged(&mut self, now: Millis) {
         // After an error the log is either offline, or has discarded the batches that did not fit on the disk.
         let written_bytes = self.log.write_staged().map_or(0, |info| info.written_bytes);
+        self.wake_journal();
         let (is_online, log_end) = (!self.log.is_offline(), self.log.log_end_offset());
         if is_online && let Role::Leads(leader) = &mut self.role {
             let high_watermark = leader.appended(log_end, now);
@@ -463,7 +507,7 @@ impl Partition {
             self.follow_up(LeaderActions { high_watermark, ..LeaderActions::default() });
         }
         // `flush.messages` is a guarantee about acknowledged records: a value of 1 syncs every append.
-        let unsynced = self.log.log_end_offset() - self.log.synced_offset();
+        let unsynced = self.log.log_end_offset() - self.log.durable_offset();
         let flush = unsynced >= self.log.config().flush_messages;
         let log_start_offset = self.log.log_start_offset();
         let mut staged = std::mem::take(&mut self.staged);
@@ -482,7 +526,7 @@ impl Partition {
                 !self.unsynced.is_empty() && matches!(append.completion, Completion::Coordinator { .. });
             let waits = (self.durability == Durability::Fsync || flush || is_behind)
                 && acks != Acks::None
-                && last_offset >= self.log.synced_offset();
+                && last_offset >= self.log.durable_offset();
             if waits {
                 self.unsynced.push_back(append);
             } else {
@@ -491,7 +535,7 @@ impl Partition {
         }
         self.staged = staged;
         if !self.unsynced.is_empty() || flush && is_online {
-            self.syncer.request(&self.handle);
+            self.request_sync();
         }
         self.sync_if_durable();
     }
@@ -542,7 +586,7 @@ impl Partition {
     /// Registers a fetcher's callback, which runs once all records written so far are synced.
     pub fn on_synced(&mut self, callback: SyncCallback) {
         self.sync_awaited = Some((self.log.log_end_offset(), callback));
-        self.syncer.request(&self.handle);
+        self.request_sync();
     }
 
     /// Acknowledges the appends that a completed sync covers. If the sync failed, fails all unsynced appends because
@@ -554,7 +598,7 @@ impl Partition {
             Ok(()) if self.log.is_offline() => Some(ErrorCode::KafkaStorageError),
             Ok(()) => None,
         };
-        let synced = self.log.synced_offset();
+        let synced = self.log.durable_offset();
         if failed.is_none() {
             if let Role::Leads(leader) = &mut self.role {
                 let moved = leader.synced(synced, now);
@@ -577,7 +621,7 @@ impl Partition {
             }
         }
         if failed.is_none() && (!self.unsynced.is_empty() || self.sync_awaited.is_some()) {
-            self.syncer.request(&self.handle);
+            self.request_sync();
         }
         if failed.is_none() {
             self.sync_if_durable();
@@ -632,11 +676,15 @@ impl ShardedPartition for Partition {
         Partition::fetched(self, fetch, now);
     }
 
-    fn run_task(&mut self, task: FollowerTask, now: Millis) -> Result<FollowerLog, FollowError> {
-        match task {
-            FollowerTask::Append(replicated) => self.replicate(replicated, now),
-            FollowerTask::Correct(epoch, correction) => self.correct(epoch, correction, now),
-            FollowerTask::Position(epoch) => self.follower_position(epoch),
+    fn run_task(&mut self, queued: QueuedTask, now: Millis) {
+        Partition::run_task(self, queued, now);
+    }
+
+    fn committed(&mut self, now: Millis) {
+        let result = self.log.complete_commit();
+        self.synced(result, now);
+        if !self.log.awaits_commit() {
+            self.release_result();
         }
     }
 }

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use ottla_commit_log::{LogConfig, Tiering};
-use ottla_metadata::MetadataImage;
-use ottla_metadata::configs::{ConfigValue, Layers};
+use ottla_metadata::configs::{Layers, TopicConfigs, TopicKey};
 use ottla_metadata::mirrors::TopicMirror;
+use ottla_metadata::{MetadataImage, broker_key, topic_key};
 use ottla_model::NodeId;
 use ottla_record::validate::{ProduceRules, SchemaRules, SubjectStrategy};
 use ottla_record::{Codec, Compression, TimestampType};
@@ -60,32 +60,24 @@ impl TopicSettings {
     /// Resolves a topic's overrides in `image` against the broker's configs.
     pub fn resolve(layers: &Layers, image: &MetadataImage, topic: &str) -> Self {
         let overrides = image.configs.topic(topic);
-        let value = |name: &str| layers.topic(&overrides, name);
-        let flag = |name: &str| value(name).and_then(|value| value.as_bool()).unwrap_or_default();
-        let long = |name: &str| value(name).and_then(|value| value.as_i64()).unwrap_or_default();
-        let text = |name: &str| match value(name) {
-            Some(ConfigValue::String(text)) => text,
-            _ => String::new(),
-        };
-        let list = |name: &str| match value(name) {
-            Some(ConfigValue::List(entries)) => entries,
-            _ => Vec::new(),
-        };
-        let policies = list("cleanup.policy");
+        let configs = layers.of_topic(&overrides);
+        let policies = configs.get(topic_key!("cleanup.policy"));
         let has_policy = |policy: &str| policies.iter().any(|known| known == policy);
-        let broker_long = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
-        let default = LogConfig::default();
         let may_be_tiered = !is_internal(topic) && topic != METADATA_TOPIC;
-        let tiering = (flag("remote.storage.enable") && may_be_tiered).then(|| {
-            let has_store =
-                layers.broker("remote.log.storage.system.enable").and_then(|it| it.as_bool()) == Some(true);
+        let tiering = (configs.get(topic_key!("remote.storage.enable")) && may_be_tiered).then(|| {
+            let has_store = layers.get(broker_key!("remote.log.storage.system.enable"));
             // -2 stands for the total retention.
-            let local =
-                |local, total| Some(long(local)).filter(|it| *it != -2).unwrap_or_else(|| long(total));
-            match (has_store, flag("remote.log.copy.disable")) {
+            let local = |local: TopicKey<i64>, total| match configs.get(local) {
+                -2 => configs.get(total),
+                limit => limit,
+            };
+            match (has_store, configs.get(topic_key!("remote.log.copy.disable"))) {
                 (true, false) => Tiering::Copying {
-                    local_retention_ms: local("local.retention.ms", "retention.ms"),
-                    local_retention_bytes: local("local.retention.bytes", "retention.bytes"),
+                    local_retention_ms: local(topic_key!("local.retention.ms"), topic_key!("retention.ms")),
+                    local_retention_bytes: local(
+                        topic_key!("local.retention.bytes"),
+                        topic_key!("retention.bytes"),
+                    ),
                 },
                 (true, true) => Tiering::Copying { local_retention_ms: -1, local_retention_bytes: -1 },
                 (false, _) => Tiering::ReadOnly,
@@ -98,62 +90,56 @@ impl TopicSettings {
         let mirror = TopicMirror::of(&overrides).map(Arc::new);
         // A mirror topic deletes its records when its source does.
         let is_mirrored = mirror.as_ref().is_some_and(|it| it.state.is_read_only());
-        let retention = |name: &str| if is_mirrored || is_tier_metadata { -1 } else { long(name) };
+        let retention =
+            |key: TopicKey<i64>| if is_mirrored || is_tier_metadata { -1 } else { configs.get(key) };
         let log = LogConfig {
             // `internal.segment.bytes` is Kafka's config for tests. It has no lower bound.
-            segment_bytes: match long("internal.segment.bytes") {
-                0 => long("segment.bytes") as u32,
-                bytes => bytes as u32,
+            segment_bytes: match configs.get(topic_key!("internal.segment.bytes")) {
+                None | Some(0) => configs.get(topic_key!("segment.bytes")) as u32,
+                Some(bytes) => bytes as u32,
             },
-            segment_ms: long("segment.ms"),
-            segment_jitter_ms: long("segment.jitter.ms"),
-            segment_index_bytes: long("segment.index.bytes") as u32,
-            index_interval_bytes: long("index.interval.bytes") as u32,
-            retention_bytes: retention("retention.bytes"),
-            retention_ms: retention("retention.ms"),
+            segment_ms: configs.get(topic_key!("segment.ms")),
+            segment_jitter_ms: configs.get(topic_key!("segment.jitter.ms")),
+            segment_index_bytes: configs.get(topic_key!("segment.index.bytes")) as u32,
+            index_interval_bytes: configs.get(topic_key!("index.interval.bytes")) as u32,
+            retention_bytes: retention(topic_key!("retention.bytes")),
+            retention_ms: retention(topic_key!("retention.ms")),
             cleanup_delete: has_policy("delete"),
             cleanup_compact: is_compacted,
-            delete_retention_ms: long("delete.retention.ms"),
-            min_compaction_lag_ms: long("min.compaction.lag.ms"),
-            max_compaction_lag_ms: long("max.compaction.lag.ms"),
-            min_cleanable_dirty_ratio: value("min.cleanable.dirty.ratio")
-                .and_then(|value| value.as_f64())
-                .unwrap_or(default.min_cleanable_dirty_ratio),
-            file_delete_delay_ms: long("file.delete.delay.ms"),
-            flush_messages: long("flush.messages"),
-            flush_ms: long("flush.ms"),
-            max_message_bytes: long("max.message.bytes") as u32,
-            preallocate: flag("preallocate"),
-            producer_id_expiration_ms: broker_long("producer.id.expiration.ms")
-                .unwrap_or(default.producer_id_expiration_ms),
-            transaction_verification: layers
-                .broker("transaction.partition.verification.enable")
-                .and_then(|value| value.as_bool())
-                .unwrap_or(default.transaction_verification),
+            delete_retention_ms: configs.get(topic_key!("delete.retention.ms")),
+            min_compaction_lag_ms: configs.get(topic_key!("min.compaction.lag.ms")),
+            max_compaction_lag_ms: configs.get(topic_key!("max.compaction.lag.ms")),
+            min_cleanable_dirty_ratio: configs.get(topic_key!("min.cleanable.dirty.ratio")),
+            file_delete_delay_ms: configs.get(topic_key!("file.delete.delay.ms")),
+            flush_messages: configs.get(topic_key!("flush.messages")),
+            flush_ms: configs.get(topic_key!("flush.ms")),
+            max_message_bytes: configs.get(topic_key!("max.message.bytes")) as u32,
+            preallocate: configs.get(topic_key!("preallocate")),
+            producer_id_expiration_ms: layers.get(broker_key!("producer.id.expiration.ms")).into(),
+            transaction_verification: layers.get(broker_key!("transaction.partition.verification.enable")),
             tiering,
         };
         // The topics of brokers and of the registry have no schemas, and must not wait for an object store.
         let is_exempt = || {
-            let registry = layers.broker("schema.registry.topic");
             is_internal(topic)
                 || topic == METADATA_TOPIC
-                || registry.as_ref().and_then(|it| it.as_str()) == Some(topic)
+                || topic == layers.get(broker_key!("schema.registry.topic"))
         };
         let rules = ProduceRules {
             max_message_bytes: log.max_message_bytes as usize,
-            timestamp_type: match text("message.timestamp.type").as_str() {
+            timestamp_type: match configs.get(topic_key!("message.timestamp.type")).as_str() {
                 "LogAppendTime" => TimestampType::LogAppendTime,
                 _ => TimestampType::CreateTime,
             },
-            before_max_ms: long("message.timestamp.before.max.ms"),
-            after_max_ms: long("message.timestamp.after.max.ms"),
+            before_max_ms: configs.get(topic_key!("message.timestamp.before.max.ms")),
+            after_max_ms: configs.get(topic_key!("message.timestamp.after.max.ms")),
             compacted: log.cleanup_compact,
-            compression: compression(&text("compression.type"), |name| long(name) as i32),
-            max_decompressed_record_bytes: long("max.decompressed.message.bytes") as usize,
-            schemas: schema_rules(flag, text).filter(|_| !is_exempt()),
+            compression: compression(configs),
+            max_decompressed_record_bytes: configs.get(topic_key!("max.decompressed.message.bytes")) as usize,
+            schemas: schema_rules(configs).filter(|_| !is_exempt()),
             ..ProduceRules::default()
         };
-        let durability = match text("acks.durability").as_str() {
+        let durability = match configs.get(topic_key!("acks.durability")).as_str() {
             "fsync" => Durability::Fsync,
             // Kafka ends each append with the sync in this case, so the leader cannot lose a committed record.
             _ if log.flush_messages == 1 => Durability::Fsync,
@@ -163,39 +149,45 @@ impl TopicSettings {
             log,
             rules,
             durability,
-            min_insync_replicas: long("min.insync.replicas").max(1) as usize,
+            min_insync_replicas: configs.get(topic_key!("min.insync.replicas")).max(1) as usize,
             skips_compaction: has_policy("compact") && tiering.is_some(),
-            is_replicated_remotely: flag("remote.replication.enable") && !is_exempt(),
-            throttled_leaders: ThrottledReplicas(list("leader.replication.throttled.replicas")),
-            throttled_followers: ThrottledReplicas(list("follower.replication.throttled.replicas")),
+            is_replicated_remotely: configs.get(topic_key!("remote.replication.enable")) && !is_exempt(),
+            throttled_leaders: ThrottledReplicas(
+                configs.get(topic_key!("leader.replication.throttled.replicas")),
+            ),
+            throttled_followers: ThrottledReplicas(
+                configs.get(topic_key!("follower.replication.throttled.replicas")),
+            ),
             mirror,
         }
     }
 }
 
 /// Returns `None` if the topic validates no schemas. `schema.validation.payload` alone validates the values.
-fn schema_rules(flag: impl Fn(&str) -> bool, text: impl Fn(&str) -> String) -> Option<SchemaRules> {
-    let strategy = |name: &str| match text(name) {
+fn schema_rules(configs: TopicConfigs<'_>) -> Option<SchemaRules> {
+    let strategy = |key: TopicKey<String>| match configs.get(key) {
         class if class.ends_with("TopicRecordNameStrategy") => SubjectStrategy::TopicRecordName,
         class if class.ends_with("RecordNameStrategy") => SubjectStrategy::RecordName,
         _ => SubjectStrategy::TopicName,
     };
-    let checks_payloads = flag("schema.validation.payload");
-    let key =
-        flag("confluent.key.schema.validation").then(|| strategy("confluent.key.subject.name.strategy"));
-    let value = (flag("confluent.value.schema.validation") || (checks_payloads && key.is_none()))
-        .then(|| strategy("confluent.value.subject.name.strategy"));
+    let checks_payloads = configs.get(topic_key!("schema.validation.payload"));
+    let checks_keys = configs.get(topic_key!("confluent.key.schema.validation"));
+    let checks_values = configs.get(topic_key!("confluent.value.schema.validation"));
+    let key = checks_keys.then(|| strategy(topic_key!("confluent.key.subject.name.strategy")));
+    let value = (checks_values || (checks_payloads && !checks_keys))
+        .then(|| strategy(topic_key!("confluent.value.subject.name.strategy")));
     key.or(value).map(|_| SchemaRules { key, value, checks_payloads })
 }
 
 /// Returns the topic's compression, or `None` if batches keep the producer's compression.
-fn compression(name: &str, level: impl Fn(&str) -> i32) -> Option<Compression> {
-    Some(match name {
+fn compression(configs: TopicConfigs<'_>) -> Option<Compression> {
+    let with_level = |codec, key| Compression { codec, level: configs.get(key) };
+    Some(match configs.get(topic_key!("compression.type")).as_str() {
         "uncompressed" => Compression::NONE,
-        "gzip" => Compression { codec: Codec::Gzip, level: level("compression.gzip.level") },
+        "gzip" => with_level(Codec::Gzip, topic_key!("compression.gzip.level")),
         "snappy" => Compression::of(Codec::Snappy),
-        "lz4" => Compression { codec: Codec::Lz4, level: level("compression.lz4.level") },
-        "zstd" => Compression { codec: Codec::Zstd, level: level("compression.zstd.level") },
+        "lz4" => with_level(Codec::Lz4, topic_key!("compression.lz4.level")),
+        "zstd" => with_level(Codec::Zstd, topic_key!("compression.zstd.level")),
         _ => return None,
     })
 }

@@ -9,18 +9,21 @@
 
 use std::any::Any;
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use ottla_model::{ErrorCode, Millis};
 use ottla_replication::FollowerFetch;
 use ottla_transport::Stalls;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::append::StagedAppend;
-use super::follower_task::{FollowError, FollowerLog, FollowerTask, QueuedTask};
+use super::follower_task::{FollowError, QueuedTask};
 use ottla_runtime::{clock, threads};
 
 /// The number of work items that a caller processes before a spawned task takes over. This bounds the delay of the
@@ -38,8 +41,29 @@ pub trait ShardedPartition: Send + 'static {
     /// Records a follower's fetch position.
     fn fetched(&mut self, fetch: FollowerFetch, now: Millis);
 
-    /// Applies a part of the leader's fetch response.
-    fn run_task(&mut self, task: FollowerTask, now: Millis) -> Result<FollowerLog, FollowError>;
+    /// Applies a part of the leader's fetch response, and completes the task's ticket.
+    fn run_task(&mut self, queued: QueuedTask, now: Millis);
+
+    /// Applies the outcome of a commit of the journal.
+    fn committed(&mut self, now: Millis);
+}
+
+/// The wake-ups that a thread owes for the work that it has run in shards. Dropping it delivers them.
+#[derive(Default)]
+pub(super) struct WakeUps(SmallVec<[Waker; 1]>);
+
+impl WakeUps {
+    fn add(&mut self, waker: &Waker) {
+        if !self.0.iter().any(|known| known.will_wake(waker)) {
+            self.0.push(waker.clone());
+        }
+    }
+}
+
+impl Drop for WakeUps {
+    fn drop(&mut self) {
+        self.0.iter().for_each(Waker::wake_by_ref);
+    }
 }
 
 /// A reading of the wall clock and of the monotonic clock.
@@ -63,6 +87,8 @@ pub enum Work<P> {
     Fetched { slot: Slot, fetch: FollowerFetch },
     /// Writes to a follower's log.
     Follow { slot: Slot, queued: QueuedTask },
+    /// Reports a commit of the journal to the partitions in these slots.
+    Committed { slots: Vec<u32> },
     /// Any other operation that needs exclusive access to a partition.
     Task(Task<P>),
 }
@@ -73,6 +99,9 @@ type Task<P> = Box<dyn FnOnce(&mut ShardState<P>) + Send>;
 pub struct Shard<P> {
     queue: Mutex<VecDeque<Work<P>>>,
     state: Mutex<ShardState<P>>,
+    /// The wake-ups of the current drain, and whether there are any. Only the holder of `state` uses them.
+    wake_ups: Mutex<WakeUps>,
+    has_wake_ups: AtomicBool,
     /// Tracks stalls of the disks that store the partitions.
     stalls: Stalls,
     /// Runs the task that takes over a long drain.
@@ -97,6 +126,8 @@ impl<P: ShardedPartition> Shard<P> {
                 staged: Vec::new(),
                 batch: VecDeque::new(),
             }),
+            wake_ups: Mutex::default(),
+            has_wake_ups: AtomicBool::default(),
             stalls: Stalls::default(),
             runtime: Handle::current(),
         })
@@ -109,11 +140,17 @@ impl<P: ShardedPartition> Shard<P> {
 
     /// Locks the shard and drains its queue, unless another thread is already doing so.
     pub fn enter(self: &Arc<Self>) {
-        self.enter_at(&mut None);
+        self.enter_at(&mut None, &mut WakeUps::default());
+    }
+
+    /// Wakes `waker` when the calling thread, which holds this shard, has left all shards of its request.
+    pub(super) fn wake_after_drain(&self, waker: &Waker) {
+        self.wake_ups.lock().add(waker);
+        self.has_wake_ups.store(true, Ordering::Relaxed);
     }
 
     /// As [`Self::enter`]. Consecutive calls share the reading of the clocks in `now`, unless a write was slow.
-    pub(super) fn enter_at(self: &Arc<Self>, now: &mut Option<Now>) {
+    pub(super) fn enter_at(self: &Arc<Self>, now: &mut Option<Now>, wake_ups: &mut WakeUps) {
         let mut done = 0;
         // The lock holder re-checks the queue after unlocking, so no work is lost if `try_lock` fails.
         while let Some(mut state) = self.state.try_lock() {
@@ -127,6 +164,10 @@ impl<P: ShardedPartition> Shard<P> {
                 let (count, instant) = self.stalls.call_at(began.instant, || state.run(began));
                 done += count;
                 *now = (!self.stalls.is_slow()).then_some(Now { instant, ..began });
+            }
+            if self.has_wake_ups.load(Ordering::Relaxed) {
+                self.has_wake_ups.store(false, Ordering::Relaxed);
+                self.wake_ups.lock().0.drain(..).for_each(|waker| wake_ups.add(&waker));
             }
             drop(state);
             if self.queue.lock().is_empty() {
@@ -203,9 +244,17 @@ impl<P: ShardedPartition> ShardState<P> {
                         partition.fetched(fetch, steady);
                     }
                 }
-                Work::Follow { slot, queued: QueuedTask { task, key, ticket } } => {
-                    let result = self.partition(slot).map(|partition| partition.run_task(task, now));
-                    ticket.complete((key, result.unwrap_or(Err(FollowError::Fenced))));
+                Work::Follow { slot, queued } => match self.partition(slot) {
+                    Some(partition) => partition.run_task(queued, now),
+                    None => queued.ticket.complete((queued.key, Err(FollowError::Fenced))),
+                },
+                Work::Committed { slots } => {
+                    self.write_staged(steady);
+                    for slot in slots {
+                        if let Some(partition) = self.partition(Slot(slot)) {
+                            partition.committed(steady);
+                        }
+                    }
                 }
                 Work::Task(task) => {
                     // A task must see all appends that were queued before it as written.
@@ -277,9 +326,9 @@ mod tests {
 
         fn fetched(&mut self, _: FollowerFetch, _: Millis) {}
 
-        fn run_task(&mut self, _: FollowerTask, _: Millis) -> Result<FollowerLog, FollowError> {
-            match *self {}
-        }
+        fn run_task(&mut self, _: QueuedTask, _: Millis) {}
+
+        fn committed(&mut self, _: Millis) {}
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

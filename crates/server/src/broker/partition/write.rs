@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::append::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
 use super::replica::{PartitionHandle, Shard, Work};
-use super::shard::Now;
+use super::shard::{Now, WakeUps};
 
 impl PartitionHandle {
     /// Queues a batch behind the partition's earlier work. `completion` receives the outcome when the batch is
@@ -65,6 +65,8 @@ impl ShardSet {
     /// Locks each shard and drains its queue.
     pub fn enter(&self) {
         let mut now: Option<Now> = None;
-        self.0.iter().for_each(|shard| shard.enter_at(&mut now));
+        // Waking the journal after the first shard would split the request over two commits.
+        let mut wake_ups = WakeUps::default();
+        self.0.iter().for_each(|shard| shard.enter_at(&mut now, &mut wake_ups));
     }
 }

@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_metadata::broker_key;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData, ReplicaState};
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::api::list_offsets::{EARLIEST, LATEST, ListOffsetsPartition, ListOffsetsRequest};
 use ottla_protocol::{Records, Request};
 use ottla_record::{Batch, BatchError};
 use ottla_replication::{EpochEnd, FetchOutcome, Step};
@@ -35,9 +36,6 @@ use crate::broker::partition::{
 use crate::broker::tiering::{Restart, RestartFrom, Tiering};
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 use ottla_runtime::clock;
-
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 /// How long a throttled partition waits before the quota is checked again.
 const THROTTLED_MS: i64 = 100;
@@ -333,7 +331,7 @@ impl Fetcher {
             let bytes = data.records.as_ref().map_or(0, Records::len) as u64;
             self.quotas.record(Side::Follower, bytes, now);
         }
-        let outcome = match ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        let outcome = match ErrorCode::from_wire(data.error_code) {
             ErrorCode::None if data.diverging_epoch.epoch >= 0 || data.diverging_epoch.end_offset >= 0 => {
                 FetchOutcome::Diverging(EpochEnd {
                     epoch: LeaderEpoch(data.diverging_epoch.epoch),
@@ -481,14 +479,7 @@ impl Fetcher {
             current_leader_epoch: epoch.0,
             timestamp,
         };
-        let request = ListOffsetsRequest {
-            replica_id: self.broker.node_id.0,
-            topics: vec![ListOffsetsTopic {
-                name: (&*handle.name.topic).into(),
-                partitions: vec![partition],
-            }],
-            ..Default::default()
-        };
+        let request = ListOffsetsRequest::of(self.broker.node_id.0, [(&*handle.name.topic, partition)]);
         let Some(client) = &mut self.client else { return Err(RoundError::Unknown) };
         // The response to an in-flight fetch arrives first and is discarded. Resetting the session refetches its data.
         if client.in_flight() > 0 {
@@ -498,7 +489,7 @@ impl Fetcher {
         let outcome = response.topics.iter().flat_map(|topic| &topic.partitions).next();
         Ok(match outcome.map(|outcome| (outcome.offset, outcome.error_code)) {
             Some((offset, 0)) => Ok(Offset(offset)),
-            Some((_, code)) => Err(ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)),
+            Some((_, code)) => Err(ErrorCode::from_wire(code)),
             None => Err(ErrorCode::UnknownServerError),
         })
     }
@@ -517,8 +508,7 @@ fn restart(
     let view = partition.view();
     let skips_all = view.is_tiered()
         && view.log_end_offset() == view.log_start_offset()
-        && broker.layers().broker("follower.fetch.last.tiered.offset.enable").and_then(|it| it.as_bool())
-            == Some(true);
+        && broker.layers().get(broker_key!("follower.fetch.last.tiered.offset.enable"));
     match tiering {
         Ok(tiering) if skips_all => tiering.restart(partition, leader, RestartFrom::LastTiered),
         Ok(tiering) if has_moved => tiering.restart(partition, leader, RestartFrom::LocalStart),

@@ -235,11 +235,11 @@ impl FetchSession {
     /// Applies the top-level error code and session id of a response. An error resets the session and is returned.
     pub fn on_response(&mut self, error_code: i16, session_id: i32) -> Result<(), ErrorCode> {
         self.responses += 1;
-        match ErrorCode::from_code(error_code) {
-            Some(ErrorCode::None) => {}
+        match ErrorCode::from_wire(error_code) {
+            ErrorCode::None => {}
             code => {
                 self.reset();
-                return Err(code.unwrap_or(ErrorCode::UnknownServerError));
+                return Err(code);
             }
         }
         if session_id == 0 {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::broker_key;
 use ottla_model::{LeaderEpoch, NodeId};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::threads::Placement;
@@ -107,7 +108,7 @@ impl ReplicaFetchers {
     }
 
     fn configured_count(&self) -> Option<u32> {
-        let count = self.broker.layers().broker_if_set("num.replica.fetchers")?.as_i64()?;
+        let count = self.broker.layers().get_if_set(broker_key!("num.replica.fetchers"))?;
         Some(count.max(1) as u32)
     }
 

@@ -72,7 +72,7 @@ async fn partition_of(log: Log) -> (Arc<Shard>, Slot) {
     let add = move |state: &mut ShardState| {
         let slot = state.add(|slot| {
             let context = replica_context();
-            let (rules, place) = (ProduceRules::default(), (Uuid::ONE, Syncer::new()));
+            let (rules, place) = (ProduceRules::default(), (Uuid::ONE, DirSync::new(None)));
             Partition::new(log, Uuid::ONE, false, rules, (owner, slot), place, context)
         });
         state.partition(slot).unwrap().set_durability(Durability::Fsync);
