@@ -35,6 +35,8 @@ impl TestCluster {
     ///
     /// The default replication factor, also of the internal topics, is `size`, up to a maximum of 3.
     ///
+    /// A killed broker is fenced when its session expires, unless `configure` sets `broker.fast.failover.enable`.
+    ///
     /// # Panics
     /// Panics if a broker fails to start.
     pub async fn of(size: usize, configure: impl Fn(i32, TestBrokerBuilder) -> TestBrokerBuilder) -> Self {
@@ -59,6 +61,8 @@ impl TestCluster {
                     // Stagger the election timeouts to avoid split votes.
                     .property("controller.quorum.election.timeout.ms", id * 10)
                     .property("controller.quorum.election.backoff.max.ms", 10)
+                    // A test decides with the clock when a killed broker is fenced.
+                    .property("broker.fast.failover.enable", false)
                     .property("offsets.topic.replication.factor", factor)
                     .property("transaction.state.log.replication.factor", factor)
                     .property("transaction.state.log.min.isr", factor / 2 + 1)

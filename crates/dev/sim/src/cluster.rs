@@ -6,8 +6,8 @@
 //!
 //! The other modules are [`host`] (a node and its machine), [`client`] (clients that use the wire protocol), [`ledger`]
 //! (the responses that clients received, and checks of them), [`invariants`] (continuous checks across replicas),
-//! [`faults`] (injected faults), [`scenario`] (scripted faults), `full_disks` (availability with full disks) and
-//! [`tamper`] (planted bugs in a broker).
+//! [`faults`] (injected faults), [`scenario`] (scripted faults), `full_disks` (availability with full disks),
+//! `failover` (which brokers are fenced, and when) and [`tamper`] (planted bugs in a broker).
 //!
 //! The workloads [`transactions`], [`groups`], [`tiering`], [`balancing`] and [`mirroring`] have their own clients and
 //! checks. They share `run` (the phases of a run), `session` (routing and retries) and [`journal`] (what their clients
@@ -25,6 +25,7 @@
 
 pub mod balancing;
 pub mod client;
+mod failover;
 pub mod faults;
 mod full_disks;
 pub mod groups;

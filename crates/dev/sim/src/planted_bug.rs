@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_commit_log::disk::DirEntry;
-use ottla_commit_log::{Disk, DiskFile, OpenMode, SimDisk};
+use ottla_commit_log::{Disk, DiskFile, OpenMode, SimDisk, names};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum PlantedBug {
@@ -194,9 +194,10 @@ impl Disk for LyingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let is_records = path.extension().is_some_and(|extension| extension == "log")
             && !path.components().any(|part| part.as_os_str() == "__cluster_metadata-0");
+        let is_journal = path.file_name().and_then(|name| name.to_str()).is_some_and(names::is_journal_file);
         let forgets_sync = match self.planted_bug {
             PlantedBug::ForgetSync => true,
-            PlantedBug::ForgetRecords => is_records,
+            PlantedBug::ForgetRecords => is_records || is_journal,
             _ => false,
         };
         Ok(Arc::new(LyingFile { file: self.disk.open(path, mode)?, forgets_sync }))

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::configs::{self, AlterOperation, ConfigDef, ConfigMap, ConfigType, Described, ownership};
-use ottla_metadata::{ConfigResource, mirrors};
+use ottla_metadata::{ConfigResource, broker_key, mirrors};
 use ottla_model::{ConfigResourceType, ErrorCode, NodeId};
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};
@@ -30,8 +30,8 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 const VALUE_LEN_MAX: usize = 32_767;
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+const MIN_INSYNC_REPLICAS: &str = broker_key!("min.insync.replicas").name();
+const CORDONED_LOG_DIRS: &str = broker_key!("cordoned.log.dirs").name();
 
 #[derive(Clone, Debug)]
 pub(crate) struct ConfigChange {

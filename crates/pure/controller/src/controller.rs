@@ -488,6 +488,24 @@ impl Controller {
         self.cluster().fence(id)
     }
 
+    /// Fences a broker whose exit the [`ExitDetector`](crate::ExitDetector) has reported. Returns no records if its
+    /// heartbeat connection is still open, which contradicts that.
+    pub fn fence_exited_broker(&self, id: NodeId, epoch: BrokerEpoch) -> Vec<MetadataRecord> {
+        if !self.is_unfenced(id, epoch) || self.heartbeats.is_connected(id) {
+            return Vec::new();
+        }
+        tracing::warn!(
+            broker = id.0,
+            "fencing broker: its connections have closed, and its port refuses new ones"
+        );
+        self.cluster().fence(id)
+    }
+
+    /// Returns whether the broker is registered with this epoch, and unfenced.
+    pub fn is_unfenced(&self, id: NodeId, epoch: BrokerEpoch) -> bool {
+        self.image.cluster.broker(id).is_some_and(|broker| broker.epoch == epoch && !broker.fenced)
+    }
+
     /// Reports that this process was paused for `ms`. See [`Heartbeats::was_paused`].
     pub fn was_paused(&mut self, ms: i64) {
         self.heartbeats.was_paused(ms);

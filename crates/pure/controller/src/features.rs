@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_metadata::configs::Layers;
+use ottla_metadata::broker_key;
+use ottla_metadata::configs::{BrokerKey, Layers};
 use ottla_metadata::features::{
     self, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, MetadataVersion,
     SupportedFeature,
@@ -17,7 +18,7 @@ use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, Metada
 use crate::{Outcome, Rejection, State};
 
 const BROKER: i8 = 4;
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+const MIN_INSYNC_REPLICAS: BrokerKey<i32> = broker_key!("min.insync.replicas");
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -200,20 +201,20 @@ pub(crate) fn min_isr_records(state: State<'_>) -> Vec<MetadataRecord> {
         MetadataRecord::Config(ConfigRecord {
             resource_type: BROKER,
             resource_name: Str::from(name),
-            name: Str::from(MIN_INSYNC_REPLICAS),
+            name: Str::from(MIN_INSYNC_REPLICAS.name()),
             value,
         })
     };
     let mut records = Vec::new();
-    if !state.configs(BROKER, "").contains_key(MIN_INSYNC_REPLICAS) {
+    if !state.configs(BROKER, "").contains_key(MIN_INSYNC_REPLICAS.name()) {
         // The file's: what is set for this node alone is not meant for others.
         let file = Layers { static_broker: state.config.static_broker.clone(), ..Layers::default() };
-        let value = file.broker(MIN_INSYNC_REPLICAS).map_or("1".to_string(), |value| value.to_string());
+        let value = file.get(MIN_INSYNC_REPLICAS).to_string();
         records.push(record("", Some(Str::from(value))));
     }
     for (resource, configs) in state.image.configs.iter() {
         let per_broker = resource.kind as i8 == BROKER && !resource.name.is_empty();
-        if per_broker && configs.contains_key(MIN_INSYNC_REPLICAS) {
+        if per_broker && configs.contains_key(MIN_INSYNC_REPLICAS.name()) {
             records.push(record(&resource.name, None));
         }
     }

@@ -24,6 +24,8 @@ struct Session {
     interval_ms: i64,
     /// When its connection closed, if it has sent no heartbeat since.
     lost: Option<Millis>,
+    /// Whether this controller has received a heartbeat in this session.
+    has_heartbeat: bool,
     metadata_offset: Offset,
     /// The broker may stop when every active broker has applied the metadata up to here.
     controlled_shutdown: Option<Offset>,
@@ -80,6 +82,7 @@ impl Heartbeats {
             last_contact: now,
             interval_ms: self.interval_ms,
             lost: None,
+            has_heartbeat: false,
             metadata_offset: Offset::NONE,
             controlled_shutdown: None,
         };
@@ -98,6 +101,7 @@ impl Heartbeats {
         }
         session.last_contact = now;
         session.lost = None;
+        session.has_heartbeat = true;
         session.metadata_offset = metadata_offset;
         session.fenced = fenced;
         if fenced {
@@ -110,6 +114,11 @@ impl Heartbeats {
         if let Some(session) = self.brokers.get_mut(&id) {
             session.lost.get_or_insert(now);
         }
+    }
+
+    /// Returns whether the connection of the broker's last heartbeat is still open.
+    pub fn is_connected(&self, id: NodeId) -> bool {
+        self.brokers.get(&id).is_some_and(|session| session.has_heartbeat && session.lost.is_none())
     }
 
     /// Extends all sessions after this process was paused for `ms`, since the heartbeats sent during the pause are

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_auth::Secret;
 use ottla_metadata::configs::{ConfigMap, Layers};
 use ottla_metadata::features::{ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataVersion};
-use ottla_metadata::{BrokerRegistration, ConfigResource, MetadataImage, TopicImage};
+use ottla_metadata::{BrokerRegistration, ConfigResource, MetadataImage, TopicImage, topic_key};
 use ottla_model::{ConfigResourceType, NodeId, Uuid};
 use ottla_protocol::Str;
 
@@ -122,14 +122,14 @@ impl State<'_> {
     }
 
     pub fn unclean_election_enabled(&self, topic: &str) -> bool {
-        let value = self.layers().topic(&self.image.configs.topic(topic), "unclean.leader.election.enable");
-        value.and_then(|value| value.as_bool()).unwrap_or(false)
+        let own = self.image.configs.topic(topic);
+        self.layers().of_topic(&own).get(topic_key!("unclean.leader.election.enable"))
     }
 
     /// The in-sync replicas a partition needs, never more than it has replicas.
     pub fn effective_min_isr(&self, topic: &str, replicas: usize) -> usize {
-        let value = self.layers().topic(&self.image.configs.topic(topic), "min.insync.replicas");
-        let min_isr = value.and_then(|value| value.as_i64()).unwrap_or(1).max(1);
+        let own = self.image.configs.topic(topic);
+        let min_isr = self.layers().of_topic(&own).get(topic_key!("min.insync.replicas"));
         replicas.min(min_isr as usize)
     }
 }

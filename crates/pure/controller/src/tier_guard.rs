@@ -6,15 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_metadata::configs::{self, BrokerTarget, ConfigMap, ConfigSource, Layers};
-use ottla_metadata::{ConfigResource, ConfigsImage};
+use ottla_metadata::configs::{self, BrokerTarget, ConfigMap, ConfigSource, Layers, TopicKey};
+use ottla_metadata::{ConfigResource, ConfigsImage, broker_key, topic_key};
 use ottla_model::{ConfigResourceType, ErrorCode};
 
 use crate::{Rejection, State};
 
 const METADATA_TOPIC: &str = "__remote_log_metadata";
-const POLICY: &str = "cleanup.policy";
-const RETENTIONS: [&str; 2] = ["retention.ms", "retention.bytes"];
+const POLICY: TopicKey<Vec<String>> = topic_key!("cleanup.policy");
+const RETENTIONS: [TopicKey<i64>; 2] = [topic_key!("retention.ms"), topic_key!("retention.bytes")];
 
 /// Returns whether `topic` is `__remote_log_metadata` while another topic is tiered, and so must keep all its records.
 pub fn lists_tiered_segments(configs: &ConfigsImage, topic: &str) -> bool {
@@ -97,7 +97,11 @@ impl<'a> TierGuard<'a> {
         before: &ConfigMap,
         after: &ConfigMap,
     ) -> Result<(), String> {
-        let defaults = ["log.cleanup.policy", "log.retention.bytes", "log.retention.ms"];
+        let defaults = [
+            broker_key!("log.cleanup.policy").name(),
+            broker_key!("log.retention.bytes").name(),
+            broker_key!("log.retention.ms").name(),
+        ];
         if defaults.iter().all(|name| before.get(*name) == after.get(*name)) {
             return Ok(());
         }
@@ -131,18 +135,18 @@ impl<'a> TierGuard<'a> {
             return reject("be compacted".into());
         }
         let starts_deleting = after.has_policy("delete") && !before.has_policy("delete");
-        for name in RETENTIONS {
-            if let Some(limit) = after.limit(name)
-                && (starts_deleting || before.limit(name).is_none_or(|earlier| limit < earlier))
+        for key in RETENTIONS {
+            if let Some(limit) = after.limit(key)
+                && (starts_deleting || before.limit(key).is_none_or(|earlier| limit < earlier))
             {
-                return reject(format!("expire by {name}={limit}"));
+                return reject(format!("expire by {key}={limit}"));
             }
         }
         // The controller knows only its own file.
         let has_other_files = self.state.brokers().any(|it| it.id != self.state.config.node_id);
         let is_uncovered =
             |name: &&str| has_other_files && after.is_from_file(name) && !before.is_from_file(name);
-        match [POLICY].into_iter().chain(RETENTIONS).find(is_uncovered) {
+        match [POLICY.name()].into_iter().chain(RETENTIONS.map(TopicKey::name)).find(is_uncovered) {
             Some(name) => {
                 reject(format!("inherit {name} from the brokers' files, which may delete records,"))
             }
@@ -200,13 +204,12 @@ struct Effective<'a> {
 
 impl Effective<'_> {
     fn has_policy(self, policy: &str) -> bool {
-        let policies = self.layers.topic(self.own, POLICY);
-        policies.is_some_and(|it| it.as_list().unwrap_or_default().iter().any(|it| it == policy))
+        self.layers.of_topic(self.own).get(POLICY).iter().any(|it| it == policy)
     }
 
     /// Returns a retention, or `None` if it is unlimited.
-    fn limit(self, name: &str) -> Option<i64> {
-        self.layers.topic(self.own, name)?.as_i64().filter(|limit| *limit >= 0)
+    fn limit(self, key: TopicKey<i64>) -> Option<i64> {
+        Some(self.layers.of_topic(self.own).get(key)).filter(|limit| *limit >= 0)
     }
 
     /// Returns whether neither the topic nor a dynamic broker config sets `name`.
@@ -235,5 +238,7 @@ fn check_tier_stays(
 fn is_tiered(resource: &ConfigResource, own: &ConfigMap) -> bool {
     resource.kind == ConfigResourceType::Topic
         && &*resource.name != METADATA_TOPIC
-        && own.get("remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+        && own
+            .get(topic_key!("remote.storage.enable").name())
+            .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }

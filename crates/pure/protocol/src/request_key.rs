@@ -59,6 +59,8 @@ private_keys! {
     RebuildTier = 20003: rebuild_tier::{RebuildTierRequest, RebuildTierResponse};
     AdoptStore = 20004: adopt_store::{AdoptStoreRequest, AdoptStoreResponse};
     DescribeBackup = 20005: describe_backup::{DescribeBackupRequest, DescribeBackupResponse};
+    CallerAddress = 20006: caller_address::{CallerAddressRequest, CallerAddressResponse};
+    WatchBroker = 20007: watch_broker::{WatchBrokerRequest, WatchBrokerResponse};
 }
 
 impl PrivateKey {

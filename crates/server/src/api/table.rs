@@ -15,7 +15,7 @@
 //!
 //! The limits are `inline(entries, bytes)` or `offloaded(entries, bytes)`; see [`Limits`]. Choose `inline` only if a
 //! small request always takes little time: its work must not grow with the cluster or wait for a disk. Choose limits
-//! well above real use at which a request takes about a second, and state them in `docs/limits.md`.
+//! well above real use at which a request takes about a second, and state them in `docs/api-limits.md`.
 //!
 //! The routes are:
 //!
@@ -334,6 +334,8 @@ api_table! {
     RebuildTier: [Alter Cluster], offloaded(1_000, MIB), local(rebuild_tier::handle), none;
     AdoptStore: [Alter Cluster], offloaded(1_000, MIB), local(adopt_store::handle), none;
     DescribeBackup: [Describe Cluster], offloaded(1_000, MIB), local(describe_backup::handle), none;
+    CallerAddress: open, inline(1_000, MIB), local(caller_address::handle), none;
+    WatchBroker: [ClusterAction Cluster], inline(1_000, MIB), none, local(watch_broker::handle);
 }
 
 #[cfg(test)]
@@ -380,8 +382,8 @@ mod tests {
         };
         let table = format!("|---|--:|--:|---|\n{}\n", rows().map(line).collect::<String>());
         assert!(
-            include_str!("../../../../docs/limits.md").contains(&table),
-            "docs/limits.md must have:\n{table}"
+            include_str!("../../../../docs/api-limits.md").contains(&table),
+            "docs/api-limits.md must have:\n{table}"
         );
     }
 
@@ -408,7 +410,9 @@ mod tests {
             ApiKey::GetTelemetrySubscriptions,
             ApiKey::PushTelemetry,
         ];
-        assert_eq!(open(Listener::Broker), expected);
+        let mut on_broker = open(Listener::Broker);
+        assert_eq!(on_broker.pop(), Some(PrivateKey::CallerAddress.into()), "its proof authorizes it");
+        assert_eq!(on_broker, expected);
         expected.retain(|key| {
             *key != ApiKey::DescribeCluster && required_acl(*key, Listener::Controller).is_some()
         });

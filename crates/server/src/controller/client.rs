@@ -26,11 +26,13 @@ use ottla_protocol::api::describe_quorum::{
 };
 use ottla_protocol::api::envelope::EnvelopeRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
+use ottla_protocol::api::watch_broker::WatchBrokerRequest;
 use ottla_protocol::{ApiKey, Request, Versions};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::handle::{ControllerError, ControllerHandle, QuorumLeader};
+use super::watches::Watches;
 use crate::config::ServerConfig;
 use crate::security;
 use ottla_rpc::{self as rpc, NodeAddress, NodeClient, RpcError, RpcNetwork};
@@ -116,6 +118,12 @@ impl ControllerClient {
         }
     }
 
+    /// Keeps a broker's watch connections to all controllers open, until the future is dropped.
+    pub async fn keep_watched(self, request: WatchBrokerRequest) {
+        let (network, quorum) = (Arc::clone(&self.0.network), self.0.local.leader().clone());
+        Watches { network, quorum, request }.keep().await;
+    }
+
     /// Makes later requests use new connections. If one connection got no response, the idle ones may be dead too.
     pub fn drop_idle_connections(&self) {
         self.0.idle.lock().clear();
@@ -164,11 +172,10 @@ impl ControllerClient {
                 return None;
             }
             if let Some(response) = self.remote(&leader, envelope).await {
-                match ErrorCode::from_code(response.error_code) {
-                    Some(ErrorCode::None) => return response.response_data,
-                    Some(ErrorCode::NotController) => {}
-                    code => {
-                        let error = code.unwrap_or(ErrorCode::UnknownServerError);
+                match ErrorCode::from_wire(response.error_code) {
+                    ErrorCode::None => return response.response_data,
+                    ErrorCode::NotController => {}
+                    error => {
                         tracing::warn!(%error, "the controller rejected a forwarded request");
                         return None;
                     }

@@ -14,13 +14,13 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_controller::ControllerConfig;
+use ottla_controller::{ControllerConfig, ExitDetector, ProbeTicket};
 use ottla_metadata::ReplayError;
 use ottla_metadata::features::MetadataVersion;
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::EncodeError;
 use ottla_protocol::records::metadata::MetadataRecord;
-use ottla_raft::{Outgoing, ReplicaKey, Token};
+use ottla_raft::{Endpoint, Outgoing, ReplicaKey, Token};
 use tokio::sync::{mpsc, oneshot};
 
 use super::events::RetainedLog;
@@ -71,6 +71,9 @@ pub(super) struct ControllerThread {
     /// Sends a request to another quorum node.
     pub send_request: Box<dyn FnMut(Outgoing) + Send>,
     pub run_in_background: RunInBackground,
+    /// Starts a probe of a broker's port, whose outcome arrives in the inbox.
+    pub start_probe: Box<dyn FnMut(ProbeTicket) + Send>,
+    pub exits: ExitDetector,
     /// Set while this node is the active controller.
     pub active: Option<Active>,
     pub controller_config: ControllerConfig,
@@ -153,6 +156,11 @@ impl ControllerThread {
         self.driver.tick(now)?;
         self.tick(now)?;
         self.settle(now)?;
+        if let Some(Active { controller, .. }) = &self.active {
+            let probes =
+                self.exits.take_probes(now, |watch| controller.is_unfenced(watch.broker, watch.epoch));
+            probes.into_iter().for_each(&mut self.start_probe);
+        }
         Ok(None)
     }
 
@@ -170,6 +178,14 @@ impl ControllerThread {
             Message::Lost(broker, epoch) => {
                 if let Some(active) = &mut self.active {
                     active.controller.lost(now, broker, epoch);
+                }
+            }
+            Message::Watch(event) => {
+                let (exited, raft) = (self.exits.observe(now, event), self.driver.raft());
+                let active = self.active.as_ref().filter(|it| raft.is_leader() && it.epoch == raft.epoch());
+                if let Some((watch, active)) = exited.zip(active) {
+                    let records = active.controller.fence_exited_broker(watch.broker, watch.epoch);
+                    self.perform_unrequested(now, records)?;
                 }
             }
             Message::DescribeQuorum(reply) => {
@@ -330,6 +346,13 @@ impl ControllerThread {
         Ok(())
     }
 
+    /// Appends records for which no response waits.
+    fn perform_unrequested(&mut self, now: Millis, records: Vec<MetadataRecord>) -> Result<(), Fault> {
+        let (recipient, atomicity) = (Recipient::Broker, Atomicity::Splittable);
+        let release: Release = Box::new(|_| ());
+        self.perform(now, Decision { recipient, records, atomicity, kraft_version: None, release })
+    }
+
     /// Appends the records, encoded as `values`, as one batch and replays them in the controller immediately.
     fn append(&mut self, now: Millis, records: Vec<MetadataRecord>, values: &[Bytes]) -> Result<(), Fault> {
         let Some(active) = self.active.as_mut().filter(|_| !records.is_empty()) else { return Ok(()) };
@@ -362,9 +385,7 @@ impl ControllerThread {
                 active.last_append = now;
                 break;
             }
-            let (recipient, atomicity) = (Recipient::Broker, Atomicity::Splittable);
-            let release: Release = Box::new(|_| ());
-            self.perform(now, Decision { recipient, records, atomicity, kraft_version: None, release })?;
+            self.perform_unrequested(now, records)?;
         }
         if self.snapshots.clean(now, &mut self.driver)? {
             self.driver.snapshots_changed(now)?;
@@ -373,7 +394,10 @@ impl ControllerThread {
     }
 
     pub fn next_deadline(&self) -> Millis {
-        let active = self.active.as_ref().map_or(Millis::MAX, |active| active.deadline(&self.intervals));
+        let active = self
+            .active
+            .as_ref()
+            .map_or(Millis::MAX, |active| active.deadline(&self.intervals).min(self.exits.deadline()));
         let is_waiting = self.driver.is_dirty() && self.syncer.as_ref().is_none_or(|syncer| syncer.is_idle);
         let sync = self.deferred_sync_deadline().filter(|_| is_waiting).unwrap_or(Millis::MAX);
         active.min(self.driver.deadline()).min(self.snapshots.next_clean()).min(sync)
@@ -427,6 +451,7 @@ impl ControllerThread {
             }
             MetadataRecord::UnregisterBroker(record) => {
                 self.registered_at.remove(&NodeId(record.broker_id));
+                self.exits.remove(NodeId(record.broker_id));
             }
             _ => {}
         }
@@ -445,13 +470,22 @@ impl ControllerThread {
             self.activate(now)?;
         }
         let raft = self.driver.raft();
-        let address = raft.leader_endpoints().iter().find(|endpoint| endpoint.listener == self.listener);
+        let address = |endpoints: &[Endpoint]| {
+            let endpoint = endpoints.iter().find(|endpoint| endpoint.listener == self.listener)?;
+            Some(NodeAddress { host: endpoint.host.clone(), port: endpoint.port })
+        };
+        // With a static quorum, a broker that has only bootstrap servers knows no voters.
+        let unlisted = raft.leader().filter(|id| raft.voters().get(*id).is_none());
+        let voters = raft.voters().iter().map(|voter| (voter.key.id, &voter.endpoints[..]));
+        let controllers = voters.chain(unlisted.map(|id| (id, raft.leader_endpoints())));
+        let others = controllers.filter(|(id, _)| *id != self.controller_config.node_id);
         let leader = QuorumLeader {
             epoch,
             leader: raft.leader(),
-            address: address.map(|endpoint| NodeAddress { host: endpoint.host.clone(), port: endpoint.port }),
+            address: address(raft.leader_endpoints()),
             is_active: self.active.is_some(),
             is_cut_off: raft.is_cut_off(),
+            other_controllers: others.filter_map(|(_, endpoints)| address(endpoints)).collect(),
         };
         self.leader.send_if_modified(|known| {
             let changed = *known != leader;
@@ -511,6 +545,7 @@ impl ControllerThread {
             seed,
             &self.intervals,
         );
+        self.exits.activate();
         let records = active.controller.activate(&self.bootstrap, open_transaction);
         tracing::info!(
             epoch = epoch.0,

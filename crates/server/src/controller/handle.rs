@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
 
 use ottla_commit_log::SyncOutcome;
-use ottla_controller::{Controller, MutationBudget, Outcome, kraft_version_rejected};
+use ottla_controller::{Controller, MutationBudget, Outcome, WatchEvent, kraft_version_rejected};
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use ottla_protocol::api::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
@@ -112,11 +112,20 @@ pub struct QuorumLeader {
     pub is_active: bool,
     /// This node is a voter and reaches too few other voters to elect a leader.
     pub is_cut_off: bool,
+    /// The addresses of the voters and of the leader, without this node.
+    pub other_controllers: Vec<NodeAddress>,
 }
 
 impl Default for QuorumLeader {
     fn default() -> Self {
-        Self { epoch: LeaderEpoch::NONE, leader: None, address: None, is_active: false, is_cut_off: false }
+        Self {
+            epoch: LeaderEpoch::NONE,
+            leader: None,
+            address: None,
+            is_active: false,
+            is_cut_off: false,
+            other_controllers: Vec::new(),
+        }
     }
 }
 
@@ -156,6 +165,7 @@ pub(super) enum Message {
     Decide(Decide),
     /// The connection of a broker of this epoch has ended.
     Lost(NodeId, BrokerEpoch),
+    Watch(WatchEvent),
     DescribeQuorum(oneshot::Sender<QuorumInfo>),
     Status(oneshot::Sender<QuorumStatus>),
     RetainedLog(oneshot::Sender<RetainedLog>),
@@ -305,6 +315,11 @@ impl ControllerHandle {
     /// Reports that the connection used by a broker with this epoch has closed; the broker may be down.
     pub fn lost(&self, broker: NodeId, epoch: BrokerEpoch) {
         let _ = self.send(Message::Lost(broker, epoch));
+    }
+
+    /// Reports an event of a broker's watch connection.
+    pub fn observe(&self, event: WatchEvent) {
+        let _ = self.send(Message::Watch(event));
     }
 
     pub async fn list_partition_reassignments(

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicI16;
 use std::time::Duration;
 
 use ottla_commit_log::{LogConfig, StorageError};
-use ottla_controller::ControllerConfig;
+use ottla_controller::{ControllerConfig, ExitDetector, ProbeTicket, WatchEvent};
 use ottla_metadata::ReplayError;
 use ottla_model::{Millis, Uuid};
 use ottla_protocol::Str;
@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, watch};
 use super::event_loop::{ControllerThread, Fault, RunInBackground};
 use super::handle::{ControllerHandle, Message, QuorumLeader};
 use super::leadership::Intervals;
+use super::probe::probe;
 use super::status::QuorumMeter;
 use super::syncer::Syncer;
 use crate::config::ServerConfig;
@@ -84,6 +85,7 @@ pub(super) struct Surroundings {
     pub inbox: (mpsc::UnboundedSender<Message>, mpsc::UnboundedReceiver<Message>),
     pub send_request: Box<dyn FnMut(Outgoing) + Send>,
     pub run_in_background: RunInBackground,
+    pub start_probe: Box<dyn FnMut(ProbeTicket) + Send>,
 }
 
 /// The thread's state before it runs, and the handles to it.
@@ -102,6 +104,15 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
     let runtime = tokio::runtime::Handle::current();
     let mut peers = peers(&options, &runtime, inbox.0.clone());
     let peer_traffic = peers.traffic();
+    let (network, outcomes) = (Arc::clone(&options.network), inbox.0.clone());
+    let start_probe = Box::new(move |ticket: ProbeTicket| {
+        let (network, outcomes) = (Arc::clone(&network), outcomes.clone());
+        runtime.spawn(async move {
+            let outcome = probe(&network, ticket.address).await;
+            // The send fails only if the thread has already stopped.
+            let _ = outcomes.send(Message::Watch(WatchEvent::Probed(ticket, outcome)));
+        });
+    });
     let surroundings = Surroundings {
         now: clock::steady(),
         inbox,
@@ -109,6 +120,7 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
         run_in_background: Box::new(|work| {
             loops::spawn("metadata-snapshot", async move { work(clock::now()) }).map(drop)
         }),
+        start_probe,
     };
     let Prepared { mut thread, controller, metadata, stored_users } = prepare(&options, surroundings)?;
     if options.config.roles.controller {
@@ -127,7 +139,8 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
 
 /// Builds everything without starting the thread.
 pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Result<Prepared, StartError> {
-    let Surroundings { now, inbox: (inbox_sender, inbox), send_request, run_in_background } = surroundings;
+    let Surroundings { now, inbox: (inbox_sender, inbox), send_request, run_in_background, start_probe } =
+        surroundings;
     let config = options.config;
     let log_config = LogConfig {
         segment_bytes: config.metadata_log.segment_bytes.max(0) as u32,
@@ -176,6 +189,8 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
         loader,
         send_request,
         run_in_background,
+        start_probe,
+        exits: ExitDetector::default(),
         active: None,
         controller_config: controller_config(options),
         seed: options.seed,

@@ -43,6 +43,8 @@ impl Stepped {
                 push(&queued, work);
                 Ok(())
             }),
+            // Without listeners there are no watch connections, and so no probes.
+            start_probe: Box::new(drop),
         };
         let Prepared { mut thread, controller, metadata, .. } = prepare(options, surroundings)?;
         let (syncer, syncs) = Syncer::by_hand();

@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use ottla_controller::WatchEvent;
 use ottla_model::{BrokerEpoch, NodeId};
 use ottla_protocol::{Listener, Str};
 use ottla_runtime::threads::Seat;
@@ -80,6 +81,7 @@ pub async fn serve(
         timing: Timing::new(counters),
         client_id: None,
         heartbeat_broker: None,
+        is_watch: false,
         has_share_fetched: false,
         pending: ProduceQueue::default(),
         turn: Turn::default(),
@@ -133,6 +135,8 @@ struct Session<'a> {
     client_id: Option<Str>,
     /// The broker that sends its heartbeats on this connection.
     heartbeat_broker: Option<(NodeId, BrokerEpoch)>,
+    /// Whether this is a broker's watch connection.
+    is_watch: bool,
     /// Whether the connection may have share sessions, which end with it.
     has_share_fetched: bool,
     pending: ProduceQueue<'a>,
@@ -221,6 +225,9 @@ impl Session<'_> {
             };
             match wake {
                 Wake::Received(Received::Closed) => {
+                    if self.is_watch {
+                        self.listener.node.controller().observe(WatchEvent::Closed { connection: self.id });
+                    }
                     // The peer may have closed only its sending side. If it closed in mid-request, it is dead.
                     if !self.connection.is_in_large_frame() {
                         let _ = tokio::time::timeout(idle_max, self.finish()).await;

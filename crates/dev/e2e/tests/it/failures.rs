@@ -243,8 +243,7 @@ fn await_all(cluster: &mut Cluster, wanted: impl Fn(&(String, i32), &Replicas) -
     }
 }
 
-/// The kernel closes the connections of a broker that is killed: its partitions have other leaders when a third of its
-/// session is over.
+/// The partitions of a killed broker get other leaders before any timeout, also if it was the active controller.
 fn killed_leader() -> Result<()> {
     let mut shape = Shape::of(&[Implementation::under_test(); 3]);
     shape.extra = "broker.session.timeout.ms=15000\nbroker.heartbeat.interval.ms=2000\n".into();
@@ -256,9 +255,16 @@ fn killed_leader() -> Result<()> {
 fn kill_leader(cluster: &mut Cluster) -> Result<()> {
     cluster.create_topic(TOPIC, 6, 3)?;
     cluster.await_in_sync()?;
-    let took = quickest(9.0, || time_without_leader(cluster))?;
-    // A heartbeat may have come just before: silence alone would take 13 seconds at least.
-    ensure!(took < 9.0, "the failover took {took:.1} s, which is too long");
+    let victims: [fn(&Cluster, i32) -> i32; 2] =
+        [|cluster, controller| cluster.others(controller)[0], |_, controller| controller];
+    for victim in victims {
+        let took = quickest(4.0, || {
+            let controller = cluster.active_controller()?;
+            time_without_leader(cluster, victim(cluster, controller))
+        })?;
+        // The shortest timeout is a third of the session, which is 5 seconds.
+        ensure!(took < 4.0, "the failover took {took:.1} s, which is too long");
+    }
     Ok(())
 }
 
@@ -275,16 +281,15 @@ fn quickest(limit: f64, mut measure: impl FnMut() -> Result<f64>) -> Result<f64>
     Ok(best)
 }
 
-/// Kills a leader that is not the active controller; how many seconds until others lead. It is back then.
-fn time_without_leader(cluster: &mut Cluster) -> Result<f64> {
-    let controller = cluster.active_controller()?;
-    let victim = cluster.others(controller)[0];
+/// Kills a broker and restarts it. Returns the seconds until others led and it had left every ISR.
+fn time_without_leader(cluster: &mut Cluster, victim: i32) -> Result<f64> {
     let begun = Instant::now();
     cluster.kill(&[victim])?;
-    await_all(cluster, |(topic, _), state| topic != TOPIC || state.leader >= 0 && state.leader != victim)?;
+    await_all(cluster, |(topic, _), state| {
+        topic != TOPIC || state.leader >= 0 && !state.isr.contains(&victim)
+    })?;
     let took = begun.elapsed().as_secs_f64();
     eprintln!("e2e: the failover took {took:.1} s");
-    ensure!(took >= 5.0, "the failover took only {took:.1} s");
     cluster.launch(&[victim])?;
     cluster.await_in_sync()?;
     Ok(took)
@@ -293,8 +298,8 @@ fn time_without_leader(cluster: &mut Cluster) -> Result<f64> {
 /// A node that is stopped hands over what it leads, be it the quorum: a producer to all its partitions hardly waits.
 fn stopped_leader() -> Result<()> {
     let mut shape = Shape::of(&[Implementation::under_test(); 3]);
-    // Detecting that the process is gone must take only a third of this.
-    shape.extra = "broker.session.timeout.ms=15000\n".into();
+    // Without the hand-over, the producer would wait for a third of the session.
+    shape.extra = "broker.session.timeout.ms=15000\nbroker.fast.failover.enable=false\n".into();
     let mut cluster = Cluster::start(&shape)?;
     let outcome = restart_each(&mut cluster);
     cluster.explained(outcome)

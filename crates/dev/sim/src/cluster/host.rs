@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_commit_log::SimDisk;
 use ottla_commit_log::disk::CrashImage;
+use ottla_commit_log::{JournalConfig, SimDisk};
 use ottla_metadata::features::TRANSACTION_VERSION;
 use ottla_model::{Millis, Uuid};
 use ottla_runtime::clock::{self, Clock};
@@ -176,7 +176,17 @@ fn config(id: i32, layout: &Layout) -> ServerConfig {
         layout.workload.properties(id)
     );
     let properties = Properties::parse("sim", &text).expect("the configs are well-formed");
-    ServerConfig::from_properties(&properties).expect("the configs are valid").0
+    let mut config = ServerConfig::from_properties(&properties).expect("the configs are valid").0;
+    // With these limits, a short run reuses files, runs out of them, and closes an idle journal.
+    config.log_manager.journal = Some(JournalConfig {
+        file_bytes: 128 << 10,
+        files_max: 3,
+        queued_bytes_max: 32 << 10,
+        file_ms_max: 2_000,
+        idle_ms: 4_000,
+        sync_threads_max: 1,
+    });
+    config
 }
 
 fn format(disk: &SimDisk, config: &ServerConfig, options: FormatOptions, directory: Uuid) {

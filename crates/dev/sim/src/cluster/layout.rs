@@ -119,16 +119,22 @@ pub enum Scenario {
     OneDiskIsFull,
     /// All disks are full, and then all but one get space.
     AllDisksAreFull,
+    /// A broker is killed, then the active controller, and then all brokers within moments.
+    ProcessesAreKilled,
+    /// Firewalls and proxies make live brokers look like killed ones.
+    ConnectionsAreRejected,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 8] = [
         Self::LeaderStopsWithPendingAcks,
         Self::LeaderCrashesWithPendingAcks,
         Self::SegmentTailIsLost,
         Self::SegmentTailIsLostWithoutMarkers,
         Self::OneDiskIsFull,
         Self::AllDisksAreFull,
+        Self::ProcessesAreKilled,
+        Self::ConnectionsAreRejected,
     ];
 
     /// Returns the lines that the scenario adds to each node's properties.
@@ -138,6 +144,9 @@ impl Scenario {
                 "log.flush.interval.ms=1\nlog.flush.offset.checkpoint.interval.ms=1\n"
             }
             Self::OneDiskIsFull | Self::AllDisksAreFull => "replica.lag.time.max.ms=30000\n",
+            Self::ProcessesAreKilled | Self::ConnectionsAreRejected => {
+                "broker.session.timeout.ms=18000\nbroker.heartbeat.interval.ms=2000\n"
+            }
             _ => "",
         }
     }

@@ -1,6 +1,6 @@
 //! The network: listeners and byte pipes between hosts. Bytes arrive in order on one connection, after a delay of its
 //! own for each write, and not while their direction is cut; a connection that is opened over a cut waits until it is
-//! healed.
+//! healed. A firewall refuses new connections to a port, and leaves the established ones alone.
 //!
 //! Each cluster is at a [`Site`]. The name `node1` is a host of the caller's own site, and `node1.west` is in the west.
 
@@ -9,7 +9,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
@@ -32,6 +32,15 @@ pub struct Net {
     site: Site,
 }
 
+/// How something between two hosts ends their connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disconnect {
+    /// Both ends see a reset, as from a firewall.
+    Reset,
+    /// Both ends see the end of the stream, as from a proxy.
+    Close,
+}
+
 fn host_at(site: Site, host: i32) -> i32 {
     site as i32 * SITE_HOSTS + host
 }
@@ -41,6 +50,8 @@ struct State {
     random: Random,
     delay_ms_max: i64,
     cuts: BTreeSet<(i32, i32)>,
+    /// The ports, with their hosts, to which a firewall rejects new connections.
+    rejected: BTreeSet<(i32, u16)>,
     listeners: BTreeMap<(i32, u16), Port>,
     connections: BTreeMap<u64, Connection>,
     next_id: u64,
@@ -130,6 +141,7 @@ impl Net {
             random,
             delay_ms_max,
             cuts: BTreeSet::new(),
+            rejected: BTreeSet::new(),
             listeners: BTreeMap::new(),
             connections: BTreeMap::new(),
             next_id: 0,
@@ -161,8 +173,27 @@ impl Net {
         self.state().cuts.insert((host_at(self.site, from), host_at(self.site.other(), to)));
     }
 
-    /// Heals the links that start at this site.
+    /// Makes a firewall reject new connections to a host's port.
+    pub fn reject(&self, host: i32, port: u16) {
+        self.state().rejected.insert((host_at(self.site, host), port));
+    }
+
+    /// Ends the connections that a host has opened to `port` of any other, although both processes live.
+    pub fn disconnect(&self, from: i32, port: u16, how: Disconnect) {
+        let (mut state, from) = (self.state(), host_at(self.site, from));
+        let connections = state.connections.values_mut();
+        for connection in connections.filter(|it| it.established && it.hosts[0] == from && it.port == port) {
+            connection.is_broken |= how == Disconnect::Reset;
+            for way in &mut connection.ways {
+                way.ended = true;
+                way.wake();
+            }
+        }
+    }
+
+    /// Heals the links that start at this site, and removes its firewalls.
     pub fn heal(&self) {
+        self.state().rejected.retain(|(host, _)| host / SITE_HOSTS != self.site as i32);
         self.state().cuts.retain(|(from, _)| from / SITE_HOSTS != self.site as i32);
     }
 
@@ -178,7 +209,7 @@ impl Net {
     pub fn deliver(&self, now_ms: u64) {
         let mut state = self.state();
         state.now_ms = now_ms;
-        let State { connections, listeners, cuts, trace, .. } = &mut *state;
+        let State { connections, listeners, cuts, rejected, trace, .. } = &mut *state;
         for (id, connection) in connections.iter_mut().filter(|(_, connection)| !connection.is_broken) {
             let [from, to] = connection.hosts;
             if !connection.established {
@@ -186,7 +217,8 @@ impl Net {
                 if connection.opens_at > now_ms || is_cut {
                     continue;
                 }
-                match listeners.get_mut(&(to, connection.port)) {
+                let target = (to, connection.port);
+                match listeners.get_mut(&target).filter(|_| !rejected.contains(&target)) {
                     Some(port) => {
                         connection.established = true;
                         port.waiting.push_back((*id, from));
@@ -199,7 +231,7 @@ impl Net {
             }
             for (end, way) in connection.ways.iter_mut().enumerate() {
                 let hosts = connection.hosts;
-                if way.sent.is_empty() || cuts.contains(&(hosts[end], hosts[1 - end])) {
+                if way.sent.is_empty() || way.ended || cuts.contains(&(hosts[end], hosts[1 - end])) {
                     continue;
                 }
                 while way.sent.front().is_some_and(|(due, _)| *due <= now_ms) {
@@ -262,6 +294,18 @@ fn address(host: i32, port: u16) -> SocketAddr {
     ([10, 0, (host / SITE_HOSTS) as u8, host as u8], port).into()
 }
 
+impl HostNet {
+    /// Returns the number of the host with this name or [`address`].
+    fn resolve(&self, host: &str) -> i32 {
+        if let Ok([.., site, host]) = host.parse().map(|address: Ipv4Addr| address.octets()) {
+            return i32::from(site) * SITE_HOSTS + i32::from(host);
+        }
+        let (host, domain) = host.split_once('.').unwrap_or((host, ""));
+        let site = Site::ALL.into_iter().find(|site| site.name() == domain).unwrap_or(self.net.site);
+        host_at(site, host.trim_start_matches("node").parse().expect("hosts are named after their node"))
+    }
+}
+
 impl Network for HostNet {
     fn bind<'a>(
         &'a self,
@@ -272,10 +316,7 @@ impl Network for HostNet {
     }
 
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> Pending<'a, io::Result<Stream>> {
-        let (host, domain) = host.split_once('.').unwrap_or((host, ""));
-        let site = Site::ALL.into_iter().find(|site| site.name() == domain).unwrap_or(self.net.site);
-        let to = host.trim_start_matches("node").parse().expect("hosts are named after their node");
-        let to = host_at(site, to);
+        let to = self.resolve(host);
         let id = {
             let mut state = self.net.state();
             let id = state.next_id;

@@ -1,6 +1,6 @@
 //! The node configs that each workload overrides.
 
-use super::layout::{BROKERS, Site, Workload};
+use super::layout::{BROKERS, Scenario, Site, Workload};
 use super::topics::{SHARE_STATE_PARTITIONS, STATE_PARTITIONS, TIER_METADATA_PARTITIONS};
 
 /// The configs that make a cluster recover as fast as the faults come.
@@ -86,6 +86,10 @@ impl Workload {
     pub(super) fn properties(self, id: i32) -> String {
         match self {
             Self::Mixed => String::new(),
+            // Like a broker of Apache Kafka, this one reconnects only with its next heartbeat.
+            Self::Scenario(scenario @ Scenario::ConnectionsAreRejected) if id == BROKERS => {
+                format!("{}broker.fast.failover.enable=false\n", scenario.properties())
+            }
             Self::Scenario(scenario) => scenario.properties().to_owned(),
             Self::Transactions { .. } => of_transactions(),
             Self::RemoteReplication => of_remote_replication(id),

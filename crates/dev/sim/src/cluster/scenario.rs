@@ -4,8 +4,8 @@
 //! the timing, and the invariants and the final audit are those of every run. Each script fails if the situation that
 //! it is meant to test does not arise.
 //!
-//! A leader restarts while acknowledgements wait for dead followers, a broker loses the end of an inactive segment, or
-//! disks fill up. `cargo test` runs one seed of each script.
+//! A leader restarts while acknowledgements wait for dead followers, a broker loses the end of an inactive segment,
+//! disks fill up, or brokers die or only seem to. `cargo test` runs one seed of each script.
 
 use std::path::Path;
 
@@ -13,10 +13,10 @@ use ottla_commit_log::disk::{CrashImage, read_file};
 use ottla_commit_log::{Disk, OpenMode, SimDisk, names};
 use ottla_record::Batches;
 
-use super::full_disks;
 use super::layout::Scenario;
 use super::topics::{PARTITIONS, TOPIC};
 use super::world::World;
+use super::{failover, full_disks};
 
 /// How long a script waits for the cluster to reach a state.
 const WAIT_MS_MAX: u64 = 30_000;
@@ -41,6 +41,8 @@ impl Scenario {
             Self::SegmentTailIsLost | Self::SegmentTailIsLostWithoutMarkers => self.lose_tails(world, leader),
             Self::OneDiskIsFull => full_disks::fill_one(world, FULL_DISK_MS_MAX),
             Self::AllDisksAreFull => full_disks::fill_all(world, FULL_DISK_MS_MAX),
+            Self::ProcessesAreKilled => failover::kill_processes(world),
+            Self::ConnectionsAreRejected => failover::reject_connections(world),
         }
     }
 

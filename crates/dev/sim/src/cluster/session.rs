@@ -306,7 +306,7 @@ impl<C: Checker> Session<C> {
 }
 
 pub fn error_code(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+    ErrorCode::from_wire(code)
 }
 
 /// Returns the partition whose leader coordinates a group.

@@ -15,7 +15,7 @@ use ottla_store::MemoryStore;
 use super::client::{self, Shared, lock};
 use super::host::{Driven, Host};
 use super::invariants::Invariants;
-use super::layout::{BROKERS, Layout, Workload};
+use super::layout::{BROKERS, Layout, Scenario, Workload};
 use super::ledger::PartitionState;
 use super::net::Net;
 use super::topics::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, TOPIC};
@@ -145,7 +145,11 @@ impl World {
             // No host loses power: with two replicas on three brokers, the cluster never counts as whole.
             layout.synced = false;
         }
-        if let Workload::Scenario(_) = workload {
+        if let Workload::Scenario(Scenario::ProcessesAreKilled | Scenario::ConnectionsAreRejected) = workload
+        {
+            // The kernel closes the idle connections of a killed process, and slow syncs would hide the time to fence.
+            layout = Layout { sent_arrives: true, sync_ms_max: 0, log_dirs: &["/data"], ..layout };
+        } else if let Workload::Scenario(_) = workload {
             // The quorum must outlive the brokers, and the scripts expect unsynced records in one directory.
             layout = Layout {
                 controllers: BROKERS + 1..=BROKERS + 1,

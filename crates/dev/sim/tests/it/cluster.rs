@@ -45,6 +45,17 @@ fn partitions_stay_readable_while_all_disks_are_full() {
 }
 
 #[test]
+fn killed_brokers_are_fenced_before_any_timeout() {
+    let crashes = [0, 2].map(|seed| passed(run_scenario(seed, Scenario::ProcessesAreKilled)).crashes);
+    assert_eq!(crashes, [5, 6], "one seed has combined nodes, and the other separate controllers");
+}
+
+#[test]
+fn live_brokers_keep_their_sessions_behind_firewalls_and_proxies() {
+    assert_eq!(passed(run_scenario(0, Scenario::ConnectionsAreRejected)).crashes, 1);
+}
+
+#[test]
 fn the_same_seed_gives_the_same_trace_of_whole_nodes() {
     let first = clean(10, 25);
     assert_eq!(clean(10, 25), first);

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use ottla_controller::{Outcome, Random};
-use ottla_model::{ErrorCode, Millis, NodeId, Offset, Uuid};
+use ottla_model::{BrokerEpoch, ErrorCode, Millis, NodeId, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_partition::{
     AlterPartitionRequest, AlterPartitionRequestPartitionData, AlterPartitionRequestTopicData, BrokerState,
@@ -100,6 +100,14 @@ impl World {
             "register" => brokers(words).for_each(|id| self.register(id, words)),
             "heartbeat" => brokers(words).for_each(|id| self.heartbeat(id, words)),
             "check" => self.fence(),
+            "disconnect" => brokers(words).for_each(|id| {
+                self.cluster.controller.lost(self.cluster.now, NodeId(id), BrokerEpoch(self.epochs[&id]));
+            }),
+            "exited" => brokers(words).for_each(|id| {
+                let epoch = BrokerEpoch(words.number("epoch", self.epochs[&id]));
+                self.say(format!("exited {id}"));
+                self.append(self.cluster.controller.fence_exited_broker(NodeId(id), epoch));
+            }),
             "create" => self.create(words),
             "delete" => self.delete(words),
             "alter" => self.alter(words),

@@ -16,3 +16,4 @@ pub mod mirrors;
 pub mod quorum;
 pub mod rebuild_tier;
 pub mod telemetry;
+pub mod watch_broker;

@@ -168,10 +168,10 @@ impl BrokerLifecycle {
                 Err(ControllerError::NotController) => continue,
                 response => response?,
             };
-            match ErrorCode::from_code(response.error_code) {
-                Some(ErrorCode::None) => return Ok(response),
+            match ErrorCode::from_wire(response.error_code) {
+                ErrorCode::None => return Ok(response),
                 // The session of the previous incarnation must expire first.
-                Some(ErrorCode::DuplicateBrokerRegistration) => {
+                ErrorCode::DuplicateBrokerRegistration => {
                     if !std::mem::replace(&mut waits, true) {
                         tracing::warn!(
                             "another process has this broker's id: waiting for its session to expire"
@@ -179,7 +179,7 @@ impl BrokerLifecycle {
                     }
                     tokio::time::sleep(REGISTRATION_INTERVAL).await;
                 }
-                code => return Err(LifecycleError::Rejected(code.unwrap_or(ErrorCode::UnknownServerError))),
+                code => return Err(LifecycleError::Rejected(code)),
             }
         }
     }
@@ -231,8 +231,7 @@ impl BrokerLifecycle {
             }
             match self.heartbeat().await {
                 Ok(response) if response.error_code != 0 => {
-                    let error =
-                        ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                    let error = ErrorCode::from_wire(response.error_code);
                     if rejection.replace(error) != Some(error) {
                         log_rejection(error);
                     }

@@ -7,8 +7,9 @@ use std::time::Duration;
 use ottla_commit_log::StorageError;
 use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, ConfigResourceType};
+use ottla_protocol::api::watch_broker::WatchBrokerRequest;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
 use super::background::Background;
@@ -51,6 +52,8 @@ pub struct BrokerRole {
     registration: Registration,
     lifecycle: BrokerLifecycle,
     heartbeats: Option<JoinHandle<()>>,
+    /// Keeps the watch connections. Dropping it closes them.
+    watches: JoinSet<()>,
     background: Option<Background>,
 }
 
@@ -100,7 +103,14 @@ impl BrokerRole {
                 format!(" after a crash, {} MiB scanned", loaded.bytes_scanned >> 20)
             }
         );
-        Ok(Self { broker: Arc::clone(broker), registration, lifecycle, heartbeats: None, background: None })
+        Ok(Self {
+            broker: Arc::clone(broker),
+            registration,
+            lifecycle,
+            heartbeats: None,
+            watches: JoinSet::new(),
+            background: None,
+        })
     }
 
     /// Amends the registration if `listeners` are not the registered ones. Call it before [`Self::join`].
@@ -122,6 +132,13 @@ impl BrokerRole {
         self.heartbeats = Some(tokio::spawn(async move { alive.keep_alive(&registration).await }));
         self.background = Some(Background::start(&self.broker));
         Ok(())
+    }
+
+    /// Lets the controllers detect the exit of this process, which listens on `port`.
+    pub fn enable_fast_failover(&mut self, port: u16) {
+        let (broker_id, broker_epoch) = (self.registration.node_id.0, self.lifecycle.epoch().0);
+        let controller = self.broker.context.controller.clone();
+        self.watches.spawn(controller.keep_watched(WatchBrokerRequest { broker_id, broker_epoch, port }));
     }
 
     /// Returns a channel that reports why the broker cannot continue.

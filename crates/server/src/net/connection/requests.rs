@@ -108,11 +108,18 @@ impl<'a> Session<'a> {
         if context.api_key == ApiKey::BrokerHeartbeat && admission.is_allowed() {
             self.heartbeat_broker = api::heartbeat_sender(context, body.rest());
         }
+        self.is_watch |=
+            context.api_key == RequestKey::Private(PrivateKey::WatchBroker) && admission.is_allowed();
         self.has_share_fetched |= context.api_key == ApiKey::ShareFetch;
         let api = (context.api_key, context.api_version);
         let is_exempt =
             self.throttle.measures_time() && pipeline::is_from_node(self.listener, admission, context);
         let mut response = self.handle_request(admission, context, body).await?;
+        if api.0 == RequestKey::Private(PrivateKey::CallerAddress)
+            && let Some(caller) = self.meter.caller()
+        {
+            self.peer.set_ip(caller);
+        }
         self.timing.handled(
             api,
             response.is_for_replica() || self.listener.kind == Listener::Controller,

@@ -34,7 +34,7 @@ pub async fn handle(
         return FindCoordinatorResponse { coordinators, ..Default::default() };
     }
     let found = find(broker, context, request.key_type, request.key);
-    let error = ErrorCode::from_code(found.error_code).unwrap_or(ErrorCode::UnknownServerError);
+    let error = ErrorCode::from_wire(found.error_code);
     FindCoordinatorResponse {
         error_code: found.error_code,
         error_message: denial_message(error).or(Some(Str::from_static(message(error)))),
