@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_backup::{BackupKeys, GroupOffsets, ImageBackup, LogStarts, SchemaLog, Series, WithheldConfig};
 use ottla_controller::invalid_topic_name;
-use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::Layers;
+use ottla_metadata::{MetadataImage, topic_key};
 use ottla_model::{Millis, NodeId, Uuid};
 use ottla_remote_log::{RemoteConfig, RemoteStorage};
 use ottla_store::StoreErrorKind;
@@ -144,16 +144,15 @@ impl Contents {
     /// on afterwards, unless it cannot be tiered or was deleting its tier.
     fn keeps_tier(&self, partition: PartitionId) -> bool {
         let Some(topic) = self.image.topics.by_id(partition.topic_id) else { return false };
-        let own = self.image.configs.topic(&topic.name);
-        let value = |name| Layers::default().topic(&own, name);
-        let flag = |name| value(name).and_then(|it| it.as_bool()) == Some(true);
-        let is_compacted = value("cleanup.policy")
-            .is_some_and(|it| it.as_list().unwrap_or_default().iter().any(|it| it == "compact"));
+        let (layers, own) = (Layers::default(), self.image.configs.topic(&topic.name));
+        let configs = layers.of_topic(&own);
+        let is_compacted = configs.get(topic_key!("cleanup.policy")).iter().any(|it| it == "compact");
         self.topics.contains(&topic.id)
             && usize::try_from(partition.index)
                 .is_ok_and(|index| index < topic.partitions.len() + ADDED_PARTITIONS_MAX)
             && !is_compacted
-            && (flag("remote.storage.enable") || !flag("remote.log.delete.on.disable"))
+            && (configs.get(topic_key!("remote.storage.enable"))
+                || !configs.get(topic_key!("remote.log.delete.on.disable")))
     }
 
     async fn read_manifests(&mut self, source: &Source) -> Result<BTreeMap<PartitionId, Stored>, Error> {

@@ -10,7 +10,9 @@ use ottla_backup::{GroupOffset, WithheldConfig};
 use ottla_commit_log::producer_state::{SnapshotEntry, decode_snapshot};
 use ottla_commit_log::{EpochEntry, LocalStart};
 use ottla_metadata::configs::{self, UpdateMode, ownership};
-use ottla_metadata::{ConfigResource, MetadataDelta, MetadataImage, Provenance, TopicImage, mirrors};
+use ottla_metadata::{
+    ConfigResource, MetadataDelta, MetadataImage, Provenance, TopicImage, broker_key, mirrors, topic_key,
+};
 use ottla_model::{ConfigResourceType, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::records::metadata::{
     ConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord, TopicRecord,
@@ -35,9 +37,7 @@ const FOREIGN_PRODUCER_IDS: i64 = 1 << 40;
 /// The shape of `__remote_log_metadata` if the backup is older than that topic.
 const METADATA_PARTITIONS: usize = 50;
 const METADATA_REPLICAS: usize = 3;
-const TIERING: &str = "remote.storage.enable";
-/// The default of `schema.registry.topic`.
-const SCHEMAS_TOPIC: &str = "_schemas";
+const TIERING: &str = topic_key!("remote.storage.enable").name();
 /// The dynamic configs that would make the new cluster move replicas by the old broker ids, or copy from another one.
 const AUTOMATION_PREFIXES: [&str; 2] = ["balancer.", "mirrors."];
 
@@ -306,13 +306,14 @@ impl Planner<'_> {
 
     /// Fills a partition with the records of the schema registry, if it had them.
     fn add_schemas(&mut self, plan: &mut PartitionPlan) {
+        let default_topic = broker_key!("schema.registry.topic").default_value();
         if let Some(log) = self.contents.schemas.get(&plan.topic_id) {
             let restored = RestoredSchemas::new(log, self.contents.last_seen_at);
             (plan.batches, plan.end) = (restored.batches, restored.end);
             self.schemas += restored.versions;
-        } else if &*plan.name.topic == SCHEMAS_TOPIC {
+        } else if &*plan.name.topic == default_topic.as_str() {
             self.warnings.push(format!(
-                "the backup has no records of {SCHEMAS_TOPIC}, so a schema registry on it would give out the old ids \
+                "the backup has no records of {default_topic}, so a schema registry on it would give out the old ids \
                  again. Import the schemas with their ids before any producer starts"
             ));
         }

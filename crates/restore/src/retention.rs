@@ -6,15 +6,16 @@
 use std::collections::BTreeSet;
 
 use ottla_metadata::configs::{self, ConfigMap, ConfigSource, ConfigValue, Layers};
+use ottla_metadata::topic_key;
 use ottla_model::{Millis, NodeId};
 use ottla_tier::METADATA_TOPIC;
 
 use crate::contents::Contents;
 use crate::plan::{PartitionPlan, Plan};
 
-const POLICY: &str = "cleanup.policy";
-const MS: &str = "retention.ms";
-const BYTES: &str = "retention.bytes";
+const POLICY: &str = topic_key!("cleanup.policy").name();
+const MS: &str = topic_key!("retention.ms").name();
+const BYTES: &str = topic_key!("retention.bytes").name();
 /// How long a running cluster may keep a segment that is past its retention.
 const EXPIRY_DELAY_MS: i64 = 3_600_000;
 

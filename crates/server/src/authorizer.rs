@@ -27,6 +27,7 @@ pub struct Authorizer {
     /// The offset of the last image that changed ACLs. It is stored before the index.
     changed_at: AtomicI64,
     is_loaded: AtomicBool,
+    names_hosts: AtomicBool,
     policy: Policy,
     /// Limits the denials that the audit log records.
     pub denials: DenialBudget,
@@ -42,6 +43,7 @@ impl Authorizer {
             index: ArcSwap::from_pointee(AclIndex::new(&closed)),
             changed_at: AtomicI64::new(-1),
             is_loaded: AtomicBool::new(false),
+            names_hosts: AtomicBool::new(false),
             policy: policy.clone(),
             denials: DenialBudget::default(),
             denied_nodes: LogLimit::with_keys_max(Duration::from_secs(10), 32),
@@ -56,6 +58,11 @@ impl Authorizer {
     /// Returns whether `image` has all ACLs of the index. The index is replaced before its image becomes visible.
     pub fn is_reflected_by(&self, image: &MetadataImage) -> bool {
         image.provenance.offset.0 >= self.changed_at.load(Ordering::Acquire)
+    }
+
+    /// Returns whether any ACL applies only to some addresses.
+    pub fn names_hosts(&self) -> bool {
+        self.names_hosts.load(Ordering::Acquire)
     }
 
     /// Returns whether the index has the cluster's ACLs.
@@ -93,6 +100,8 @@ struct AclPublisher {
     index: AclIndex,
     /// The ACLs that `index` contains.
     indexed: AclsImage,
+    /// The number of those that name a host.
+    with_host: usize,
     loaded: watch::Sender<bool>,
 }
 
@@ -100,7 +109,8 @@ impl AclPublisher {
     fn new(authorizer: &Arc<Authorizer>) -> (Self, watch::Receiver<bool>) {
         let (loaded, receiver) = watch::channel(false);
         let index = AclIndex::new(&authorizer.policy);
-        (Self { authorizer: Arc::clone(authorizer), index, indexed: AclsImage::default(), loaded }, receiver)
+        let (authorizer, indexed) = (Arc::clone(authorizer), AclsImage::default());
+        (Self { authorizer, index, indexed, with_host: 0, loaded }, receiver)
     }
 }
 
@@ -116,9 +126,12 @@ impl Publisher for AclPublisher {
                     self.index.remove(&acl_binding(acl));
                 }
                 self.index.extend(after.map(|acl| acl_binding(acl)));
+                let [removed, added] = [before, after].map(|acl| acl.is_some_and(|acl| &*acl.host != "*"));
+                self.with_host = self.with_host + usize::from(added) - usize::from(removed);
             }
         }
         self.indexed = image.acls.clone();
+        self.authorizer.names_hosts.store(self.with_host > 0, Ordering::Release);
         self.authorizer.changed_at.store(image.provenance.offset.0, Ordering::Release);
         if self.authorizer.is_loaded() {
             self.authorizer.index.store(Arc::new(self.index.clone()));

@@ -4,6 +4,7 @@
 //! `cargo xtask tidy` checks the order in which the modules may import each other.
 
 mod auto_topics;
+pub mod callers;
 pub mod context;
 pub mod coordinator_runtime;
 pub(crate) mod fetch_session;

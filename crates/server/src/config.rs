@@ -16,7 +16,6 @@ mod http;
 mod ignored;
 mod listeners;
 mod loading;
-pub mod log_levels;
 mod node;
 mod other_images;
 mod properties;

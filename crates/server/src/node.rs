@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_commit_log::{FileCache, FileCacheConfig, LogContext, TailBudget};
+use ottla_metadata::broker_key;
 use ottla_model::BrokerEpoch;
 use ottla_protocol::Listener;
 use ottla_runtime::threads::Threads;
@@ -134,6 +135,7 @@ impl RunningNode {
         let mirror_access = MirrorAccess {
             network: RpcNetwork::over(Arc::clone(&machine)),
             system: system_properties.clone(),
+            #[cfg(feature = "planted-bugs")]
             keeps_producer_ids: hook.as_ref().is_some_and(|hook| hook.keeps_mirrored_producer_ids()),
         };
         let telemetry = loops::run_long_here(|| Telemetry::start(&config, &system_properties));
@@ -373,7 +375,7 @@ fn new_broker(
     (tier, schemas, mirror_access): (Option<StoreAccess>, Option<Arc<dyn SchemaValidator>>, MirrorAccess),
 ) -> Arc<Broker> {
     let data = directories.data.iter().filter(|_| config.roles.broker);
-    let dirs = data.map(|directory| BrokerDir::new(directory.id, directory.log_dir.clone())).collect();
+    let dirs = data.map(|it| BrokerDir::new(it.id, it.log_dir.clone(), config.log_manager.journal)).collect();
     let context = BrokerContext::new(
         Arc::clone(config),
         &directories.cluster_id,
@@ -426,6 +428,13 @@ async fn start_broker(
         role.advertise(advertised(&node.broker().context.config, &clients)).await?;
         // Listen before the broker is announced, so that an early client waits briefly instead of failing to connect.
         let clients = open(clients)?;
+        let config = &node.broker().context.config;
+        if config.lifecycle.fast_failover
+            && let Some(port) =
+                clients.iter().find(|port| port.endpoint.listener == config.inter_broker_listener)
+        {
+            role.enable_fast_failover(port.address.port());
+        }
         role.join().await?;
         Ok((role, clients))
     };
@@ -505,10 +514,11 @@ fn serve(
 
 /// Returns the advertised endpoints of the broker's `ports`, with port 0 replaced by the port that was bound.
 fn advertised(config: &ServerConfig, ports: &[ClosedPort]) -> Vec<Endpoint> {
-    let endpoints: Vec<&Endpoint> = match config.static_broker.contains_key("advertised.listeners") {
-        true => config.advertised_listeners.iter().collect(),
-        false => ports.iter().map(|port| &port.endpoint).collect(),
-    };
+    let endpoints: Vec<&Endpoint> =
+        match config.static_broker.contains_key(broker_key!("advertised.listeners").name()) {
+            true => config.advertised_listeners.iter().collect(),
+            false => ports.iter().map(|port| &port.endpoint).collect(),
+        };
     let with_port = |endpoint: &Endpoint| {
         let bound = ports.iter().find(|port| port.endpoint.listener == endpoint.listener)?;
         let port = if endpoint.port == 0 { bound.address.port() } else { endpoint.port };

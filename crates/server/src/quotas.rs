@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_auth::quota::{Quota, Rate, TokenBucket, Window};
-use ottla_metadata::ClientQuotasImage;
-use ottla_metadata::configs::Layers;
+use ottla_metadata::configs::{BrokerKey, Layers};
+use ottla_metadata::{ClientQuotasImage, broker_key};
 use ottla_model::Millis;
 use ottla_protocol::Str;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
@@ -67,16 +67,18 @@ pub struct ClientQuotas {
 impl ClientQuotas {
     /// Returns quotas without limits, with the windows that `layers` configure.
     pub fn new(layers: &Layers) -> Self {
-        let window = |prefix: &str| {
-            let number = |name| layers.broker(&format!("{prefix}.{name}")).and_then(|value| value.as_i64());
-            let (samples, seconds) = (number("num").unwrap_or(1), number("size.seconds").unwrap_or(1));
-            Window { samples, sample_ms: seconds * 1000 }
+        let window = |samples: BrokerKey<i32>, seconds: BrokerKey<i32>| Window {
+            samples: layers.get(samples).into(),
+            sample_ms: i64::from(layers.get(seconds)) * 1000,
         };
         Self {
             limits: ArcSwap::default(),
             kinds: AtomicU8::new(0),
-            window: window("quota.window"),
-            mutation_window: window("controller.quota.window"),
+            window: window(broker_key!("quota.window.num"), broker_key!("quota.window.size.seconds")),
+            mutation_window: window(
+                broker_key!("controller.quota.window.num"),
+                broker_key!("controller.quota.window.size.seconds"),
+            ),
             rates: Default::default(),
             connections: Meters::default(),
             mutations: Meters::default(),

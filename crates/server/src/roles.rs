@@ -47,6 +47,8 @@ pub struct Capacity {
     /// The threads for small offloaded requests, which therefore never queue behind large ones.
     pub threads: Offload,
     pub large_threads: Offload,
+    /// The thread for batches whose schema validation takes long, or much memory.
+    pub costly_thread: Offload,
 }
 
 impl Capacity {
@@ -59,6 +61,7 @@ impl Capacity {
             responses: Budget::new(budgets.responses),
             threads: threads(),
             large_threads: threads(),
+            costly_thread: Offload::new(1),
         }
     }
 }

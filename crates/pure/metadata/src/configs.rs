@@ -2,6 +2,8 @@
 //!
 //! Owns names, types, defaults, allowed values, each config's [`Support`] in Ottla, and the error messages, which are
 //! Kafka's because clients see them. Must not know files or callers.
+//!
+//! Code reads a config by its typed [`key`]. The lookups by name are for names that arrive at run time.
 
 mod alter;
 mod broker;
@@ -11,6 +13,7 @@ mod def;
 mod dynamic;
 mod effective;
 mod group;
+pub mod key;
 pub mod ownership;
 mod tiered;
 mod topic;
@@ -24,6 +27,7 @@ pub use effective::{
     ConfigMap, ConfigSource, Described, Layers, SynonymValue, broker_or_listener, broker_synonyms,
     split_listener_prefix,
 };
+pub use key::{BrokerKey, GroupConfigs, GroupKey, TopicConfigs, TopicKey};
 pub use value::{ConfigError, ConfigValue, iso_8601_millis, split_host_port};
 pub use value::{ConfigType, Valid};
 
@@ -108,7 +112,7 @@ mod tests {
     fn tables_are_sorted_complete_and_their_defaults_valid() {
         for (table, len) in [
             (&broker::BROKER[..], 382),
-            (&broker::OTTLA_BROKER[..], 47),
+            (&broker::OTTLA_BROKER[..], 49),
             (&topic::TOPIC[..], 38),
             (&topic::OTTLA_TOPIC[..], 18),
             (&group::GROUP[..], 27),

@@ -11,35 +11,36 @@ use std::sync::Arc;
 use ottla_model::Uuid;
 
 use crate::configs::ConfigMap;
+use crate::topic_key;
 
 /// The start of the names of all mirrors' configs.
 pub const PREFIX: &str = "mirrors.";
 
 /// The topic config that names the topic's mirror.
-pub const NAME: &str = "mirror.name";
+pub const NAME: &str = topic_key!("mirror.name").name();
 /// The topic config with the topic's [`MirrorState`].
-pub const STATE: &str = "mirror.state";
+pub const STATE: &str = topic_key!("mirror.state").name();
 /// The topic config with the id of the topic in the source. Sources before Apache Kafka 2.8 have no topic ids.
-pub const SOURCE_TOPIC_ID: &str = "mirror.source.topic.id";
+pub const SOURCE_TOPIC_ID: &str = topic_key!("mirror.source.topic.id").name();
 /// The topic config with a time at which all partitions of a compacted topic had every record of the source.
-pub const CAUGHT_UP_TIMESTAMP: &str = "mirror.caught.up.timestamp";
+pub const CAUGHT_UP_TIMESTAMP: &str = topic_key!("mirror.caught.up.timestamp").name();
 /// The topic config that lets a diverged topic be aligned without an operator.
-pub const UNCLEAN_ELECTION: &str = "mirror.unclean.leader.election.enable";
+pub const UNCLEAN_ELECTION: &str = topic_key!("mirror.unclean.leader.election.enable").name();
 
 /// The start of the topic configs in which the leaders and the sync loop keep their state.
 pub const TOPIC_STATUS_PREFIX: &str = "mirror.status.";
 /// The topic config that lists the failed partitions with their causes.
-pub const FAILED: &str = "mirror.status.failed";
+pub const FAILED: &str = topic_key!("mirror.status.failed").name();
 /// The topic config that lists how many offsets the source deleted before they were copied.
-pub const SKIPPED: &str = "mirror.status.skipped";
+pub const SKIPPED: &str = topic_key!("mirror.status.skipped").name();
 /// The topic config that lists the transactions that `STOPPING` has aborted.
-pub const ABORTED: &str = "mirror.status.aborted";
+pub const ABORTED: &str = topic_key!("mirror.status.aborted").name();
 /// The topic config with the [`PartitionSet`] that is `STOPPED` already while the topic is `STOPPING`.
-pub const WRITABLE: &str = "mirror.status.writable";
+pub const WRITABLE: &str = topic_key!("mirror.status.writable").name();
 /// The topic config that is set while a group's offset may be outside the log of a `STOPPED` topic.
-pub const OFFSETS_PENDING: &str = "mirror.status.offsets.pending";
+pub const OFFSETS_PENDING: &str = topic_key!("mirror.status.offsets.pending").name();
 /// The topic config that lists the configs that keep all records, because the source's values are unknown.
-pub const UNKNOWN_CONFIGS: &str = "mirror.status.unknown.configs";
+pub const UNKNOWN_CONFIGS: &str = topic_key!("mirror.status.unknown.configs").name();
 
 /// The start of the ids of the groups in which mirrors record the offsets that they have committed.
 pub const RECEIPTS_PREFIX: &str = "__mirror_receipts.";

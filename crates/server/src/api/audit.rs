@@ -6,11 +6,11 @@
 use std::fmt;
 
 use ottla_auth::acl::{Operation, ResourceType};
+use ottla_runtime::log_levels::AUDIT;
 use tracing::Level;
 
 use super::context::RequestContext;
 use crate::authorizer::Authorizer;
-use crate::config::log_levels::AUDIT;
 
 /// The most bytes of a field, before escaping.
 const FIELD_BYTES_MAX: usize = 1024;

@@ -18,7 +18,7 @@ pub struct RequestContext {
     pub api_version: i16,
     pub correlation_id: i32,
     pub client_id: Option<Str>,
-    /// The client's address. The port is 0 in a forwarded request.
+    /// The client's address, or that of a hosted service's caller. The port is 0 in a forwarded request.
     pub peer: SocketAddr,
     /// Identifies the connection within this process.
     pub connection_id: u64,

@@ -96,7 +96,7 @@ pub fn says_not_controller(api_key: RequestKey, version: i16, response: &Bytes) 
     body.is_ok_and(|body| contains_not_controller(&body.tree(version)))
 }
 
-fn address_of(bytes: &[u8]) -> Option<IpAddr> {
+pub fn address_of(bytes: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from).ok();
     v4.or_else(|| <[u8; 16]>::try_from(bytes).map(IpAddr::from).ok())
 }

@@ -30,6 +30,7 @@ pub trait RequestHook: Debug + Send + Sync {
     fn intervene(&self, request: &RequestContext, body: Bytes) -> Option<Intervention>;
 
     /// Returns whether mirrors leave producer ids unchanged. That loses records, and is a planted bug of the simulator.
+    #[cfg(feature = "planted-bugs")]
     fn keeps_mirrored_producer_ids(&self) -> bool {
         false
     }

@@ -1,5 +1,5 @@
 //! The limits on one request, and the rejection of a request that exceeds them. The API table sets them per API, and
-//! `docs/limits.md` states them.
+//! `docs/api-limits.md` states them.
 //!
 //! A request is measured in bytes and in entries; see [`Decoder::entries`]. The time and memory that a handler needs
 //! are proportional to the entries, apart from the state that it returns.

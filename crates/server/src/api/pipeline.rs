@@ -226,7 +226,7 @@ pub fn start<'a>(
 
 /// Validates and writes the deferred batches of a produce request off the network threads.
 pub async fn continue_produce(listener: &ListenerContext, pending: &mut PendingProduce<'_>) {
-    pending.append_deferred(&listener.capacity().large_threads).await;
+    pending.append_deferred(listener.capacity()).await;
 }
 
 /// Handles a large produce request to completion.

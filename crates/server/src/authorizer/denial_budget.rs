@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_runtime::log_levels::AUDIT;
 use parking_lot::Mutex;
-
-use crate::config::log_levels::AUDIT;
 
 const WINDOW: Duration = Duration::from_secs(10);
 /// The most denials that are logged per window, and the most principals whose denials are counted separately.

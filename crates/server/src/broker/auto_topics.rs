@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use ottla_metadata::broker_key;
+use ottla_metadata::configs::BrokerKey;
 use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::Str;
 use ottla_protocol::api::create_topics::{
@@ -124,8 +126,7 @@ impl RecentErrors {
                 .for_each(|topic| self.insert(topic.detached(), error.to_string().into(), expiry)),
             Ok(response) => {
                 for topic in response.topics.iter().filter(|topic| topic.error_code != 0) {
-                    let code =
-                        ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                    let code = ErrorCode::from_wire(topic.error_code);
                     let message =
                         topic.error_message.as_deref().filter(|it| !it.is_empty()).unwrap_or(code.name());
                     self.insert(topic.name.detached(), message.into(), expiry);
@@ -151,14 +152,13 @@ fn log_outcome(outcome: &Outcome) {
         Err(error) => tracing::warn!(%error, "cannot create topics"),
         Ok(response) => {
             for topic in &response.topics {
-                match ErrorCode::from_code(topic.error_code) {
-                    Some(ErrorCode::None) => {
+                match ErrorCode::from_wire(topic.error_code) {
+                    ErrorCode::None => {
                         tracing::info!(topic = %topic.name, "created a topic on first use")
                     }
-                    Some(ErrorCode::TopicAlreadyExists) => {}
-                    code => {
-                        let (error, reason) =
-                            (code.unwrap_or(ErrorCode::UnknownServerError), topic.error_message.as_deref());
+                    ErrorCode::TopicAlreadyExists => {}
+                    error => {
+                        let reason = topic.error_message.as_deref();
                         tracing::warn!(topic = %topic.name, %error, reason, "cannot create a topic on first use");
                     }
                 }
@@ -228,9 +228,11 @@ fn automatic_topic(config: &ServerConfig, name: Str) -> CreatableTopic {
         ),
         _ => {
             // If this broker's config file has no value, -1 lets the controller apply its own config.
-            let set = |name: &str| config.static_broker.contains_key(name);
-            let partitions = if set("num.partitions") { defaults.num_partitions } else { -1 };
-            let replicas = if set("default.replication.factor") { defaults.replication_factor } else { -1 };
+            let own = |key: BrokerKey<i32>, value: i32| {
+                if config.static_broker.contains_key(key.name()) { value } else { -1 }
+            };
+            let partitions = own(broker_key!("num.partitions"), defaults.num_partitions);
+            let replicas = own(broker_key!("default.replication.factor"), defaults.replication_factor);
             topic(partitions, replicas as i16, &[])
         }
     }

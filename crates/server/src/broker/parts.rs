@@ -11,6 +11,7 @@ use ottla_runtime::clock;
 use parking_lot::Mutex;
 
 use super::auto_topics::AutoTopics;
+use super::callers::CallerProofs;
 use super::context::BrokerContext;
 use super::fetch_session::{FetchSessions, SessionIds};
 use super::groups::{self, GroupCoordinators};
@@ -56,6 +57,8 @@ pub struct Broker {
     pub(crate) share_leader: Arc<ShareLeader>,
     /// Verifies transactional writes with their coordinators.
     pub(crate) verifier: Arc<Verifier>,
+    /// Proves and verifies the addresses of the callers of hosted services.
+    pub(crate) caller_proofs: Arc<CallerProofs>,
     /// Set with `remote.log.storage.system.enable`.
     pub tiering: Option<Arc<Tiering>>,
     /// Set on a broker with an object store.
@@ -109,6 +112,7 @@ impl Broker {
         let share_leader =
             Arc::new(ShareLeader::new(context.clone(), &network, partitions.clone(), share_state.clone()));
         let lag = NextRecords::new(&context, network.clone(), partitions.clone());
+        let caller_proofs = CallerProofs::new(context.clone(), network.clone());
         let verifier = Verifier::new(context.clone(), network, transactions.clone());
         let mut listeners = LeadershipListeners(vec![
             replication.fetchers.clone(),
@@ -151,6 +155,7 @@ impl Broker {
             share_groups,
             share_leader,
             verifier,
+            caller_proofs,
             tiering,
             remote_replication: remote,
             schemas,

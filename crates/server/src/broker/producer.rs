@@ -82,6 +82,6 @@ impl Destination {
 pub fn checked(error_code: i16) -> Result<(), ErrorCode> {
     match error_code {
         0 => Ok(()),
-        code => Err(ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)),
+        code => Err(ErrorCode::from_wire(code)),
     }
 }

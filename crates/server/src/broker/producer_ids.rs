@@ -31,8 +31,7 @@ impl ProducerIds {
             let result = broker.controller.allocate_producer_ids(request).await;
             let response = result.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
             if response.error_code != 0 {
-                let error =
-                    ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                let error = ErrorCode::from_wire(response.error_code);
                 tracing::warn!(%error, "the controller rejected an AllocateProducerIds request");
                 return Err(ErrorCode::CoordinatorLoadInProgress);
             }

@@ -15,7 +15,7 @@ use ottla_commit_log::{Disposition, Log, StorageError};
 use ottla_coordinator::ImageUpdate;
 use ottla_metadata::configs::{self, BrokerTarget, Layers};
 use ottla_metadata::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
-use ottla_metadata::{MetadataChanges, TopicChange, TopicChangeKind, full_directory};
+use ottla_metadata::{MetadataChanges, TopicChange, TopicChangeKind, broker_key, full_directory};
 use ottla_model::{BrokerEpoch, ConfigResourceType, LeaderEpoch, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::Str;
 use ottla_replication::Registration;
@@ -99,15 +99,13 @@ impl Reconciler {
     pub fn load(&mut self, image: &MetadataImage) -> Result<Loaded, StorageError> {
         let (broker, log_dirs) = (Arc::clone(&self.broker), Arc::clone(&self.log_dirs));
         let layers = broker.layers_of(image);
-        let threads =
-            broker.layers().broker("num.recovery.threads.per.data.dir").and_then(|value| value.as_i64());
+        let threads = broker.layers().get(broker_key!("num.recovery.threads.per.data.dir")) as usize;
         let mut sum = Loaded { logs: 0, bytes_scanned: 0, clean: true };
         let mut last_fault = None;
         for (index, dir) in log_dirs.opened().iter().enumerate() {
             let choose = |partition: &TopicPartition, topic_id: Option<Uuid>| {
                 disposition(image, &layers, broker.node_id, partition, topic_id)
             };
-            let threads = threads.unwrap_or(2).max(1) as usize;
             let found = match dir.dir.load_all(threads, &choose, clock::now()) {
                 Err(error @ StorageError::Foreign { .. }) => return Err(error),
                 Err(error) => {
@@ -433,7 +431,7 @@ impl Reconciler {
             log_dirs.assign(topic_id, name.partition, Uuid::LOST_DIRECTORY);
         })?;
         let shard = Arc::clone(self.partitions.shard_of(name));
-        let dir = (dir.id, Arc::clone(&dir.syncer));
+        let dir = (dir.id, dir.sync.clone());
         let is_internal = internal_topics::is_internal(&name.topic);
         let (settings, owner) = (settings.clone(), Arc::clone(&shard));
         let context = Arc::clone(&self.replica_context);

@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_delivery::MemberId;
+use ottla_metadata::broker_key;
 use ottla_model::{ErrorCode, LeaderEpoch};
 use ottla_protocol::Str;
 use ottla_rpc::RpcNetwork;
@@ -84,8 +85,7 @@ impl ShareLeader {
         partitions: Arc<Partitions>,
         state: Arc<ShareState>,
     ) -> Self {
-        let sessions_max =
-            broker.layers().broker("group.share.max.share.sessions").and_then(|it| it.as_i64());
+        let sessions_max = broker.layers().get(broker_key!("group.share.max.share.sessions")) as usize;
         let services = Services {
             persister: Persister::new(&broker, network.clone(), state),
             dead_letters: DeadLetterWriter::new(broker.clone(), network.clone(), partitions.clone()),
@@ -95,7 +95,7 @@ impl ShareLeader {
         Self {
             broker,
             services: Arc::new(services),
-            sessions_max: sessions_max.unwrap_or(0) as usize,
+            sessions_max,
             partitions_max: bytes_max / PARTITION_BYTES,
             session_partitions: PartitionBudget::new(bytes_max),
             table: Arc::default(),

@@ -35,6 +35,7 @@ use std::io;
 use std::sync::Arc;
 
 use ottla_coordinator::ImageUpdate;
+use ottla_metadata::topic_key;
 use ottla_model::{ConfigResourceType, LeaderEpoch, NodeId, Offset};
 use ottla_remote_log::RemoteStorage;
 use ottla_rpc::RpcNetwork;
@@ -161,8 +162,9 @@ impl Tiering {
     /// Returns the state of each tiered replica. One with `remote.log.copy.disable` has no lag.
     pub fn statuses(&self) -> Vec<TierStatus> {
         let replicas: Vec<_> = self.replicas.lock().values().cloned().collect();
-        let is_read_only =
-            |it: &TieredReplica| self.shared.topic_flag(&it.handle.name.topic, "remote.log.copy.disable");
+        let is_read_only = |it: &TieredReplica| {
+            self.shared.topic_flag(&it.handle.name.topic, topic_key!("remote.log.copy.disable"))
+        };
         let statuses =
             replicas.iter().filter(|it| it.handle.view().is_tiered()).map(|it| match it.status() {
                 status if status.untiered_since.is_some() && is_read_only(it) => {

@@ -179,7 +179,7 @@ impl BatchedCall for AddPartitionsToTxnTransaction {
             _ => ErrorCode::CoordinatorNotAvailable,
         })?;
         let keyed = |result: Self::Reply| (CallKey::Transaction(result.transactional_id.clone()), result);
-        match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::from_wire(response.error_code) {
             ErrorCode::None => Ok(response.results_by_transaction.into_iter().map(keyed).collect()),
             // It is not the producer that lacks the permission.
             ErrorCode::ClusterAuthorizationFailed => Err(ErrorCode::InvalidTxnState),
@@ -212,8 +212,8 @@ fn transaction_of(transactional_id: &Str, verifications: &[Verification]) -> Add
 fn errors_of(result: &AddPartitionsToTxnResult) -> impl Iterator<Item = ((&str, i32), ErrorCode)> {
     result.topic_results.iter().flat_map(|topic| {
         topic.results_by_partition.iter().map(move |partition| {
-            let error = ErrorCode::from_code(partition.partition_error_code);
-            ((topic.name.as_str(), partition.partition_index), error.unwrap_or(ErrorCode::UnknownServerError))
+            let error = ErrorCode::from_wire(partition.partition_error_code);
+            ((topic.name.as_str(), partition.partition_index), error)
         })
     })
 }

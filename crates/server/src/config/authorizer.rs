@@ -1,6 +1,7 @@
 //! The configs of the authorizer. Apache Kafka's StandardAuthorizer is the only one that is built in.
 
 use ottla_auth::acl::{Policy, parse_super_users};
+use ottla_metadata::broker_key;
 
 use super::properties::{Properties, Property};
 
@@ -23,7 +24,9 @@ impl AuthorizerConfig {
     /// Returns `None` if `authorizer.class.name` is empty or not set.
     pub(super) fn read(properties: &Properties, problems: &mut Vec<String>) -> Option<Self> {
         let mut reject = |property: &Property, why: &str| problems.push(format!("{property}: {why}"));
-        let class = properties.get("authorizer.class.name").filter(|class| !class.value.trim().is_empty())?;
+        let class = properties
+            .get(broker_key!("authorizer.class.name").name())
+            .filter(|class| !class.value.trim().is_empty())?;
         if class.value.trim() != STANDARD_AUTHORIZER {
             reject(
                 class,
@@ -41,7 +44,10 @@ impl AuthorizerConfig {
                 .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")),
         };
         let names = |list: &str| list.split(',').map(|name| name.trim().to_ascii_uppercase()).collect();
-        Some(Self { policy, early_listeners: properties.value("early.start.listeners").map(names) })
+        Some(Self {
+            policy,
+            early_listeners: properties.value(broker_key!("early.start.listeners").name()).map(names),
+        })
     }
 
     /// Returns whether a controller listener serves super users before the ACLs are loaded. By default all do, because

@@ -5,10 +5,10 @@
 
 use ottla_controller::{check_balancer_config, is_balancer_config};
 use ottla_metadata::configs::{
-    self, AlterOperation, BrokerTarget, ConfigMap, ConfigValue, Layers, NotDynamic, broker_or_listener,
-    broker_synonyms, split_listener_prefix,
+    self, AlterOperation, BrokerKey, BrokerTarget, ConfigMap, ConfigValue, Layers, NotDynamic,
+    broker_or_listener, broker_synonyms, split_listener_prefix,
 };
-use ottla_metadata::mirrors;
+use ottla_metadata::{broker_key, mirrors};
 
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::node::ServerConfig;
@@ -17,23 +17,24 @@ use super::security::{is_store_config, listener_prefix, per_listener};
 use super::spelling;
 
 /// May at most double or halve in one step.
-const THREAD_COUNTS: &[&str] = &[
-    "background.threads",
-    "num.io.threads",
-    "num.network.threads",
-    "num.recovery.threads.per.data.dir",
-    "num.replica.fetchers",
-    "remote.log.manager.copier.thread.pool.size",
-    "remote.log.manager.expiration.thread.pool.size",
-    "remote.log.manager.follower.thread.pool.size",
-    "remote.log.reader.threads",
+const THREAD_COUNTS: [BrokerKey<i32>; 9] = [
+    broker_key!("background.threads"),
+    broker_key!("num.io.threads"),
+    broker_key!("num.network.threads"),
+    broker_key!("num.recovery.threads.per.data.dir"),
+    broker_key!("num.replica.fetchers"),
+    broker_key!("remote.log.manager.copier.thread.pool.size"),
+    broker_key!("remote.log.manager.expiration.thread.pool.size"),
+    broker_key!("remote.log.manager.follower.thread.pool.size"),
+    broker_key!("remote.log.reader.threads"),
 ];
 
 /// Configs that are dynamic in Kafka, but whose dynamic values Ottla ignores.
 pub(super) const READ_AT_START: &[&str] = &["config.providers", "num.io.threads", "num.network.threads"];
 
 /// The dynamic configs that determine a broker's listeners.
-pub const LISTENER_CONFIGS: [&str; 2] = ["listeners", "listener.security.protocol.map"];
+pub const LISTENER_CONFIGS: [&str; 2] =
+    [broker_key!("listeners").name(), broker_key!("listener.security.protocol.map").name()];
 
 /// Validates `after`, the complete dynamic configs of `target` after the change, against the current layers, and
 /// returns the new layers. A listener for which `is_open` is false could not be opened, and may be changed freely. The
@@ -198,11 +199,10 @@ fn wrapped(text: String) -> Result<(), String> {
 }
 
 fn check_threads(now: &Layers, next: &Layers) -> Result<(), String> {
-    let count =
-        |layers: &Layers, name: &str| layers.broker(name).and_then(|value| value.as_i64()).unwrap_or(0);
-    for name in THREAD_COUNTS {
-        let (old, new) = (count(now, name), count(next, name));
-        let failed = format!("Dynamic thread count update validation failed for {name}={new}");
+    let counts = |key: BrokerKey<i32>| (i64::from(now.get(key)), i64::from(next.get(key)));
+    for key in THREAD_COUNTS {
+        let (old, new) = counts(key);
+        let failed = format!("Dynamic thread count update validation failed for {key}={new}");
         if new < old / 2 {
             return wrapped(format!("{failed}, value should be at least half the current value {old}"));
         }
@@ -212,8 +212,7 @@ fn check_threads(now: &Layers, next: &Layers) -> Result<(), String> {
             ));
         }
     }
-    let name = "log.cleaner.threads";
-    let (old, new) = (count(now, name), count(next, name));
+    let (old, new) = counts(broker_key!("log.cleaner.threads"));
     if new < 1 {
         return wrapped("Log cleaner threads should be at least 1".to_owned());
     }

@@ -1,16 +1,17 @@
 //! The configs of the HTTP listeners, and of the console, the schema registry and the proxy on them.
 
 use ottla_http::HttpAddress;
+use ottla_metadata::broker_key;
 
 use super::properties::Properties;
 use super::values::Values;
 
 /// The name of the config.
-pub const HTTP_LISTENER: &str = "http.listener";
+pub const HTTP_LISTENER: &str = broker_key!("http.listener").name();
 /// The name of the config.
-pub const REGISTRY_LISTENER: &str = "schema.registry.listener";
+pub const REGISTRY_LISTENER: &str = broker_key!("schema.registry.listener").name();
 /// The name of the config.
-pub const PROXY_LISTENER: &str = "rest.proxy.listener";
+pub const PROXY_LISTENER: &str = broker_key!("rest.proxy.listener").name();
 
 /// The registry's port on a node without a properties file. It is that of Confluent's registry.
 const REGISTRY_PORT: u16 = 8081;
@@ -38,6 +39,17 @@ pub struct NodeConsoleConfig {
     pub cluster_name: Option<String>,
 }
 
+impl NodeConsoleConfig {
+    pub(super) fn read(values: &Values<'_>) -> Self {
+        Self {
+            mode: values.get(broker_key!("http.console.mode")),
+            hosts: values.get(broker_key!("http.console.hosts")),
+            listener: values.text(broker_key!("http.console.listener")),
+            cluster_name: values.text(broker_key!("http.console.cluster.name")),
+        }
+    }
+}
+
 /// The `schema.registry.*` and `rest.proxy.*` configs. The binary applies them when it starts those services.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistryConfig {
@@ -55,12 +67,12 @@ impl RegistryConfig {
     pub(super) fn read(properties: &Properties, values: &Values<'_>, problems: &mut Vec<String>) -> Self {
         Self {
             listener: HttpConfig::read(REGISTRY_LISTENER, properties, problems),
-            topic: values.text("schema.registry.topic").unwrap_or_default(),
-            level: values.text("schema.registry.compatibility.level").unwrap_or_default(),
-            schema_bytes_max: values.int("schema.registry.max.schema.bytes") as usize,
-            allows_anonymous_writes: values.flag("schema.registry.anonymous.writes"),
+            topic: values.get(broker_key!("schema.registry.topic")),
+            level: values.get(broker_key!("schema.registry.compatibility.level")),
+            schema_bytes_max: values.get(broker_key!("schema.registry.max.schema.bytes")) as usize,
+            allows_anonymous_writes: values.get(broker_key!("schema.registry.anonymous.writes")),
             proxy_listener: HttpConfig::read(PROXY_LISTENER, properties, problems),
-            allows_anonymous_proxy: values.flag("rest.proxy.anonymous"),
+            allows_anonymous_proxy: values.get(broker_key!("rest.proxy.anonymous")),
         }
     }
 }

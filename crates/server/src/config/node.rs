@@ -4,14 +4,16 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_commit_log::JournalConfig;
 use ottla_controller::TokenConfig;
+use ottla_metadata::broker_key;
 use ottla_metadata::configs::{ConfigMap, Layers, split_host_port};
 use ottla_model::NodeId;
 use ottla_store::StoreConfig;
 
 use super::authorizer::AuthorizerConfig;
 use super::http::{HTTP_LISTENER, HttpConfig, NodeConsoleConfig, RegistryConfig};
-use super::listeners::{Endpoint, SecurityProtocol};
+use super::listeners::{self, Endpoint, SecurityProtocol};
 use super::properties::Properties;
 use super::resources::ResourceConfig;
 use super::telemetry::TelemetryConfig;
@@ -90,6 +92,16 @@ pub struct Roles {
     pub controller: bool,
 }
 
+impl Roles {
+    fn read(values: &Values<'_>) -> Self {
+        let roles = values.get(broker_key!("process.roles")).unwrap_or_default();
+        Self {
+            broker: roles.iter().any(|role| role == "broker"),
+            controller: roles.iter().any(|role| role == "controller"),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct NetworkConfig {
     pub request_bytes_max: i32,
@@ -102,6 +114,21 @@ pub struct NetworkConfig {
     pub listen_backlog: i32,
     pub connections_idle_ms_max: i64,
     pub controller_socket_timeout_ms: i32,
+}
+
+impl NetworkConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            request_bytes_max: values.get(broker_key!("socket.request.max.bytes")),
+            queued_request_bytes_max: Some(values.get(broker_key!("queued.max.request.bytes")))
+                .filter(|&n| n > 0),
+            send_buffer_bytes: values.get(broker_key!("socket.send.buffer.bytes")),
+            receive_buffer_bytes: values.get(broker_key!("socket.receive.buffer.bytes")),
+            listen_backlog: values.get(broker_key!("socket.listen.backlog.size")),
+            connections_idle_ms_max: values.get(broker_key!("connections.max.idle.ms")),
+            controller_socket_timeout_ms: values.get(broker_key!("controller.socket.timeout.ms")),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -118,6 +145,31 @@ pub struct QuorumConfig {
     pub retry_backoff_ms: i32,
     pub fetch_bytes_max: i32,
     pub fetch_snapshot_bytes_max: i32,
+}
+
+impl QuorumConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            voters: values
+                .get(broker_key!("controller.quorum.voters"))
+                .iter()
+                .filter_map(|e| voter(e))
+                .collect(),
+            bootstrap_servers: values
+                .get(broker_key!("controller.quorum.bootstrap.servers"))
+                .iter()
+                .filter_map(|entry| split_host_port(entry).map(|(host, port)| (host.to_owned(), port)))
+                .collect(),
+            auto_join: values.get(broker_key!("controller.quorum.auto.join.enable")),
+            election_timeout_ms: values.get(broker_key!("controller.quorum.election.timeout.ms")),
+            election_backoff_ms_max: values.get(broker_key!("controller.quorum.election.backoff.max.ms")),
+            fetch_timeout_ms: values.get(broker_key!("controller.quorum.fetch.timeout.ms")),
+            request_timeout_ms: values.get(broker_key!("controller.quorum.request.timeout.ms")),
+            retry_backoff_ms: values.get(broker_key!("controller.quorum.retry.backoff.ms")),
+            fetch_bytes_max: values.get(broker_key!("controller.quorum.fetch.max.bytes")),
+            fetch_snapshot_bytes_max: values.get(broker_key!("controller.quorum.fetch.snapshot.max.bytes")),
+        }
+    }
 }
 
 /// An entry of `controller.quorum.voters`.
@@ -141,14 +193,49 @@ pub struct MetadataLogConfig {
     pub idle_interval_ms_max: i32,
 }
 
+impl MetadataLogConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            segment_bytes: values
+                .get(broker_key!("internal.metadata.log.segment.bytes"))
+                .unwrap_or_else(|| values.get(broker_key!("metadata.log.segment.bytes"))),
+            segment_ms: values.get(broker_key!("metadata.log.segment.ms")),
+            retention_bytes: values.get(broker_key!("metadata.max.retention.bytes")),
+            retention_ms: values.get(broker_key!("metadata.max.retention.ms")),
+            snapshot_after_bytes: values.get(broker_key!("metadata.log.max.record.bytes.between.snapshots")),
+            snapshot_after_ms: values.get(broker_key!("metadata.log.max.snapshot.interval.ms")),
+            idle_interval_ms_max: values.get(broker_key!("metadata.max.idle.interval.ms")),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct BrokerLifecycleConfig {
     pub heartbeat_interval_ms: i32,
     pub session_timeout_ms: i32,
+    /// `broker.fast.failover.enable`
+    pub fast_failover: bool,
     pub initial_registration_timeout_ms: i32,
     pub auto_leader_rebalance: bool,
     pub leader_imbalance_check_interval_seconds: i64,
     pub unclean_leader_election_interval_ms: i64,
+}
+
+impl BrokerLifecycleConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            heartbeat_interval_ms: values.get(broker_key!("broker.heartbeat.interval.ms")),
+            session_timeout_ms: values.get(broker_key!("broker.session.timeout.ms")),
+            fast_failover: values.get(broker_key!("broker.fast.failover.enable")),
+            initial_registration_timeout_ms: values
+                .get(broker_key!("initial.broker.registration.timeout.ms")),
+            auto_leader_rebalance: values.get(broker_key!("auto.leader.rebalance.enable")),
+            leader_imbalance_check_interval_seconds: values
+                .get(broker_key!("leader.imbalance.check.interval.seconds")),
+            unclean_leader_election_interval_ms: values
+                .get(broker_key!("unclean.leader.election.interval.ms")),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -161,11 +248,38 @@ pub struct TopicDefaults {
     pub request_partition_size_limit: i32,
 }
 
+impl TopicDefaults {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            num_partitions: values.get(broker_key!("num.partitions")),
+            replication_factor: values.get(broker_key!("default.replication.factor")),
+            auto_create: values.get(broker_key!("auto.create.topics.enable")),
+            delete_enabled: values.get(broker_key!("delete.topic.enable")),
+            request_partition_size_limit: values.get(broker_key!("max.request.partition.size.limit")),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct LogManagerConfig {
+    /// The limits of each log directory's journal. `None` with `log.journal=off`.
+    pub journal: Option<JournalConfig>,
     pub retention_check_interval_ms: i64,
     pub recovery_point_checkpoint_interval_ms: i32,
     pub start_offset_checkpoint_interval_ms: i32,
+}
+
+impl LogManagerConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            journal: (values.get(broker_key!("log.journal")) == "fsync").then(JournalConfig::default),
+            retention_check_interval_ms: values.get(broker_key!("log.retention.check.interval.ms")),
+            recovery_point_checkpoint_interval_ms: values
+                .get(broker_key!("log.flush.offset.checkpoint.interval.ms")),
+            start_offset_checkpoint_interval_ms: values
+                .get(broker_key!("log.flush.start.offset.checkpoint.interval.ms")),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -181,10 +295,36 @@ pub struct ReplicationConfig {
     pub selector_class: Option<String>,
 }
 
+impl ReplicationConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            fetch_wait_ms_max: values.get(broker_key!("replica.fetch.wait.max.ms")),
+            fetch_bytes_min: values.get(broker_key!("replica.fetch.min.bytes")),
+            fetch_bytes_max: values.get(broker_key!("replica.fetch.max.bytes")),
+            fetch_response_bytes_max: values.get(broker_key!("replica.fetch.response.max.bytes")),
+            fetch_backoff_ms: values.get(broker_key!("replica.fetch.backoff.ms")),
+            lag_time_ms_max: values.get(broker_key!("replica.lag.time.max.ms")),
+            high_watermark_checkpoint_interval_ms: values
+                .get(broker_key!("replica.high.watermark.checkpoint.interval.ms")),
+            socket_timeout_ms: values.get(broker_key!("replica.socket.timeout.ms")),
+            selector_class: values.text(broker_key!("replica.selector.class")),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct FetchConfig {
     pub bytes_max: i32,
     pub session_cache_slots_max: i32,
+}
+
+impl FetchConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            bytes_max: values.get(broker_key!("fetch.max.bytes")),
+            session_cache_slots_max: values.get(broker_key!("max.incremental.fetch.session.cache.slots")),
+        }
+    }
 }
 
 /// Limits and timers of groups; the ones a group may override are in `configs::group`.
@@ -200,6 +340,20 @@ pub struct GroupCoordinatorConfig {
     pub share_assignors: Vec<String>,
 }
 
+impl GroupCoordinatorConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            protocols: values.get(broker_key!("group.coordinator.rebalance.protocols")),
+            min_session_timeout_ms: values.get(broker_key!("group.min.session.timeout.ms")),
+            max_session_timeout_ms: values.get(broker_key!("group.max.session.timeout.ms")),
+            initial_rebalance_delay_ms: values.get(broker_key!("group.initial.rebalance.delay.ms")),
+            size_max: values.get(broker_key!("group.max.size")),
+            consumer_assignors: values.get(broker_key!("group.consumer.assignors")),
+            share_assignors: values.get(broker_key!("group.share.assignors")),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct OffsetsConfig {
     pub topic_num_partitions: i32,
@@ -212,6 +366,22 @@ pub struct OffsetsConfig {
     pub commit_timeout_ms: i32,
     pub load_buffer_bytes: i32,
     pub metadata_bytes_max: i32,
+}
+
+impl OffsetsConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            topic_num_partitions: values.get(broker_key!("offsets.topic.num.partitions")),
+            topic_replication_factor: values.get(broker_key!("offsets.topic.replication.factor")),
+            topic_segment_bytes: values.get(broker_key!("offsets.topic.segment.bytes")),
+            topic_compression_codec: values.get(broker_key!("offsets.topic.compression.codec")),
+            retention_minutes: values.get(broker_key!("offsets.retention.minutes")),
+            retention_check_interval_ms: values.get(broker_key!("offsets.retention.check.interval.ms")),
+            commit_timeout_ms: values.get(broker_key!("offsets.commit.timeout.ms")),
+            load_buffer_bytes: values.get(broker_key!("offsets.load.buffer.size")),
+            metadata_bytes_max: values.get(broker_key!("offset.metadata.max.bytes")),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -229,6 +399,28 @@ pub struct TransactionConfig {
     pub add_partitions_retry_backoff_max_ms: i32,
 }
 
+impl TransactionConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            topic_num_partitions: values.get(broker_key!("transaction.state.log.num.partitions")),
+            topic_replication_factor: values.get(broker_key!("transaction.state.log.replication.factor")),
+            topic_min_insync_replicas: values.get(broker_key!("transaction.state.log.min.isr")),
+            topic_segment_bytes: values.get(broker_key!("transaction.state.log.segment.bytes")),
+            load_buffer_bytes: values.get(broker_key!("transaction.state.log.load.buffer.size")),
+            timeout_ms_max: values.get(broker_key!("transaction.max.timeout.ms")),
+            timeout_check_interval_ms: values
+                .get(broker_key!("transaction.abort.timed.out.transaction.cleanup.interval.ms")),
+            id_expiration_ms: values.get(broker_key!("transactional.id.expiration.ms")),
+            expiration_check_interval_ms: values
+                .get(broker_key!("transaction.remove.expired.transaction.cleanup.interval.ms")),
+            add_partitions_retry_backoff_ms: values
+                .get(broker_key!("add.partitions.to.txn.retry.backoff.ms")),
+            add_partitions_retry_backoff_max_ms: values
+                .get(broker_key!("add.partitions.to.txn.retry.backoff.max.ms")),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct ShareCoordinatorConfig {
     pub topic_num_partitions: i32,
@@ -242,6 +434,27 @@ pub struct ShareCoordinatorConfig {
     pub updates_per_snapshot: i32,
     pub cold_snapshot_interval_ms: i32,
     pub prune_interval_ms: i32,
+}
+
+impl ShareCoordinatorConfig {
+    fn read(values: &Values<'_>) -> Self {
+        Self {
+            topic_num_partitions: values.get(broker_key!("share.coordinator.state.topic.num.partitions")),
+            topic_replication_factor: values
+                .get(broker_key!("share.coordinator.state.topic.replication.factor")),
+            topic_min_insync_replicas: values.get(broker_key!("share.coordinator.state.topic.min.isr")),
+            topic_segment_bytes: values.get(broker_key!("share.coordinator.state.topic.segment.bytes")),
+            topic_compression_codec: values
+                .get(broker_key!("share.coordinator.state.topic.compression.codec")),
+            load_buffer_bytes: values.get(broker_key!("share.coordinator.load.buffer.size")),
+            write_timeout_ms: values.get(broker_key!("share.coordinator.write.timeout.ms")),
+            updates_per_snapshot: values
+                .get(broker_key!("share.coordinator.snapshot.update.records.per.snapshot")),
+            cold_snapshot_interval_ms: values
+                .get(broker_key!("share.coordinator.cold.partition.snapshot.interval.ms")),
+            prune_interval_ms: values.get(broker_key!("share.coordinator.state.topic.prune.interval.ms")),
+        }
+    }
 }
 
 impl ServerConfig {
@@ -284,68 +497,24 @@ impl ServerConfig {
     /// Converts values that have passed validation to types.
     pub(super) fn typed(properties: &Properties, problems: &mut Vec<String>) -> Self {
         let values = &Values::new(properties);
-        let roles = values.list("process.roles");
-        let roles = Roles {
-            broker: roles.iter().any(|role| role == "broker"),
-            controller: roles.iter().any(|role| role == "controller"),
-        };
-        let upper = |name: String| name.to_ascii_uppercase();
-        let controller_listener_names: Vec<String> =
-            values.list("controller.listener.names").into_iter().map(upper).collect();
-        let security_protocols = security_protocols(values, &controller_listener_names, problems);
-        let mut endpoints = |setting: &str| -> Vec<Endpoint> {
-            let mut parsed = Vec::new();
-            for text in values.list(setting) {
-                let Some(mut endpoint) = Endpoint::parse(&text) else {
-                    problems.push(format!(
-                        "{}: {text} is not a listener (NAME://host:port, where a host has only letters, digits and -%._:)",
-                        values.place(setting)
-                    ));
-                    continue;
-                };
-                match security_protocols.iter().find(|(name, _)| *name == endpoint.listener) {
-                    Some(&(_, protocol)) => endpoint.protocol = protocol,
-                    None => problems.push(format!(
-                        "{}: no security protocol is defined for listener {} in listener.security.protocol.map",
-                        values.place(setting),
-                        endpoint.listener
-                    )),
-                }
-                parsed.push(endpoint);
-            }
-            parsed
-        };
-        let listeners = endpoints("listeners");
-        let mut advertised_listeners = endpoints("advertised.listeners");
-        // Controller listeners may be advertised too. One that is not is advertised with its bind address.
-        if !values.is_set("advertised.listeners") {
-            advertised_listeners = listeners.clone();
-        }
-        let is_advertised =
-            |name: &str| advertised_listeners.iter().any(|endpoint| endpoint.listener == name);
-        let unadvertised =
-            |e: &&Endpoint| controller_listener_names.contains(&e.listener) && !is_advertised(&e.listener);
-        let mut unadvertised: Vec<Endpoint> = listeners.iter().filter(unadvertised).cloned().collect();
-        advertised_listeners.append(&mut unadvertised);
-        for endpoint in &mut advertised_listeners {
-            if endpoint.host == "0.0.0.0" && controller_listener_names.contains(&endpoint.listener) {
-                endpoint.host.clear();
-            }
-        }
+        let roles = Roles::read(values);
+        let controller_names = values.get(broker_key!("controller.listener.names")).unwrap_or_default();
+        let controller_names: Vec<_> =
+            controller_names.iter().map(|name| name.to_ascii_uppercase()).collect();
+        let security_protocols = listeners::security_protocols(values, &controller_names, problems);
+        let (listeners, mut advertised_listeners) =
+            listeners::read(values, &security_protocols, &controller_names, problems);
         if !roles.broker {
-            advertised_listeners.retain(|endpoint| controller_listener_names.contains(&endpoint.listener));
+            advertised_listeners.retain(|endpoint| controller_names.contains(&endpoint.listener));
         }
-
         let inter_broker_listener = values
-            .text("inter.broker.listener.name")
-            .or_else(|| values.text("security.inter.broker.protocol"))
-            .map(upper)
-            .unwrap_or_default();
-        let mut log_dirs: Vec<PathBuf> = values.list("log.dirs").into_iter().map(PathBuf::from).collect();
-        if log_dirs.is_empty() {
-            log_dirs = values.list("log.dir").into_iter().map(PathBuf::from).collect();
-        }
-        let metadata_log_dir = match values.text("metadata.log.dir") {
+            .text(broker_key!("inter.broker.listener.name"))
+            .unwrap_or_else(|| values.get(broker_key!("security.inter.broker.protocol")))
+            .to_ascii_uppercase();
+        let log_dirs =
+            values.get(broker_key!("log.dirs")).unwrap_or_else(|| values.get(broker_key!("log.dir")));
+        let log_dirs: Vec<PathBuf> = log_dirs.into_iter().map(PathBuf::from).collect();
+        let metadata_log_dir = match values.text(broker_key!("metadata.log.dir")) {
             Some(dir) => PathBuf::from(dir),
             None => log_dirs.first().cloned().unwrap_or_default(),
         };
@@ -357,160 +526,32 @@ impl ServerConfig {
             roles,
             listeners,
             advertised_listeners,
-            controller_listener_names,
+            controller_listener_names: controller_names,
             inter_broker_listener,
             security_protocols,
             authorizer: AuthorizerConfig::read(properties, problems),
             http: HttpConfig::read(HTTP_LISTENER, properties, problems),
-            lag_threshold_ms: values.long("diagnosis.lag.threshold.ms"),
-            sample_interval_ms: values.long("diagnosis.sample.interval.ms").max(1) as u64,
+            lag_threshold_ms: values.get(broker_key!("diagnosis.lag.threshold.ms")),
+            sample_interval_ms: values.get(broker_key!("diagnosis.sample.interval.ms")).max(1) as u64,
             registry: RegistryConfig::read(properties, values, problems),
-            console: NodeConsoleConfig {
-                mode: values.text("http.console.mode").unwrap_or_default(),
-                hosts: values.list("http.console.hosts"),
-                listener: values.text("http.console.listener"),
-                cluster_name: values.text("http.console.cluster.name"),
-            },
-            rack: values.text("broker.rack"),
+            console: NodeConsoleConfig::read(values),
+            rack: values.text(broker_key!("broker.rack")),
             log_dirs,
             metadata_log_dir,
-            network: NetworkConfig {
-                request_bytes_max: values.int("socket.request.max.bytes"),
-                queued_request_bytes_max: Some(values.long("queued.max.request.bytes")).filter(|&n| n > 0),
-                send_buffer_bytes: values.int("socket.send.buffer.bytes"),
-                receive_buffer_bytes: values.int("socket.receive.buffer.bytes"),
-                listen_backlog: values.int("socket.listen.backlog.size"),
-                connections_idle_ms_max: values.long("connections.max.idle.ms"),
-                controller_socket_timeout_ms: values.int("controller.socket.timeout.ms"),
-            },
-            resources: ResourceConfig {
-                memory_bytes: values.positive("memory.limit.bytes"),
-                frames_bytes: values.positive("queued.max.request.bytes"),
-                remote_cache_bytes: values.positive("remote.storage.cache.bytes"),
-                moves_connections: values.flag("test.move.connections"),
-                request_threads: values.positive("num.request.threads").map(|count| count as usize),
-                offloaded_threads: values.int("num.io.threads").max(1) as usize,
-            },
-            quorum: QuorumConfig {
-                voters: values.list("controller.quorum.voters").iter().filter_map(|e| voter(e)).collect(),
-                bootstrap_servers: values
-                    .list("controller.quorum.bootstrap.servers")
-                    .iter()
-                    .filter_map(|entry| split_host_port(entry).map(|(host, port)| (host.to_owned(), port)))
-                    .collect(),
-                auto_join: values.flag("controller.quorum.auto.join.enable"),
-                election_timeout_ms: values.int("controller.quorum.election.timeout.ms"),
-                election_backoff_ms_max: values.int("controller.quorum.election.backoff.max.ms"),
-                fetch_timeout_ms: values.int("controller.quorum.fetch.timeout.ms"),
-                request_timeout_ms: values.int("controller.quorum.request.timeout.ms"),
-                retry_backoff_ms: values.int("controller.quorum.retry.backoff.ms"),
-                fetch_bytes_max: values.int("controller.quorum.fetch.max.bytes"),
-                fetch_snapshot_bytes_max: values.int("controller.quorum.fetch.snapshot.max.bytes"),
-            },
-            metadata_log: MetadataLogConfig {
-                segment_bytes: match values.get("internal.metadata.log.segment.bytes") {
-                    Some(_) => values.int("internal.metadata.log.segment.bytes"),
-                    None => values.int("metadata.log.segment.bytes"),
-                },
-                segment_ms: values.long("metadata.log.segment.ms"),
-                retention_bytes: values.long("metadata.max.retention.bytes"),
-                retention_ms: values.long("metadata.max.retention.ms"),
-                snapshot_after_bytes: values.long("metadata.log.max.record.bytes.between.snapshots"),
-                snapshot_after_ms: values.long("metadata.log.max.snapshot.interval.ms"),
-                idle_interval_ms_max: values.int("metadata.max.idle.interval.ms"),
-            },
-            lifecycle: BrokerLifecycleConfig {
-                heartbeat_interval_ms: values.int("broker.heartbeat.interval.ms"),
-                session_timeout_ms: values.int("broker.session.timeout.ms"),
-                initial_registration_timeout_ms: values.int("initial.broker.registration.timeout.ms"),
-                auto_leader_rebalance: values.flag("auto.leader.rebalance.enable"),
-                leader_imbalance_check_interval_seconds: values
-                    .long("leader.imbalance.check.interval.seconds"),
-                unclean_leader_election_interval_ms: values.long("unclean.leader.election.interval.ms"),
-            },
-            topic_defaults: TopicDefaults {
-                num_partitions: values.int("num.partitions"),
-                replication_factor: values.int("default.replication.factor"),
-                auto_create: values.flag("auto.create.topics.enable"),
-                delete_enabled: values.flag("delete.topic.enable"),
-                request_partition_size_limit: values.int("max.request.partition.size.limit"),
-            },
-            log_manager: LogManagerConfig {
-                retention_check_interval_ms: values.long("log.retention.check.interval.ms"),
-                recovery_point_checkpoint_interval_ms: values.int("log.flush.offset.checkpoint.interval.ms"),
-                start_offset_checkpoint_interval_ms: values
-                    .int("log.flush.start.offset.checkpoint.interval.ms"),
-            },
-            replication: ReplicationConfig {
-                fetch_wait_ms_max: values.int("replica.fetch.wait.max.ms"),
-                fetch_bytes_min: values.int("replica.fetch.min.bytes"),
-                fetch_bytes_max: values.int("replica.fetch.max.bytes"),
-                fetch_response_bytes_max: values.int("replica.fetch.response.max.bytes"),
-                fetch_backoff_ms: values.int("replica.fetch.backoff.ms"),
-                lag_time_ms_max: values.long("replica.lag.time.max.ms"),
-                high_watermark_checkpoint_interval_ms: values
-                    .long("replica.high.watermark.checkpoint.interval.ms"),
-                socket_timeout_ms: values.int("replica.socket.timeout.ms"),
-                selector_class: values.text("replica.selector.class"),
-            },
-            fetch: FetchConfig {
-                bytes_max: values.int("fetch.max.bytes"),
-                session_cache_slots_max: values.int("max.incremental.fetch.session.cache.slots"),
-            },
-            groups: GroupCoordinatorConfig {
-                protocols: values.list("group.coordinator.rebalance.protocols"),
-                min_session_timeout_ms: values.int("group.min.session.timeout.ms"),
-                max_session_timeout_ms: values.int("group.max.session.timeout.ms"),
-                initial_rebalance_delay_ms: values.int("group.initial.rebalance.delay.ms"),
-                size_max: values.int("group.max.size"),
-                consumer_assignors: values.list("group.consumer.assignors"),
-                share_assignors: values.list("group.share.assignors"),
-            },
-            offsets: OffsetsConfig {
-                topic_num_partitions: values.int("offsets.topic.num.partitions"),
-                topic_replication_factor: values.short("offsets.topic.replication.factor"),
-                topic_segment_bytes: values.int("offsets.topic.segment.bytes"),
-                topic_compression_codec: values.int("offsets.topic.compression.codec"),
-                retention_minutes: values.int("offsets.retention.minutes"),
-                retention_check_interval_ms: values.long("offsets.retention.check.interval.ms"),
-                commit_timeout_ms: values.int("offsets.commit.timeout.ms"),
-                load_buffer_bytes: values.int("offsets.load.buffer.size"),
-                metadata_bytes_max: values.int("offset.metadata.max.bytes"),
-            },
-            transactions: TransactionConfig {
-                topic_num_partitions: values.int("transaction.state.log.num.partitions"),
-                topic_replication_factor: values.short("transaction.state.log.replication.factor"),
-                topic_min_insync_replicas: values.int("transaction.state.log.min.isr"),
-                topic_segment_bytes: values.int("transaction.state.log.segment.bytes"),
-                load_buffer_bytes: values.int("transaction.state.log.load.buffer.size"),
-                timeout_ms_max: values.int("transaction.max.timeout.ms"),
-                timeout_check_interval_ms: values
-                    .int("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
-                id_expiration_ms: values.int("transactional.id.expiration.ms"),
-                expiration_check_interval_ms: values
-                    .int("transaction.remove.expired.transaction.cleanup.interval.ms"),
-                add_partitions_retry_backoff_ms: values.int("add.partitions.to.txn.retry.backoff.ms"),
-                add_partitions_retry_backoff_max_ms: values.int("add.partitions.to.txn.retry.backoff.max.ms"),
-            },
-            shares: ShareCoordinatorConfig {
-                topic_num_partitions: values.int("share.coordinator.state.topic.num.partitions"),
-                topic_replication_factor: values.short("share.coordinator.state.topic.replication.factor"),
-                topic_min_insync_replicas: values.short("share.coordinator.state.topic.min.isr"),
-                topic_segment_bytes: values.int("share.coordinator.state.topic.segment.bytes"),
-                topic_compression_codec: values.int("share.coordinator.state.topic.compression.codec"),
-                load_buffer_bytes: values.int("share.coordinator.load.buffer.size"),
-                write_timeout_ms: values.int("share.coordinator.write.timeout.ms"),
-                updates_per_snapshot: values.int("share.coordinator.snapshot.update.records.per.snapshot"),
-                cold_snapshot_interval_ms: values
-                    .int("share.coordinator.cold.partition.snapshot.interval.ms"),
-                prune_interval_ms: values.int("share.coordinator.state.topic.prune.interval.ms"),
-            },
-            tokens: TokenConfig {
-                secret: values.secret("delegation.token.secret.key"),
-                lifetime_ms_max: values.long("delegation.token.max.lifetime.ms"),
-                renewal_ms: values.long("delegation.token.expiry.time.ms"),
-                sweep_interval_ms: values.long("delegation.token.expiry.check.interval.ms"),
-            },
+            network: NetworkConfig::read(values),
+            resources: ResourceConfig::read(values),
+            quorum: QuorumConfig::read(values),
+            metadata_log: MetadataLogConfig::read(values),
+            lifecycle: BrokerLifecycleConfig::read(values),
+            topic_defaults: TopicDefaults::read(values),
+            log_manager: LogManagerConfig::read(values),
+            replication: ReplicationConfig::read(values),
+            fetch: FetchConfig::read(values),
+            groups: GroupCoordinatorConfig::read(values),
+            offsets: OffsetsConfig::read(values),
+            transactions: TransactionConfig::read(values),
+            shares: ShareCoordinatorConfig::read(values),
+            tokens: tokens(values),
             telemetry: TelemetryConfig::read(values, roles.broker, problems),
             store,
             tiering,
@@ -525,7 +566,7 @@ impl ServerConfig {
 
 /// Sets both `node.id` and `broker.id` if either is given, so that DescribeConfigs shows both.
 fn with_both_ids(mut settings: ConfigMap) -> ConfigMap {
-    let names = ["node.id", "broker.id"];
+    let names = [broker_key!("node.id").name(), broker_key!("broker.id").name()];
     if let Some(id) = names.iter().find_map(|name| settings.get(*name).cloned()) {
         for name in names {
             settings.insert(name.into(), id.clone());
@@ -536,58 +577,32 @@ fn with_both_ids(mut settings: ConfigMap) -> ConfigMap {
 
 /// `node.id`, or its old name; both only if they agree.
 fn node_id(values: &Values<'_>, problems: &mut Vec<String>) -> i32 {
-    let old = values.get("broker.id").and_then(|value| value.as_i64()).filter(|_| values.is_set("broker.id"));
-    let new = values.get("node.id").and_then(|value| value.as_i64());
+    let (new, old) = (values.get(broker_key!("node.id")), values.layers.get_if_set(broker_key!("broker.id")));
     match (new, old) {
         (None, None) => problems.push("node.id is not set (an INT, at least 0)".to_owned()),
         (Some(new), Some(old)) if new != old => problems.push(format!(
             "{}: node.id={new} and broker.id={old} differ; broker.id is the old name of node.id",
-            values.place("node.id")
+            values.place(broker_key!("node.id"))
         )),
         (None, Some(old)) if old < 0 => {
-            problems.push(format!("{}: Value must be at least 0", values.place("broker.id")));
+            problems.push(format!("{}: Value must be at least 0", values.place(broker_key!("broker.id"))));
         }
         _ => (),
     }
-    new.or(old).and_then(|id| i32::try_from(id).ok()).unwrap_or(-1)
+    new.or(old).unwrap_or(-1)
+}
+
+fn tokens(values: &Values<'_>) -> TokenConfig {
+    TokenConfig {
+        secret: values.text(broker_key!("delegation.token.secret.key")).map(Into::into),
+        lifetime_ms_max: values.get(broker_key!("delegation.token.max.lifetime.ms")),
+        renewal_ms: values.get(broker_key!("delegation.token.expiry.time.ms")),
+        sweep_interval_ms: values.get(broker_key!("delegation.token.expiry.check.interval.ms")),
+    }
 }
 
 fn voter(entry: &str) -> Option<QuorumVoter> {
     let (id, address) = entry.split_once('@')?;
     let (host, port) = split_host_port(address)?;
     Some(QuorumVoter { id: NodeId(id.parse().ok()?), host: host.to_owned(), port })
-}
-
-/// Parses `listener.security.protocol.map`. If it is unset and no listener uses TLS or SASL, controller listeners
-/// default to PLAINTEXT.
-fn security_protocols(
-    values: &Values<'_>,
-    controller_names: &[String],
-    problems: &mut Vec<String>,
-) -> Vec<(String, SecurityProtocol)> {
-    const MAP: &str = "listener.security.protocol.map";
-    let mut map = Vec::new();
-    for entry in values.text(MAP).unwrap_or_default().split(',').map(str::trim).filter(|e| !e.is_empty()) {
-        let parts = entry.rsplit_once(':').and_then(|(name, protocol)| {
-            Some((name.trim().to_ascii_uppercase(), SecurityProtocol::from_name(protocol.trim())?))
-        });
-        match parts {
-            Some(pair) => map.push(pair),
-            None => problems.push(format!(
-                "{}: {entry} is not NAME:PROTOCOL with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
-                values.place(MAP)
-            )),
-        }
-    }
-    let secured = |name: &str| {
-        SecurityProtocol::from_name(name).is_some_and(|protocol| protocol != SecurityProtocol::Plaintext)
-    };
-    let listener_names = values.list("listeners");
-    let mut names = listener_names.iter().filter_map(|text| text.split_once("://")).map(|(name, _)| name);
-    if !values.is_set(MAP) && !controller_names.iter().any(|n| secured(n)) && !names.any(secured) {
-        for name in controller_names.iter().filter(|name| *name != "PLAINTEXT") {
-            map.push((name.clone(), SecurityProtocol::Plaintext));
-        }
-    }
-    map
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_auth::Secret;
+use ottla_metadata::broker_key;
 use ottla_settings::Unapplied;
 use ottla_settings::value::is_off;
 
@@ -97,7 +98,8 @@ pub(super) fn use_volume(
     let Some(volume) = volume.filter(|_| !["log.dirs", "log.dir"].iter().any(is_set)) else { return Ok(()) };
     let volume = volume.display().to_string();
     let built_in = properties.get("log.dirs").filter(|it| it.place == BUILT_IN);
-    let default = built_in.map_or("/tmp/kafka-logs", |it| &it.value);
+    let default =
+        built_in.map_or_else(|| broker_key!("log.dir").default_value().join(","), |it| it.value.clone());
     if is_formatted(root.join(default.trim_start_matches('/'))) {
         warnings
             .push(format!("using the data in {default}, not that in {volume}; set KAFKA_LOG_DIRS to choose"));

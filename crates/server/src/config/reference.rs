@@ -164,7 +164,7 @@ fn every_honoured_config_is_named_by_the_code_of_a_node() {
     for directory in [
         "src",
         "../admin/src/balancer",
-        "../cli/src/mirrors/node.rs",
+        "../cli/src/mirrors.rs",
         "../pure/balancer/src",
         "../pure/metadata/src/mirrors.rs",
         "../pure/controller/src",
@@ -178,12 +178,7 @@ fn every_honoured_config_is_named_by_the_code_of_a_node() {
         read_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(directory), &mut code);
     }
     let between_quotes: BTreeSet<&str> = code.split('"').collect();
-    let is_quoted = |name: &str| between_quotes.contains(name);
-    // The two configs of a quota window are named by their common prefix.
-    let is_named = |name: &str| {
-        is_quoted(name)
-            || [".num", ".size.seconds"].iter().any(|end| name.strip_suffix(end).is_some_and(is_quoted))
-    };
+    let is_named = |name: &str| between_quotes.contains(name);
     let is_default_of_named = |name: &str| {
         configs::all_topic()
             .chain(configs::all_group())

@@ -3,8 +3,11 @@
 //! Most memory is left to the page cache and to state that has no budget, such as metadata, offsets and producers. The
 //! budgets are upper bounds, not allocations. `docs/limits.md` describes them for operators.
 
+use ottla_metadata::broker_key;
 use ottla_metadata::configs::Layers;
 use ottla_runtime::threads::Placement;
+
+use super::values::Values;
 
 const MIB: u64 = 1 << 20;
 /// The memory that a node assumes if it knows no limit, as in tests and in the simulator.
@@ -51,6 +54,17 @@ pub struct MemoryBudgets {
 }
 
 impl ResourceConfig {
+    pub(super) fn read(values: &Values<'_>) -> Self {
+        Self {
+            memory_bytes: values.positive(broker_key!("memory.limit.bytes")),
+            frames_bytes: values.positive(broker_key!("queued.max.request.bytes")),
+            remote_cache_bytes: values.positive(broker_key!("remote.storage.cache.bytes")),
+            moves_connections: values.get(broker_key!("test.move.connections")),
+            request_threads: values.get(broker_key!("num.request.threads")).map(|count| count as usize),
+            offloaded_threads: values.get(broker_key!("num.io.threads")).max(1) as usize,
+        }
+    }
+
     /// Returns the number of threads that serve connections on a machine with this many processors, and how they share
     /// the connections.
     ///
@@ -72,8 +86,7 @@ impl ResourceConfig {
     /// Returns `log.cleaner.dedupe.buffer.size` if any of `layers` sets it, and otherwise the derived budget.
     pub fn cleaner_bytes(&self, layers: &Layers) -> u64 {
         layers
-            .broker_if_set("log.cleaner.dedupe.buffer.size")
-            .and_then(|value| value.as_i64())
+            .get_if_set(broker_key!("log.cleaner.dedupe.buffer.size"))
             .map_or(self.budgets().cleaner, |bytes| bytes.max(0) as u64)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_coordinator::group::Assignor;
+use ottla_metadata::broker_key;
 
 use super::listeners::Endpoint;
 use super::node::ServerConfig;
@@ -25,7 +26,7 @@ pub(super) fn check(config: &ServerConfig, properties: &Properties, problems: &m
         reject("controller.listener.names", "must name at least one listener".to_owned());
         return;
     }
-    listeners(config, properties, &mut reject);
+    listeners(config, &mut reject);
     if config.roles.broker {
         inter_broker(config, properties, &mut reject);
     }
@@ -54,7 +55,7 @@ fn names(endpoints: &[Endpoint]) -> BTreeSet<&str> {
     endpoints.iter().map(|endpoint| endpoint.listener.as_str()).collect()
 }
 
-fn listeners(config: &ServerConfig, properties: &Properties, reject: Reject<'_>) {
+fn listeners(config: &ServerConfig, reject: Reject<'_>) {
     let opened = names(&config.listeners);
     let valid = || opened.iter().copied().collect::<Vec<_>>().join(",");
     match (config.roles.broker, config.roles.controller) {
@@ -120,7 +121,7 @@ fn listeners(config: &ServerConfig, properties: &Properties, reject: Reject<'_>)
         let why = "must contain a listener that is not in controller.listener.names".to_owned();
         reject("advertised.listeners", why);
     }
-    for listener in properties_list(properties, "early.start.listeners") {
+    for listener in config.layers().get(broker_key!("early.start.listeners")).unwrap_or_default() {
         let listener = listener.to_ascii_uppercase();
         if !opened.contains(listener.as_str()) && !config.is_controller_listener(&listener) {
             let why = format!("{listener} is neither in listeners nor in controller.listener.names");
@@ -129,14 +130,11 @@ fn listeners(config: &ServerConfig, properties: &Properties, reject: Reject<'_>)
     }
 }
 
-fn properties_list(properties: &Properties, name: &str) -> Vec<String> {
-    let def = ottla_metadata::configs::broker(name);
-    let value = def.and_then(|def| def.parse(properties.value(name)?).ok());
-    value.and_then(|value| value.as_list().map(<[String]>::to_vec)).unwrap_or_default()
-}
-
 fn inter_broker(config: &ServerConfig, properties: &Properties, reject: Reject<'_>) {
-    let (name, protocol) = ("inter.broker.listener.name", "security.inter.broker.protocol");
+    let (name, protocol) = (
+        broker_key!("inter.broker.listener.name").name(),
+        broker_key!("security.inter.broker.protocol").name(),
+    );
     if properties.get(name).is_some() && properties.get(protocol).is_some() {
         reject(name, format!("only one of {name} and {protocol} can be set"));
     }
@@ -172,16 +170,19 @@ fn quorum(config: &ServerConfig, reject: Reject<'_>) {
 
 fn times(config: &ServerConfig, reject: Reject<'_>) {
     let layers = config.layers();
-    let long = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
-    if long("log.roll.ms").is_some_and(|ms| ms < 1) {
+    if layers.get(broker_key!("log.roll.ms")).is_some_and(|ms| ms < 1) {
         reject("log.roll.ms", "must be at least 1".to_owned());
     }
-    if long("log.roll.jitter.ms").is_some_and(|ms| ms < 0) {
+    if layers.get(broker_key!("log.roll.jitter.ms")).is_some_and(|ms| ms < 0) {
         reject("log.roll.jitter.ms", "must be at least 0".to_owned());
     }
-    let retention = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
+    let retention = [
+        broker_key!("log.retention.ms").name(),
+        broker_key!("log.retention.minutes").name(),
+        broker_key!("log.retention.hours").name(),
+    ];
     if let Some(name) = retention.into_iter().find(|name| layers.static_broker.contains_key(*name))
-        && long(name) == Some(0)
+        && layers.broker(name).and_then(|value| value.as_i64()) == Some(0)
     {
         reject(name, "must be unlimited (-1) or at least 1".to_owned());
     }
@@ -197,40 +198,63 @@ fn times(config: &ServerConfig, reject: Reject<'_>) {
     }
 }
 
+/// Returns the keys of a broker's default for groups, of its minimum and of its maximum.
+macro_rules! bounded {
+    ($kind:literal, $what:literal) => {
+        [
+            broker_key!(concat!("group.", $kind, ".", $what)),
+            broker_key!(concat!("group.", $kind, ".min.", $what)),
+            broker_key!(concat!("group.", $kind, ".max.", $what)),
+        ]
+    };
+}
+
 fn groups(config: &ServerConfig, reject: Reject<'_>) {
     let layers = config.layers();
-    let long = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
-    let timers = ["session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"];
-    let of_all =
-        ["consumer", "share", "streams"].into_iter().flat_map(|kind| timers.map(|what| (kind, what)));
-    let of_shares = ["record.lock.duration.ms", "delivery.count.limit", "partition.max.record.locks"];
-    let limited = of_all.chain(of_shares.map(|what| ("share", what)));
-    for (kind, what) in limited {
-        let name = format!("group.{kind}.{what}");
-        let (low, high) = (format!("group.{kind}.min.{what}"), format!("group.{kind}.max.{what}"));
-        let (Some(value), Some(min), Some(max)) = (long(&name), long(&low), long(&high)) else { continue };
+    for [key, low, high] in [
+        bounded!("consumer", "session.timeout.ms"),
+        bounded!("consumer", "heartbeat.interval.ms"),
+        bounded!("consumer", "assignment.interval.ms"),
+        bounded!("share", "session.timeout.ms"),
+        bounded!("share", "heartbeat.interval.ms"),
+        bounded!("share", "assignment.interval.ms"),
+        bounded!("streams", "session.timeout.ms"),
+        bounded!("streams", "heartbeat.interval.ms"),
+        bounded!("streams", "assignment.interval.ms"),
+        bounded!("share", "record.lock.duration.ms"),
+        bounded!("share", "delivery.count.limit"),
+        bounded!("share", "partition.max.record.locks"),
+    ] {
+        let (min, max) = (layers.get(low), layers.get(high));
         if min > max {
-            reject(&high, format!("must not be less than {low} ({min})"));
-        } else if !(min..=max).contains(&value) {
-            reject(&name, format!("must be between {low} ({min}) and {high} ({max})"));
+            reject(high.name(), format!("must not be less than {low} ({min})"));
+        } else if !(min..=max).contains(&layers.get(key)) {
+            reject(key.name(), format!("must be between {low} ({min}) and {high} ({max})"));
         }
     }
-    for kind in ["consumer", "share", "streams"] {
-        let heartbeat = format!("group.{kind}.heartbeat.interval.ms");
-        let session = format!("group.{kind}.session.timeout.ms");
-        if let (Some(interval), Some(timeout)) = (long(&heartbeat), long(&session))
-            && interval >= timeout
-        {
-            reject(&heartbeat, format!("must be less than {session} ({timeout})"));
+    for (heartbeat, session) in [
+        (
+            broker_key!("group.consumer.heartbeat.interval.ms"),
+            broker_key!("group.consumer.session.timeout.ms"),
+        ),
+        (broker_key!("group.share.heartbeat.interval.ms"), broker_key!("group.share.session.timeout.ms")),
+        (broker_key!("group.streams.heartbeat.interval.ms"), broker_key!("group.streams.session.timeout.ms")),
+    ] {
+        let timeout = layers.get(session);
+        if layers.get(heartbeat) >= timeout {
+            reject(heartbeat.name(), format!("must be less than {session} ({timeout})"));
         }
     }
-    for what in ["standby", "warmup"] {
-        let name = format!("group.streams.num.{what}.replicas");
-        let high = format!("group.streams.max.{what}.replicas");
-        if let (Some(value), Some(max)) = (long(&name), long(&high))
-            && value > max
-        {
-            reject(&name, format!("must not be more than {high} ({max})"));
+    for (key, high) in [
+        (
+            broker_key!("group.streams.num.standby.replicas"),
+            broker_key!("group.streams.max.standby.replicas"),
+        ),
+        (broker_key!("group.streams.num.warmup.replicas"), broker_key!("group.streams.max.warmup.replicas")),
+    ] {
+        let max = layers.get(high);
+        if layers.get(key) > max {
+            reject(key.name(), format!("must not be more than {high} ({max})"));
         }
     }
     for assignor in &config.groups.consumer_assignors {
@@ -245,7 +269,6 @@ fn groups(config: &ServerConfig, reject: Reject<'_>) {
 
 fn limits(config: &ServerConfig, properties: &Properties, reject: Reject<'_>) {
     let layers = config.layers();
-    let long = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
     if config
         .network
         .queued_request_bytes_max
@@ -255,8 +278,9 @@ fn limits(config: &ServerConfig, properties: &Properties, reject: Reject<'_>) {
             format!("must not be less than socket.request.max.bytes ({})", config.network.request_bytes_max);
         reject("queued.max.request.bytes", why);
     }
-    let overrides = properties.value("max.connections.per.ip.overrides").unwrap_or_default();
-    if long("max.connections.per.ip") == Some(0) && overrides.trim().is_empty() {
+    let overrides =
+        properties.value(broker_key!("max.connections.per.ip.overrides").name()).unwrap_or_default();
+    if layers.get(broker_key!("max.connections.per.ip")) == 0 && overrides.trim().is_empty() {
         let why = "can be 0 only if max.connections.per.ip.overrides is set".to_owned();
         reject("max.connections.per.ip", why);
     }
@@ -268,19 +292,23 @@ fn limits(config: &ServerConfig, properties: &Properties, reject: Reject<'_>) {
             reject("max.connections.per.ip.overrides", format!("{entry} is not host:limit"));
         }
     }
-    for name in ["offsets.topic.compression.codec", "share.coordinator.state.topic.compression.codec"] {
-        if !long(name).is_some_and(|codec| (0..=4).contains(&codec)) {
-            reject(name, "must be 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)".to_owned());
+    for key in [
+        broker_key!("offsets.topic.compression.codec"),
+        broker_key!("share.coordinator.state.topic.compression.codec"),
+    ] {
+        if !(0..=4).contains(&layers.get(key)) {
+            reject(key.name(), "must be 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)".to_owned());
         }
     }
-    let dedupe = "log.cleaner.dedupe.buffer.size";
-    if let (Some(bytes), Some(threads)) = (long(dedupe), long("log.cleaner.threads"))
-        && threads > 0
-        && bytes / threads <= 1 << 20
-    {
-        reject(dedupe, format!("must be more than 1 MiB for each of the {threads} log.cleaner.threads"));
+    let dedupe = broker_key!("log.cleaner.dedupe.buffer.size");
+    let threads = layers.get(broker_key!("log.cleaner.threads"));
+    if threads > 0 && layers.get(dedupe) / i64::from(threads) <= 1 << 20 {
+        reject(
+            dedupe.name(),
+            format!("must be more than 1 MiB for each of the {threads} log.cleaner.threads"),
+        );
     }
-    for dir in properties_list(properties, "cordoned.log.dirs").iter().filter(|dir| *dir != "*") {
+    for dir in layers.get(broker_key!("cordoned.log.dirs")).iter().filter(|dir| *dir != "*") {
         if !config.log_dirs.iter().any(|known| known.as_os_str() == dir.as_str()) {
             reject("cordoned.log.dirs", format!("{dir} is not in log.dirs"));
         }

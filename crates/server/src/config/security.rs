@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use ottla_auth::Secret;
-use ottla_metadata::configs::{self, ConfigDef, ConfigValue, Layers};
+use ottla_metadata::broker_key;
+use ottla_metadata::configs::{self, BrokerKey, ConfigDef, Layers};
 use ottla_providers::Providers;
 
 use super::listeners::SecurityProtocol;
@@ -18,12 +19,12 @@ const PER_LISTENER: [&str; 5] =
 /// Those of [`PER_LISTENER`] that have one value for the whole node.
 const PER_NODE: &str = "sasl.mechanism.";
 
-const CLIENT_AUTH: &str = "ssl.client.auth";
-const PRINCIPAL_BUILDER: &str = "principal.builder.class";
-const TOKEN_SECRET: &str = "delegation.token.secret.key";
-pub const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
-pub const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
-pub const FAILURE_DELAY: &str = "connection.failed.authentication.delay.ms";
+const CLIENT_AUTH: &str = broker_key!("ssl.client.auth").name();
+const PRINCIPAL_BUILDER: BrokerKey<String> = broker_key!("principal.builder.class");
+const TOKEN_SECRET: &str = broker_key!("delegation.token.secret.key").name();
+pub const INTER_BROKER_MECHANISM: BrokerKey<String> = broker_key!("sasl.mechanism.inter.broker.protocol");
+pub const CONTROLLER_MECHANISM: BrokerKey<String> = broker_key!("sasl.mechanism.controller.protocol");
+pub const FAILURE_DELAY: BrokerKey<i32> = broker_key!("connection.failed.authentication.delay.ms");
 
 /// The security configs that are set for one listener, by their names without the listener prefix. A mechanism prefix,
 /// as in `plain.sasl.jaas.config`, is part of the name.
@@ -73,11 +74,9 @@ impl ListenerConfigs {
         self.0.get(name).map(|value| value.expose().to_owned())
     }
 
-    /// Returns the typed value of a config. Only a name without a mechanism prefix has a default.
-    pub fn value(&self, name: &str) -> Option<ConfigValue> {
-        let def = per_listener(name)?;
-        let default = def.default.filter(|_| def.name == name);
-        def.parse(self.0.get(name).map(Secret::expose).or(default)?).ok()
+    /// Returns the value of a config, or its default if it is not set. Returns `None` if the value is invalid.
+    pub fn value<T>(&self, key: BrokerKey<T>) -> Option<T> {
+        self.0.get(key.name()).map_or_else(|| Some(key.default_value()), |text| key.parse(text.expose()))
     }
 
     /// Returns these configs with the key store and trust store configs of `other`.
@@ -89,7 +88,7 @@ impl ListenerConfigs {
 
     /// Returns a message if the listener names a principal builder other than Kafka's default.
     pub fn check_principal_builder(&self) -> Result<(), String> {
-        match self.value(PRINCIPAL_BUILDER) == Layers::default().broker(PRINCIPAL_BUILDER) {
+        match self.value(PRINCIPAL_BUILDER) == Some(PRINCIPAL_BUILDER.default_value()) {
             true => Ok(()),
             false => Err(format!(
                 "{PRINCIPAL_BUILDER}: Java classes cannot be loaded; only the default is available"
@@ -120,8 +119,8 @@ pub(super) fn per_listener(name: &str) -> Option<&'static ConfigDef> {
 /// Returns whether a config matters only to a node that uses TLS or SASL.
 pub(super) fn needs_secured_listener(name: &str) -> bool {
     let base = configs::split_listener_prefix(name).1;
-    per_listener(base).is_some_and(|def| def.name != PRINCIPAL_BUILDER)
-        || [PER_NODE, "delegation.token.", FAILURE_DELAY].iter().any(|start| base.starts_with(start))
+    per_listener(base).is_some_and(|def| def.name != PRINCIPAL_BUILDER.name())
+        || [PER_NODE, "delegation.token.", FAILURE_DELAY.name()].iter().any(|start| base.starts_with(start))
 }
 
 /// Returns the listeners that the node opens or connects to, with their protocols.
@@ -148,21 +147,19 @@ pub(super) fn check(config: &ServerConfig, reject: &mut dyn FnMut(&str, String))
     for (listener, protocol) in used_listeners(config) {
         // Static values are already resolved, so this cannot fail.
         let Ok(own) = ListenerConfigs::new(&layers, listener, protocol) else { continue };
-        let builder = listener_prefix(listener) + PRINCIPAL_BUILDER;
+        let builder = listener_prefix(listener) + PRINCIPAL_BUILDER.name();
         if layers.static_broker.contains_key(builder.as_str()) && own.check_principal_builder().is_err() {
             reject(&builder, "Java classes cannot be loaded; only the default is available".to_owned());
         }
         if config.roles.broker && listener == config.inter_broker_listener && protocol.is_sasl() {
-            let mechanism =
-                layers.broker(INTER_BROKER_MECHANISM).map(|it| it.to_string()).unwrap_or_default();
-            let enabled = own.value("sasl.enabled.mechanisms");
-            let enabled = enabled.as_ref().and_then(ConfigValue::as_list).unwrap_or_default();
+            let mechanism = layers.get(INTER_BROKER_MECHANISM);
+            let enabled = own.value(broker_key!("sasl.enabled.mechanisms")).unwrap_or_default();
             if !enabled.contains(&mechanism) {
                 let enabled = enabled.join(",");
                 let why = format!(
                     "{mechanism} must be in sasl.enabled.mechanisms of listener {listener} ({enabled})"
                 );
-                reject(INTER_BROKER_MECHANISM, why);
+                reject(INTER_BROKER_MECHANISM.name(), why);
             }
         }
     }
@@ -178,9 +175,9 @@ pub(super) fn check(config: &ServerConfig, reject: &mut dyn FnMut(&str, String))
         }
     }
     let idle_ms = config.network.connections_idle_ms_max;
-    let delay_ms = layers.broker(FAILURE_DELAY).and_then(|value| value.as_i64()).unwrap_or(0);
+    let delay_ms = i64::from(layers.get(FAILURE_DELAY));
     if (0..=delay_ms).contains(&idle_ms) {
-        reject(FAILURE_DELAY, format!("must be less than connections.max.idle.ms ({idle_ms})"));
+        reject(FAILURE_DELAY.name(), format!("must be less than connections.max.idle.ms ({idle_ms})"));
     }
 }
 
@@ -247,8 +244,8 @@ mod tests {
             "ssl.protocol=TLSv1.2",
         ];
         assert_eq!(values, expected);
-        assert_eq!(configs.value("connections.max.reauth.ms"), Some(ConfigValue::Long(0)));
-        assert_eq!(configs.value("plain.connections.max.reauth.ms"), None);
+        assert_eq!(configs.value(broker_key!("connections.max.reauth.ms")), Some(0));
+        assert_eq!(configs.get("plain.connections.max.reauth.ms"), None);
         assert!(!format!("{configs:?}").contains("shared"));
     }
 

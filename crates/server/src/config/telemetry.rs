@@ -1,10 +1,12 @@
 //! The configs of client telemetry (KIP-714).
 
+use ottla_metadata::broker_key;
+use ottla_metadata::configs::BrokerKey;
 use ureq::http::Uri;
 
 use super::values::Values;
 
-const ENDPOINT: &str = "telemetry.otlp.endpoint";
+const ENDPOINT: BrokerKey<Option<String>> = broker_key!("telemetry.otlp.endpoint");
 
 /// The `telemetry.*` configs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,13 +18,13 @@ pub struct TelemetryConfig {
 
 impl TelemetryConfig {
     pub(super) fn read(values: &Values<'_>, is_broker: bool, problems: &mut Vec<String>) -> Self {
-        let text = values.text(ENDPOINT).filter(|text| !text.is_empty());
+        let text = values.text(ENDPOINT);
         // The message omits the value, which may hold a token.
         let mut report = |cause| problems.push(format!("{}: {ENDPOINT} {cause}", values.place(ENDPOINT)));
         let endpoint = text.and_then(|text| metrics_url(&text).map_err(&mut report).ok());
         Self {
             endpoint: endpoint.filter(|_| is_broker),
-            push_bytes_max: values.int("telemetry.max.bytes") as usize,
+            push_bytes_max: values.get(broker_key!("telemetry.max.bytes")) as usize,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Protections in places from which a node reads no configs: `-D` options, and variables without `--from-env`.
 
+use ottla_metadata::broker_key;
 use ottla_settings::value::is_off;
 use ottla_settings::{SystemProperties, Unapplied};
 
@@ -47,7 +48,8 @@ pub fn check_system_properties(
 /// Returns whether the node lacks a protection that `name=value` would give it. The node's own configs take precedence.
 pub(super) fn is_missed(config: &ServerConfig, name: &str, value: &str) -> bool {
     let is_default = |path: &std::path::PathBuf| {
-        ["./ottla-data", "/tmp/kafka-logs"].iter().any(|it| path.as_os_str() == *it)
+        path.as_os_str() == "./ottla-data"
+            || broker_key!("log.dir").default_value().iter().any(|it| path.as_os_str() == it.as_str())
     };
     match name {
         _ if is_off(value) => false,

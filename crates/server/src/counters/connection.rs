@@ -1,5 +1,6 @@
 //! The counters of one client connection. Only the connection's task writes them, so they need no lock.
 
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ottla_model::Uuid;
@@ -25,6 +26,7 @@ pub struct ConnectionMeter {
     topics: [AtomicU64; TOPICS_MAX],
     is_replica: AtomicBool,
     software: Mutex<Option<Software>>,
+    caller: Mutex<Option<IpAddr>>,
 }
 
 /// The name and version that a client has sent in ApiVersions (KIP-511).
@@ -61,6 +63,15 @@ impl ConnectionMeter {
     #[inline]
     pub fn responded(&self, bytes: u64) {
         self.bytes_out.add_alone(bytes);
+    }
+
+    /// Records the verified address of the caller for which a hosted service has opened the connection.
+    pub fn set_caller(&self, address: IpAddr) {
+        *self.caller.lock() = Some(address);
+    }
+
+    pub fn caller(&self) -> Option<IpAddr> {
+        *self.caller.lock()
     }
 
     pub fn throttled(&self, ms: u64) {

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use ottla_metadata::configs::{ConfigValue, Layers};
+use ottla_metadata::broker_key;
+use ottla_metadata::configs::{BrokerKey, Layers};
 use ottla_transport::WhenFull::{Evict, Reject};
 use ottla_transport::{Admission, Admitted, Holder};
 use parking_lot::Mutex;
@@ -21,9 +22,9 @@ use super::descriptors::DescriptorShares;
 use crate::counters::Usage;
 use crate::quotas::resolve;
 
-const CONNECTIONS_MAX: &str = "max.connections";
-const RATE_MAX: &str = "max.connection.creation.rate";
-const OVERRIDES: &str = "max.connections.per.ip.overrides";
+const CONNECTIONS_MAX: BrokerKey<i32> = broker_key!("max.connections");
+const RATE_MAX: BrokerKey<i32> = broker_key!("max.connection.creation.rate");
+const OVERRIDES: BrokerKey<String> = broker_key!("max.connections.per.ip.overrides");
 
 /// One second's worth of connections is accepted at once, and no connection is delayed for longer.
 const RATE_WINDOW: Duration = Duration::from_secs(1);
@@ -55,7 +56,7 @@ impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Descriptors => "the number that the open file limit (ulimit -n) allows",
-            Self::Clients => CONNECTIONS_MAX,
+            Self::Clients => CONNECTIONS_MAX.name(),
             Self::Listener(_) => "the listener's max.connections",
             Self::BrokerPeer(_) | Self::ControllerPeer(_) => "max.connections.per.ip or its override",
         })
@@ -77,16 +78,13 @@ struct Configs {
 }
 
 impl Configs {
-    fn number(&self, name: &str) -> usize {
-        let value = self.layers.broker(name).and_then(|value| value.as_i64());
-        value.map_or(usize::MAX, |value| value.max(0) as usize)
+    fn number(&self, key: BrokerKey<i32>) -> usize {
+        self.layers.get(key) as usize
     }
 
     /// Returns a listener's own value of a config, or else the broker's.
-    fn of_listener(&self, listener: &str, name: &str) -> usize {
-        let own = format!("listener.name.{}.{name}", listener.to_ascii_lowercase());
-        // The prefix is not recognised if the listener's name contains a dot.
-        self.number(if listener.contains('.') { name } else { &own })
+    fn of_listener(&self, listener: &str, key: BrokerKey<i32>) -> usize {
+        self.layers.get_for_listener(listener, key) as usize
     }
 }
 
@@ -99,7 +97,7 @@ impl ConnectionQuotas {
     /// Applies changed configs to later connections. Blocks while it resolves the host names of changed overrides.
     pub fn reconfigure(&self, layers: Layers) {
         let old = self.configs.load_full();
-        let per_ip_overrides = match old.layers.broker(OVERRIDES) == layers.broker(OVERRIDES) {
+        let per_ip_overrides = match old.layers.get(OVERRIDES) == layers.get(OVERRIDES) {
             true => old.per_ip_overrides.clone(),
             false => per_ip_overrides(&layers),
         };
@@ -125,7 +123,7 @@ impl ConnectionQuotas {
         let limits = [
             (Scope::Clients, configs.number(CONNECTIONS_MAX), Evict),
             (Scope::Listener(Arc::clone(listener)), configs.of_listener(listener, CONNECTIONS_MAX), Evict),
-            (peer, per_ip.unwrap_or_else(|| configs.number("max.connections.per.ip")), Reject),
+            (peer, per_ip.unwrap_or_else(|| configs.number(broker_key!("max.connections.per.ip"))), Reject),
             (Scope::Descriptors, self.shares.client_connections + reserve, Evict),
         ];
         self.open.admit(holder, if peers == Peers::Clients { &limits } else { &limits[1..] })
@@ -177,7 +175,7 @@ impl ConnectionQuotas {
 
 /// Parses `host:count`, separated by commas.
 fn per_ip_overrides(layers: &Layers) -> HashMap<IpAddr, usize> {
-    let Some(ConfigValue::String(overrides)) = layers.broker(OVERRIDES) else { return HashMap::new() };
+    let overrides = layers.get(OVERRIDES);
     let entries = overrides.split(',').filter_map(|entry| {
         let (host, count) = entry.trim().rsplit_once(':')?;
         let found = resolve(host);
@@ -234,7 +232,8 @@ mod tests {
 
     #[test]
     fn limit_per_address_applies_to_all_listeners() {
-        let quotas = quotas(1024, &[("max.connections.per.ip", "2"), (OVERRIDES, "127.0.0.2:3, [::1]:4")]);
+        let quotas =
+            quotas(1024, &[("max.connections.per.ip", "2"), (OVERRIDES.name(), "127.0.0.2:3, [::1]:4")]);
         for (ip, limit) in [("127.0.0.1", 2), ("127.0.0.2", 3), ("::1", 4)] {
             assert_eq!(fill(&quotas, "A", Clients, ip).0, limit);
             assert_eq!(fill(&quotas, "B", Brokers, ip), (0, Scope::BrokerPeer(ip.parse().unwrap())));
@@ -249,12 +248,13 @@ mod tests {
             let now = start + Duration::from_secs(second);
             [(); 5].map(|()| quotas.delay(&listener.into(), peers, now).as_millis())
         };
-        let limited = quotas(1024, &[(RATE_MAX, "5"), ("listener.name.a.max.connection.creation.rate", "2")]);
+        let limited =
+            quotas(1024, &[(RATE_MAX.name(), "5"), ("listener.name.a.max.connection.creation.rate", "2")]);
         assert_eq!(delays(&limited, "A", Clients, 0), [0, 0, 500, 1000, 1000]);
         assert_eq!(delays(&limited, "B", Clients, 0), [200, 400, 600, 800, 1000]);
         assert_eq!(delays(&limited, "C", Brokers, 0), [0; 5]);
         assert_eq!(delays(&limited, "B", Clients, 2), [0; 5]);
-        assert_eq!(delays(&quotas(1024, &[(RATE_MAX, "0")]), "A", Clients, 0), [1000; 5]);
+        assert_eq!(delays(&quotas(1024, &[(RATE_MAX.name(), "0")]), "A", Clients, 0), [1000; 5]);
         assert_eq!(delays(&quotas(1024, &[]), "A", Clients, 0), [0; 5]);
     }
 }

@@ -4,15 +4,17 @@ use std::fmt::Display;
 
 use ottla_auth::SslPrincipalMapper;
 use ottla_login::ServerLogin;
+use ottla_metadata::broker_key;
+use ottla_metadata::configs::BrokerKey;
 use ottla_tls::{ListenerUse, ServerTls};
 
 use super::sources::Scope;
 use crate::config::SecurityProtocol;
 use crate::config::security::ListenerConfigs;
 
-const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
-const CRL_LOCATION: &str = "ssl.crl.location";
-const REAUTH_MS: &str = "connections.max.reauth.ms";
+const MAPPING_RULES: &str = broker_key!("ssl.principal.mapping.rules").name();
+const CRL_LOCATION: &str = broker_key!("ssl.crl.location").name();
+const REAUTH_MS: BrokerKey<i64> = broker_key!("connections.max.reauth.ms");
 
 /// The loaded TLS and SASL settings of a listener.
 pub struct ListenerSecurity {
@@ -47,16 +49,17 @@ impl ListenerSecurity {
             .is_sasl()
             .then(|| ServerLogin::new(&scope.listener, &|name| configs.get(name), &scope.sources.system));
         let sasl = sasl.transpose().map_err(|error| scope.login_error(error))?;
-        let number = |name: &str| configs.value(name)?.as_i64();
         let session_ms_max = |mechanism: &String| {
-            let own = number(&format!("{}.{REAUTH_MS}", mechanism.to_ascii_lowercase()));
-            Some((mechanism.clone(), own.or_else(|| number(REAUTH_MS)).filter(|ms| *ms > 0)?))
+            let own = configs.get(&format!("{}.{REAUTH_MS}", mechanism.to_ascii_lowercase()));
+            let ms = own.and_then(|text| REAUTH_MS.parse(&text)).or_else(|| configs.value(REAUTH_MS));
+            Some((mechanism.clone(), ms.filter(|ms| *ms > 0)?))
         };
         let session_ms_max =
             sasl.iter().flat_map(ServerLogin::mechanisms).filter_map(session_ms_max).collect();
         // As in Kafka, -1 is unlimited. `socket.request.max.bytes` still applies.
-        let frame_bytes =
-            number("sasl.server.max.receive.size").and_then(|bytes| usize::try_from(bytes).ok());
+        let frame_bytes = configs
+            .value(broker_key!("sasl.server.max.receive.size"))
+            .and_then(|bytes| usize::try_from(bytes).ok());
         let login_frame_bytes_max = frame_bytes.unwrap_or(usize::MAX);
         Ok(Self { protocol, configs, tls, principals, sasl, login_frame_bytes_max, session_ms_max })
     }

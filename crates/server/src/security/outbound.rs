@@ -80,7 +80,7 @@ impl Outbound {
             *self.loaded.lock() = None;
             return Ok(());
         }
-        let mechanism = layers.broker(mechanism).map(|value| value.to_string()).unwrap_or_default();
+        let mechanism = layers.get(mechanism);
         let (scope, system) = (sources.scope(layers, &self.listener, protocol).outbound(), &sources.system);
         let configs = scope.configs()?;
         let is_same =

@@ -368,7 +368,7 @@ impl Network for NotifyOnConnect {
 /// starts.
 #[tokio::test(flavor = "multi_thread")]
 async fn broker_does_not_listen_until_it_can_serve() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let [free] = ottla_ports::free_ports().unwrap();
     let network = Arc::new(NotifyOnConnect::default());
     let environment =
         Environment { network: Arc::<NotifyOnConnect>::clone(&network), ..Environment::default() };

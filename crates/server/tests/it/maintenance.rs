@@ -91,12 +91,12 @@ async fn balancer_configs_default_to_the_file_and_change_only_for_all_brokers() 
         }
     }
     let controller = node.client_of("CONTROLLER").await;
-    let many_patterns = (0..100).map(|number| format!("t{number}.{{200}}")).collect::<Vec<_>>().join(",");
+    let many_patterns = [r"(?i)\p{Any}"; 100].join(",");
     for (mut client, error) in [(client, ErrorCode::InvalidRequest), (controller, ErrorCode::InvalidConfig)] {
         for (name, key, value, cause) in [
             ("", "balancer.retiring.brokers", "1,two", "'two' is not a broker id"),
             ("", "balancer.exclude.topics", "a,(b", "'(b' is not a regular expression: unclosed group"),
-            ("", "balancer.exclude.topics", many_patterns.as_str(), "need more than 2 MiB"),
+            ("", "balancer.exclude.topics", many_patterns.as_str(), "too large to compile"),
             ("", "balancer.tolerance.percent", "0", "balancer.tolerance.percent"),
             ("1", "balancer.mode", "continuous", "applies to the whole cluster"),
         ] {

@@ -445,7 +445,7 @@ async fn leader_throttles_follower_only_outside_the_isr() {
 /// The test's side of a fetcher's connection.
 pub struct FakeLeader(TcpStream);
 
-enum Received {
+pub enum Received {
     Fetch(FetchRequest),
     ListOffsets(i64),
 }
@@ -465,7 +465,7 @@ impl FakeLeader {
     }
 
     /// Returns the next request other than ApiVersions, which it handles itself.
-    async fn next(&mut self) -> ((ApiKey, RequestHeader), Received) {
+    pub async fn next(&mut self) -> ((ApiKey, RequestHeader), Received) {
         loop {
             let size = self.0.read_i32().await.unwrap();
             let mut frame = vec![0; size as usize];

@@ -40,6 +40,7 @@ config_table! {
     String "balancer.stalled.reason" = none, Any, ClusterWide internal, Honoured, "Why the balancer's moves make no progress. The balancer sets and deletes it, for `ottla balancer status`.";
     Long "balancer.throttle.bytes.per.second" = "52428800", AtLeast(1), ClusterWide, Honoured, "The rate at which a broker sends, and at which it receives, the replicas that the balancer moves.";
     Int "balancer.tolerance.percent" = "10", Between(1, 100), ClusterWide, Honoured, "A broker's distance from the mean at which the balancer starts to even out. It stops at half of that.";
+    Boolean "broker.fast.failover.enable" = "true", Any, ReadOnly internal, Honoured, "Whether the controller fences this broker as soon as its process has exited, without waiting for its session to expire.";
     Long "diagnosis.lag.threshold.ms" = "60000", AtLeast(0), ReadOnly internal, Honoured, "The lag in time from which a group's partition is reported with a cause.";
     Long "diagnosis.sample.interval.ms" = "60000", AtLeast(1), ReadOnly internal, Honoured, "Time between the samples of a node's load. It keeps the last 1440 for `ottla cluster history`.";
     String "http.console.cluster.name" = none, Any, ReadOnly internal, Honoured, "The name of the cluster in the console's navigation and page titles. Default: only the cluster id is shown.";
@@ -47,6 +48,7 @@ config_table! {
     String "http.console.listener" = none, Any, ReadOnly internal, Honoured, "The broker listener to which the console connects. Default: one with SASL, else one with TLS, else the inter-broker listener.";
     String "http.console.mode" = "auto", OneOf(&["auto", "read-write", "read-only", "off"]), ReadOnly internal, Honoured, "Whether the console may change the cluster and show records. `auto`: both only if people log in, or if it listens on loopback without a proxy and `http.console.hosts` is empty. `read-only` shows records.";
     String "http.listener" = none, Any, ReadOnly internal, Honoured, "Where the node serves metrics, health checks and the console: `HOST:PORT`, or `https://HOST:PORT` with the `ssl.*` configs. Default: no listener.";
+    String "log.journal" = "fsync", OneOf(&["off", "fsync"]), ReadOnly internal, Honoured, "`fsync`: small writes to topics with `acks.durability=fsync` or `flush.messages=1` share one sync of a journal in their log directory. `off`: each partition is synced on its own.";
     Boolean "log.remote.replication.enable" = "false", Any, ClusterWide, Honoured, "The default of `remote.replication.enable`: whether followers in other racks copy a topic's records through the object store.";
     Long "memory.limit.bytes" = none, AtLeast(1), ReadOnly internal, Honoured, "The memory from which the node derives its budgets. Default: the lowest of the physical memory, the cgroup's limit and half of `ulimit -v`.";
     Long "mirror.metadata.refresh.interval.ms" = "10000", AtLeast(1), ClusterWide internal, Honoured, "Time between the rounds in which mirrors copy new topics, configs, ACLs and group offsets.";

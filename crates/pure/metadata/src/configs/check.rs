@@ -5,6 +5,7 @@ use ottla_model::ErrorCode;
 use super::def::ConfigDef;
 use super::effective::{ConfigMap, Layers};
 use super::{client_metrics, group, tiered, topic};
+use crate::{broker_key, group_key, topic_key};
 
 /// An error code and the message for the client.
 pub type Rejection = (ErrorCode, String);
@@ -15,16 +16,14 @@ pub fn check_topic(before: &ConfigMap, settings: &ConfigMap, layers: &Layers) ->
     let unknown = |name: &str| (ErrorCode::InvalidConfig, format!("Unknown topic config name: {name}"));
     check_each(settings, topic, unknown)?;
     let invalid = |message: String| Err((ErrorCode::InvalidConfig, message));
-    let long = |name: &str| layers.topic(settings, name).and_then(|value| value.as_i64()).unwrap_or(0);
-    let (min, max) = (long("min.compaction.lag.ms"), long("max.compaction.lag.ms"));
+    let long = |key| layers.of_topic(settings).get(key);
+    let (min, max) = (long(topic_key!("min.compaction.lag.ms")), long(topic_key!("max.compaction.lag.ms")));
     if min > max {
         return invalid(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
         ));
     }
-    let is_enabled = |configs: &ConfigMap| {
-        layers.topic(configs, "remote.replication.enable").and_then(|value| value.as_bool()) == Some(true)
-    };
+    let is_enabled = |own: &ConfigMap| layers.of_topic(own).get(topic_key!("remote.replication.enable"));
     if is_enabled(settings) && !is_enabled(before) && is_broker_without_store(layers) {
         return invalid(
             "remote.replication.enable=true needs an object store. Set remote.storage.url on every broker."
@@ -37,9 +36,9 @@ pub fn check_topic(before: &ConfigMap, settings: &ConfigMap, layers: &Layers) ->
 /// Returns whether this node is a broker and has no store. A node that is only a controller needs none.
 fn is_broker_without_store(layers: &Layers) -> bool {
     let text = |name: &str| layers.static_broker.get(name).map_or("", |value| value.trim());
-    text("process.roles").contains("broker")
-        && text("remote.storage.url").is_empty()
-        && layers.broker("remote.log.storage.system.enable").and_then(|value| value.as_bool()) != Some(true)
+    text(broker_key!("process.roles").name()).contains("broker")
+        && text(broker_key!("remote.storage.url").name()).is_empty()
+        && !layers.get(broker_key!("remote.log.storage.system.enable"))
 }
 
 /// Checks everything that is set on a group, also against the broker's limits. INVALID_CONFIG.
@@ -63,12 +62,13 @@ pub fn check_group(settings: &ConfigMap, layers: &Layers) -> Result<(), Rejectio
                 _ => (),
             }
         }
-        if &**name == "errors.deadletterqueue.topic.name" && value.to_string().starts_with("__") {
+        if &**name == group_key!("errors.deadletterqueue.topic.name").name()
+            && value.to_string().starts_with("__")
+        {
             return invalid(format!("{name}: DLQ topic name must not start with '__'"));
         }
-        if &**name == "streams.assignor.name" {
-            let known = layers.broker("group.streams.assignors");
-            let known = known.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
+        if &**name == group_key!("streams.assignor.name").name() {
+            let known = layers.get(broker_key!("group.streams.assignors"));
             if !known.contains(&value.to_string()) {
                 let known = known.join(", ");
                 return invalid(format!(
@@ -77,11 +77,13 @@ pub fn check_group(settings: &ConfigMap, layers: &Layers) -> Result<(), Rejectio
             }
         }
     }
-    for kind in ["consumer", "share", "streams"] {
-        let (heartbeat, session) =
-            (format!("{kind}.heartbeat.interval.ms"), format!("{kind}.session.timeout.ms"));
-        let long = |name: &str| layers.group(settings, name).and_then(|value| value.as_i64()).unwrap_or(0);
-        if long(&heartbeat) >= long(&session) {
+    let configs = layers.of_group(settings);
+    for (heartbeat, session) in [
+        (group_key!("consumer.heartbeat.interval.ms"), group_key!("consumer.session.timeout.ms")),
+        (group_key!("share.heartbeat.interval.ms"), group_key!("share.session.timeout.ms")),
+        (group_key!("streams.heartbeat.interval.ms"), group_key!("streams.session.timeout.ms")),
+    ] {
+        if configs.get(heartbeat) >= configs.get(session) {
             return invalid(format!("{session} must be greater than {heartbeat}"));
         }
     }

@@ -109,7 +109,8 @@ impl Layers {
         let Some(own) = parsed(overrides, name, def) else { return self.inherited(def) };
         let Some(number) = own.as_i64() else { return Some(own) };
         let (min, max) = self.group_bounds(name);
-        def.parse(&number.max(min.unwrap_or(number)).min(max.unwrap_or(i64::MAX)).to_string()).ok()
+        let clamped = number.max(min.unwrap_or(number)).min(max.unwrap_or(i64::MAX));
+        Some(def.parse(&clamped.to_string()).unwrap_or(own))
     }
 
     /// Returns the broker's minimum and maximum for a group's config.
@@ -320,7 +321,7 @@ fn is_dynamic_only(name: &str) -> bool {
     rates.contains(&name)
 }
 
-const LISTENER_PREFIX: &str = "listener.name.";
+pub(super) const LISTENER_PREFIX: &str = "listener.name.";
 
 /// Configs that may follow `listener.name.<listener>.<mechanism>.`.
 const MECHANISM_CONFIGS: [&str; 5] = [

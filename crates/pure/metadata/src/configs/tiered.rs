@@ -3,19 +3,21 @@
 //! Without these checks, a config change could make a topic's remote data unreadable.
 
 use super::effective::{ConfigMap, Layers};
+use super::key::TopicKey;
 use super::value::ConfigError;
+use crate::{broker_key, topic_key};
 
-const ENABLE: &str = "remote.storage.enable";
+const ENABLE: TopicKey<bool> = topic_key!("remote.storage.enable");
 /// The local retention that means "the same as the total retention".
 const AS_TOTAL: i64 = -2;
 const UNLIMITED: i64 = -1;
 
 /// Checks a change of a topic's configs from `before` to `after`. Returns the message of the first violation.
 pub(super) fn check(before: &ConfigMap, after: &ConfigMap, layers: &Layers) -> Result<(), String> {
-    let flag = |configs, name| layers.topic(configs, name).and_then(|value| value.as_bool()) == Some(true);
-    if !flag(after, ENABLE) {
+    let (before, after) = (layers.of_topic(before), layers.of_topic(after));
+    if !after.get(ENABLE) {
         return require(
-            !flag(before, ENABLE) || flag(after, "remote.log.delete.on.disable"),
+            !before.get(ENABLE) || after.get(topic_key!("remote.log.delete.on.disable")),
             "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data \
              and turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want \
              to disable remote storage and delete all remote data, please set \
@@ -23,19 +25,30 @@ pub(super) fn check(before: &ConfigMap, after: &ConfigMap, layers: &Layers) -> R
         );
     }
     require(
-        layers.broker("remote.log.storage.system.enable").and_then(|value| value.as_bool()) == Some(true),
+        layers.get(broker_key!("remote.log.storage.system.enable")),
         "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
     )?;
-    let policies = layers.topic(after, "cleanup.policy");
-    let policies = policies.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
     require(
-        policies.iter().all(|policy| policy == "delete"),
+        after.get(topic_key!("cleanup.policy")).iter().all(|policy| policy == "delete"),
         "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.",
     )?;
-    let retentions = ["bytes", "ms"].map(|unit| Retention::of(unit, after, layers));
+    let retentions = [
+        Retention {
+            unit: "bytes",
+            total: after.get(topic_key!("retention.bytes")),
+            local: after.get(topic_key!("local.retention.bytes")),
+            copy_lag: after.get(topic_key!("remote.copy.lag.bytes")),
+        },
+        Retention {
+            unit: "ms",
+            total: after.get(topic_key!("retention.ms")),
+            local: after.get(topic_key!("local.retention.ms")),
+            copy_lag: after.get(topic_key!("remote.copy.lag.ms")),
+        },
+    ];
     retentions.iter().try_for_each(Retention::check_local)?;
     retentions.iter().try_for_each(Retention::check_copy_lag)?;
-    if flag(after, "remote.log.copy.disable") {
+    if after.get(topic_key!("remote.log.copy.disable")) {
         retentions.iter().try_for_each(Retention::check_without_copying)?;
     }
     Ok(())
@@ -55,19 +68,6 @@ struct Retention {
 }
 
 impl Retention {
-    fn of(unit: &'static str, configs: &ConfigMap, layers: &Layers) -> Self {
-        let long = |prefix: &str| {
-            let value = layers.topic(configs, &format!("{prefix}.{unit}"));
-            value.and_then(|value| value.as_i64()).unwrap_or(UNLIMITED)
-        };
-        Self {
-            unit,
-            total: long("retention"),
-            local: long("local.retention"),
-            copy_lag: long("remote.copy.lag"),
-        }
-    }
-
     /// Checks that the local retention does not exceed the total retention.
     fn check_local(&self) -> Result<(), String> {
         let Self { unit, total, local, .. } = *self;

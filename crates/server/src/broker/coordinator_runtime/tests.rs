@@ -30,7 +30,7 @@ use super::{CoordinatorRuntime, RuntimeConfig};
 use crate::broker::leadership::{LeadershipListener, ReplicaRole};
 use crate::broker::partition::tests::handle_of;
 use crate::broker::partition::tests::replica_context;
-use crate::broker::partition::{Partition, PartitionHandle, Shard, Syncer};
+use crate::broker::partition::{DirSync, Partition, PartitionHandle, Shard};
 
 const SELF: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
@@ -63,7 +63,7 @@ impl Host {
         let shard = Shard::new();
         let owner = Arc::clone(&shard);
         let context = replica_context();
-        let place = (Uuid::ONE, Syncer::new());
+        let place = (Uuid::ONE, DirSync::new(None));
         let rules = ProduceRules::default();
         let make = move |slot| Partition::new(log, Uuid::ONE, true, rules, (owner, slot), place, context);
         let partition = shard.run(move |state| {

@@ -140,7 +140,7 @@ pub async fn preview(
             indexes.into_iter().zip(found).for_each(|(index, plan)| plans[index] = plan);
         }
     };
-    // After a timeout, the plans that are missing keep their error.
+    // Each plan starts as the error that the source has not responded, so a timeout needs no handling.
     let _ = timeout_at(deadline, compare).await;
     let report = |(handle, plan): (&Arc<PartitionHandle>, Result<Plan, Problem>)| {
         let offsets = offsets_of(handle, handle.leader_epoch());

@@ -2,6 +2,7 @@
 
 use ottla_commit_log::ReadLimit;
 use ottla_metadata::mirrors::CAUGHT_UP_TIMESTAMP;
+use ottla_metadata::topic_key;
 use ottla_mirroring::evidence::Evidence;
 use ottla_mirroring::failure::Failure;
 use ottla_model::{Millis, Offset, TopicPartition};
@@ -47,21 +48,22 @@ pub struct Compaction {
 
 impl Compaction {
     /// Returns the configs that apply if the source compacts the topic.
-    pub fn of(broker: &BrokerContext, topic: &str) -> Option<Self> {
+    pub fn of(broker: &BrokerContext, topic: &str) -> Self {
         let image = broker.image();
         let (layers, own) = (broker.layers_of(&image), image.configs.topic(topic));
-        let long = |name| layers.topic(&own, name).and_then(|it| it.as_i64());
-        let is_local =
-            layers.topic(&own, "cleanup.policy")?.as_list()?.iter().any(|policy| policy == "compact");
-        let caught_up_at = long(CAUGHT_UP_TIMESTAMP).map(Millis);
-        Some(Self { is_local, delete_retention_ms: long("delete.retention.ms")?, caught_up_at })
+        let configs = layers.of_topic(&own);
+        Self {
+            is_local: configs.get(topic_key!("cleanup.policy")).iter().any(|policy| policy == "compact"),
+            delete_retention_ms: configs.get(topic_key!("delete.retention.ms")),
+            caught_up_at: configs.get(topic_key!(CAUGHT_UP_TIMESTAMP)).map(Millis),
+        }
     }
 
     /// Returns the configs for an alignment, or `None` if nothing shows that the partition is compacted. One that has
     /// failed as stale stays so with any later configs.
     pub fn known(broker: &BrokerContext, partition: &TopicPartition) -> Option<Self> {
         let (own, configs) =
-            (Self::of(broker, &partition.topic)?, broker.image().configs.topic(&partition.topic));
+            (Self::of(broker, &partition.topic), broker.image().configs.topic(&partition.topic));
         match Evidence::read(|name| configs.get(name).map(|value| &**value), partition.partition).failure {
             Some(Failure::Stale(delete_retention_ms)) => {
                 Some(Self { delete_retention_ms, caught_up_at: Some(Millis(0)), ..own })

@@ -193,7 +193,7 @@ impl Position {
             return Ok(());
         }
         // A gap shows that the source compacts, even if its new `cleanup.policy` has not been copied yet.
-        let Some(compaction) = Compaction::of(broker, &self.route.name.topic) else { return Ok(()) };
+        let compaction = Compaction::of(broker, &self.route.name.topic);
         let history = &self.led.status().history;
         let since = compaction.caught_up_at.max(history.caught_up_at).max(history.began_at);
         let grace_ms = if self.has_caught_up { COMPACTION_GRACE_MS } else { 0 };

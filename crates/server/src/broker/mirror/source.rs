@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_login::SystemProperties;
-use ottla_metadata::ConfigResource;
 use ottla_metadata::mirrors::MirrorConfigs;
+use ottla_metadata::{ConfigResource, broker_key};
 use ottla_mirroring::configs::DELETING;
 use ottla_mirroring::failure::Failure;
 use ottla_mirroring::ids::IdMask;
@@ -19,7 +19,9 @@ use ottla_mirroring::snapshot::TopicConfigs;
 use ottla_model::{Address, ConfigResourceType, ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::api::list_offsets::{
+    CONSUMER, EARLIEST, LATEST, ListOffsetsPartition, ListOffsetsRequest,
+};
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use ottla_protocol::{ApiKey, Records, Request, Str};
 use ottla_record::{Batch, BatchError, Batches};
@@ -47,8 +49,6 @@ const FETCH_BY_ID_VERSION: i16 = 13;
 const REDIRECT_VERSION: i16 = 11;
 /// Earlier versions of Metadata can report a stale leader epoch during a reassignment (KAFKA-9212).
 const RELIABLE_EPOCH_VERSION: i16 = 9;
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 /// What mirrors need from the node.
 #[derive(Clone)]
@@ -57,6 +57,7 @@ pub struct MirrorAccess {
     pub network: Arc<RpcNetwork>,
     pub system: SystemProperties,
     /// A planted bug, set only by the simulator.
+    #[cfg(feature = "planted-bugs")]
     pub keeps_producer_ids: bool,
 }
 
@@ -87,7 +88,12 @@ impl MirrorAccess {
 
 impl Default for MirrorAccess {
     fn default() -> Self {
-        Self { network: RpcNetwork::new(), system: SystemProperties::default(), keeps_producer_ids: false }
+        Self {
+            network: RpcNetwork::new(),
+            system: SystemProperties::default(),
+            #[cfg(feature = "planted-bugs")]
+            keeps_producer_ids: false,
+        }
     }
 }
 
@@ -107,13 +113,13 @@ impl Settings {
         let mut configs = all.remove(mirror).unwrap_or_default();
         let cluster_id = configs.get("source.cluster.id").map(|id| id.trim().to_owned());
         let bytes = configs.get("fetch.max.bytes").and_then(|bytes| bytes.trim().parse().ok());
-        let fetchers = broker.layers().broker("mirror.num.replica.fetchers").and_then(|it| it.as_i64());
+        let fetchers = broker.layers().get(broker_key!("mirror.num.replica.fetchers"));
         configs.0.retain(|key, _| mirrors::is_connection_key(key));
         Self {
             connection: configs,
             cluster_id,
             fetch_bytes_max: bytes.unwrap_or(FETCH_BYTES_DEFAULT).clamp(1, FETCH_BYTES_MAX),
-            fetchers: fetchers.unwrap_or(1).max(1) as usize,
+            fetchers: fetchers as usize,
         }
     }
 }
@@ -190,6 +196,7 @@ impl Source {
             return Err(Problem::of(format_args!("mirror {} has no source.cluster.id", self.name)));
         };
         let mask = IdMask::between(&expected, &self.broker.cluster_id).ok_or(Failure::SimilarClusterIds)?;
+        #[cfg(feature = "planted-bugs")]
         let mask = if self.access.keeps_producer_ids { IdMask::NONE } else { mask };
         let (login, client_id) =
             (self.login()?, format!("mirror-{}-broker-{}", self.name, self.broker.node_id));
@@ -361,17 +368,12 @@ impl Link {
         routes: &[&Route],
         timestamp: i64,
     ) -> Result<Vec<Result<Offset, Problem>>, Problem> {
-        let mut topics = BTreeMap::<&str, Vec<_>>::new();
-        for Route { name, leader_epoch, .. } in routes {
+        let partitions = routes.iter().map(|Route { name, leader_epoch, .. }| {
             let (partition_index, current_leader_epoch) = (name.partition, leader_epoch.0);
-            let partition = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp };
-            topics.entry(&name.topic).or_default().push(partition);
-        }
-        let topics =
-            topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.into(), partitions });
+            (&*name.topic, ListOffsetsPartition { partition_index, current_leader_epoch, timestamp })
+        });
         let timeout_ms = REQUEST_TIMEOUT.as_millis() as i32 / 2;
-        let request =
-            ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics: topics.collect(), timeout_ms };
+        let request = ListOffsetsRequest { timeout_ms, ..ListOffsetsRequest::of(CONSUMER, partitions) };
         let response = self.call(&request).await?;
         let found = response
             .topics

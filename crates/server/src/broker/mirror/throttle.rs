@@ -1,5 +1,6 @@
 //! `mirror.replication.throttled.rate`: one byte rate for all fetchers of a broker.
 
+use ottla_metadata::broker_key;
 use ottla_metadata::configs::Layers;
 use ottla_runtime::pacer::Pacer;
 use tokio::time::Instant;
@@ -12,7 +13,7 @@ pub struct Throttle(Pacer);
 
 impl Throttle {
     pub fn apply_configs(&self, layers: &Layers) {
-        let rate = layers.broker("mirror.replication.throttled.rate").and_then(|it| it.as_i64());
+        let rate = layers.get(broker_key!("mirror.replication.throttled.rate"));
         self.0.set_rate(rate.map(|rate| rate.max(1) as u64));
     }
 

@@ -21,7 +21,7 @@ use tracing::debug;
 use super::led::Led;
 use super::shared::Shared;
 
-/// The claimed runs of an object that has not been read yet.
+/// An object that is being assembled: the runs of batches that it will hold. They are read from the logs later.
 #[derive(Default)]
 pub struct Object {
     runs: Vec<(Led, Range<Offset>)>,

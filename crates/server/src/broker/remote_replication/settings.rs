@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_metadata::MetadataImage;
+use ottla_metadata::{MetadataImage, broker_key};
 
 use crate::broker::context::BrokerContext;
 
@@ -28,18 +28,21 @@ pub struct Settings {
 impl Settings {
     pub fn of(broker: &BrokerContext, image: &MetadataImage) -> Self {
         let layers = broker.layers_of(image);
-        let number = |name: &str| layers.broker(name).and_then(|it| it.as_i64()).unwrap_or(0).max(0) as u64;
         let memory_bytes = (broker.config.resources.budgets().remote_cache / 2).min(1 << 30) as usize;
-        let object_bytes_max = (number("remote.replication.object.max.bytes") as usize).min(memory_bytes);
-        let timeout = Duration::from_millis(number("remote.replication.timeout.ms"));
+        let object_bytes_max =
+            (layers.get(broker_key!("remote.replication.object.max.bytes")) as usize).min(memory_bytes);
+        let timeout = Duration::from_millis(layers.get(broker_key!("remote.replication.timeout.ms")) as u64);
         let lag = Duration::from_millis(broker.config.replication.lag_time_ms_max.max(0) as u64);
         Self {
-            interval: Duration::from_millis(number("remote.replication.interval.ms")),
+            interval: Duration::from_millis(layers.get(broker_key!("remote.replication.interval.ms")) as u64),
             object_bytes_max,
-            object_bytes_min: (number("remote.replication.object.min.bytes") as usize).min(object_bytes_max),
+            object_bytes_min: (layers.get(broker_key!("remote.replication.object.min.bytes")) as usize)
+                .min(object_bytes_max),
             timeout,
             download_timeout: timeout.min(lag / 3),
-            retention: Duration::from_millis(number("remote.replication.object.retention.ms")),
+            retention: Duration::from_millis(
+                layers.get(broker_key!("remote.replication.object.retention.ms")) as u64,
+            ),
             memory_bytes,
         }
     }

@@ -89,8 +89,7 @@ impl IsrChanges {
                     }
                 }
                 Ok(response) => {
-                    let error =
-                        ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                    let error = ErrorCode::from_wire(response.error_code);
                     warn!(%error, "the controller rejected an AlterPartition request");
                     self.requeue(changes).await;
                 }
@@ -175,13 +174,13 @@ fn report_results(changes: Changes, response: &AlterPartitionResponse) -> Outcom
 }
 
 fn result_of(data: &AlterPartitionResponsePartitionData) -> AlterOutcome {
-    match ErrorCode::from_code(data.error_code) {
-        Some(ErrorCode::None) => AlterOutcome::Accepted {
+    match ErrorCode::from_wire(data.error_code) {
+        ErrorCode::None => AlterOutcome::Accepted {
             leader_epoch: LeaderEpoch(data.leader_epoch),
             partition_epoch: PartitionEpoch(data.partition_epoch),
             isr: data.isr.iter().map(|id| NodeId(*id)).collect(),
         },
-        code => AlterOutcome::Rejected(code.unwrap_or(ErrorCode::UnknownServerError)),
+        code => AlterOutcome::Rejected(code),
     }
 }
 

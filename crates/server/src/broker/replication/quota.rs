@@ -5,6 +5,8 @@
 
 use std::collections::VecDeque;
 
+use ottla_metadata::broker_key;
+use ottla_metadata::configs::BrokerKey;
 use ottla_model::Millis;
 use parking_lot::Mutex;
 
@@ -32,11 +34,15 @@ impl ReplicationQuotas {
 
     /// Returns whether throttled, out-of-sync replicas must currently wait.
     pub fn is_exceeded(&self, broker: &BrokerContext, side: Side, now: Millis) -> bool {
-        let name = match side {
-            Side::Leader => "leader.replication.throttled.rate",
-            Side::Follower => "follower.replication.throttled.rate",
+        let rate = match side {
+            Side::Leader => broker_key!("leader.replication.throttled.rate"),
+            Side::Follower => broker_key!("follower.replication.throttled.rate"),
         };
-        self.meter(side).is_exceeded(broker, name, "replication.quota.window", now)
+        let window = [
+            broker_key!("replication.quota.window.num"),
+            broker_key!("replication.quota.window.size.seconds"),
+        ];
+        self.meter(side).is_exceeded(broker, rate, window, now)
     }
 }
 
@@ -54,14 +60,18 @@ const GRAIN_MS: i64 = 100;
 const SAMPLES_MAX: usize = 10_000;
 
 impl Meter {
-    /// Returns whether the rate exceeds the config named `rate`. `window` is the prefix of the configs that define the
-    /// window.
-    pub fn is_exceeded(&self, broker: &BrokerContext, rate: &str, window: &str, now: Millis) -> bool {
+    /// Returns whether the rate exceeds the config `rate`. `window` has the configs for the number of samples and for
+    /// the seconds per sample.
+    pub fn is_exceeded(
+        &self,
+        broker: &BrokerContext,
+        rate: BrokerKey<i64>,
+        window: [BrokerKey<i32>; 2],
+        now: Millis,
+    ) -> bool {
         let layers = broker.layers();
-        let setting = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
-        let samples = setting(&format!("{window}.num")).unwrap_or(11);
-        let sample_ms = setting(&format!("{window}.size.seconds")).unwrap_or(1).saturating_mul(1000);
-        self.rate(samples, sample_ms, now) > setting(rate).unwrap_or(i64::MAX) as f64
+        let [samples, seconds] = window.map(|key| i64::from(layers.get(key)));
+        self.rate(samples, seconds * 1000, now) > layers.get(rate) as f64
     }
 
     pub fn record(&self, bytes: u64, now: Millis) {

@@ -128,7 +128,7 @@ impl StateClient {
             let Ok(Ok(Ok(results))) = task.await else { continue };
             for (topic_id, result) in results {
                 let partition = (topic_id, result.partition);
-                match ErrorCode::from_code(result.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+                match ErrorCode::from_wire(result.error_code) {
                     ErrorCode::None => outcomes.push((partition, Ok(result))),
                     ErrorCode::CoordinatorLoadInProgress
                     | ErrorCode::CoordinatorNotAvailable

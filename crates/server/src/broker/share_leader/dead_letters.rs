@@ -12,7 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_commit_log::{ReadError, ReadLimit};
 use ottla_delivery::{Cause, DeadLetters};
-use ottla_metadata::MetadataImage;
+use ottla_metadata::configs::TopicKey;
+use ottla_metadata::{MetadataImage, broker_key, topic_key};
 use ottla_model::{Backoff, ErrorCode, Offset};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_record::{Batch, BatchBuilder, HEADER_BYTES, Headers, Record, RecordIter};
@@ -27,7 +28,7 @@ use crate::broker::partition::{PartitionHandle, Partitions, ReadBudget};
 use crate::broker::peers::{DEAD_LETTERS, PeerClient};
 use crate::broker::producer::Destination;
 
-const TOPIC_ENABLE: &str = "errors.deadletterqueue.group.enable";
+const TOPIC_ENABLE: TopicKey<bool> = topic_key!("errors.deadletterqueue.group.enable");
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), PAUSE_MAX);
 /// The size at which a batch of dead letters is complete, if the topic allows more.
@@ -132,31 +133,28 @@ impl DeadLetterWriter {
         source: i32,
     ) -> Result<Option<(Destination, usize)>, Failure> {
         let (layers, own) = (self.broker.layers_of(image), image.configs.topic(topic));
-        let prefix = layers.broker("errors.deadletterqueue.topic.name.prefix");
-        if topic.starts_with("__")
-            || !topic.starts_with(prefix.as_ref().and_then(|it| it.as_str()).unwrap_or(""))
-        {
+        let prefix = layers.get(broker_key!("errors.deadletterqueue.topic.name.prefix"));
+        if topic.starts_with("__") || !topic.starts_with(&prefix) {
             return Err(Failure::Misconfigured("the name lacks errors.deadletterqueue.topic.name.prefix"));
         }
         let Some(known) = image.topics.by_name(topic) else {
-            let creates = layers.broker("errors.deadletterqueue.auto.create.topics.enable");
+            let is_created = layers.get(broker_key!("errors.deadletterqueue.auto.create.topics.enable"));
             let missing =
                 "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false";
-            let is_created = creates.and_then(|it| it.as_bool()) == Some(true);
             return is_created.then_some(None).ok_or(Failure::Misconfigured(missing));
         };
-        if layers.topic(&own, TOPIC_ENABLE).and_then(|it| it.as_bool()) != Some(true) {
+        let configs = layers.of_topic(&own);
+        if !configs.get(TOPIC_ENABLE) {
             return Err(Failure::Misconfigured("the topic's errors.deadletterqueue.group.enable is false"));
         }
         let index = source % (known.partitions.len() as i32).max(1);
-        let bytes_max =
-            layers.topic(&own, "max.message.bytes").and_then(|it| it.as_i64()).unwrap_or(0) as usize;
+        let bytes_max = configs.get(topic_key!("max.message.bytes")) as usize;
         Ok(Some((Destination::new(known, index)?, bytes_max)))
     }
 
     /// Requests the topic from the controller. Returns a retriable error unless the controller has rejected it.
     async fn create(&self, topic: &str) -> ErrorCode {
-        let configs = [(TOPIC_ENABLE, "true"), ("message.timestamp.type", "CreateTime")]
+        let configs = [(TOPIC_ENABLE.name(), "true"), ("message.timestamp.type", "CreateTime")]
             .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
         let topics = vec![CreatableTopic {
             name: topic.into(),

@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 
 use ottla_commit_log::ReadLimit;
 use ottla_delivery::DeliveryConfig;
-use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::iso_8601_millis;
 use ottla_metadata::features::SHARE_VERSION;
+use ottla_metadata::{MetadataImage, group_key};
 use ottla_model::Uuid;
 use ottla_protocol::Str;
 use parking_lot::Mutex;
@@ -82,22 +82,19 @@ impl Group {
 impl GroupConfig {
     fn read(broker: &BrokerContext, image: &MetadataImage, group_id: &str) -> Arc<Self> {
         let (layers, own) = (broker.layers_of(image), image.configs.group(group_id));
-        let value = |name| layers.group_in_range(&own, name).expect("invariant: the config has a default");
-        let number = |name| value(name).as_i64().unwrap_or_default();
-        let flag = |name| value(name).as_bool().unwrap_or_default();
-        let text = |name| value(name).as_str().unwrap_or_default().to_owned();
-        let dead_letter_topic = Some(text("errors.deadletterqueue.topic.name"))
+        let configs = layers.of_group(&own);
+        let dead_letter_topic = Some(configs.get(group_key!("errors.deadletterqueue.topic.name")))
             .filter(|name| !name.is_empty() && image.features.level(SHARE_VERSION) >= DEAD_LETTER_VERSION);
-        let reset = text("share.auto.offset.reset");
+        let reset = configs.get(group_key!("share.auto.offset.reset"));
         Arc::new(Self {
             delivery: DeliveryConfig {
-                lock_duration_ms: number("share.record.lock.duration.ms") as i32,
-                delivery_count_max: number("share.delivery.count.limit") as i16,
-                in_flight_max: number("share.partition.max.record.locks"),
-                allows_renewal: flag("share.renew.acknowledge.enable"),
+                lock_duration_ms: configs.get(group_key!("share.record.lock.duration.ms")),
+                delivery_count_max: configs.get(group_key!("share.delivery.count.limit")) as i16,
+                in_flight_max: configs.get(group_key!("share.partition.max.record.locks")).into(),
+                allows_renewal: configs.get(group_key!("share.renew.acknowledge.enable")),
                 has_dead_letter_topic: dead_letter_topic.is_some(),
             },
-            isolation: match text("share.isolation.level") == "read_committed" {
+            isolation: match configs.get(group_key!("share.isolation.level")) == "read_committed" {
                 true => ReadLimit::LastStableOffset,
                 false => ReadLimit::HighWatermark,
             },
@@ -107,7 +104,7 @@ impl GroupConfig {
                 None => OffsetReset::Latest,
             },
             dead_letter_topic,
-            copies_dead_letters: flag("errors.deadletterqueue.copy.record.enable"),
+            copies_dead_letters: configs.get(group_key!("errors.deadletterqueue.copy.record.enable")),
         })
     }
 }

@@ -217,7 +217,7 @@ fn state_of(result: &read::PartitionResult) -> StoredState {
 }
 
 fn outcome_of<T>(error_code: i16, reply: T) -> Result<T, ErrorCode> {
-    match ErrorCode::from_code(error_code).unwrap_or(ErrorCode::UnknownServerError) {
+    match ErrorCode::from_wire(error_code) {
         ErrorCode::None => Ok(reply),
         error => Err(error),
     }

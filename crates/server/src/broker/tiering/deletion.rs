@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures_util::future::try_join;
 use futures_util::stream::{FuturesUnordered, TryStreamExt};
+use ottla_metadata::topic_key;
 use ottla_model::{ErrorCode, LeaderEpoch};
 use ottla_store::StoreError;
 use ottla_tier::{PartitionId, RemoteSegment, SegmentObject, SegmentState};
@@ -80,8 +81,8 @@ async fn verified(
 
 /// Returns whether this broker leads a partition whose operator has given up its tier.
 pub fn is_tier_disabled(shared: &Shared, handle: &PartitionHandle) -> bool {
-    shared.topic_flag(&handle.name.topic, "remote.log.delete.on.disable")
-        && !shared.topic_flag(&handle.name.topic, "remote.storage.enable")
+    shared.topic_flag(&handle.name.topic, topic_key!("remote.log.delete.on.disable"))
+        && !shared.topic_flag(&handle.name.topic, topic_key!("remote.storage.enable"))
         && !handle.view().is_tiered()
         && handle.leadership().leads
 }

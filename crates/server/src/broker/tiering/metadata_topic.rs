@@ -14,6 +14,7 @@ use bytes::Bytes;
 use ottla_commit_log::ReadLimit;
 use ottla_metadata::TopicImage;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset, Uuid};
+use ottla_protocol::api::list_offsets::{EARLIEST, LATEST};
 use ottla_record::{BatchBuilder, BatchError, Batches};
 use ottla_runtime::{clock, loops};
 use ottla_tier::{
@@ -24,7 +25,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::queries::{EARLIEST, Fetched, LATEST, Leader};
+use super::queries::{Fetched, Leader};
 use crate::broker::auto_topics::AutoTopics;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::{Partitions, ReadBudget};

@@ -15,7 +15,7 @@ use tracing::{debug, info};
 use super::deletion::{self, Reason, is_topic_deleted};
 use super::shared::{Shared, TierError};
 
-/// A broker reads the metadata partitions that it does not lead in one of this many rounds.
+/// The number of rounds between reads of all metadata partitions. Other rounds read only those that the broker leads.
 const FOREIGN_ROUNDS: u64 = 10;
 
 #[derive(Default)]

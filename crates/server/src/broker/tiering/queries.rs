@@ -5,7 +5,7 @@ use std::future::ready;
 use bytes::Bytes;
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest};
 use ottla_protocol::api::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -13,11 +13,6 @@ use ottla_protocol::{Records, Request};
 
 use crate::broker::peers::PeerClient;
 use crate::broker::producer::{Destination, checked};
-
-pub const LATEST: i64 = -1;
-pub const EARLIEST: i64 = -2;
-pub const EARLIEST_LOCAL: i64 = -4;
-pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// Committed batches, and the offsets of their log.
 pub struct Fetched {
@@ -46,13 +41,10 @@ impl Leader<'_> {
     /// Returns the offset for one of the special timestamps of ListOffsets.
     pub async fn list_offset(&self, timestamp: i64) -> Result<Offset, ErrorCode> {
         let (replica_id, current_leader_epoch) = self.ids();
-        let partitions = vec![ListOffsetsPartition {
-            partition_index: self.partition.index,
-            current_leader_epoch,
-            timestamp,
-        }];
-        let topics = vec![ListOffsetsTopic { name: (&*self.partition.topic).into(), partitions }];
-        let response = self.call(ListOffsetsRequest { replica_id, topics, ..Default::default() }).await?;
+        let partition =
+            ListOffsetsPartition { partition_index: self.partition.index, current_leader_epoch, timestamp };
+        let response =
+            self.call(ListOffsetsRequest::of(replica_id, [(&*self.partition.topic, partition)])).await?;
         let found = response.topics.first().and_then(|it| it.partitions.first());
         found.map_or(Err(ErrorCode::UnknownServerError), |it| {
             checked(it.error_code).map(|()| Offset(it.offset))

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ottla_commit_log::EpochEntry;
+use ottla_metadata::configs::TopicKey;
+use ottla_metadata::topic_key;
 use ottla_model::{LeaderEpoch, Millis, Offset};
 use ottla_remote_log::RemoteLog;
 use ottla_runtime::clock;
@@ -294,22 +296,30 @@ impl TieredReplica {
     }
 
     fn is_copying(&self, shared: &Shared) -> bool {
-        !shared.topic_flag(&self.handle.name.topic, "remote.log.copy.disable")
+        !shared.topic_flag(&self.handle.name.topic, topic_key!("remote.log.copy.disable"))
     }
 
     /// Returns when segments are copied, or `None` if they are not.
     fn copy_lag(&self, shared: &Shared) -> Option<CopyLag> {
         let image = shared.broker.image();
         let (layers, own) = (shared.broker.layers_of(&image), image.configs.topic(&self.handle.name.topic));
-        let long = |name: &str| layers.topic(&own, name).and_then(|it| it.as_i64());
+        let long = |key: TopicKey<i64>| layers.of_topic(&own).get(key);
         // A lag of -1 stands for the local retention, and one of -2 there for the total retention.
-        let lag = |lag, local, total| {
-            let local = || long(local).filter(|it| *it != -2).or_else(|| long(total));
-            long(lag).filter(|it| *it >= 0).or_else(local).unwrap_or(-1)
+        let lag = |lag, local, total| match long(lag) {
+            lag @ 0.. => lag,
+            _ => Some(long(local)).filter(|it| *it != -2).unwrap_or_else(|| long(total)),
         };
         let Retention { ms, bytes } = limits(
-            lag("remote.copy.lag.ms", "local.retention.ms", "retention.ms"),
-            lag("remote.copy.lag.bytes", "local.retention.bytes", "retention.bytes"),
+            lag(
+                topic_key!("remote.copy.lag.ms"),
+                topic_key!("local.retention.ms"),
+                topic_key!("retention.ms"),
+            ),
+            lag(
+                topic_key!("remote.copy.lag.bytes"),
+                topic_key!("local.retention.bytes"),
+                topic_key!("retention.bytes"),
+            ),
         );
         self.is_copying(shared).then_some(CopyLag { ms, bytes })
     }

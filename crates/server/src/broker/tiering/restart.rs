@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use ottla_commit_log::LocalStart;
 use ottla_model::{LeaderEpoch, NodeId};
+use ottla_protocol::api::list_offsets::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
 use ottla_runtime::log_limit::LogLimit;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::queries::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, Leader};
+use super::queries::Leader;
 use super::shared::{Shared, TierError, partition_id};
 use crate::broker::partition::PartitionHandle;
 use crate::broker::producer::Destination;

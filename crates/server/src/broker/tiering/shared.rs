@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_commit_log::StorageError;
-use ottla_metadata::MetadataImage;
+use ottla_metadata::configs::{BrokerKey, TopicKey};
+use ottla_metadata::{MetadataImage, broker_key};
 use ottla_model::{ConfigResourceType, ErrorCode, Offset};
 use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -144,9 +145,11 @@ impl Shared {
         };
         let peers = Arc::new(PeerClient::for_purpose(&broker, network, "tiering"));
         let layers = broker.layers();
-        let pool = |name| layers.broker(name).and_then(|it| it.as_i64()).unwrap_or(1).max(1) as usize;
+        let pool = |key: BrokerKey<i32>| layers.get(key) as usize;
         // An upload holds two parts, and all of them together no more memory than the cache.
-        let copies = pool("remote.log.manager.copier.thread.pool.size").min(cache_bytes / (2 * PART_BYTES));
+        let copies = pool(broker_key!("remote.log.manager.copier.thread.pool.size"))
+            .min(cache_bytes / (2 * PART_BYTES));
+        let deletions = pool(broker_key!("remote.log.manager.expiration.thread.pool.size"));
         let storage = RemoteStorage::new(store, remote, tasks.handle());
         let shared = Self {
             ownership: Ownership::new(broker.clone(), storage.clone()),
@@ -154,7 +157,7 @@ impl Shared {
             metadata: MetadataTopic::new(broker.clone(), partitions.clone(), peers.clone(), auto_topics),
             copies: Semaphore::new(copies.max(1)),
             abandoned: Mutex::default(),
-            deletion_batches: Semaphore::new(pool("remote.log.manager.expiration.thread.pool.size")),
+            deletion_batches: Semaphore::new(deletions),
             deletion_requests: Semaphore::new(DELETION_REQUESTS_MAX),
             comparisons: Semaphore::new(COMPARISONS_MAX),
             broker,
@@ -170,18 +173,17 @@ impl Shared {
 
     pub fn apply_configs(&self, image: &MetadataImage) {
         let layers = self.broker.layers_of(image);
-        let rate = |name| layers.broker(name).and_then(|it| it.as_i64()).unwrap_or(i64::MAX) as u64;
+        let rate = |key: BrokerKey<i64>| layers.get(key) as u64;
         self.storage.set_rates(
-            rate("remote.log.manager.copy.max.bytes.per.second"),
-            rate("remote.log.manager.fetch.max.bytes.per.second"),
+            rate(broker_key!("remote.log.manager.copy.max.bytes.per.second")),
+            rate(broker_key!("remote.log.manager.fetch.max.bytes.per.second")),
         );
     }
 
     /// Returns the value of a boolean config of a topic.
-    pub fn topic_flag(&self, topic: &str, name: &str) -> bool {
+    pub fn topic_flag(&self, topic: &str, key: TopicKey<bool>) -> bool {
         let image = self.broker.image();
-        let value = self.broker.layers_of(&image).topic(&image.configs.topic(topic), name);
-        value.and_then(|it| it.as_bool()) == Some(true)
+        self.broker.layers_of(&image).of_topic(&image.configs.topic(topic)).get(key)
     }
 
     /// Sets one of the [configs that name the store's owner](ottla_metadata::configs::ownership). Returns when the

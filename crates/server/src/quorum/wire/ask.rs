@@ -72,10 +72,6 @@ struct Head {
     leadership: Leadership,
 }
 
-fn error_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
-}
-
 fn node_of(id: i32) -> Option<NodeId> {
     (id >= 0).then_some(NodeId(id))
 }
@@ -90,7 +86,7 @@ impl Requester {
             port,
         });
         Head {
-            error: error_of(error_code),
+            error: ErrorCode::from_wire(error_code),
             leadership: Leadership {
                 epoch: LeaderEpoch(epoch),
                 leader: node_of(leader),
@@ -369,7 +365,7 @@ impl Requester {
         let data = response.topics.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
         let endpoint = response.node_endpoints.first().map(|e| (&*e.host, e.port));
         // Apache Kafka 4.4.0 fails to encode any partition error and returns this error instead.
-        let error_code = match error_of(response.error_code) {
+        let error_code = match ErrorCode::from_wire(response.error_code) {
             ErrorCode::UnknownServerError => ErrorCode::SnapshotNotFound.code(),
             error => error.code(),
         };

@@ -11,10 +11,10 @@ use ottla_protocol::api::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
     DescribeConfigsResult, DescribeConfigsSynonym,
 };
+use ottla_runtime::log_levels;
 
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
-use crate::config::log_levels;
 
 pub async fn handle(
     broker: &Arc<Broker>,

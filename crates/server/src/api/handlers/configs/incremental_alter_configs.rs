@@ -12,6 +12,7 @@ use ottla_protocol::api::incremental_alter_configs::{
     IncrementalAlterConfigsResponse,
 };
 use ottla_protocol::{Listener, Str};
+use ottla_runtime::log_levels;
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
@@ -21,7 +22,6 @@ use crate::api::handlers::shared::config_access::{
 use crate::api::handlers::shared::{new_mirrors, repeats};
 use crate::broker::Broker;
 use crate::config::dynamic::apply_change;
-use crate::config::log_levels;
 use crate::controller::{ControllerClient, ControllerError};
 use crate::roles::Node;
 use crate::security::Security;

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_commit_log::ReadLimit;
+use ottla_metadata::broker_key;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 use ottla_protocol::api::list_offsets::{
-    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
-    ListOffsetsTopicResponse,
+    CONSUMER, EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, ListOffsetsPartition,
+    ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopicResponse,
+    MAX_TIMESTAMP,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -24,16 +26,8 @@ use crate::broker::Broker;
 use crate::broker::partition::{LogWait, Served, TopicRef};
 use ottla_runtime::{clock, loops};
 
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-const MAX_TIMESTAMP: i64 = -3;
-const EARLIEST_LOCAL: i64 = -4;
-const LATEST_TIERED: i64 = -5;
-const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
-/// The replica id of a client. Any other caller sees uncommitted records too.
-const CONSUMER: i32 = -1;
 /// The replica id of a debugging tool, which may query any replica.
 const DEBUGGING: i32 = -2;
 /// The first version whose clients know OFFSET_NOT_AVAILABLE.
@@ -99,9 +93,9 @@ pub async fn handle(
     }
     if !started.is_empty() {
         let default_ms =
-            || broker.context.layers().broker("remote.list.offsets.request.timeout.ms")?.as_i64();
-        let timeout_ms = Some(i64::from(request.timeout_ms)).filter(|ms| *ms > 0).or_else(default_ms);
-        let deadline = began + Duration::from_millis(timeout_ms.unwrap_or(0).min(i32::MAX.into()) as u64);
+            || broker.context.layers().get(broker_key!("remote.list.offsets.request.timeout.ms"));
+        let timeout_ms = Some(i64::from(request.timeout_ms)).filter(|ms| *ms > 0).unwrap_or_else(default_ms);
+        let deadline = began + Duration::from_millis(timeout_ms.min(i32::MAX.into()) as u64);
         for (topic, at, result) in started {
             if let Ok(Ok(found)) = timeout_at(deadline, result).await {
                 let partition = &mut topics[topic].partitions[at];

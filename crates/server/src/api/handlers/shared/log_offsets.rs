@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Uuid};
-use ottla_protocol::Str;
 use ottla_protocol::api::list_offsets::{
-    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
-    ListOffsetsTopic, ListOffsetsTopicResponse,
+    CONSUMER, EARLIEST, LATEST, ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest,
+    ListOffsetsResponse, ListOffsetsTopic, ListOffsetsTopicResponse,
 };
 use tokio::time::timeout;
 
@@ -19,10 +18,6 @@ use crate::broker::peers::PeerClient;
 
 /// The time for a leader to respond, after which the lag in its partitions is unknown.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-/// In ListOffsets, the timestamps of the log's end and start, and the replica id of a client.
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-const CONSUMER: i32 = -1;
 
 /// An offset for each topic id and partition, or why it is unknown.
 pub type LogOffsets = BTreeMap<(Uuid, i32), Result<i64, ErrorCode>>;
@@ -58,34 +53,27 @@ pub async fn log_offsets(
 ) -> LogOffsets {
     let timestamp = if bound == Bound::LogStart { EARLIEST } else { LATEST };
     let isolation_level = i8::from(bound == Bound::LastStable);
-    let (mut ends, mut by_leader) = (BTreeMap::new(), BTreeMap::<NodeId, Vec<ListOffsetsTopic>>::new());
+    let (mut ends, mut by_leader) = (BTreeMap::new(), BTreeMap::<NodeId, Vec<_>>::new());
     for (topic_id, partition_index) in partitions {
         let Some(topic) = image.topics.by_id(topic_id) else { continue };
         let leader =
             topic.partitions.get(&partition_index).map_or(NodeId::NONE, |partition| partition.leader);
         if leader.is_some() {
-            let topics = by_leader.entry(leader).or_default();
             let entry = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
-            match topics.last_mut().filter(|last| last.name == *topic.name) {
-                Some(last) => last.partitions.push(entry),
-                None => {
-                    topics.push(ListOffsetsTopic { name: Str::from(&*topic.name), partitions: vec![entry] })
-                }
-            }
+            by_leader.entry(leader).or_default().push((&*topic.name, entry));
         }
         ends.insert((topic_id, partition_index), Err(ErrorCode::LeaderNotAvailable));
     }
     let mut calls = Vec::new();
-    for (leader, topics) in by_leader {
-        let request =
-            ListOffsetsRequest { replica_id: CONSUMER, isolation_level, topics, ..Default::default() };
+    for (leader, partitions) in by_leader {
+        let request = ListOffsetsRequest { isolation_level, ..ListOffsetsRequest::of(CONSUMER, partitions) };
         let call = leaders.call(leader, request, |request| ready(read_locally(broker, request, bound)));
         calls.push(async move { timeout(wait_max, call).await.ok()?.ok() });
     }
     for topic in groups::all(calls.into_iter()).await.into_iter().flatten().flat_map(|it| it.topics) {
         let Some(topic_id) = image.topics.id(&topic.name) else { continue };
         for found in topic.partitions {
-            let error = ErrorCode::from_code(found.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            let error = ErrorCode::from_wire(found.error_code);
             let end = if error.is_ok() { Ok(found.offset) } else { Err(error) };
             ends.entry((topic_id, found.partition_index)).and_modify(|known| *known = end);
         }

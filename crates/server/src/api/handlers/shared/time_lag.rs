@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_coordinator::group::{CommittedOffset, GroupSummary};
 use ottla_lag::{Activity, FirstRecord, Outcome, Position, Query, TimeLag};
-use ottla_metadata::{MetadataImage, TopicImage};
+use ottla_metadata::{MetadataImage, TopicImage, topic_key};
 use ottla_model::{ErrorCode, Millis, NodeId, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_runtime::clock;
@@ -124,9 +124,13 @@ async fn find_with_cache(
     for (query, outcome) in find(broker, image, missing, LEADER_TIMEOUT).await {
         if let (Ok(record), Some(epoch)) = (outcome, epoch(&query)) {
             let cleanup = *cleanups.entry(query.topic_id).or_insert_with(|| {
-                let policies = layers.topic(&image.configs.topic(&query.topic), "cleanup.policy");
-                let mut policies = policies.iter().filter_map(|it| it.as_list()).flatten();
-                if policies.any(|policy| policy == "compact") { Cleanup::Compact } else { Cleanup::Delete }
+                let own = image.configs.topic(&query.topic);
+                let policies = layers.of_topic(&own).get(topic_key!("cleanup.policy"));
+                if policies.iter().any(|policy| policy == "compact") {
+                    Cleanup::Compact
+                } else {
+                    Cleanup::Delete
+                }
             });
             broker.lag.cache.lock().put(now, &query, epoch, cleanup, record);
         }

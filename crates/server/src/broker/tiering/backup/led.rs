@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_backup::{LogError, LogStart, LogStarts, Object, OffsetsReplay, SchemaLog, Series, Version};
+use ottla_metadata::topic_key;
 use ottla_model::{LeaderEpoch, Offset, Uuid};
 use ottla_runtime::loops;
 use ottla_store::Store;
@@ -203,9 +204,8 @@ async fn read_step(
 /// longer may miss some.
 fn tombstone_lifetime(shared: &Shared) -> Duration {
     let image = shared.broker.image();
-    let value =
-        shared.broker.layers_of(&image).topic(&image.configs.topic(CONSUMER_OFFSETS), "delete.retention.ms");
-    Duration::from_millis(value.and_then(|it| it.as_i64()).unwrap_or(0).max(0) as u64)
+    let (layers, own) = (shared.broker.layers_of(&image), image.configs.topic(CONSUMER_OFFSETS));
+    Duration::from_millis(layers.of_topic(&own).get(topic_key!("delete.retention.ms")) as u64)
 }
 
 /// Returns what this broker wrote before its restart, or `None` if that is damaged.

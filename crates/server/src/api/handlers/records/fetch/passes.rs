@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::broker_key;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::fetch::{
     AbortedTransaction, EpochEndOffset, FetchPartition, FetchableTopicResponse, PartitionData,
@@ -95,9 +96,8 @@ impl<R: Reader> Passes<'_, R> {
     /// Replaces the request's waiting time by `remote.fetch.max.wait.ms`, which never delays records that were found.
     #[cold]
     fn wait_for_tier(&mut self, (began, requested): (Instant, Instant), found_bytes: usize) {
-        let wait_ms =
-            self.broker.context.layers().broker("remote.fetch.max.wait.ms").and_then(|it| it.as_i64());
-        let deadline = began + Duration::from_millis(wait_ms.unwrap_or(0) as u64);
+        let wait_ms = self.broker.context.layers().get(broker_key!("remote.fetch.max.wait.ms"));
+        let deadline = began + Duration::from_millis(wait_ms as u64);
         self.wait.deadline = if found_bytes > 0 { deadline.min(requested) } else { deadline };
     }
 }
