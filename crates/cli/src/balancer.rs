@@ -1,128 +1,119 @@
-//! `ottla balancer`: shows the balancer's plan and status, and runs its loop in the foreground.
+//! The balancer as a hosted service, on the unfenced broker with the lowest id.
+//!
+//! While there is nothing to do it only waits for changes of the node's metadata: it has no client and no thread.
 
-pub mod node;
-mod plan;
+use std::future::pending;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
-use std::io::{self, Write};
+use ottla_admin::balancer::{self, ConfigSource, Configs, Event, STALLED, Until};
+use ottla_balancer::{BalancerConfig, Goal, Rate, Rates, State, Status};
+use ottla_client::{Admin, ClientConfig};
+use ottla_http::metrics::{Labels, Page};
+use ottla_metadata::ConfigResource;
+use ottla_server::services::{ClusterWatch, Service};
+use tokio::time::timeout;
+use tracing::{info, warn};
 
-use anyhow::Result;
-use ottla_admin::balancer::{self, ConfigSource, Configs, Settings, TIMEOUT, Until};
-use ottla_admin::units::{self, plural};
-use ottla_balancer::State;
-use ottla_client::Admin;
-use serde_json::{Map, json};
+/// The last status of the running loop. The loop owns it, so it disappears when the loop ends or is cancelled.
+type Published = Arc<Mutex<Weak<Mutex<Status>>>>;
 
-use crate::connect::Actions;
-use crate::escape;
-use crate::interrupt::Interrupt;
-use crate::moves::{self, Monitor, Overrides, ids};
-use crate::table::{Format, Table, print_json};
-
-pub type Args = Actions<Action>;
-
-#[derive(clap::Subcommand)]
-pub enum Action {
-    /// Show each broker before and after balancing, and the moves with their reasons; changes nothing
-    Plan(plan::Args),
-    /// Balance the cluster in the foreground, until no move is left; works with Apache Kafka 4.0 and later too
-    Run {
-        /// Keep running, and balance again whenever the cluster changes
-        #[arg(long)]
-        continuous: bool,
-        #[command(flatten)]
-        overrides: Overrides,
-    },
-    /// Print whether the balancer is off, balanced, moving, waiting or stalled, and why
-    Status,
-}
-
-pub fn run(args: Args) -> Result<()> {
-    args.run(async |admin, action, format| match action {
-        Action::Plan(args) => plan::run(&admin, &args, format).await,
-        Action::Run { continuous, overrides } => {
-            let until = if continuous { Until::Stopped } else { Until::Balanced };
-            balance(&admin, until, &overrides, format).await
+/// Returns the service, which every broker has.
+pub fn service() -> Service {
+    Service::new("balancer", |context| {
+        let (node, published) = (context.node_client, Published::default());
+        let client = ClientConfig::new(&node.bootstrap_servers).with_loaded_security(node.security);
+        let client = client.with("client.id", "ottla-balancer").map_err(|error| error.to_string())?;
+        if let Some(http) = context.http {
+            let (cluster, published) = (context.cluster.clone(), Arc::clone(&published));
+            http.add_series(move |page| {
+                if cluster.is_designated() {
+                    let status = lock(&published).upgrade().map(|status| lock(&status).clone());
+                    write_series(page, &status.unwrap_or_default());
+                }
+            });
         }
-        Action::Status => status(&admin, format).await,
+        let work = move |cluster| run(cluster, client.clone(), Arc::clone(&published));
+        Ok(context.cluster.run_on_one_broker(context.stop, has_work, work))
     })
 }
 
-async fn balance(admin: &Admin, until: Until, overrides: &Overrides, format: Format) -> Result<()> {
-    // A continuous loop would retry what is wrong from the start forever.
-    balancer::snapshot(admin, TIMEOUT).await?;
-    let settings = Settings::read(admin, TIMEOUT).await?;
-    settings.config(&overrides.configs())?;
-    overrides.warn_of_hidden(&settings);
-    let (mut interrupt, mut monitor) = (Interrupt::listen()?, Monitor::new(Some(format)));
-    let source = ConfigSource::Cluster(overrides.configs());
-    let status =
-        balancer::run(admin, source, until, interrupt.received(), |event| monitor.show(event)).await?;
-    drop(monitor);
-    match status {
-        Some(status) if status.state == State::Waiting => {
-            warning!("no move is possible now, but the cluster may not be balanced: {}", status.reason);
-        }
-        Some(status) => note!("{}: {}", status.state.name(), status.reason),
-        None => {
-            let left =
-                "the moves in progress continue under their throttle; run the same command again to finish";
-            return Err(moves::interrupted(&interrupt, left));
-        }
-    }
-    Ok(())
+/// Returns whether the mode is not `off`, a broker is retiring, or an earlier loop has left something behind.
+fn has_work(cluster: &ClusterWatch) -> bool {
+    let configs = cluster.configs();
+    let rates_of = |broker| -> Rates {
+        let own = configs.of(&ConfigResource::broker(broker));
+        Rate::ALL
+            .into_iter()
+            .filter_map(|rate| Some((rate, own.get(rate.name())?.trim().parse().ok()?)))
+            .collect()
+    };
+    let rates: Vec<Rates> = cluster.live_brokers().into_iter().map(rates_of).collect();
+    !ottla_balancer::is_idle(&config(cluster), &rates)
+        || configs.of(&ConfigResource::default_broker()).contains_key(STALLED)
 }
 
-async fn status(admin: &Admin, format: Format) -> Result<()> {
-    let snapshot = balancer::snapshot(admin, TIMEOUT).await?;
-    let settings = Settings::read(admin, TIMEOUT).await?;
-    let config = settings.config(&Configs::new())?;
-    let status = balancer::status(&settings, &config, &snapshot);
-    if let Some(cause) = settings.without_loop().filter(|cause| !status.reason.contains(cause)) {
-        note!("{cause}; use `ottla balancer run`");
+fn values(cluster: &ClusterWatch) -> Configs {
+    let layers = cluster.layers();
+    let value = |name: &str| Some((name.to_owned(), layers.broker_if_set(name)?.to_string()));
+    BalancerConfig::NAMES.into_iter().filter_map(value).collect()
+}
+
+/// Returns the config without its invalid values, which only Apache Kafka can have stored. The loop reports them.
+fn config(cluster: &ClusterWatch) -> BalancerConfig {
+    let mut config = BalancerConfig::default();
+    for (name, value) in values(cluster) {
+        let _ = config.set(&name, &value);
     }
-    let mut table = Table::new(&["topic", "partition", "replicas", "target", "bytes", "bytes_left"]);
-    for it in &status.moves {
-        let (topic, partition) = ((&*it.partition.topic).into(), it.partition.partition.into());
-        table.row([
-            topic,
-            partition,
-            ids(&it.replicas),
-            ids(&it.target),
-            it.bytes.into(),
-            it.bytes_left.into(),
-        ]);
+    config
+}
+
+/// Runs the loop until nothing is left to do.
+async fn run(mut cluster: ClusterWatch, client: ClientConfig, published: Published) {
+    let admin = match Admin::new(&client) {
+        Ok(admin) => admin,
+        Err(error) => return warn!(%error, "cannot start the balancer"),
+    };
+    info!("the balancer is running on this broker");
+    let status = Arc::new(Mutex::new(Status { state: State::Waiting, ..Status::default() }));
+    *lock(&published) = Arc::downgrade(&status);
+    loop {
+        let view = cluster.clone();
+        let source = ConfigSource::Local(Box::new(move || values(&view)));
+        let sink = |event| {
+            if let Event::Status(new) = event {
+                *lock(&status) = new;
+            }
+        };
+        if let Err(error) = balancer::run(&admin, source, Until::Off, pending(), sink).await {
+            warn!(%error, "the balancer has failed");
+        }
+        if !has_work(&cluster) {
+            return info!("the balancer has nothing left to do");
+        }
+        // A retiring broker that is empty can get replicas again, which changes no config.
+        let interval = Duration::from_millis(config(&cluster).interval_ms.unsigned_abs());
+        let _ = timeout(interval, cluster.changed()).await;
     }
-    let lists = [&config.retiring_brokers, &config.maintenance_brokers]
-        .map(|list| Vec::from_iter(list.iter().copied()));
-    let mode = settings.witness.map(|_| config.mode.name());
-    if format == Format::Json {
-        let violations =
-            status.violations.iter().map(|(goal, count)| (goal.name().to_owned(), (*count).into()));
-        return print_json(&json!({
-            "state": status.state.name(),
-            "reason": status.reason,
-            "mode": mode,
-            "retiring": ids(&lists[0]),
-            "maintenance": ids(&lists[1]),
-            "moves": table.to_json(),
-            "moves_planned": status.moves_planned,
-            "bytes_left": status.bytes_left,
-            "violations": Map::from_iter(violations),
-        }));
+}
+
+fn write_series(page: &mut Page, status: &Status) {
+    let mut states = page.gauge("ottla_balancer_state", "1 for the state that the balancer is in.");
+    for state in State::ALL {
+        states.sample(&Labels::of("state", state.name()), state == status.state);
     }
-    let mut out = io::stdout().lock();
-    writeln!(out, "state        {}\nreason       {}", status.state.name(), escape::line(&status.reason))?;
-    writeln!(out, "mode         {}", mode.unwrap_or("unknown"))?;
-    for (name, list) in ["retiring", "maintenance"].iter().zip(&lists).filter(|(_, list)| !list.is_empty()) {
-        writeln!(out, "{name:13}{}", moves::joined(list, ","))?;
+    page.gauge("ottla_balancer_moves", "The balancer's moves in progress.").value(status.moves.len());
+    page.gauge(
+        "ottla_balancer_bytes_left",
+        "The bytes that its moves in progress and its planned moves must copy.",
+    )
+    .value(status.bytes_left);
+    let mut goals = page.gauge("ottla_balancer_goal_violations", "What is out of the bounds of each goal.");
+    for goal in Goal::ALL {
+        goals.sample(&Labels::of("goal", goal.name()), status.violations.get(&goal).copied().unwrap_or(0));
     }
-    if !table.is_empty() || status.moves_planned > 0 {
-        let (moves, left) = (plural(status.moves.len(), "move"), units::bytes(status.bytes_left as f64));
-        writeln!(out, "progress     {moves} in progress, {} planned, {left} left", status.moves_planned)?;
-    }
-    if !table.is_empty() {
-        writeln!(out)?;
-        table.write(&mut out, "")?;
-    }
-    Ok(())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,17 +6,17 @@ pub mod node;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ottla_admin::schemas::{self, RegistryClient};
 use ottla_client::ClientConfig;
+use ottla_commands::connect::{self, Options};
+use ottla_commands::exit::usage;
+use ottla_commands::interrupt::Interrupt;
+use ottla_commands::registry_option::RegistryOption;
 use ottla_console::{ConsoleConfig, Identity, MECHANISMS, Mode};
 use ottla_http::{Handler, HttpAddress, HttpListener};
+use ottla_registry_client::{RegistryClient, has_credentials, inherits_login};
 use tracing::warn;
 
-use crate::connect::{self, Options};
-use crate::exit::usage;
-use crate::http_service::{Certificate, has_private_key};
-use crate::interrupt::Interrupt;
-use crate::registry_option::RegistryOption;
+use crate::http_service::{Certificate, has_private_key, warn_of_host_acls};
 
 /// How long a page waits for a response of the schema registry.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,7 +51,7 @@ pub struct Args {
 
 pub fn run(args: &Args) -> Result<()> {
     args.connection.start_log(Some("info"));
-    let client = args.connection.config(&[], &[])?;
+    let client = args.connection.config(&[], &[("client.id", "ottla-console")])?;
     let (identity, tls) = (args.identity(&client)?, args.certificate.load(&args.listen)?);
     let mut interrupt = Interrupt::listen().context("install signal handlers")?;
     connect::run(async {
@@ -87,7 +87,9 @@ pub fn run(args: &Args) -> Result<()> {
         let config = ConsoleConfig { registry, ..config };
         warn_of_exposure(&config);
         println!("{}", listener.url());
+        let client = config.client.clone();
         tokio::select! {
+            () = warn_of_host_acls(&client) => {}
             () = listener.serve(Handler::of_service(ottla_console::router(config))) => {}
             () = interrupt.received() => {}
         }
@@ -100,8 +102,8 @@ impl Args {
     fn registry(&self, console: &ConsoleConfig) -> Result<Option<RegistryClient>> {
         let mut config = self.registry.apply(&console.client)?;
         let is_open = console.identity == Identity::Shared && !console.is_local();
-        let lends_login = console.identity != Identity::Shared && schemas::inherits_login(&config);
-        if !self.no_login && (lends_login || (is_open && schemas::has_credentials(&config))) {
+        let lends_login = console.identity != Identity::Shared && inherits_login(&config);
+        if !self.no_login && (lends_login || (is_open && has_credentials(&config))) {
             return usage(
                 "visitors would read it with the credentials of the client config; add --no-login to allow that",
             );

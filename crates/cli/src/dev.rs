@@ -11,12 +11,13 @@ use anyhow::{Context, Result};
 use ottla_auth::{ScramMechanism, Secret, SecurityProtocol};
 use ottla_client::ClientConfig;
 use ottla_client::blocking::Admin;
+use ottla_commands::exit::Usage;
+use ottla_commands::terminal_log;
 use ottla_server::development::{self, ADMIN, GeneratedSecurity, SecurityOptions};
 use tokio::sync::oneshot;
 use tracing::info;
 
-use crate::exit::Usage;
-use crate::{server, terminal_log};
+use crate::server;
 
 #[derive(clap::Args)]
 pub struct Args {

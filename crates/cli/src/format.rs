@@ -3,14 +3,13 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
+use ottla_admin::utc::Timestamp;
 use ottla_auth::ScramMechanism;
+use ottla_commands::password::PasswordSource;
 use ottla_commit_log::RealDisk;
 use ottla_model::Millis;
 use ottla_server::config::{self, ServerConfig};
 use ottla_server::storage::{self, FormatOptions, Quorum, scram};
-
-use crate::password::PasswordSource;
-use crate::utc::Timestamp;
 
 #[derive(clap::Args)]
 #[command(mut_group("PasswordSource", |group| group.requires("add_user")))]

@@ -1,16 +1,23 @@
-//! What the commands that serve HTTP share: their certificate, and how their users log in.
+//! What the commands that serve HTTP share: their certificate, how their users log in, and their users' addresses.
 
+use std::future::pending;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
-use ottla_admin::login::{Identity, MECHANISMS};
-use ottla_client::ClientConfig;
+use ottla_admin::login::{CallerAddresses, Identity, MECHANISMS};
+use ottla_client::admin::AclFilter;
+use ottla_client::{Admin, ClientConfig, Error};
+use ottla_commands::exit::{Usage, usage};
 use ottla_http::HttpAddress;
-use ottla_server::services::ClientAccess;
+use ottla_model::ErrorCode;
+use ottla_server::services::{ClientAccess, ClusterWatch};
 use ottla_tls::{ListenerUse, ServerTls, TlsSettings};
+use tracing::warn;
 
-use crate::exit::{Usage, usage};
+/// The interval at which a standalone service checks whether ACLs name hosts.
+const ACL_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
 pub struct Certificate {
@@ -67,4 +74,32 @@ pub fn has_private_key(client: &ClientConfig) -> bool {
     ["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"]
         .iter()
         .any(|it| client.is_set(it))
+}
+
+/// Returns the means by which a node's service presents its callers' addresses.
+pub fn caller_addresses(cluster: &ClusterWatch) -> CallerAddresses {
+    let cluster = cluster.clone();
+    CallerAddresses::new(move |address| cluster.present_caller(address))
+}
+
+/// Warns once as soon as ACLs name hosts, or if that cannot be checked, because the brokers see only the address of a
+/// standalone service. Never returns.
+pub async fn warn_of_host_acls(client: &ClientConfig) {
+    let consequence = "they apply to the address of this process, not to those of its HTTP callers";
+    loop {
+        match acls_name_hosts(client).await {
+            Ok(false) => tokio::time::sleep(ACL_CHECK_INTERVAL).await,
+            Ok(true) => break warn!("some ACLs name hosts: {consequence}"),
+            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => break,
+            Err(error) => {
+                break warn!("cannot check whether ACLs name hosts ({error}); if any do, {consequence}");
+            }
+        }
+    }
+    pending().await
+}
+
+async fn acls_name_hosts(client: &ClientConfig) -> Result<bool, Error> {
+    let acls = Admin::new(client)?.describe_acls(&AclFilter::default()).await?;
+    Ok(acls.iter().any(|acl| &*acl.host != "*"))
 }

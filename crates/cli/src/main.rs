@@ -1,78 +1,38 @@
-//! `ottla`: one binary for the server and its tools. One file per command.
+//! `ottla`: one binary for the server and its tools.
 //!
-//! Owns the process: the allocator, arguments, the terminal log and exit codes. Every failure ends as a line `error: …`
+//! This crate has the commands that run a server or need a node's code, and the services that a node hosts. It is
+//! compiled after `ottla-server`, so every other command belongs in `ottla-commands`.
+//!
+//! Owns the process: the allocator, arguments and exit codes. Every failure ends as a line `error: …`
 //! on stderr and a non-zero exit code, without a backtrace.
 
+// Its `println!` and related macros replace the standard ones.
 #[macro_use]
-mod print;
+extern crate ottla_commands;
 
-mod acls;
 mod balancer;
-mod cluster;
-mod completion;
-mod configs;
 mod console;
-mod consume;
 mod dev;
-mod dump;
-mod elect;
-mod features;
 mod format;
-mod groups;
-mod load;
-mod log_dirs;
-mod man;
+mod http_service;
 mod migrate_zookeeper;
 mod mirrors;
-mod offsets;
-mod perf;
-mod produce;
+mod node_label;
 mod quorum;
-mod quotas;
-mod reassign;
-mod records;
 mod registry;
 mod restore;
-mod schemas;
 mod scripts;
 mod server;
-mod tier;
-mod tokens;
-mod topics;
-mod transactions;
-mod usage_error;
-mod users;
-mod zk;
 mod zookeeper;
-
-mod clusters;
-mod confirm;
-mod connect;
-mod diagnosis;
-mod escape;
-mod exit;
-mod habits;
-mod help;
-mod hints;
-mod http_service;
-mod interrupt;
-mod moves;
-mod node_label;
-mod outcomes;
-mod password;
-mod progress;
-mod registry_option;
-mod select;
-mod table;
-mod terminal_log;
-mod text;
-mod waiting;
-mod withheld;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use ottla_admin::{quantity, utc};
+use ottla_commands::{
+    acls, cluster, completion, configs, consume, dump, elect, exit, features, groups, habits, help, journal,
+    load, log_dirs, man, offsets, perf, produce, quotas, reassign, records, schemas, tier, tokens, topics,
+    transactions, users, zk,
+};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -116,6 +76,8 @@ enum Command {
     RandomUuid,
     /// Print the files of a log directory: segments, indexes, snapshots, checkpoints
     Dump(dump::Args),
+    /// Replay the journal that a crash has left in a log directory
+    Journal(journal::Args),
     /// List, describe, create, delete and configure topics
     Topics(topics::Args),
     /// List, describe and delete groups of all types, and reset their offsets
@@ -139,9 +101,9 @@ enum Command {
     /// Describe the log directories of brokers
     LogDirs(log_dirs::Args),
     /// Balance replicas, leaders and disk use over the brokers
-    Balancer(balancer::Args),
+    Balancer(ottla_commands::balancer::Args),
     /// Copy topics from another Kafka cluster at the same offsets, and switch over to the copies
-    Mirrors(mirrors::Args),
+    Mirrors(ottla_commands::mirrors::Args),
     /// Reassign partitions to other brokers
     Reassign(reassign::Args),
     /// Elect preferred or unclean partition leaders
@@ -179,8 +141,13 @@ fn command() -> clap::Command {
     habits::with_aliases(help::complete(Arguments::command()))
 }
 
+/// Returns the commit that the binary was built from, if it is known.
+fn commit() -> Option<&'static str> {
+    env!("OTTLA_VERSION").split_once(" (")?.1.strip_suffix(')')
+}
+
 fn main() -> ExitCode {
-    if let Some(code) = scripts::run(std::env::args_os()) {
+    if let Some(code) = ottla_commands::scripts::run(std::env::args_os(), scripts::OF_NODES) {
         return code;
     }
     completion::respond_if_requested(command);
@@ -202,6 +169,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Dump(args) => dump::run(&args),
+        Command::Journal(args) => journal::run(&args),
         Command::Topics(args) => topics::run(args),
         Command::Groups(args) => groups::run(args),
         Command::Transactions(args) => transactions::run(args),
@@ -213,13 +181,13 @@ fn main() -> ExitCode {
         Command::Records(args) => records::run(args),
         Command::Tier(args) => tier::run(args),
         Command::LogDirs(args) => log_dirs::run(args),
-        Command::Balancer(args) => balancer::run(args),
-        Command::Mirrors(args) => mirrors::run(args),
+        Command::Balancer(args) => ottla_commands::balancer::run(args),
+        Command::Mirrors(args) => ottla_commands::mirrors::run(args),
         Command::Reassign(args) => reassign::run(args),
         Command::Elect(args) => elect::run(args),
         Command::Quorum(args) => quorum::run(args),
         Command::Features(args) => features::run(args),
-        Command::Cluster(args) => cluster::run(args),
+        Command::Cluster(args) => cluster::run(args, commit()),
         Command::Clients(args) => load::clients::run(&args),
         Command::Top(args) => load::top::run(&args),
         Command::Acls(args) => acls::run(args),

@@ -3,16 +3,15 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_admin::utc::Timestamp;
 use ottla_auth::Secret;
+use ottla_commands::waiting;
+use ottla_commands::zk::{Session, with_exit_code};
 use ottla_commit_log::RealDisk;
 use ottla_model::Millis;
 use ottla_server::config::{self, ServerConfig};
 use ottla_server::storage;
 use ottla_zk_migration::{Cluster, Directories, Error, Findings, Node, read_znodes, translate};
-
-use crate::utc::Timestamp;
-use crate::waiting;
-use crate::zk::{Session, with_exit_code};
 
 #[derive(clap::Args)]
 pub struct Args {

@@ -7,6 +7,10 @@ use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
 use ottla_admin::pattern::TopicRegex;
+use ottla_admin::utc::Timestamp;
+use ottla_commands::connect;
+use ottla_commands::exit::{self, usage};
+use ottla_commands::table::{Format, Table, print_json};
 use ottla_commit_log::{Disk, RealDisk};
 use ottla_model::{Millis, NodeId};
 use ottla_restore::{
@@ -17,10 +21,6 @@ use ottla_server::storage::{self, FormatOptions, Quorum};
 use serde_json::{Value, json};
 
 use self::stores::Stores;
-use crate::connect;
-use crate::exit::{self, usage};
-use crate::table::{Format, Table, print_json};
-use crate::utc::Timestamp;
 
 const URL: &str = "remote.storage.url";
 

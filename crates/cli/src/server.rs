@@ -17,6 +17,7 @@ use std::time::Instant;
 use std::{fs, thread};
 
 use anyhow::{Context, Result, bail};
+use ottla_commands::terminal_log;
 use ottla_commit_log::RealDisk;
 use ottla_runtime::memory;
 use ottla_runtime::threads::{Placement, Threads};
@@ -32,7 +33,6 @@ use tracing::{info, warn};
 
 use crate::registry::node::NodeRegistry;
 use crate::registry::validation::Validator;
-use crate::terminal_log;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -171,7 +171,7 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
     let registry = NodeRegistry::default();
     let mut services = registry.services(&config);
     services.extend(crate::console::node::service(&config, registry.clone()));
-    services.extend([crate::balancer::node::service(), crate::mirrors::node::service()]);
+    services.extend([crate::balancer::service(), crate::mirrors::service()]);
     let environment = Environment {
         threads: Some(threads),
         quorum_runtime: Some(quorum_runtime.handle().clone()),

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_commands::terminal_log;
 use ottla_ensemble::{EnsembleConfig, Environment, Server};
 use tracing::{info, warn};
 
 use crate::server::{Signals, raise_descriptors_max, start_runtime};
-use crate::terminal_log;
 
 #[derive(clap::Args)]
 pub struct Args {

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use ottla_admin::schemas::{Method, RegistryError, Response, Transport};
 use ottla_registry::Registry;
+use ottla_registry_client::{Method, RegistryError, Response, Transport};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 

@@ -2,17 +2,17 @@
 
 use std::net::SocketAddr;
 
-use ottla_admin::schemas::RegistryClient;
 use ottla_client::ClientConfig;
 use ottla_console::{ConsoleConfig, Mode};
 use ottla_http::Handler;
+use ottla_registry_client::RegistryClient;
 use ottla_server::config::ServerConfig;
-use ottla_server::services::{ClientAccess, ListenerChoice, Service, advertised_host};
+use ottla_server::services::{ClientAccess, HttpPort, ListenerChoice, Service, advertised_host};
 use tracing::info;
 
 use super::local_registry::LocalRegistry;
 use super::{host_name, warn_of_exposure};
-use crate::http_service::identity_at;
+use crate::http_service::{caller_addresses, identity_at};
 use crate::registry::node::NodeRegistry;
 
 const LISTENER: &str = "http.console.listener";
@@ -25,14 +25,15 @@ pub fn service(config: &ServerConfig, registry: NodeRegistry) -> Option<Service>
         if let Some(http) = context.http {
             let console = configure(context.config, mode, context.client, http.address())?;
             let registry = registry.registry().cloned().map(LocalRegistry).map(RegistryClient::new);
-            let console = ConsoleConfig { is_https: http.is_https(), registry, ..console };
+            let addresses = caller_addresses(&context.cluster);
+            let console = ConsoleConfig { is_https: http.is_https(), registry, addresses, ..console };
             info!("the console is at {}", http.url());
             warn_of_exposure(&console);
             http.mount(Handler::of_service(ottla_console::router(console)));
         }
         Ok(context.stop.received())
     });
-    Some(service.with_listener(listener(config)))
+    Some(service.with_listener(listener(config)).with_port(HttpPort::Node))
 }
 
 fn mode(config: &ServerConfig) -> Option<Mode> {

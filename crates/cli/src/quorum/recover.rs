@@ -6,15 +6,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_admin::utc::Timestamp;
+use ottla_commands::confirm::Consent;
+use ottla_commands::table::{Format, Table, print_json};
 use ottla_commit_log::RealDisk;
 use ottla_model::Millis;
 use ottla_server::config::{self, ServerConfig};
 use ottla_server::storage::{Recovered, Recovery};
 use serde_json::Value;
-
-use crate::confirm::Consent;
-use crate::table::{Format, Table, print_json};
-use crate::utc::Timestamp;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A proxy accepts a connection for a stopped node, and closes it within this time. A node waits for a request.

@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail};
+use ottla_admin::utc::Timestamp;
+use ottla_commands::exit::usage;
 use ottla_restore::{Contents, OwnStore, Plan, RetryingStore, Source};
 use ottla_server::config::ServerConfig;
 use ottla_store::{Store, StoreConfig};
 
 use super::{Args, Findings, URL};
-use crate::exit::usage;
-use crate::utc::Timestamp;
 
 pub struct Stores<'a> {
     args: &'a Args,

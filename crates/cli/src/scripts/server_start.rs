@@ -8,11 +8,11 @@ use std::{env, io};
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
+use ottla_commands::scripts::options::{Exit, Outcome, parsed};
+use ottla_commands::{exit, terminal_log};
 use rustix::process::setsid;
 
-use super::options::{Exit, Outcome};
-use super::storage::parsed;
-use crate::{exit, server, terminal_log};
+use crate::server;
 
 const NAME: &str = "kafka-server-start";
 const DAEMON: &str = "-daemon";

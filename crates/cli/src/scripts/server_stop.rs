@@ -1,12 +1,11 @@
 //! `kafka-server-stop`: signals the Ottla nodes of this machine. It does not wait for them to exit.
 
 use clap::Parser;
+use ottla_commands::scripts::options::{Exit, Outcome, parsed};
 use ottla_server::config::Roles;
 use rustix::io::Errno;
 use rustix::process::{Signal, kill_process};
 
-use super::options::{Exit, Outcome};
-use super::storage::parsed;
 use crate::node_label::{self, LabelledNode};
 
 /// Stop the Ottla nodes of this machine, with SIGTERM or the signal in the variable SIGNAL.

@@ -1,10 +1,10 @@
 //! `kafka-storage`: formats and inspects log directories, with the code of `ottla format` and `ottla info`.
 
 use clap::{Parser, Subcommand};
-use ottla_metadata::features::{self, METADATA_VERSION, MetadataVersion, SupportedFeature};
+use ottla_commands::exit;
+use ottla_commands::scripts::options::{Exit, Outcome, parsed};
+use ottla_commands::scripts::releases::{feature_dependencies, version_mapping};
 
-use super::options::{Exit, Outcome};
-use crate::exit;
 use crate::format::{self, FormatArgs, InfoArgs};
 
 /// The Kafka storage tool.
@@ -60,66 +60,4 @@ pub fn run(words: &[String]) -> Outcome {
         }
     };
     outcome.map_err(|error| Exit::Failed(exit::text(&error)))
-}
-
-/// Returns the metadata version of a release, such as `4.0` or `4.0-IV3`.
-pub fn metadata_version(release: &str) -> Outcome<MetadataVersion> {
-    MetadataVersion::from_name(release).ok_or_else(|| {
-        let names =
-            (MetadataVersion::MIN.0..=MetadataVersion::LATEST.0).map(|level| MetadataVersion(level).name());
-        let names = names.collect::<Vec<_>>().join(", ");
-        Exit::Failed(format!("Unknown metadata.version '{release}'. Supported metadata.version are: {names}"))
-    })
-}
-
-/// Prints the default feature levels of a release, or of the latest one.
-pub fn version_mapping(release: Option<String>) -> Outcome {
-    let release = release.unwrap_or_else(|| MetadataVersion::LATEST.name());
-    let version = metadata_version(&release)?;
-    println!("{METADATA_VERSION}={} ({release})", version.0);
-    for feature in features::SUPPORTED.iter().filter(|feature| feature.name != METADATA_VERSION) {
-        println!("{}={}", feature.name, feature.default_level(version));
-    }
-    Ok(())
-}
-
-/// Prints the dependencies of `NAME=LEVEL`.
-pub fn feature_dependencies(text: &str) -> Outcome {
-    let failed = |message| Err(Exit::Failed(message));
-    let (name, level) = text.split_once('=').unwrap_or((text, ""));
-    let Ok(number) = level.parse::<i16>() else {
-        return failed(format!("Invalid version format: {level} for feature {name}"));
-    };
-    let Some(feature) = SupportedFeature::named(name) else {
-        return failed(format!("Unknown feature: {name}"));
-    };
-    let shown = |name: &str, level: i16| match name {
-        METADATA_VERSION => format!("{name}={level} ({})", MetadataVersion(level)),
-        _ => format!("{name}={level}"),
-    };
-    match features::dependency(name, number) {
-        _ if !feature.supports(number) && name == METADATA_VERSION => {
-            return failed(format!("Unknown {name} {number}"));
-        }
-        _ if !feature.supports(number) => {
-            return failed(format!("Feature level {number} is not supported for feature {name}"));
-        }
-        None => println!("{} has no dependencies.", shown(name, number)),
-        Some((other, needed)) => {
-            println!("{} requires:\n    {}", shown(name, number), shown(other, needed));
-        }
-    }
-    Ok(())
-}
-
-/// Parses the arguments of a script with clap. As in Apache Kafka's tools, an unambiguous prefix stands for an option
-/// or a subcommand, and a usage error exits with 1, not 2.
-pub fn parsed<A: Parser>(name: &str, words: &[String]) -> Outcome<A> {
-    let command = A::command().infer_long_args(true).infer_subcommands(true);
-    let matches = command.try_get_matches_from(std::iter::once(name).chain(words.iter().map(String::as_str)));
-    matches.and_then(|matches| A::from_arg_matches(&matches)).map_err(|error| {
-        let status = u8::from(error.use_stderr());
-        let _ = error.print();
-        Exit::Status(status)
-    })
 }

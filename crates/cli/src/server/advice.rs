@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use ottla_commands::exit::with_hint;
 use ottla_commit_log::RealDisk;
 use ottla_server::config;
 use ottla_server::node::StartError;
 use ottla_server::storage::{self, OpenError};
 
 use super::default_node::PortInUse;
-use crate::exit::with_hint;
 
 /// Adds a hint to the error of a node that was started with this file and these overrides, if there is one for it.
 pub fn add(error: anyhow::Error, file: Option<&Path>, overrides: &[String]) -> anyhow::Error {

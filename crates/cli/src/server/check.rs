@@ -4,13 +4,13 @@
 use std::path::Path;
 
 use anyhow::{Error, Result, anyhow};
+use ottla_commands::exit::{self, Reported};
 use ottla_commit_log::RealDisk;
 use ottla_server::config::{self, ServerConfig, Variables};
 use ottla_server::node::{self, StartError};
 use ottla_server::storage;
 
 use super::{Source, advice, from_env};
-use crate::exit::{self, Reported};
 
 pub fn run(source: Source, file: Option<&Path>, overrides: &[String]) -> Result<()> {
     let variables = Variables::from_env();

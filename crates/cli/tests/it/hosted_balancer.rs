@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
@@ -20,9 +20,7 @@ struct Cluster {
 
 impl Cluster {
     fn format() -> Self {
-        let held = [(); 3].map(|()| [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()));
-        let addresses: Vec<_> =
-            held.iter().map(|of| of.each_ref().map(|it| it.local_addr().unwrap())).collect();
+        let addresses: Vec<[SocketAddr; 4]> = (0..3).map(|_| ottla_ports::free_ports().unwrap()).collect();
         let voters: Vec<_> = (1..).zip(&addresses).map(|(id, [_, _, at, _])| format!("{id}@{at}")).collect();
         let (home, voters) = (Home::new(), voters.join(","));
         for (id, [client, internal, controller, http]) in (1..).zip(&addresses) {

@@ -173,7 +173,7 @@ fn mirror_follows_its_source_and_a_planned_stop_loses_nothing() {
     for name in regex::Regex::new(r"ottla_mirror_\w+").unwrap().find_iter(rules) {
         eventually(true, || site.page("/metrics").contains(&format!("\n{}{{mirror=\"m\"", name.as_str())));
     }
-    assert!(site.page("/mirrors").contains("1 MIRRORING"));
+    assert!(site.page("/mirrors").contains("1 mirroring"));
     assert!(site.page("/topics/t/partitions").contains("This mirror topic is read-only"));
 
     prints(to, "mirrors pause m t");

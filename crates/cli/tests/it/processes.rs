@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
@@ -23,8 +23,7 @@ pub struct Cluster {
 impl Cluster {
     /// Each node has these log directories, with its id appended.
     pub fn start(voters: usize, log_dirs: &[&str]) -> Self {
-        let held = [(); 5].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let addresses: [SocketAddr; 5] = held.each_ref().map(|it| it.local_addr().unwrap());
+        let addresses: [SocketAddr; 5] = ottla_ports::free_ports().unwrap();
         let quorum = Vec::from_iter((1..=voters).map(|id| format!("{id}@{}", addresses[id - 1]))).join(",");
         let (home, nodes) = (Home::new(), Vec::from_iter((1..=voters).chain(BROKERS)));
         for id in &nodes {
@@ -44,7 +43,6 @@ impl Cluster {
         for id in &nodes {
             cluster.shell(&format!("ottla format --cluster-id fBz4bTzOSm2pHzSsPgJDpA --config {id}"));
         }
-        drop(held);
         cluster.launch(&nodes);
         cluster.until("two brokers", || cluster.passes("cluster health --brokers 2"));
         prints(&cluster.bootstrap, "topics create t --assignment 4:5");

@@ -57,7 +57,7 @@ fn controller_that_lost_its_disk_is_replaced_by_its_id() {
     let (bootstrap, quorum) = (cluster.bootstrap_servers(), cluster.broker(1).controller_address());
     let cluster_id = prints(&bootstrap, "cluster id");
     let start = || {
-        let (home, address) = (Home::new(), TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap());
+        let (home, [address]) = (Home::new(), ottla_ports::free_ports().unwrap());
         let properties = format!(
             "node.id=4\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n\
              listeners=CONTROLLER://{address}\ncontroller.quorum.bootstrap.servers={quorum}\n"
@@ -96,7 +96,7 @@ fn controller_that_lost_its_disk_is_replaced_by_its_id() {
 #[test]
 fn recover_rejects_running_nodes_and_turns_a_static_quorum_into_one_voter() {
     let (home, other) = (Home::new(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let own = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let [own] = ottla_ports::free_ports().unwrap();
     let configure = |more_voters: &str| {
         let properties = format!(
             "node.id=1\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n\

@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::tier::{self, Need};
 
 /// The commit of the last release. The part `semver` of `cargo xtask ci` names it too.
-const LAST_RELEASE: &str = "4fcc79d";
+const LAST_RELEASE: &str = "43a12a8";
 
 /// Builds the clients that compile librdkafka ahead of the tests that use them.
 /// If a build fails, those tests repeat it and report the error.
@@ -175,7 +175,7 @@ pub fn telemetry_programs() -> Result<String> {
     Ok(format!("{}:{jars}", compile_java("telemetry", &jars, &["-Xlint:all", "-Werror"])?.display()))
 }
 
-/// Returns the class path for the program of `clients/avro`, with Apache Avro 1.12.2.
+/// Returns the class path for the program of `clients/avro`, with Apache Avro 1.12.1.
 pub fn avro_reference() -> Result<String> {
     let jars = maven_jars("clients/avro/pom.xml", "avro-jars")?;
     let classes = compile_java("avro", &jars, &["-Xlint:all", "-Werror"])?;

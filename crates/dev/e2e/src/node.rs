@@ -4,12 +4,13 @@
 //! the same directory, also with another implementation.
 
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+pub use ottla_ports::free_ports;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -209,7 +210,7 @@ impl Node {
         fs::create_dir_all(&data).context("create the data directory")?;
         let broken = match place.disk {
             Disk::Second(_) => home.path().join("more"),
-            Disk::Plain | Disk::Loop(_) | Disk::Memory(_) => data,
+            Disk::Plain | Disk::Loop(_) | Disk::Xfs(_) | Disk::Memory(_) => data,
         };
         fs::create_dir_all(&broken).context("create the directory of a disk")?;
         let mount = Mount::make(place.disk, &broken)?;
@@ -262,7 +263,8 @@ impl Node {
                 extra.replace("{home}", &self.home().display().to_string()).replace("{id}", &id.to_string()),
             dirs = match self.place.disk {
                 Disk::Second(_) => format!("{},{}", self.data().display(), self.second().display()),
-                Disk::Plain | Disk::Loop(_) | Disk::Memory(_) => self.data().display().to_string(),
+                Disk::Plain | Disk::Loop(_) | Disk::Xfs(_) | Disk::Memory(_) =>
+                    self.data().display().to_string(),
             },
         );
         fs::write(self.properties(), properties).context("write server.properties")
@@ -644,17 +646,4 @@ fn loaded_classes(implementation: Implementation) -> Result<PathBuf> {
         node.stop().map(drop)
     })?;
     Ok(dir.join(ARCHIVE))
-}
-
-/// Ports that were free a moment ago; bound together so that they differ.
-pub fn free_ports<const N: usize>() -> Result<[SocketAddr; N]> {
-    let mut held = Vec::new();
-    for _ in 0..N {
-        held.push(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("find a free port")?);
-    }
-    let mut ports = [SocketAddr::from((Ipv4Addr::LOCALHOST, 0)); N];
-    for (port, listener) in ports.iter_mut().zip(&held) {
-        *port = listener.local_addr().context("name a free port")?;
-    }
-    Ok(ports)
 }

@@ -5,7 +5,9 @@ mod layers;
 mod links;
 mod log_lines;
 mod modules;
+mod patterns;
 mod purity;
+mod test_targets;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -34,6 +36,7 @@ pub fn run() -> Result<()> {
     for path in &files {
         let Ok(text) = fs::read_to_string(root.join(path)) else { continue };
         check_text(root, path, &text, &mut faults);
+        faults.extend(patterns::check(path, &text));
         crates.extend(Crate::parse(path, &text));
         if path.extension().is_some_and(|extension| extension == "rs") {
             check_source(path, &text, &mut faults);
@@ -45,6 +48,11 @@ pub fn run() -> Result<()> {
     faults.extend(links::check(&files, &pages));
     faults.extend(layers::check(&crates));
     for member in &crates {
+        let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
+        let (manifest, sources) = (read(&member.folder.join("Cargo.toml")), member.folder.join("src"));
+        for file in files.iter().filter(|file| file.starts_with(&sources)) {
+            faults.extend(test_targets::check(&manifest, file, &read(file)));
+        }
         for target in files.iter().filter(|file| is_target(member, file)) {
             let modules = modules::of_target(root, target)?;
             if member.layer == Layer::Pure {

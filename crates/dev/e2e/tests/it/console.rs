@@ -34,9 +34,13 @@ fn mounted(node: &Node) -> Result<()> {
     })
 }
 
-/// Checks a page in both themes and on a phone.
+/// Checks a page on a laptop, in both themes and on a phone.
 fn inspect(browser: &Browser, name: &str) -> Result<()> {
     browser.until("document.title !== 'run' && !document.querySelector('main script, main img')")?;
+    browser.resize(1280)?;
+    browser
+        .until("[...document.querySelectorAll('.scroll')].every((it) => it.scrollWidth <= it.clientWidth)")
+        .with_context(|| format!("a table of the page {name} is clipped at 1280 pixels"))?;
     for (variant, theme, width) in [("-dark", "dark", 1360), ("-phone", "light", 390), ("", "light", 1360)] {
         browser.resize(width)?;
         browser.evaluate(&format!("document.documentElement.dataset.theme = '{theme}'"))?;

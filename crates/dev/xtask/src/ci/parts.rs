@@ -14,8 +14,8 @@ use super::prerequisite::{
 use crate::command::{self, cargo, run};
 use crate::{e2e, fuzz, schemas, sim, tidy};
 
-/// The last release, whose public API must keep working.
-const RELEASE: &str = "4fcc79d";
+/// The commits whose public API must keep working.
+const RELEASES: [&str; 2] = ["4fcc79d", "43a12a8"];
 /// The features that enable the test targets which `cargo test --workspace` leaves out.
 const ALL_TESTS: &str = "--features ottla-e2e/black-box,ottla-sim/planted-bugs";
 
@@ -233,9 +233,11 @@ fn rustdoc() -> Result<()> {
 
 /// Checks the two public crates, and the two that they re-export, for changes that break their users.
 fn semver() -> Result<()> {
-    let mut check = cargo(&format!("semver-checks --baseline-rev {RELEASE} --release-type minor"));
-    for package in ["ottla-client", "ottla-testing", "ottla-model", "ottla-protocol"] {
-        check.args(["--package", package]);
-    }
-    run(&mut check)
+    RELEASES.iter().try_for_each(|release| {
+        let mut check = cargo(&format!("semver-checks --baseline-rev {release} --release-type minor"));
+        for package in ["ottla-client", "ottla-testing", "ottla-model", "ottla-protocol"] {
+            check.args(["--package", package]);
+        }
+        run(&mut check)
+    })
 }

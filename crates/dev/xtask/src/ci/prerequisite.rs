@@ -44,6 +44,7 @@ pub const CLUSTERS: &[Prerequisite] = &[
     Program("iptables"),
     Program("nsenter"),
     Program("mkfs.ext4"),
+    Program("mkfs.xfs"),
     Program("g++"),
     Program("make"),
     Program("cmake"),

@@ -7,10 +7,15 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use crate::command::{cargo, stdout};
+use crate::command::{cargo, root, stdout};
 
 /// The depth at which crates keep the licences of the C libraries that they bundle.
 const DEPTH_MAX: usize = 3;
+/// The files of other projects that are built into the binary, and the directories with their licences.
+const BUILT_IN: [(&str, &str); 2] = [
+    ("the meta-schemas of JSON Schema", "crates/pure/schemas/src/json/meta"),
+    ("the well-known types of Protocol Buffers", "crates/pure/schemas/src/protobuf/well_known"),
+];
 
 /// Returns a list of the crates, followed by each distinct licence text with the crates that contain it.
 pub fn of_dependencies() -> Result<String> {
@@ -35,6 +40,11 @@ pub fn of_dependencies() -> Result<String> {
         notice += &format!("{name}: {}\n", field("license"));
         let directory = Path::new(field("manifest_path")).parent().context("a manifest has no directory")?;
         for text in texts(directory, DEPTH_MAX)? {
+            users.entry(text).or_default().insert(name);
+        }
+    }
+    for (name, directory) in BUILT_IN {
+        for text in texts(&root().join(directory), 1)? {
             users.entry(text).or_default().insert(name);
         }
     }

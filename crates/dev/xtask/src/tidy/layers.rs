@@ -5,18 +5,20 @@ use std::path::{Path, PathBuf};
 
 /// Crates, and the only crates that they may depend on directly.
 const ONLY: &[(&str, &str)] = &[
-    ("model protocol-derive assignor zk-protocol transport scenario", ""),
-    ("record raft auth replication delivery runtime", "model"),
+    ("model protocol-derive assignor zk-protocol transport scenario budget", ""),
+    ("record raft replication delivery runtime", "model"),
+    ("patterns", "budget"),
+    ("auth", "model patterns"),
     ("protocol", "model protocol-derive"),
-    ("metadata controller coordinator", "model protocol metadata auth assignor"),
+    ("metadata controller coordinator", "model protocol metadata auth assignor patterns"),
     ("lag", "model protocol record"),
-    ("mirroring", "model protocol record metadata auth"),
+    ("mirroring", "model protocol record metadata auth patterns"),
     ("znodes", "record zk-protocol"),
     // Storage knows no network.
     ("commit-log", "model record"),
     ("quorum", "model protocol record raft commit-log"),
     // The console reaches a cluster only through the client.
-    ("console", "model client admin auth login http schemas balancer mirror"),
+    ("console", "model client admin auth login http schemas registry-client balancer mirror"),
 ];
 
 /// Crates, and the crates that they must not pull in, not even through others.
@@ -40,6 +42,8 @@ const NEVER: &[(&str, &str)] = &[
     ("restore", "server client"),
     // The binary gives a node its validator, so that test brokers need no schema library.
     ("server testing", "schemas"),
+    // These two take longest to compile, and must be able to do so at the same time.
+    ("commands", "server"),
     ("cli", "testing"),
 ];
 

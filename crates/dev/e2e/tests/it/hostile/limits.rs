@@ -143,9 +143,9 @@ fn one_api(key: ApiKey) -> Result<Vec<String>> {
 
 /// Returns the limits on entries and bytes. A test of the server checks this page against its API table.
 fn documented_limits(key: ApiKey) -> Result<(usize, usize)> {
-    let page = std::fs::read_to_string(artifacts::crate_dir().join("../../../docs/limits.md"))?;
+    let page = std::fs::read_to_string(artifacts::crate_dir().join("../../../docs/api-limits.md"))?;
     let row = page.lines().find_map(|line| line.strip_prefix(&format!("| {} | ", key.name())));
-    let cells: Vec<&str> = row.context("find the API in docs/limits.md")?.split(" | ").collect();
+    let cells: Vec<&str> = row.context("find the API in docs/api-limits.md")?.split(" | ").collect();
     let bytes_max = if cells[1] == "any" { BODY_BYTES_MAX } else { cells[1].parse::<usize>()? << 20 };
     Ok((cells[0].replace(',', "").parse()?, bytes_max))
 }
