@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-pub use ottla_admin::login::{Identity, MECHANISMS};
-use ottla_admin::schemas::RegistryClient;
+pub use ottla_admin::login::{CallerAddresses, Identity, MECHANISMS};
 use ottla_client::ClientConfig;
+use ottla_registry_client::RegistryClient;
 
 /// The configuration of a console.
 #[derive(Clone, Debug)]
@@ -17,6 +17,8 @@ pub struct ConsoleConfig {
     pub cluster_name: Option<String>,
     /// The principal as which requests are sent.
     pub identity: Identity,
+    /// The means by which the brokers learn the visitors' addresses.
+    pub addresses: CallerAddresses,
     /// Whether the console may change the cluster and show records.
     pub mode: Mode,
     /// The address on which the console is served.
@@ -50,6 +52,7 @@ impl ConsoleConfig {
             client,
             cluster_name: None,
             identity,
+            addresses: CallerAddresses::default(),
             mode,
             address,
             is_https: false,
@@ -85,7 +88,7 @@ impl ConsoleConfig {
     }
 }
 
-/// The limits of a console.
+/// The limits of a console. One user, or without logins one address, gets about half of what the others leave.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// The most sessions. Each has a client with a thread.
@@ -131,13 +134,13 @@ impl Default for Limits {
             user_sessions_max: 8,
             session_idle: Duration::from_secs(30 * 60),
             session_lifetime: Duration::from_secs(12 * 3600),
-            logins_max: 4,
+            logins_max: 8,
             pages_max: 16,
             scans_max: 4,
             scan_bytes_max: 256 << 20,
             batch_bytes_max: 16 << 20,
             unsent_bytes_max: 64 << 20,
-            transfers_max: 1,
+            transfers_max: 2,
             transfer_bytes_max: 32 << 20,
             read_bytes_max: 1 << 30,
             streams_max: 64,

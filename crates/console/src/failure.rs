@@ -44,7 +44,8 @@ impl Failure {
 
     /// Reports that the console has reached its limit of `things`.
     pub fn busy(limit: usize, things: &str) -> Self {
-        let message = format!("The console has reached its limit of {limit} {things}. Try again later.");
+        let message =
+            format!("The console has reached its limit of {limit} {things}, or your share. Try again later.");
         Self::new(StatusCode::TOO_MANY_REQUESTS, "Too busy", message)
     }
 

@@ -13,13 +13,14 @@ use axum::http::{Method, StatusCode};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use futures_util::future::BoxFuture;
 use ottla_auth::Secret;
+use ottla_http::Peer;
 use ottla_http::origin::{header_text, is_cross_origin, is_forwarded, own_host};
 use tokio::time::timeout;
 
 use crate::config::Identity;
 use crate::console::Console;
 use crate::failure::Failure;
-use crate::history;
+use crate::history::sampling;
 use crate::ui::page::{Page, Section};
 use crate::ui::url::Url;
 use crate::visit::{Cookies, Outcome, Params, Reply, Visit};
@@ -114,6 +115,7 @@ async fn read(
         console,
         session: None,
         is_post,
+        address: Peer::address_of(&head.extensions),
         path: head.uri.path().to_owned(),
         params: Params { captures, fields },
         cookies,
@@ -145,9 +147,12 @@ async fn admit(visit: &mut Visit, access: Access, handler: Handler, headers: &He
     if access == Access::Public {
         return handler(visit).await;
     }
-    if is_shared {
-        visit.session = Some(console.sessions.shared(&console.config.client)?);
-    }
+    let origin = console.config.addresses.origin(visit.address);
+    visit.session = match visit.session.take() {
+        _ if is_shared => Some(console.sessions.shared(&console.config.client, &origin)?),
+        Some(session) => console.sessions.at_origin(&visit.token, session, &origin)?,
+        None => None,
+    };
     let Some(session) = visit.session.clone() else { return Ok(to_login(visit)) };
     if visit.is_post && visit.is_read_only() {
         return Err(Failure::new(
@@ -159,7 +164,7 @@ async fn admit(visit: &mut Visit, access: Access, handler: Handler, headers: &He
     check_lengths(visit)?;
     let limit: Duration = session.admin.client().api_timeout() * API_TIMEOUTS_MAX;
     let work = async {
-        let _permit = console.pages.acquire().await;
+        let _permit = console.pages.acquire(&visit.party()).await;
         let outcome = handler(visit).await;
         let is_page = !matches!(outcome, Ok(Reply::Redirect { .. } | Reply::Other(_)));
         // The layout warns of a cluster with problems. A page that has never reached the cluster says so itself.
@@ -178,7 +183,7 @@ async fn admit(visit: &mut Visit, access: Access, handler: Handler, headers: &He
         }
         outcome => {
             // Starting after the page keeps the first sample from delaying it.
-            history::start_sampling(&console, &session);
+            sampling::start_sampling(&console, &session);
             outcome
         }
     }
@@ -187,12 +192,13 @@ async fn admit(visit: &mut Visit, access: Access, handler: Handler, headers: &He
 /// Rejects a field that is too long for a request. A record and the plan of a reset are not sent as strings.
 fn check_lengths(visit: &Visit) -> Result<(), Failure> {
     let is_long = |(name, value): &&(String, String)| value.len() > FIELD_BYTES_MAX && name != "plan";
-    match visit.params.fields.iter().find(is_long) {
-        Some((name, _)) if !visit.path.ends_with("/produce") => {
+    let fields = visit.params.fields.iter().filter(|_| !visit.path.ends_with("/produce"));
+    match visit.params.captures.iter().chain(fields).find(is_long) {
+        Some((name, _)) => {
             let name = ottla_auth::quote(name);
             Err(Failure::invalid(format!("The field {name} is longer than {FIELD_BYTES_MAX} bytes.")))
         }
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 
@@ -206,7 +212,7 @@ fn respond(visit: &Visit, outcome: Outcome) -> Response {
     let mut response = match outcome.unwrap_or_else(|failure| failure_page(&failure, visit).into()) {
         Reply::Page(page) => {
             cookies.extend(visit.cookies.after_page());
-            match visit.console.count_unsent(page.render(visit).into()) {
+            match visit.console.count_unsent(&visit.party(), page.render(visit).into()) {
                 Ok(html) => (page.status, Html(html)).into_response(),
                 Err(busy) => (busy.status, Html(failure_page(&busy, visit).render(visit))).into_response(),
             }

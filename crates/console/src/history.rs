@@ -1,7 +1,7 @@
 //! The samples behind the charts. A session takes them as a client, so they show only what its user may see.
 
 mod sample;
-mod sampling;
+pub mod sampling;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -9,7 +9,6 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 pub use self::sample::Subject;
-pub use self::sampling::{points, start_sampling};
 use crate::health::Checked;
 
 /// The most samples of one series.

@@ -34,5 +34,5 @@ mod session;
 mod ui;
 mod visit;
 
-pub use config::{ConsoleConfig, Identity, Limits, MECHANISMS, Mode};
+pub use config::{CallerAddresses, ConsoleConfig, Identity, Limits, MECHANISMS, Mode};
 pub use routes::router;

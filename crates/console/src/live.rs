@@ -1,13 +1,13 @@
 //! Server-sent events. The data of each is a JSON string, so that no text in it can end the event.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::future::ready;
 
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, Sse};
 use futures_util::{Stream, StreamExt, stream};
+use ottla_http::FairQueue;
 use serde_json::Value;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::failure::Failure;
@@ -17,13 +17,18 @@ use crate::visit::{Outcome, Reply, Visit};
 /// The name of an event and its text.
 pub type Message = (&'static str, String);
 
-/// Sends a stream of events, for which it holds one of the `limit` permits of `places`.
+/// Sends a stream of events, for which it holds one of `places`.
 pub fn send(
-    places: &Arc<Semaphore>,
-    limit: usize,
+    visit: &Visit,
+    places: &FairQueue,
     messages: impl Stream<Item = Message> + Send + 'static,
 ) -> Outcome {
-    let permit = places.clone().try_acquire_owned().map_err(|_| Failure::busy(limit, "live streams"))?;
+    let busy = || Failure::busy(places.usage().1, "live streams");
+    let permit = places.try_acquire_many(&visit.party(), 1).ok_or_else(busy)?;
+    // The first ACL with a host ends the stream, because its client does not present the visitor's address.
+    let (addresses, address) = (visit.console.config.addresses.clone(), visit.address);
+    let presented = visit.session().address;
+    let messages = messages.take_while(move |_| ready(addresses.origin(address).address() == presented));
     let events = messages.map(move |(name, text)| {
         let _held = &permit;
         Ok::<_, Infallible>(Event::default().event(name).data(Value::from(text).to_string()))
@@ -41,5 +46,5 @@ pub fn updates(visit: &Visit, render: impl Fn(&Session) -> String + Send + 'stat
             timeout_at(end, changes.changed()).await.ok()?.ok()?;
             (!session.has_ended()).then(|| (session.clone(), (changes, session)))
         });
-    send(&visit.console.streams, limits.streams_max, samples.map(move |session| ("swap", render(&session))))
+    send(visit, &visit.console.streams, samples.map(move |session| ("swap", render(&session))))
 }

@@ -74,18 +74,22 @@ async fn open_session(visit: &Visit, mechanism: Option<&str>) -> Result<Secret, 
         InvalidCredentials::Incomplete => Failure::invalid("Enter a user name and a password, or a token."),
         InvalidCredentials::TooLong => Failure::invalid("The credentials are longer than 16 KiB."),
     })?;
-    let (_permit, user) = (console.logins.acquire().await, credentials.user());
+    let (user, address) = (credentials.user(), visit.address);
+    let _place = console.logins.acquire(address, user).await;
     let verify = async {
         let lifetime = console.config.limits.session_lifetime;
         let config = credentials.client_config(&console.config.client, mechanism, lifetime)?;
-        let session = Session::new(Some(user.to_owned()), &config)?;
+        let session =
+            Session::new(Some(user.to_owned()), &config, &console.config.addresses.origin(address))?;
         session.admin.metadata().await.map(|_| session)
     };
-    let session = verify.await.map_err(|error| describe(credentials.failure("console", &error)))?;
+    let session = verify
+        .await
+        .map_err(|error| describe(console.failed_logins.record(&credentials, address, &error)))?;
     let id = Cookies::new_id();
     console.sessions.end(&visit.token);
     console.sessions.add(&console.sessions.token(&id), session)?;
-    info!("{} logged in to the console", ottla_auth::quote(user));
+    info!("{} logged in to the console from {address}", ottla_auth::quote(user));
     Ok(id)
 }
 

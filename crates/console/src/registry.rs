@@ -1,11 +1,9 @@
 //! The schema registry of a console. Its client blocks, so every call runs on another thread.
 
-use std::sync::Arc;
-
 use axum::http::StatusCode;
 use ottla_admin::decode::RecordDecoder;
-use ottla_admin::schemas::{RegistryClient, RegistryError};
-use tokio::sync::Semaphore;
+use ottla_http::{FairQueue, Party};
+use ottla_registry_client::{RegistryClient, RegistryError};
 
 use crate::failure::Failure;
 
@@ -16,16 +14,12 @@ pub struct Registry {
     client: Option<RegistryClient>,
     /// Without a registry, it still decodes the internal topics.
     pub decoder: RecordDecoder,
-    calls: Arc<Semaphore>,
+    calls: FairQueue,
 }
 
 impl Registry {
     pub fn new(client: Option<RegistryClient>) -> Self {
-        Self {
-            decoder: RecordDecoder::new(client.clone()),
-            client,
-            calls: Arc::new(Semaphore::new(CALLS_MAX)),
-        }
+        Self { decoder: RecordDecoder::new(client.clone()), client, calls: FairQueue::new(CALLS_MAX) }
     }
 
     pub fn is_configured(&self) -> bool {
@@ -35,14 +29,11 @@ impl Registry {
     /// Runs calls to the registry. They count against the limit until they end, even if the request is cancelled.
     pub async fn call<T: Send + 'static>(
         &self,
+        party: Party,
         calls: impl FnOnce(&RegistryClient) -> Result<T, RegistryError> + Send + 'static,
     ) -> Result<T, Failure> {
         let client = self.client.clone().ok_or_else(missing)?;
-        let permit = self.calls.clone().acquire_owned().await;
-        let running = tokio::task::spawn_blocking(move || {
-            let _held = permit;
-            calls(&client)
-        });
+        let running = self.calls.run_blocking(&party, move || calls(&client));
         Ok(running.await.map_err(|_| ottla_client::Error::Closed)??)
     }
 }

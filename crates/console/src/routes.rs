@@ -71,6 +71,7 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/transaction", View, |visit| Box::pin(transactions::page(visit))),
     ("/transaction/abort", Change, |visit| Box::pin(transactions::abort(visit))),
     ("/clients", View, |visit| Box::pin(clients::list(visit))),
+    ("/clients/internal", View, |visit| Box::pin(clients::list(visit))),
     ("/clients/connections", View, |visit| Box::pin(clients::connections(visit))),
     ("/events", View, |visit| Box::pin(events::list(visit))),
     ("/acls", View, |visit| Box::pin(acls::list(visit))),

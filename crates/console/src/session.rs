@@ -1,9 +1,11 @@
-//! The session table. A session is one Kafka client: that of a person who has logged in, or the shared one.
+//! The session table. A session is one Kafka client: that of a person who has logged in, or a shared one.
+//! While ACLs name hosts, a client serves only one address.
 //!
 //! A browser has a random id in a cookie. Its HMAC is the CSRF token and the key in this table, so a visitor who has
 //! not logged in occupies no memory. Ending a session closes its client, which also ends its streams and its sampling.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,7 +14,7 @@ use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ottla_admin::internal_topics::InternalTopics;
-use ottla_admin::login::with_defaults;
+use ottla_admin::login::{Origin, with_defaults};
 use ottla_auth::Secret;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, ClientConfig};
@@ -26,9 +28,6 @@ use crate::health::{Checked, HealthChecks};
 use crate::history::History;
 use crate::load::Load;
 
-/// The key of the shared session. No token is empty.
-const SHARED: &str = "";
-
 type Table = Mutex<HashMap<String, Arc<Session>>>;
 
 pub struct Session {
@@ -38,6 +37,9 @@ pub struct Session {
     pub history: watch::Sender<History>,
     pub load: Load,
     pub is_sampling: AtomicBool,
+    /// The address that `admin` presents.
+    pub address: Option<IpAddr>,
+    config: ClientConfig,
     checks: HealthChecks,
     internal_topics: OnceCell<InternalTopics>,
     started: Instant,
@@ -46,8 +48,13 @@ pub struct Session {
 
 impl Session {
     /// Creates the client of a session, without connecting.
-    pub fn new(user: Option<String>, config: &ClientConfig) -> Result<Self, ottla_client::Error> {
-        let (admin, now) = (Admin::new(&with_defaults(config, "ottla-console"))?, Instant::now());
+    pub fn new(
+        user: Option<String>,
+        config: &ClientConfig,
+        origin: &Origin,
+    ) -> Result<Self, ottla_client::Error> {
+        let config = origin.client_config(&with_defaults(config, "ottla-console"));
+        let (admin, now) = (Admin::new(&config)?, Instant::now());
         let history = watch::Sender::new(History::default());
         Ok(Self {
             user,
@@ -55,6 +62,8 @@ impl Session {
             history,
             load: Load::default(),
             is_sampling: AtomicBool::new(false),
+            config,
+            address: origin.address(),
             checks: HealthChecks::default(),
             internal_topics: OnceCell::new(),
             started: now,
@@ -112,33 +121,66 @@ impl Sessions {
         Some(session.clone())
     }
 
-    /// Returns the shared session, which is created on demand and ends when it is idle.
-    pub fn shared(&self, config: &ClientConfig) -> Result<Arc<Session>, Failure> {
-        match self.find(SHARED) {
+    /// Returns the shared session of an origin, which is created on demand and ends when it is idle.
+    pub fn shared(&self, config: &ClientConfig, origin: &Origin) -> Result<Arc<Session>, Failure> {
+        // No token contains a space.
+        let key = format!("shared {:?}", origin.address());
+        match self.find(&key) {
             Some(session) => Ok(session),
-            None => self.add(SHARED, Session::new(None, config)?),
+            None => self.add(&key, Session::new(None, config, origin)?),
         }
     }
 
-    /// Adds a session, unless the table is full. If two requests race to create the shared one, the first stays.
+    /// Returns a person's session with a client for `origin`, which replaces one for another origin. Returns `None` if
+    /// the session has ended meanwhile.
+    pub fn at_origin(
+        &self,
+        token: &str,
+        session: Arc<Session>,
+        origin: &Origin,
+    ) -> Result<Option<Arc<Session>>, Failure> {
+        if session.address == origin.address() {
+            return Ok(Some(session));
+        }
+        let moved = Session::new(session.user.clone(), &session.config, origin)?;
+        let (moved, mut table) = (Arc::new(Session { started: session.started, ..moved }), self.table.lock());
+        let Some(current) = table.get_mut(token) else { return Ok(None) };
+        if current.address == origin.address() {
+            return Ok(Some(current.clone()));
+        }
+        let replaced = std::mem::replace(current, moved.clone());
+        drop(table);
+        close(Some(replaced));
+        self.watch(token, &moved);
+        Ok(Some(moved))
+    }
+
+    /// Adds a session, unless the table is full. If two requests race to create a shared one, the first stays.
     pub fn add(&self, token: &str, session: Session) -> Result<Arc<Session>, Failure> {
         let (session, mut table) = (Arc::new(session), self.table.lock());
         if let Some(first) = table.get(token).filter(|first| Instant::now() < first.expiry(&self.limits)) {
             return Ok(first.clone());
         }
+        let Limits { sessions_max, user_sessions_max, .. } = self.limits;
+        let own_max = if session.user.is_some() { user_sessions_max } else { sessions_max };
         let own = || table.iter().filter(|(_, other)| other.user == session.user);
         let oldest = own().min_by_key(|(_, other)| *other.used.lock()).map(|(token, _)| token.clone());
-        let oldest = oldest.filter(|_| own().count() >= self.limits.user_sessions_max);
+        let oldest = oldest.filter(|_| own().count() >= own_max);
         let replaced = table.remove(oldest.as_deref().unwrap_or(token));
-        if table.len() >= self.limits.sessions_max {
-            return Err(Failure::busy(self.limits.sessions_max, "sessions"));
+        if table.len() >= sessions_max {
+            return Err(Failure::busy(sessions_max, "sessions"));
         }
         table.insert(token.to_owned(), session.clone());
         drop(table);
         close(replaced);
-        let (table, watched) = (Arc::downgrade(&self.table), Arc::downgrade(&session));
-        tokio::spawn(expire(table, token.to_owned(), watched, self.limits.clone()));
+        self.watch(token, &session);
         Ok(session)
+    }
+
+    /// Starts the task that ends a session when it expires.
+    fn watch(&self, token: &str, session: &Arc<Session>) {
+        let (table, watched) = (Arc::downgrade(&self.table), Arc::downgrade(session));
+        tokio::spawn(expire(table, token.to_owned(), watched, self.limits.clone()));
     }
 
     pub fn end(&self, token: &str) {

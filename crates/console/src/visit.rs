@@ -1,5 +1,6 @@
 //! What a handler receives and returns: the request with its session, and the reply.
 
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use ottla_admin::reach::Reach;
 use ottla_admin::utc::Timestamp;
 use ottla_auth::Secret;
 use ottla_client::Admin;
+use ottla_http::Party;
 use ottla_model::Millis;
 use tokio::sync::OnceCell;
 
@@ -36,6 +38,8 @@ pub struct Visit {
     pub is_post: bool,
     /// Whether the console is local, and no proxy has forwarded the request.
     pub is_local: bool,
+    /// The address of the request's connection.
+    pub address: IpAddr,
     pub path: String,
     pub params: Params,
     pub cookies: Cookies,
@@ -48,6 +52,12 @@ pub struct Visit {
 impl Visit {
     pub fn session(&self) -> &Arc<Session> {
         self.session.as_ref().expect("the guard admits only public paths without a session")
+    }
+
+    /// Returns the key of the visitor's share of places: the user, or else the address.
+    pub fn party(&self) -> Party {
+        let user = self.session.as_ref().and_then(|session| session.user.as_deref());
+        user.map_or(self.address.into(), |user| Party::User(user.into()))
     }
 
     pub fn admin(&self) -> &Admin {

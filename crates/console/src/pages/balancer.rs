@@ -24,11 +24,11 @@ pub async fn compute<T: Send + 'static>(
     work: impl FnOnce(Settings, BalancerConfig, Snapshot) -> T + Send + 'static,
 ) -> Result<T, Failure> {
     // A snapshot has every replica of the cluster, so it shares the budget of the other large reads.
-    let _held = visit.console.scans.acquire().await;
+    let _held = visit.console.scans.acquire(&visit.party()).await;
     let (admin, timeout) = (visit.admin(), visit.detail_timeout());
     let settings = Settings::read(admin, timeout).await?;
     let (config, snapshot) = (settings.config(&Configs::new())?, balancer::snapshot(admin, timeout).await?);
-    Ok(visit.console.offload(move || work(settings, config, snapshot)).await?)
+    Ok(visit.console.offload(&visit.party(), move || work(settings, config, snapshot)).await?)
 }
 
 fn heading(visit: &Visit) -> Page {
@@ -79,7 +79,7 @@ pub async fn status(visit: &Visit) -> Outcome {
     let empty = Empty::new("reassignments", "No moves", "The balancer is moving no partition.");
     let moves = List::new(visit, "move", &columns).table(status.moves.iter().map(progress).collect(), empty);
     Ok(page
-        .with(state(&status))
+        .with(state(&status, &settings))
         .with(figures)
         .with(load)
         .with(moves.title("Moves in progress"))
@@ -87,7 +87,7 @@ pub async fn status(visit: &Visit) -> Outcome {
         .into())
 }
 
-fn state(status: &Status) -> Notice {
+fn state(status: &Status, settings: &Settings) -> Notice {
     let (tone, title) = match status.state {
         State::Off => (Tone::Neutral, "The balancer is off"),
         State::Balanced => (Tone::Good, "The cluster is balanced"),
@@ -95,7 +95,15 @@ fn state(status: &Status) -> Notice {
         State::Waiting => (Tone::Warn, "The balancer is waiting"),
         State::Stalled => (Tone::Bad, "The balancer is stalled"),
     };
-    Notice::new(tone, title).sentences([&status.reason]).id("state")
+    let notice = Notice::new(tone, title).id("state");
+    let once = "To balance the cluster once, review the plan and run: ottla balancer run";
+    let always = "To turn it on, run: ottla configs set broker default balancer.mode=continuous";
+    match status.state {
+        // Apache Kafka's brokers host no balancer.
+        State::Off if settings.witness.is_none() => notice.lines([once.to_owned()]),
+        State::Off => notice.lines([always, once].map(str::to_owned)),
+        _ => notice.sentences([&status.reason]),
+    }
 }
 
 fn progress(moving: &MoveProgress) -> Vec<Cell> {

@@ -54,8 +54,9 @@ fn tables(top: &Top) -> [Table; 3] {
     let topics = top
         .topics
         .iter()
+        .filter(|it| it.rates.has_traffic())
         .map(|it| (Cell::link(&it.topic, Url::topic(&it.topic, "/partitions")), it.rates, it.size_bytes));
-    let partitions = top.partitions.iter().map(|it| {
+    let partitions = top.partitions.iter().filter(|it| it.rates.has_traffic()).map(|it| {
         let (of, leader) = (&it.partition, it.leader.map(|id| format!("on {id}")));
         let link = Cell::link(of, Url::topic(&of.topic, "").with("partition", of.partition));
         (link.note(leader.unwrap_or_default()), it.rates, it.size_bytes)
@@ -74,7 +75,11 @@ fn tables(top: &Top) -> [Table; 3] {
             vec![name, Cell::rate(rates.records_in), bytes_in, bytes_out, Cell::bytes(size)]
         });
         let columns = [Text(label), Number("Records/s"), Number("In"), Number("Out"), Number("Size")];
-        let empty = Empty::new("topics", "No topics", "The cluster has no topic that you may see.");
+        let empty = Empty::new(
+            "topics",
+            "No traffic measured",
+            "Topics that you may see appear here while they are written or read.",
+        );
         Table::new(id, title, &columns, rows.collect()).or_empty(empty)
     })
 }

@@ -19,14 +19,16 @@ const NAME_CHARS_MAX: usize = 80;
 /// A broker may have cut a name that is longer than this.
 const COMPLETE_BYTES_MAX: usize = 1020;
 const CONNECTIONS: &str = "/clients/connections";
+const INTERNAL: &str = "/clients/internal";
 
+/// Lists the applications, or on their own tab the clients of the brokers and their services.
 pub async fn list(visit: &Visit) -> Outcome {
-    let page = page(Grouping::ByClient);
+    let page = page(visit);
     let (rows, notice) = match read(visit, Grouping::ByClient).await {
         Err(failure) if !failure.is_authentication => return Ok(failure.on(page).into()),
         result => result?,
     };
-    let rows = rows.iter().map(|row| {
+    let rows = rows.iter().filter(|row| row.is_internal() == (visit.path == INTERNAL)).map(|row| {
         let connections = Cell::count(row.connections.map(|count| count as i64));
         let mut cells = vec![client(row), principal(row), Cell::text(row.topics.join(", ")), connections];
         cells.extend(traffic(row));
@@ -34,13 +36,13 @@ pub async fn list(visit: &Visit) -> Outcome {
     });
     let columns = [Text("Client"), Text("Principal"), Text("Topics"), Number("Connections")];
     let list = List::new(visit, "client", &[&columns[..], &TRAFFIC].concat()).in_given_order();
-    let empty = Empty::new("clients", "No clients", "No client is known.");
+    let empty = Empty::new("clients", "No clients", "No such client is known.");
     Ok(page.with(Notes::of(notice)).with(list.table(rows.collect(), empty)).live().into())
 }
 
 /// Lists the open connections: all, or those of the client that the parameters name.
 pub async fn connections(visit: &Visit) -> Outcome {
-    let (mut page, params) = (page(Grouping::ByConnection), &visit.params);
+    let (mut page, params) = (page(visit), &visit.params);
     let (mut rows, notice) = match read(visit, Grouping::ByConnection).await {
         Err(failure) if !failure.is_authentication => return Ok(failure.on(page).into()),
         result => result?,
@@ -64,23 +66,25 @@ pub async fn connections(visit: &Visit) -> Outcome {
     Ok(page.with(Notes::of(notice)).with(list.table(rows.collect(), empty)).live().into())
 }
 
-/// Returns the overview's table of the first `rows_max` clients.
+/// Returns the overview's table of the first `rows_max` applications that have traffic.
 pub fn busiest(visit: &Visit, rows: &[ClientRow], rows_max: usize) -> Table {
-    let rows = rows.iter().take(rows_max).map(|row| {
-        let [bytes_in, bytes_out] = [row.rates.bytes_in, row.rates.bytes_out].map(Cell::byte_rate);
-        vec![name(row).note(&row.host), bytes_in, bytes_out, quota(row)]
-    });
+    let rows =
+        rows.iter().filter(|row| !row.is_internal() && row.rates.has_traffic()).take(rows_max).map(|row| {
+            let [bytes_in, bytes_out] = [row.rates.bytes_in, row.rates.bytes_out].map(Cell::byte_rate);
+            vec![name(row).note(&row.host), bytes_in, bytes_out, quota(row)]
+        });
     let mut columns = vec![Text("Client"), Number("In"), Number("Out")];
     columns.extend((!visit.is_read_only()).then_some(Actions));
-    Table::new("busiest-clients", "Busiest clients", &columns, rows.collect())
+    Table::new("busiest-clients", "Busiest clients", &columns, rows.collect()).or_empty(Empty::new(
+        "clients",
+        "No traffic measured",
+        "Applications appear here while they send requests.",
+    ))
 }
 
-fn page(current: Grouping) -> Page {
-    Page::of(CLIENTS).tab("Clients", "/clients", current == Grouping::ByClient).tab(
-        "Connections",
-        CONNECTIONS,
-        current == Grouping::ByConnection,
-    )
+fn page(visit: &Visit) -> Page {
+    let tabs = [("Applications", "/clients"), ("Internal", INTERNAL), ("Connections", CONNECTIONS)];
+    tabs.into_iter().fold(Page::of(CLIENTS), |page, (label, path)| page.tab(label, path, path == visit.path))
 }
 
 async fn read(visit: &Visit, grouping: Grouping) -> Result<(Vec<ClientRow>, Option<Notice>), Failure> {

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::{groups, lag};
 use crate::failure::Failure;
-use crate::history::{self, Subject};
+use crate::history::{Subject, sampling};
 use crate::session::Session;
 use crate::ui::blocks::{Empty, Figures, Notes};
 use crate::ui::cell::{Cell, Key};
@@ -67,7 +67,7 @@ fn heading(listed: &GroupListing, view: &GroupView, times: &GroupTimeLag, curren
 
 /// Returns the chart of the samples. It ends with the page's own figure, so that the page shows only one.
 fn chart(session: &Session, id: &str, lag: Option<i64>) -> Charts {
-    let mut points = history::points(session, Subject::Group(id.to_owned()));
+    let mut points = sampling::points(session, Subject::Group(id.to_owned()));
     points.push((Timestamp::now().0, lag.map(|lag| lag as f64)));
     Charts { charts: vec![Chart::new("Lag", Unit::Records, &points)] }
 }

@@ -33,9 +33,18 @@ fn tone(state: MirrorState) -> Tone {
     }
 }
 
+/// Converts a state such as `LOG_ALIGNMENT` to `log alignment`.
+fn words(state: &str) -> String {
+    state.to_lowercase().replace('_', " ")
+}
+
+fn capitalized(state: &str) -> String {
+    format!("{}{}", &state[..1], words(&state[1..]))
+}
+
 fn states(mirror: &Mirror) -> Cell {
     let cell = mirror.state_counts().into_iter().fold(Cell::default(), |cell, (state, count)| {
-        cell.and_badge(format!("{count} {state}"), tone(state))
+        cell.and_badge(format!("{count} {}", words(state.name())), tone(state))
     });
     if mirror.topics.is_empty() { Cell::muted("No topics") } else { cell }
 }
@@ -138,7 +147,7 @@ pub async fn page(visit: &Visit) -> Outcome {
         vec![
             Cell::link(&it.of.topic, Url::topic(&it.of.topic, "")),
             Cell::id(i64::from(it.of.partition)),
-            Cell::badge(it.state(), if it.is_failed { Tone::Bad } else { tone(it.topic_state) }),
+            Cell::badge(capitalized(it.state()), if it.is_failed { Tone::Bad } else { tone(it.topic_state) }),
             Cell::count(it.source_offset),
             Cell::count(it.destination_offset),
             lag(it.lag, is_active, units::count),

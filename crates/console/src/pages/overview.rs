@@ -14,7 +14,7 @@ use ottla_admin::utc::Timestamp;
 
 use super::brokers::{self, Marks};
 use super::busiest::Busiest;
-use crate::history::{self, Point, Subject};
+use crate::history::{Point, Subject, sampling};
 use crate::session::Session;
 use crate::ui::blocks::{Figures, Notes, Notice};
 use crate::ui::cell::{Cell, Tone};
@@ -107,7 +107,7 @@ fn figures(health: &Health, internal: &InternalTopics) -> Figures {
 /// Returns the charts from `since_ms` on. The brokers' history precedes the session's own samples.
 fn charts(session: &Session, totals: &Totals, since_ms: i64) -> Charts {
     let chart = |title, unit, subject, rate: fn(&Rates) -> Option<f64>| {
-        let own = history::points(session, subject);
+        let own = sampling::points(session, subject);
         // The first sample of a session has no rates.
         let own = &own[usize::from(own.first().is_some_and(|(_, value)| value.is_none()))..];
         let until_ms = own.first().map_or(i64::MAX, |(time, _)| *time);

@@ -44,7 +44,8 @@ pub async fn list(visit: &Visit) -> Outcome {
         let Failure { title, message, .. } = registry::missing();
         return Ok(page.with(Empty::new("schemas", title, &message)).into());
     }
-    let read = registry.call(|it| Ok((it.subjects(Deleted::Hidden)?, it.effective(&Subject::default())?)));
+    let read = registry
+        .call(visit.party(), |it| Ok((it.subjects(Deleted::Hidden)?, it.effective(&Subject::default())?)));
     let (subjects, settings) = read.await?;
     let mut list =
         List::new(visit, "subject", &[Text("Subject"), Text("Type"), Number("Version"), Number("Id")]);
@@ -56,7 +57,7 @@ pub async fn list(visit: &Visit) -> Outcome {
         let [version, id] = numbers.map(|number| Cell::id(number.map(i64::from)));
         vec![Cell::link(subject, url("", subject)), Cell::badge(format, Tone::Neutral), version, id]
     };
-    let rows = registry.call(move |client| {
+    let rows = registry.call(visit.party(), move |client| {
         let latest = client.latest(&subjects)?;
         let rows = subjects.iter().map(|subject| match latest.get(subject) {
             Some(it) => row(subject, it.definition.format.name(), [Some(it.version), Some(it.id)]),
@@ -87,7 +88,7 @@ struct Versions {
 impl Versions {
     async fn find(visit: &Visit) -> Result<Self, Failure> {
         let subject = Subject::new(visit.params.find("subject").ok_or_else(|| Failure::missing("Subject"))?);
-        let read = visit.console.registry.call(move |client| {
+        let read = visit.console.registry.call(visit.party(), move |client| {
             let (all, live) =
                 (client.versions(&subject, Deleted::Included)?, client.versions(&subject, Deleted::Hidden)?);
             Ok(Self { all, live, settings: client.effective(&subject)?, subject })
@@ -114,10 +115,10 @@ impl Versions {
             return Err(Failure::not_found(format!("Subject {} has no version {version}.", self.subject)));
         }
         let subject = self.subject.clone();
-        let read = move |client: &ottla_admin::schemas::RegistryClient| {
+        let read = move |client: &ottla_registry_client::RegistryClient| {
             client.version(&subject, Selector::Number(version), Deleted::Included)
         };
-        visit.console.registry.call(read).await.map(|it| (it.id, it.definition))
+        visit.console.registry.call(visit.party(), read).await.map(|it| (it.id, it.definition))
     }
 
     fn is_deleted(&self, version: i32) -> bool {
@@ -163,10 +164,10 @@ async fn with_schema(visit: &Visit, page: Page, schema: Definition, context: &st
         let attached = [("Metadata", schema.metadata), ("Rules", schema.rule_set)];
         attached
             .into_iter()
-            .filter_map(|(title, it)| Some(Code::new(title, &it?.to_string())))
+            .filter_map(|(title, it)| Some(Code::new(title, it?.text())))
             .fold(page, Page::with)
     };
-    Ok(visit.console.offload(render).await?.into())
+    Ok(visit.console.offload(&visit.party(), render).await?.into())
 }
 
 /// Shows a `version` of a `subject`.
@@ -201,7 +202,7 @@ pub async fn by_id(visit: &Visit) -> Outcome {
     let read = visit
         .console
         .registry
-        .call(move |it| Ok((it.schema(key, &hint)?, it.versions_of(key, &hint)?, hint)));
+        .call(visit.party(), move |it| Ok((it.schema(key, &hint)?, it.versions_of(key, &hint)?, hint)));
     let (schema, users, hint) = read.await?;
     let only = if let [only] = &users[..] { Some(only) } else { None };
     if let Some((subject, version)) = users.iter().rfind(|(subject, _)| *subject == hint).or(only) {
@@ -248,17 +249,17 @@ pub async fn changes(visit: &Visit) -> Outcome {
         let [old, new] = schemas.map(|schema| compared(&schema));
         page.with(Difference::new(format!("From version {from} to version {to}"), &old, &new))
     };
-    Ok(visit.console.offload(render).await?.into())
+    Ok(visit.console.offload(&visit.party(), render).await?.into())
 }
 
 /// Returns the lines by which two versions are compared.
 fn compared(schema: &Definition) -> String {
     let mut text = Code::indented(&schema.text);
-    for it in &schema.references {
+    for it in schema.references.iter() {
         text += &format!("Reference {}: {} version {}\n", it.name, it.subject, it.version);
     }
     for (title, value) in [("Metadata", &schema.metadata), ("Rules", &schema.rule_set)] {
-        text.extend(value.as_ref().map(|value| format!("{title}: {}", Code::indented(&value.to_string()))));
+        text.extend(value.as_ref().map(|value| format!("{title}: {}", Code::indented(value.text()))));
     }
     text
 }

@@ -144,7 +144,8 @@ async fn plan(visit: &Visit, metadata: &Metadata, names: &[&str]) -> Result<Spre
     let mut rebalance = Rebalance::over(visit.admin(), metadata, &brokers, |it| warnings.push(it)).await;
     rebalance.replication = replication;
     let current = reassign::current(metadata, &chosen)?;
-    let (target, current) = visit.console.offload(move || (rebalance.plan(&current), current)).await?;
+    let (target, current) =
+        visit.console.offload(&visit.party(), move || (rebalance.plan(&current), current)).await?;
     let mut target = target?;
     target.retain(|of, replicas| current[of] != *replicas);
     if target.is_empty() {

@@ -16,7 +16,7 @@ use super::topics::{self, Usage};
 use super::{groups, mirrors};
 use crate::failure::Failure;
 use crate::health;
-use crate::history::{self, Subject};
+use crate::history::{Subject, sampling};
 use crate::session::Session;
 use crate::ui::blocks::{Empty, Figures};
 use crate::ui::cell::{Cell, Key, Tone};
@@ -207,7 +207,7 @@ pub fn replicas(reach: &Reach, partition: &PartitionMetadata) -> Cell {
 }
 
 fn chart(session: &Session, topic: &Arc<str>) -> Charts {
-    let points = history::points(session, Subject::Topic(topic.clone()));
+    let points = sampling::points(session, Subject::Topic(topic.clone()));
     Charts { charts: vec![Chart::new("Records in", Unit::RecordsPerSecond, &points)] }
 }
 

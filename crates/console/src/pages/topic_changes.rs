@@ -1,8 +1,8 @@
 //! Creating, configuring, growing and deleting a topic. Each change is confirmed before it is made.
 
 use ottla_admin::configs;
+use ottla_admin::quantity;
 use ottla_admin::units;
-use ottla_admin::{quantity, utc};
 use ottla_client::admin::NewTopic;
 
 use super::configs::{check, config_value, with_risks};
@@ -81,7 +81,7 @@ fn new_topic(params: &Params) -> Result<NewTopic, Failure> {
     if !retention.is_empty() {
         let ms = match quantity::config_value("retention.ms", retention) {
             converted if converted != retention => Ok(converted),
-            _ => utc::period(retention).map(|period| period.as_millis().to_string()),
+            _ => quantity::period(retention).map(|period| period.as_millis().to_string()),
         };
         let ms = ms.map_err(|reason| Failure::invalid(format!("Retention: {reason}.")))?;
         configs.push(("retention.ms".to_owned(), ms));

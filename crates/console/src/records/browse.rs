@@ -77,10 +77,10 @@ pub async fn list(visit: &Visit) -> Outcome {
     let page = topic.page(visit, "").await.with(form);
     let search = async {
         let query = Query::parse(&visit.params, &topic)?;
-        let _permit = visit.console.scans.acquire().await;
+        let _permit = visit.console.scans.acquire(&visit.party()).await;
         let found = scan::run(visit, &topic, &query, budget(visit, ROWS_PER_PAGE, LISTED_BYTES_MAX)).await?;
         let (listing, view) = (listing(visit, &topic, &query, &found), View::of_list(visit, &query.columns));
-        let rows = visit.console.offload(move || content::rows(found.records, &view)).await?;
+        let rows = visit.console.offload(&visit.party(), move || content::rows(found.records, &view)).await?;
         Ok::<_, Failure>((query, Listing { rows, ..listing }))
     };
     let (query, listing) = match search.await {
@@ -154,7 +154,7 @@ pub async fn record(visit: &Visit) -> Outcome {
     let is_download = params.has("download");
     let query = Query::parse(params, &topic)?;
     let query = Query { origin: Origin::Offset(offset), cursor: None, is_uncommitted: true, ..query };
-    let _permit = visit.console.scans.acquire().await;
+    let _permit = visit.console.scans.acquire(&visit.party()).await;
     let budget = budget(visit, 1, if is_download { usize::MAX } else { SHOWN_BYTES_MAX });
     let found = scan::run(visit, &topic, &query, budget).await?;
     let entry = found.records.into_iter().next().filter(|entry| entry.offsets().contains(&offset));
@@ -176,7 +176,7 @@ pub async fn record(visit: &Visit) -> Outcome {
     let view = View::of(visit);
     Ok(visit
         .console
-        .offload(move || page.with(RecordView::new(&excerpt, &view, Instant::now()).alone()))
+        .offload(&visit.party(), move || page.with(RecordView::new(&excerpt, &view, Instant::now()).alone()))
         .await?
         .into())
 }
@@ -187,5 +187,5 @@ pub fn download(visit: &Visit, name: &str, content_type: &'static str, content: 
     let name = name.replace(|it: char| !it.is_ascii_alphanumeric() && !"._-".contains(it), "_");
     let disposition = format!("attachment; filename=\"{name}\"");
     let headers = [(CONTENT_TYPE, content_type), (CONTENT_DISPOSITION, &disposition)];
-    Ok(Reply::Other((headers, visit.console.count_unsent(content)?).into_response()))
+    Ok(Reply::Other((headers, visit.console.count_unsent(&visit.party(), content)?).into_response()))
 }

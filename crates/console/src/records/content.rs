@@ -101,7 +101,7 @@ impl Content {
         let (bytes, key) = (source.parts[at], source.schemas()[at]);
         let mut content = match &decoded {
             Decoded::Json(value, format) => {
-                let json = value.to_string();
+                let json = value.text();
                 let shown = &json.as_bytes()[..json.len().min(excerpt.part_bytes_max)];
                 let label = match format {
                     Some(ottla_schemas::Format::Avro) => "Avro",

@@ -94,8 +94,8 @@ fn write_csv(
     for record in records {
         let record = record?;
         let [key, value] = decoder.decode(&(&record).into())?;
-        let field = |decoded, bytes| match decoded {
-            Decoded::Json(value, _) => inert(&value.to_string()),
+        let field = |decoded: Decoded, bytes| match decoded {
+            Decoded::Json(value, _) => inert(value.text()),
             Decoded::Raw | Decoded::Failed(_) => inert(&text(bytes)),
         };
         let headers = record

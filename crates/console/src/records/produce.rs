@@ -5,8 +5,8 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_admin::decode::{PARTS, subject};
-use ottla_admin::schemas::Encoder;
 use ottla_client::{ClientConfig, Header, Producer, Record};
+use ottla_registry_client::Encoder;
 use ottla_schemas::Part;
 use ottla_schemas::store::{Deleted, Subject};
 use tokio::time::timeout;
@@ -56,10 +56,15 @@ async fn part(visit: &Visit, part: Part) -> Result<Vec<u8>, Failure> {
         return decode(text, params.get("encoding"), &label);
     }
     let (subject, text) = (Subject::new(name), text.replace("\r\n", "\n"));
-    let encoder = visit.console.registry.call(move |client| Encoder::latest(client, &subject)).await?;
+    let encoder =
+        visit.console.registry.call(visit.party(), move |client| Encoder::latest(client, &subject)).await?;
     let encode =
         move || if part == Part::Key { encoder.encode_key(&text) } else { encoder.encode_text(&text) };
-    visit.console.offload(encode).await?.map_err(|reason| Failure::invalid(format!("{label} {reason}.")))
+    visit
+        .console
+        .offload(&visit.party(), encode)
+        .await?
+        .map_err(|reason| Failure::invalid(format!("{label} {reason}.")))
 }
 
 /// Returns the fields for the subjects, if there is a registry. They start with the topic's subjects that exist.
@@ -68,7 +73,7 @@ async fn schema_fields(visit: &Visit, topic: &Topic) -> Vec<Field> {
         return Vec::new();
     }
     let subjects = PARTS.map(|part| subject(&topic.name, part));
-    let existing = visit.console.registry.call(move |client| {
+    let existing = visit.console.registry.call(visit.party(), move |client| {
         Ok(subjects
             .map(|it| client.versions(&it, Deleted::Hidden).is_ok_and(|all| !all.is_empty()).then_some(it)))
     });

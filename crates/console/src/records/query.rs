@@ -6,9 +6,9 @@ use std::str::FromStr;
 use memchr::memmem::Finder;
 use ottla_admin::decode::{Decoded, PARTS, RecordDecoder, Source};
 use ottla_admin::filter::{Path, RecordFilter};
-use ottla_admin::schemas::RegistryError;
 use ottla_client::RecordRef;
 use ottla_model::{Millis, TopicPartition};
+use ottla_registry_client::RegistryError;
 
 use super::columns::COLUMNS_MAX;
 use super::view::integer;
@@ -233,7 +233,7 @@ impl Filter {
         }
         let Some(decoder) = decoder.filter(|_| self.part != "header") else { return Ok(false) };
         Ok(PARTS.into_iter().zip(decoder.decode(&decodable(record))?).any(|(part, decoded)| {
-            matches!(decoded, Decoded::Json(value, _) if self.finds(part.name(), &[value.to_string().as_bytes()]))
+            matches!(decoded, Decoded::Json(value, _) if self.finds(part.name(), &[value.text().as_bytes()]))
         }))
     }
 

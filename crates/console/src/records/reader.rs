@@ -9,6 +9,7 @@ use ottla_admin::decode::RecordDecoder;
 use ottla_admin::filter::Path;
 use ottla_client::consumer::EncodedBatch;
 use ottla_client::{ClientConfig, Consumer};
+use ottla_http::Party;
 use ottla_model::{Offset, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
@@ -27,6 +28,7 @@ pub struct Reader {
     consumer: Consumer,
     topic: Arc<str>,
     console: Arc<Console>,
+    party: Party,
     filter: Filter,
     columns: Vec<Path>,
     parts: Option<RecordDecoder>,
@@ -61,6 +63,7 @@ impl Reader {
             consumer,
             topic: topic.clone(),
             console: visit.console.clone(),
+            party: visit.party(),
             filter: query.filter.clone(),
             columns: query.columns.clone(),
             parts: View::of(visit).decoder,
@@ -151,7 +154,7 @@ impl Reader {
                 batch_bytes_max,
             };
             let (batches, ranges) = (take(&mut self.batches), take(&mut self.ranges));
-            let decoded = self.console.offload(move || decoder.run(batches, ranges)).await??;
+            let decoded = self.console.offload(&self.party, move || decoder.run(batches, ranges)).await??;
             self.records_read += decoded.records_read;
             self.records_matched += decoded.records_matched;
             self.bytes_read += decoded.bytes_read;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::stream;
 use ottla_admin::units;
 use ottla_admin::withheld::Withheld;
+use ottla_http::Party;
 use tokio::time::Instant;
 
 use super::browse::LISTED_BYTES_MAX;
@@ -38,6 +39,7 @@ const FETCH_WAIT_MS: u32 = 500;
 struct Tail {
     reader: Reader,
     console: Arc<Console>,
+    party: Party,
     view: View,
     end: Instant,
     read_bytes_max: usize,
@@ -62,6 +64,7 @@ pub async fn stream(visit: &Visit) -> Outcome {
     let tail = Tail {
         reader,
         console: visit.console.clone(),
+        party: visit.party(),
         view: View::of_list(visit, &query.columns),
         end: Instant::now() + limits.stream_lifetime,
         read_bytes_max: limits.read_bytes_max,
@@ -79,7 +82,7 @@ pub async fn stream(visit: &Visit) -> Outcome {
             Err(reason) => (stream::iter(vec![("end", reason)]), None),
         })
     });
-    live::send(&visit.console.tails, limits.tails_max, stream::StreamExt::flatten(events))
+    live::send(visit, &visit.console.tails, stream::StreamExt::flatten(events))
 }
 
 impl Tail {
@@ -118,7 +121,7 @@ impl Tail {
         self.idle_at = self.idle_at.max(Instant::now()) + cost;
         self.sent += newest.iter().filter(|entry| matches!(entry, Entry::Record(_))).count();
         let (view, skipped) = (self.view.clone(), self.reader.records_matched - self.sent);
-        let rows = self.console.offload(move || content::rows(newest.into_iter().rev(), &view));
+        let rows = self.console.offload(&self.party, move || content::rows(newest.into_iter().rev(), &view));
         let rows = rows.await.map_err(|error| reason(error.into()))?;
         let mut status = format!("{} read", units::plural(self.reader.records_read, "new record"));
         if skipped > 0 {

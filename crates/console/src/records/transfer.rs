@@ -102,7 +102,7 @@ pub async fn export(visit: &Visit) -> Outcome {
     let topic = Topic::find(visit).await?;
     let mut page = topic.subpage("Export records");
     if visit.params.has("file") {
-        let _permit = visit.console.transfers.acquire().await;
+        let _permit = visit.console.transfers.acquire(&visit.party()).await;
         match read(visit, &topic).await {
             Ok(found) => return file(visit, &topic, found.records).await,
             Err(failure) if failure.is_authentication => return Err(failure),
@@ -134,7 +134,7 @@ async fn file(visit: &Visit, topic: &Topic, records: Vec<ConsumerRecord>) -> Out
     let (console, time) = (&visit.console, visit.admin().client().api_timeout());
     let allowed = Allowance { bytes: console.config.limits.unsent_bytes_max as usize, time };
     let decoder = console.registry.decoder.clone();
-    let content = console.offload(move || format.write(records, &decoder, allowed)).await??;
+    let content = console.offload(&visit.party(), move || format.write(records, &decoder, allowed)).await??;
     download(visit, &format!("{}.{extension}", topic.name), content_type, content.into())
 }
 
@@ -147,7 +147,7 @@ pub async fn copy(visit: &Visit) -> Outcome {
         .field(Field::checkbox("new-timestamps", "Use the current time as the timestamp"));
     let change = async {
         let target = Topic::named(visit, params.required("target", "Target topic")?).await?;
-        let _permit = visit.console.transfers.acquire().await;
+        let _permit = visit.console.transfers.acquire(&visit.party()).await;
         let found = read(visit, &topic).await?;
         check_copy(visit, &found, &target)?;
         let count = units::plural(found.records.len(), "record");

@@ -38,6 +38,7 @@ async fn plan_is_paged_and_changes_nothing() {
 
     let client = ClientConfig::new(&cluster.bootstrap_servers());
     let status = Browser::of(&client, |config| config.mode = Mode::ReadOnly).get("/balancer").await;
+    status.shows(200, "ottla configs set broker default balancer.mode=continuous");
     status.shows(200, "The balancer is off").shows(200, "78 78").shows(200, "No moves");
     assert_eq!((status.link("Retire"), status.link("Start maintenance")), (None, None));
 }

@@ -176,11 +176,11 @@ async fn charts_follow_the_lag_and_the_throughput() {
     let world = world().await;
     commit(&world, "g", 4).await;
     let mut browser = world.console(|config| {
-        (config.limits.sample_interval, config.limits.streams_max) = (Duration::from_millis(10), 2)
+        (config.limits.sample_interval, config.limits.streams_max) = (Duration::from_millis(10), 4)
     });
     let url = browser.get("/group?id=g").await.attribute("data-live");
     let (mut samples, mut other) = (browser.events(&url).await.unwrap(), browser.events(&url).await.unwrap());
-    assert_eq!(browser.events(&url).await.err(), Some(429));
+    assert_eq!(browser.events(&url).await.err(), Some(429), "one visitor has half of the streams");
     other.until(|html| text(html) == "The cluster is healthy").await;
     let mut reload_until = async |url: &str, is_expected: &dyn Fn(&str) -> bool| {
         while !is_expected(&browser.get(url).await.html) {

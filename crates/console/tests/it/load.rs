@@ -46,6 +46,11 @@ async fn busiest_come_first_and_a_client_leads_to_its_quota() {
             let row = first_row(&overview, &format!("busiest-{id}"));
             assert!(row.starts_with(name) && row.contains("B/s"), "{row}");
         }
+        let busiest = text(overview.html.split_once(r#"id="busiest""#).unwrap().1);
+        assert!(["cold", "hot-0", "ottla-console"].iter().all(|it| !busiest.contains(it)), "{busiest}");
+        let internal = browser.get("/clients/internal").await.rows();
+        assert!(internal.len() == 1 && internal[0].starts_with("ottla-console "), "{internal:?}");
+        assert!(!browser.get("/clients").await.text().contains("ottla-console"));
         for (path, name) in [("/topics?sort=-in", "hot "), ("/brokers", "Broker 1 ")] {
             let row = browser.get(path).await.rows().remove(0);
             assert!(row.starts_with(name) && row.contains("B/s"), "{row}");
@@ -160,12 +165,12 @@ async fn user_sees_the_load_only_with_describe_on_the_cluster_and_only_of_permit
     let log_in = async |browser: &mut Browser, user: &str, password: &str| {
         browser.fill("/", &[("user", user), ("password", password), ("mechanism", "PLAIN")]).await
     };
-    log_in(&mut root, "admin", "root").await.shows(200, "Busiest topics").shows(200, "payroll");
+    log_in(&mut root, "admin", "root").await.shows(200, "Busiest topics");
     let quota = root.get("/clients?q=payroll").await.link("Quota").unwrap();
     assert_eq!(quota, "/quotas/set?user=admin&client-id=job");
     let overview = log_in(&mut eve, "eve", "secret").await;
     assert!(!overview.shows(200, "The load is not shown. Your principal needs").text().contains("Busiest"));
-    for path in ["/clients", "/clients/connections", "/events"] {
+    for path in ["/clients", "/clients/internal", "/clients/connections", "/events"] {
         eve.get(path).await.shows(403, "needs DESCRIBE on the cluster");
     }
     for (kind, resource) in [("TOPIC", "public"), ("CLUSTER", "kafka-cluster")] {
@@ -173,7 +178,20 @@ async fn user_sees_the_load_only_with_describe_on_the_cluster_and_only_of_permit
         let acl = [&acl[..], &[("type", kind), ("resource", resource), ("operation", "DESCRIBE")]].concat();
         root.fill("/acls/add", &acl).await.shows(200, "Added 1 ACL.");
     }
-    for path in ["/", "/clients", "/clients/connections", "/events"] {
-        assert!(!eve.until(path, "public").await.html.contains("payroll"), "{path}");
+    // The overview lists only topics with traffic.
+    let produce = async {
+        for topic in ["payroll", "public"].iter().cycle() {
+            producer.send(Record::to(topic).value("v")).await.unwrap().await.unwrap();
+        }
+    };
+    let checks = async {
+        root.until("/", "payroll").await;
+        for path in ["/", "/clients", "/clients/connections", "/events"] {
+            assert!(!eve.until(path, "public").await.html.contains("payroll"), "{path}");
+        }
+    };
+    tokio::select! {
+        () = produce => {}
+        () = checks => {}
     }
 }

@@ -1,12 +1,12 @@
 //! Decoded records, and the pages of the schema registry.
 
-use ottla_admin::schemas::RegistryClient;
 use ottla_client::{Header, Record};
 use ottla_console::Identity;
 use ottla_http::HttpListener;
 use ottla_registry::{AccessConfig, Registry, SchemaTopic, TopicConfig};
-use ottla_schemas::Format;
+use ottla_registry_client::RegistryClient;
 use ottla_schemas::store::{Definition, Level, Normalize, Reference, Subject};
+use ottla_schemas::{CompactJson, Format};
 use serde_json::{Value, json};
 
 use crate::browser::{Browser, World};
@@ -34,8 +34,13 @@ async fn start() -> (World, RegistryClient, Browser) {
         replication_factor: None,
     });
     let address = listener.address().ip();
-    let access =
-        AccessConfig { client: config, identity: Identity::Shared, address, allows_anonymous: false };
+    let access = AccessConfig {
+        client: config,
+        identity: Identity::Shared,
+        address,
+        allows_anonymous: false,
+        addresses: Default::default(),
+    };
     tokio::spawn(listener.serve(Registry::new(topic.clone(), access).handler()));
     tokio::spawn(topic.run());
     register(&registry, "t-value", Definition { text: ORDER.into(), ..Default::default() }).await;
@@ -125,11 +130,11 @@ async fn form_produces_with_a_schema_and_rejects_a_value_that_does_not_fit() {
 async fn pages_show_subjects_versions_references_and_differences() {
     let (_world, registry, mut browser) = start().await;
     let second = ORDER.replace(r#""int""#, r#""long""#);
-    register(&registry, "t-value", Definition { text: second, ..Default::default() }).await;
+    register(&registry, "t-value", Definition { text: second.into(), ..Default::default() }).await;
     let proto = |text: &str| Definition { format: Format::Protobuf, text: text.into(), ..Default::default() };
     register(&registry, ":.eu:<b>/a", proto("syntax = \"proto3\"; message A {}")).await;
-    let references = vec![Reference { name: "a.proto".into(), subject: "<b>/a".into(), version: 1 }];
-    let metadata = Some(json!({"properties": {"owner": "<i>"}}).into());
+    let references = vec![Reference { name: "a.proto".into(), subject: "<b>/a".into(), version: 1 }].into();
+    let metadata = Some(CompactJson::of(&json!({"properties": {"owner": "<i>"}})));
     let text = "syntax = \"proto3\"; import \"a.proto\"; message B { A a = 1; }";
     register(&registry, ":.eu:b", Definition { references, metadata, ..proto(text) }).await;
 
