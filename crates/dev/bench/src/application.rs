@@ -16,8 +16,8 @@ use ottla_record::Codec;
 use crate::bench::Bench;
 use crate::cell::{BROKERS, Cell};
 use crate::cluster::Cluster;
-use crate::first_record;
 use crate::report::Target;
+use crate::{first_record, sync};
 
 pub const VALUE_BYTES: usize = 1024;
 /// The time in which the JVMs compile the paths of this load.
@@ -38,6 +38,8 @@ pub struct Application {
     pub groups: usize,
     /// The members of each group, which must divide the partitions evenly.
     pub members: i32,
+    /// Whether records are synced before they are acknowledged.
+    pub is_synced: bool,
 }
 
 pub const PLAIN: Application = Application {
@@ -49,6 +51,7 @@ pub const PLAIN: Application = Application {
     producers: 4,
     groups: 1,
     members: 4,
+    is_synced: false,
 };
 pub const FAN_OUT: Application = Application {
     name: "java-24p-lz4",
@@ -59,6 +62,7 @@ pub const FAN_OUT: Application = Application {
     producers: 2,
     groups: 4,
     members: 2,
+    is_synced: false,
 };
 pub const REPLICATED: Application = Application {
     name: "java-48p",
@@ -69,15 +73,23 @@ pub const REPLICATED: Application = Application {
     producers: 2,
     groups: 1,
     members: 2,
+    is_synced: false,
 };
+pub const SYNCED: Application = Application { name: "java-fsync-100p", is_synced: true, ..PLAIN };
+pub const REPLICATED_SYNCED: Application =
+    Application { name: "java-fsync-48p", is_synced: true, ..REPLICATED };
 
 impl Application {
+    pub fn topic_configs(self, bench: &Bench<'_>) -> &'static [(&'static str, &'static str)] {
+        if self.is_synced { sync::topic_configs(bench) } else { &[] }
+    }
+
     pub fn cell(self) -> Cell {
         Cell::shared(self.name, BROKERS, self.nodes, move |bench, cluster| self.measure(bench, cluster))
     }
 
     fn measure(self, bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
-        let topic = first_record::new_topic(cluster, self.partitions, &[])?;
+        let topic = first_record::new_topic(cluster, self.partitions, self.topic_configs(bench))?;
         let log = bench.home.join("java-clients.log");
         let mut java = self.command(bench, cluster, &topic.name)?;
         java.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(File::create(&log)?);
@@ -88,8 +100,13 @@ impl Application {
         let status = child.wait()?;
         ensure!(status.success(), "the Java clients ended with {status}: {}", fs::read_to_string(&log)?);
         let (cpu_us, rate) = cheapest_run(&samples?).context("no record was acknowledged during a run")?;
-        let target =
-            if bench.options.baseline.is_some() { Target::OfBaseline(0.7) } else { Target::OfKafka(0.22) };
+        let target = if self.is_synced {
+            Target::None
+        } else if bench.options.baseline.is_some() {
+            Target::OfBaseline(0.7)
+        } else {
+            Target::OfKafka(0.22)
+        };
         bench.note("", "us/rec", target, cpu_us);
         bench.note("rate", "rec/s", Target::None, rate);
         cluster.delete(&topic)

@@ -41,7 +41,7 @@ fn timed() -> Vec<Cell> {
         latency::cells(1),
         sync::cells(),
         vec![foreign::cell(), startup::memory_cell(), cold_reader::cell()],
-        vec![application::PLAIN.cell(), application::FAN_OUT.cell()],
+        vec![application::PLAIN.cell(), application::FAN_OUT.cell(), application::SYNCED.cell()],
         transactions::cells(),
         client::cells(),
         scale::cells(),
@@ -55,6 +55,7 @@ fn timed() -> Vec<Cell> {
         mirror::cells(),
         // On three nodes.
         throughput::replicated_cells(),
+        vec![application::REPLICATED_SYNCED.cell()],
         latency::cells(3),
         vec![application::REPLICATED.cell(), many_partitions::cell(), failover::cell()],
         vec![crate::remote_replication::cell()],

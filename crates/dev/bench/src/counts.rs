@@ -10,12 +10,12 @@ mod profile;
 
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use self::callgrind::Callgrind;
 use self::lock_step::{Consumers, LockStep};
 use self::profile::Counts;
-use crate::application::{Application, FAN_OUT, PLAIN, REPLICATED};
+use crate::application::{Application, FAN_OUT, PLAIN, REPLICATED, REPLICATED_SYNCED, SYNCED};
 use crate::bench::Bench;
 use crate::cell::{Cell, OTTLA};
 use crate::first_record;
@@ -30,6 +30,9 @@ const FURTHER_STEPS: usize = 288;
 /// The number and the length of the runs for each figure of [`note_further_partition`].
 const SAMPLES: usize = 6;
 const SAMPLE_STEPS: usize = 8;
+/// The same for [`note_syncs`].
+const SYNC_SAMPLES: usize = 3;
+const SYNC_STEPS: usize = 144;
 
 /// The requests of an application.
 #[derive(Clone, Copy)]
@@ -43,10 +46,12 @@ struct Shape {
     instructions: Target,
 }
 
-const SHAPES: [Shape; 3] = [
+const SHAPES: [Shape; 5] = [
     Shape { application: PLAIN, width: 12, wide: Some(48), instructions: Target::OfBaseline(0.35) },
     Shape { application: FAN_OUT, width: 12, wide: None, instructions: Target::None },
     Shape { application: REPLICATED, width: 3, wide: None, instructions: Target::OfBaseline(0.5) },
+    Shape { application: SYNCED, width: 12, wide: None, instructions: Target::None },
+    Shape { application: REPLICATED_SYNCED, width: 3, wide: None, instructions: Target::None },
 ];
 
 /// Returns a cell for each shape, with the name of the application's cell.
@@ -61,7 +66,8 @@ pub fn cells() -> Vec<Cell> {
 fn measure(shape: Shape, bench: &Bench<'_>) -> Result<()> {
     let Shape { application, width, .. } = shape;
     let (mut cluster, mut callgrind) = Callgrind::start(bench, application.nodes)?;
-    let topic = first_record::new_topic(&mut cluster, application.partitions, &[])?;
+    let topic =
+        first_record::new_topic(&mut cluster, application.partitions, application.topic_configs(bench))?;
     let mut load = LockStep::connect(&cluster, &topic, application)?;
     load.run(WARM_UP_STEPS, width, Consumers::Waiting)?;
     callgrind.instrument()?;
@@ -84,15 +90,35 @@ fn measure(shape: Shape, bench: &Bench<'_>) -> Result<()> {
     for file in long.keep(bench)? {
         eprintln!("  profile of {} records: {}", (short_steps + further_steps) * width, file.display());
     }
-    let Counts { instructions, system_calls, allocations } = (long.counts - short).per(further_steps * width);
+    let Counts { instructions, system_calls, allocations, .. } =
+        (long.counts - short).per(further_steps * width);
     bench.note("instructions", "per record", shape.instructions, instructions);
     bench.note("system calls", "per record", Target::None, system_calls);
     bench.note("allocations", "per record", Target::None, allocations.unwrap_or(f64::NAN));
+    if application.is_synced {
+        note_syncs(bench, &mut load, &mut callgrind, shape)?;
+    }
     if allocations.is_none() {
         eprintln!("  allocations are missing, because {} has no symbols", bench.ottla.display());
     } else if let Some(wide) = shape.wide {
         note_further_partition(bench, &mut load, &mut callgrind, [width, wide])?;
     }
+    Ok(())
+}
+
+/// Notes the syncs of each replica for one Produce request.
+///
+/// The checkpoint of all logs every 30 s would dominate a run, so this is the lowest count of several.
+fn note_syncs(bench: &Bench<'_>, load: &mut LockStep, callgrind: &mut Callgrind, shape: Shape) -> Result<()> {
+    let sample = |_| load.run(SYNC_STEPS, shape.width, Consumers::Waiting).and_then(|()| callgrind.dump());
+    let samples = (0..SYNC_SAMPLES).map(sample).collect::<Result<Vec<_>>>()?;
+    let each = least(&samples, |dump| dump.counts.syncs) / (SYNC_STEPS * shape.application.nodes) as f64;
+    ensure!(
+        each > 0.0,
+        "the profile has no call of fdatasync; {} may be static and stripped",
+        bench.ottla.display()
+    );
+    bench.note("syncs", "per request and replica", Target::Value(1.2), each);
     Ok(())
 }
 

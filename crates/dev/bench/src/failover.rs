@@ -48,6 +48,7 @@ fn measure(bench: &Bench<'_>) -> Result<()> {
     let (stopped, killed) = (Target::Value(50.0), Target::OfKafka(1.0));
     note("leader stopped, until the next ack", stopped, without_leader, Subject::stop)?;
     note("leader killed, until the next ack", killed, without_leader, Subject::kill)?;
+    note("leader and active controller killed, until the next ack", killed, without_both, Subject::kill)?;
     note("active controller stopped, until the next topic", stopped, without_controller, Subject::stop)?;
     note("active controller killed, until the next topic", killed, without_controller, Subject::kill)
 }
@@ -70,17 +71,17 @@ fn await_controller(cluster: &Cluster) -> Result<usize> {
     Ok(id as usize - 1)
 }
 
-/// Returns a topic and the index of its leader, which is not the active controller, so that only one role fails.
-fn topic_led_elsewhere(cluster: &mut Cluster) -> Result<(Topic, usize)> {
-    for _ in 0..20 {
+/// Returns a topic and the index of its leader, for which `is_wanted(leader, active controller)` holds.
+fn topic_with_leader(cluster: &mut Cluster, is_wanted: fn(usize, usize) -> bool) -> Result<(Topic, usize)> {
+    for _ in 0..50 {
         let controller = await_controller(cluster)?;
         let topic = cluster.create(1, &[])?;
         let leader = leader_of(&topic, cluster.nodes[0].address).context("the topic has no leader")?;
-        if leader != controller {
+        if is_wanted(leader, controller) {
             return Ok((topic, leader));
         }
     }
-    bail!("the active controller leads every topic")
+    bail!("no new topic has the wanted leader")
 }
 
 /// Returns the index of the topic's leader, if the node at `address` responds and knows one.
@@ -89,9 +90,20 @@ fn leader_of(topic: &Topic, address: SocketAddr) -> Option<usize> {
     usize::try_from(partitions.first()?.leader_id - 1).ok()
 }
 
-/// Ends a leader, measures the gap between acknowledged records, and restarts the node.
+/// Ends a leader that is not the active controller, so that only one role fails.
 fn without_leader(cluster: &mut Cluster, end: End) -> Result<Duration> {
-    let (topic, leader) = topic_led_elsewhere(cluster)?;
+    let (topic, leader) = topic_with_leader(cluster, |leader, controller| leader != controller)?;
+    end_leader(cluster, topic, leader, end)
+}
+
+/// Ends a leader that is also the active controller.
+fn without_both(cluster: &mut Cluster, end: End) -> Result<Duration> {
+    let (topic, leader) = topic_with_leader(cluster, |leader, controller| leader == controller)?;
+    end_leader(cluster, topic, leader, end)
+}
+
+/// Ends a leader, measures the gap between acknowledged records, and restarts the node.
+fn end_leader(cluster: &mut Cluster, topic: Topic, leader: usize, end: End) -> Result<Duration> {
     let addresses: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.address).collect();
     let (ready, is_ready) = mpsc::channel();
     let has_failed = AtomicBool::new(false);

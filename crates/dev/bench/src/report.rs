@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use self::figure::Figure;
-pub use self::figure::Target;
+pub use self::figure::{PACED_P99, Target};
 use crate::Options;
 use crate::subject::Implementation;
 

@@ -23,12 +23,17 @@ pub fn cells() -> Vec<Cell> {
     ]
 }
 
+/// Returns the configs of a topic whose records are synced before they are acknowledged.
+pub fn topic_configs(bench: &Bench<'_>) -> &'static [(&'static str, &'static str)] {
+    match bench.implementation {
+        Implementation::Ottla | Implementation::Baseline => &[("acks.durability", "fsync")],
+        _ => &[("flush.messages", "1")],
+    }
+}
+
 fn load(bench: &Bench<'_>, connections: usize, in_flight: usize) -> Load {
     Load {
-        topic_configs: match bench.implementation {
-            Implementation::Ottla | Implementation::Baseline => &[("acks.durability", "fsync")],
-            _ => &[("flush.messages", "1")],
-        },
+        topic_configs: topic_configs(bench),
         connections,
         in_flight,
         requests: usize::MAX,

@@ -13,11 +13,9 @@ use crate::load::Run;
 use crate::payload::Size;
 use crate::produce::Load;
 use crate::repeat::{least, most, settle};
-use crate::report::Target;
+use crate::report::{PACED_P99, Target};
 use crate::subject::Implementation;
 
-/// The suffix of the figure that is measured at Apache Kafka's best rate.
-pub const PACED_P99: &str = "p99 at Kafka's rate";
 pub const P99_TARGET: Target = Target::OfKafka(0.5);
 const PACED_SECONDS: f64 = 2.0;
 /// Ends a run at full speed before its last request. With replication, Apache Kafka would take half a minute.

@@ -16,12 +16,14 @@ pub struct Counts {
     /// In user space.
     pub instructions: f64,
     pub system_calls: f64,
+    /// The calls of `fdatasync` and `fsync`.
+    pub syncs: f64,
     /// Including reallocations. `None` if the binary has no symbols.
     pub allocations: Option<f64>,
 }
 
 impl Counts {
-    pub const ZERO: Self = Self { instructions: 0.0, system_calls: 0.0, allocations: Some(0.0) };
+    pub const ZERO: Self = Self { instructions: 0.0, system_calls: 0.0, syncs: 0.0, allocations: Some(0.0) };
 
     /// Parses a profile that was recorded with `--collect-systime`.
     pub fn parse(profile: &str) -> Result<Self> {
@@ -48,6 +50,7 @@ impl Counts {
         Ok(Self {
             instructions: total("Ir")?,
             system_calls: total("sysCount")? - clock_reads,
+            syncs: calls.count(|_, callee| matches!(callee.trim_start_matches('_'), "fdatasync" | "fsync")),
             allocations: has_symbols.then_some(allocations),
         })
     }
@@ -61,6 +64,7 @@ impl Counts {
         Self {
             instructions: operation(self.instructions, other.instructions),
             system_calls: operation(self.system_calls, other.system_calls),
+            syncs: operation(self.syncs, other.syncs),
             allocations: self.allocations.zip(other.allocations).map(|(a, b)| operation(a, b)),
         }
     }
@@ -163,7 +167,13 @@ totals: 9000 50 7
 ";
 
     fn counts(instructions: f64, system_calls: f64, allocations: Option<f64>) -> Counts {
-        Counts { instructions, system_calls, allocations }
+        Counts { instructions, system_calls, syncs: 0.0, allocations }
+    }
+
+    #[test]
+    fn syncs_are_the_calls_of_both_functions() {
+        let profile = PROFILE.replace("mi_free", "fdatasync").replace("clock_gettime", "fsync");
+        assert_eq!(Counts::parse(&profile).unwrap().syncs, 108.0);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! SVG bar charts. They have no background, and their colours have enough contrast on both white and black.
 
-use super::figure::{Figure, columns_of, number};
-use crate::throughput::PACED_P99;
+use super::figure::{Figure, PACED_P99, columns_of, number};
 
 const WIDTH: usize = 820;
 /// The left edge of the bars. The labels end before it.

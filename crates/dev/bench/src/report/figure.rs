@@ -6,6 +6,9 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+/// The suffix of the figure that is measured at Apache Kafka's best rate.
+pub const PACED_P99: &str = "p99 at Kafka's rate";
+
 pub const OTTLA: &str = "ottla";
 /// Each subject's key in JSON, and its name in tables and charts.
 pub const COLUMNS: [(&str, &str); 7] = [
