@@ -1,4 +1,5 @@
 //! What validating a produced batch costs: 16 KiB batches of 100-byte records, and one of a single record.
+//! Run it with `cargo bench -p ottla-bench --bench validate`.
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
