@@ -11,12 +11,16 @@ use crate::format::{Format, PayloadError, SchemaError};
 use crate::frame::{self, Framed, Part, SchemaKey};
 use crate::limits::PAYLOAD_STEPS_MAX;
 use crate::schema::Schema;
-use crate::store::{Catalog, DEFAULT_CONTEXT, StoredSchema, Subject};
+use crate::store::{Catalog, DEFAULT_CONTEXT, StoredSchema, Subject, Version};
 
 /// The most schemas that a checker remembers besides the last one.
 const REMEMBERED_MAX: usize = 64;
 /// The work of looking for an id in one context.
 const CONTEXT_STEPS: u64 = 8;
+/// The work of trying one schema, which formats a cause if it fails.
+const ATTEMPT_STEPS: u64 = 100;
+/// The versions of a subject that are compared with an id in one step.
+const VERSIONS_PER_STEP: usize = 4;
 /// The most characters of a cause, which can quote a payload.
 const CAUSE_CHARS_MAX: usize = 500;
 
@@ -162,8 +166,10 @@ impl<'a> Checker<'a> {
             Accepted { key: SchemaKey::Id(id), content: None } => Some(frame::prefix(id)),
             _ => None,
         };
-        let previous = self.last.replace(accepted);
-        self.earlier.extend(previous.filter(|_| self.earlier.len() < REMEMBERED_MAX));
+        if self.earlier.len() == REMEMBERED_MAX {
+            self.earlier.remove(0);
+        }
+        self.earlier.extend(self.last.replace(accepted));
         Ok(())
     }
 
@@ -172,6 +178,8 @@ impl<'a> Checker<'a> {
         let (catalog, budget, mut rejection) = (self.catalog, self.budget, None);
         let mut attempt = |stored| match self.accept(stored, record) {
             Ok(accepted) => Some(Ok(accepted)),
+            // Any writer can put one guid into many contexts.
+            Err(rejection) if budget.spend(ATTEMPT_STEPS).is_err() => Some(Err(rejection)),
             Err(Rejection::Slow) => Some(Err(Rejection::Slow)),
             Err(new) => {
                 // The mismatch with a schema of the subject explains more than the schemas of other subjects do.
@@ -235,9 +243,19 @@ impl<'a> Checker<'a> {
             DEFAULT_CONTEXT if !name.starts_with(':') => self.catalog.versions(name),
             context => self.catalog.versions(Subject::in_context(context, name).as_str()),
         };
-        let mut with_id = versions.iter().rev().filter(|it| it.schema.id == stored.id);
-        let cause = match with_id.next() {
-            Some(latest) if !latest.is_deleted || with_id.any(|it| !it.is_deleted) => return Ok(()),
+        let has_it = |versions: &[Version]| {
+            let found = versions.iter().rev().position(|it| it.schema.id == stored.id && !it.is_deleted);
+            let steps = found.unwrap_or(versions.len()) / VERSIONS_PER_STEP;
+            self.budget.spend(steps as u64).is_ok() && found.is_some()
+        };
+        let is_in_target = |context: &str| {
+            let target = self.catalog.resolve_alias(&Subject::in_context(context, name));
+            target.context() == &*stored.context && has_it(self.catalog.versions(target.as_str()))
+        };
+        if has_it(versions) || [&*stored.context, DEFAULT_CONTEXT].into_iter().any(is_in_target) {
+            return Ok(());
+        }
+        let cause = match versions.iter().rfind(|it| it.schema.id == stored.id) {
             Some(latest) => {
                 format!("schema id {key} is version {} of subject '{name}', which is deleted", latest.number)
             }
@@ -334,6 +352,38 @@ mod tests {
                 matches!(checker.check(bytes, None), Err(Rejection::Invalid(it)) if it.contains("no schema id"))
             );
         }
+    }
+
+    #[test]
+    fn id_of_the_subject_for_which_that_of_the_topic_is_an_alias_is_accepted() {
+        for (target, accepted) in [("orders", [true, false, false]), (":.eu:orders", [false, true, false])] {
+            let mut catalog = catalog(&[
+                ("orders", 1, "AVRO", "a"),
+                (":.eu:orders", 2, "AVRO", "b"),
+                ("x", 3, "AVRO", "c"),
+            ]);
+            let (key, value) =
+                (r#"{"keytype":"CONFIG","subject":"t-value","magic":0}"#, json!({ "alias": target }));
+            catalog.replay(4, key.as_bytes(), Some(value.to_string().as_bytes())).unwrap();
+            let mut checker = checker(&catalog, Strategy::TopicName, false, Effort::Quick);
+            assert_eq!([1, 2, 3].map(|id| checker.check(&framed(id, b""), None).is_ok()), accepted);
+        }
+    }
+
+    #[test]
+    fn each_context_that_is_tried_for_a_guid_is_charged() {
+        let others = Vec::from_iter((0..500).map(|n| format!(":.c{n}:other")));
+        let mut versions = Vec::from_iter(others.iter().map(|it| (&**it, 1, "AVRO", "a")));
+        versions.push(("t-value", 1, "AVRO", "a"));
+        let catalog = catalog(&versions);
+        let guid = [&[1][..], &catalog.schema(DEFAULT_CONTEXT, 1).unwrap().guid.0].concat();
+        let rule =
+            Rule { topic: "t", part: Part::Value, strategy: Strategy::TopicName, checks_payloads: false };
+        let check = |steps| {
+            Checker::new(&catalog, rule, Effort::Quick, &Budget::new(steps, 1 << 20)).check(b"", Some(&guid))
+        };
+        assert_eq!(check(501 * ATTEMPT_STEPS), Ok(()));
+        assert!(matches!(check(10_000), Err(Rejection::Invalid(it)) if it.starts_with(OVER_BUDGET)));
     }
 
     #[test]
