@@ -253,6 +253,10 @@ impl Comparison<'_> {
             });
             let description = format!("the reader's field is {read_label} and the writer's {written_label}");
             self.report_member("FIELD_NUMERIC_LABEL_CHANGED", message, &read.name, description);
+        } else if read.label == Label::Required && written.label != Label::Required {
+            let description =
+                format!("the reader requires field {}, and the writer may omit it", read.number);
+            self.report_member("REQUIRED_FIELD_ADDED", message, &read.name, description);
         }
         Ok(())
     }

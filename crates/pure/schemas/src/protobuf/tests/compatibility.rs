@@ -70,6 +70,8 @@ fn unsafe_changes_name_their_rule_and_field() {
         ("repeated E a = 1;", "E a = 1;", "FIELD_NUMERIC_LABEL_CHANGED M.a"),
         ("optional float a = 1;", "required float a = 1;", "FIELD_NUMERIC_LABEL_CHANGED M.a"),
         ("", "required string a = 1;", "REQUIRED_FIELD_ADDED M.a"),
+        ("optional string a = 1;", "required string a = 1;", "REQUIRED_FIELD_ADDED M.a"),
+        ("oneof o { A a = 1; }", "required A a = 1;", "REQUIRED_FIELD_ADDED M.a"),
         ("required string a = 1;", "", "REQUIRED_FIELD_REMOVED M.a"),
         ("oneof o { A a = 1; A b = 2; }", "oneof o { A a = 1; }", "ONEOF_FIELD_REMOVED M.b"),
         ("A a = 1; A b = 2;", "oneof o { A a = 1; A b = 2; }", "MULTIPLE_FIELDS_MOVED_TO_ONEOF M.o"),
