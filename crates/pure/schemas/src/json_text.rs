@@ -60,6 +60,12 @@ impl<'a> Json<'a> {
         }
     }
 
+    /// Returns the content of a string, or the text of a number or a boolean.
+    pub fn as_text(self) -> Option<Cow<'a, str>> {
+        let is_scalar = self != Self::NULL && !self.is_object() && !self.is_array();
+        self.as_str().or(is_scalar.then_some(self.0.into()))
+    }
+
     /// Returns `true`, `false` or an integer.
     pub fn as_scalar<T: std::str::FromStr>(self) -> Option<T> {
         self.0.parse().ok()

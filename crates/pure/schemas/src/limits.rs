@@ -36,7 +36,7 @@ pub const AVRO_DECIMAL_DIGITS_MAX: usize = 1000;
 /// The longest chain of references.
 pub const REFERENCE_DEPTH_MAX: usize = 32;
 /// The most schemas that one schema references, directly or through others.
-pub const REFERENCES_MAX: usize = 256;
+pub const REFERENCES_MAX: usize = 1024;
 /// The most bytes of the schemas that one schema references, directly or through others.
 pub const REFERENCED_BYTES_MAX: usize = 8 << 20;
 /// The memory of the parsed schemas that a registry or a broker keeps.

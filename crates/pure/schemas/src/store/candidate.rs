@@ -17,6 +17,10 @@ use crate::format::{Format, Origin, SchemaError};
 use crate::json_text::CompactJson;
 use crate::schema::Schema;
 
+/// The fields of a config with the default and the override.
+const METADATA_CONFIGS: [&str; 2] = ["defaultMetadata", "overrideMetadata"];
+const RULE_CONFIGS: [&str; 2] = ["defaultRuleSet", "overrideRuleSet"];
+
 /// A request's schema as it would be stored, with the digests by which it is found.
 #[derive(Debug)]
 pub(super) struct Candidate {
@@ -110,8 +114,8 @@ impl Catalog {
             self.with_resolved_references(self.source(subject, request)?, subject, Deleted::Included)?;
         let metadata = given.metadata.as_ref().or(latest.and_then(|it| it.metadata.as_ref()));
         let rule_set = given.rule_set.as_ref().or(latest.and_then(|it| it.rule_set.as_ref()));
-        definition.metadata = configured(&config, ["defaultMetadata", "overrideMetadata"], metadata, budget)?;
-        definition.rule_set = configured(&config, ["defaultRuleSet", "overrideRuleSet"], rule_set, budget)?;
+        definition.metadata = configured(&config, METADATA_CONFIGS, metadata, budget)?;
+        definition.rule_set = configured(&config, RULE_CONFIGS, rule_set, budget)?;
         Ok(definition)
     }
 
@@ -217,6 +221,11 @@ impl Catalog {
     }
 }
 
+/// Returns whether a config adds metadata or rules to new versions.
+pub(super) fn adds_attachments(config: &Config) -> bool {
+    METADATA_CONFIGS.iter().chain(&RULE_CONFIGS).any(|name| config.field(name).is_some())
+}
+
 /// Returns metadata or rules between the default and the override of a config.
 fn configured(
     config: &Config,
@@ -229,5 +238,9 @@ fn configured(
         attachments::charge(bytes, budget).and_then(|()| budget.allocate(bytes)).map(|()| merge(base, over))
     };
     let [default, forced] = names.map(|name| config.field(name));
-    merge(merge(default, own)?.as_ref(), forced)
+    let Some(merged) = merge(merge(default, own)?.as_ref(), forced)? else { return Ok(None) };
+    attachments::charge(merged.text().len(), budget)?;
+    let completed = attachments::with_defaults(&merged);
+    budget.allocate(if completed == merged { 0 } else { completed.text().len() })?;
+    Ok(Some(completed))
 }

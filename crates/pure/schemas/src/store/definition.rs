@@ -123,23 +123,28 @@ impl Definition {
         Guid(digest.finalize().into())
     }
 
-    /// Returns the properties of the metadata that are strings. It reads all metadata.
+    /// Returns the properties of the metadata that have a text. It reads all metadata.
     pub fn properties(&self) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
         self.attachments()[0]
             .field("properties")
             .members()
-            .filter_map(|(name, it)| Some((name, it.as_str()?)))
+            .filter_map(|(name, it)| Some((name, it.as_text()?)))
     }
 
     /// Returns one of [`Self::properties`].
     pub fn property(&self, name: &str) -> Option<Cow<'_, str>> {
-        self.attachments()[0].field("properties").field(name).as_str()
+        self.attachments()[0].field("properties").field(name).as_text()
     }
 
     /// Returns whether a rule has this type. It reads all rules.
     pub fn has_rule_of_type(&self, name: &str) -> bool {
         attachments::rules(self.attachments()[1])
             .any(|rule| rule.field("type").as_str().as_deref() == Some(name))
+    }
+
+    /// Returns whether the text is a Protobuf descriptor in base64.
+    pub(super) fn is_descriptor(&self) -> bool {
+        self.format == Format::Protobuf && !self.text.contains([';', '{'])
     }
 
     /// Returns whether the text may have tags of Confluent's in it.

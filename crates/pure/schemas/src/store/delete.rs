@@ -106,7 +106,7 @@ impl Catalog {
 }
 
 /// A soft-deleted version prevents only a permanent deletion, because its id must still resolve.
-fn check_unreferenced<'a>(
+pub(super) fn check_unreferenced<'a>(
     name: &str,
     referrers: impl Iterator<Item = (&'a Subject, &'a Version)>,
     deletion: Deletion,

@@ -39,8 +39,11 @@ impl Catalog {
         let mut candidate = self.candidate(subject, request, budget)?;
         let versions = self.versions(subject.as_str()).iter().filter(|it| deleted.admits(it));
         let mut found = self.find_among(versions.clone(), &candidate, budget)?;
-        // Tools such as Confluent's Maven plugin move maps, and use no index.
-        if found.is_none() && candidate.numbering.take().is_some() {
+        // Tools such as Confluent's Maven plugin move maps, and use no index. A serializer, which does, sends a
+        // descriptor or spells out the entries.
+        let uses_indexes =
+            request.definition.is_descriptor() || request.definition.text.contains("map_entry");
+        if found.is_none() && !uses_indexes && candidate.numbering.take().is_some() {
             found = self.find_among(versions, &candidate, budget)?;
         }
         found.ok_or_else(StoreError::no_match)

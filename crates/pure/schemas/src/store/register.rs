@@ -8,18 +8,18 @@ use std::sync::Arc;
 use ottla_budget::Budget;
 
 use super::attachments;
-use super::candidate::Candidate;
+use super::candidate::{Candidate, adds_attachments};
 use super::catalog::{Catalog, Deleted, Outcome, Selector, Version};
 use super::config::Config;
 use super::contract::{check_metadata, check_rule_set};
 use super::definition::Definition;
+use super::delete::{Deletion, check_unreferenced};
 use super::error::{Code, StoreError};
 use super::record::schema_record;
 use super::request::{Normalize, Registration, WantedVersion};
 use super::settings::{Force, Mode};
 use super::stored::StoredSchema;
 use super::subject::Subject;
-use crate::format::Format;
 use crate::frame::Guid;
 
 /// The first id that only an administrator may import. New ids follow the highest one, even after its deletion, so the
@@ -122,6 +122,10 @@ impl Catalog {
         budget: &Budget,
     ) -> Result<Step, StoreError> {
         let mut candidate = self.candidate(subject, request, budget)?;
+        if adds_attachments(&self.config(subject)) {
+            // A version from before that config lacks its rules, so it must not count as this schema.
+            candidate.given_marks = candidate.marks.clone();
+        }
         let live = self.versions(subject.as_str()).iter().filter(|it| !it.is_deleted);
         let (latest, given_id) =
             (live.clone().next_back().map(|it| it.number), request.id.filter(|id| *id > 0));
@@ -182,8 +186,7 @@ impl Catalog {
         let imports = self.imports(&definition, subject.context(), budget)?;
         let mut candidate =
             Candidate::new(definition, subject.context(), &imports, Normalize::AsConfigured, budget)?;
-        let is_descriptor = given.format == Format::Protobuf && !given.text.contains([';', '{']);
-        if !is_descriptor {
+        if !given.is_descriptor() {
             candidate.definition.text = given.text.clone();
         }
         let wanted = if let WantedVersion::Number(number) = request.version { Some(number) } else { None };
@@ -225,7 +228,9 @@ impl Catalog {
         }
     }
 
-    /// Returns the records of a plan, or `None` if the state that it has checked has changed. Errors: 40301 and 42205.
+    /// Returns the records of a plan, or `None` if the state that it has checked has changed.
+    ///
+    /// Errors: 40301, 42205 and 42206.
     pub fn commit(
         &self,
         plan: &Plan,
@@ -248,12 +253,17 @@ impl Catalog {
             Some(known) => known.clone(),
             None => {
                 let id = self.new_id(context, id, authority)?;
+                self.check_guid(subject, guid, candidate, authority)?;
                 StoredSchema::new(context, id, guid, candidate.definition.clone(), candidate.marks.clone())
             }
         };
         // An import can replace a soft-deleted version, which may have the highest id.
-        let replaces = self.version(subject, Selector::Number(number), Deleted::Included).is_ok();
-        let mut records = Vec::from_iter(self.keep_highest_id(context).filter(|_| replaces));
+        let replaced = self.version(subject, Selector::Number(number), Deleted::Included).ok();
+        if replaced.is_some_and(|old| old.schema.id != schema.id) {
+            let name = format!("Subject '{subject}' Version {number}");
+            check_unreferenced(&name, self.referrers(subject, |it| it == number), Deletion::Permanent)?;
+        }
+        let mut records = Vec::from_iter(replaced.and_then(|_| self.keep_highest_id(context)));
         records.push(schema_record((subject, number), (schema.id, schema.guid, &schema.definition), false));
         Ok(Some(Outcome { records, response: Version { number, schema, is_deleted: false } }))
     }
@@ -287,6 +297,30 @@ impl Catalog {
             Some(id) => return Ok(id),
         };
         Err(StoreError::new(Code::NeedsAuthority, reason))
+    }
+
+    /// Checks that a new schema does not change what a guid means for the records of other subjects. A guid is the
+    /// digest of several texts without separators, so different schemas can be built to share one.
+    fn check_guid(
+        &self,
+        subject: &Subject,
+        guid: Guid,
+        Candidate { definition, marks, .. }: &Candidate,
+        authority: Authority,
+    ) -> Result<(), StoreError> {
+        let differs = |known: &&Arc<StoredSchema>| {
+            let own = &known.definition;
+            (own.format, &own.text, &own.references)
+                != (definition.format, &definition.text, &definition.references)
+                || (known.marks.attachments, known.marks.version) != (marks.attachments, marks.version)
+        };
+        let mut users =
+            self.schemas_with_guid(guid).iter().filter(differs).flat_map(|it| self.versions_of(it));
+        if authority == Authority::Subject && users.any(|(user, _)| user.name() != subject.name()) {
+            let reason = format!("another schema has the guid {guid}");
+            return Err(StoreError::new(Code::NeedsAuthority, reason));
+        }
+        Ok(())
     }
 
     fn next_version(&self, subject: &Subject) -> Result<i32, StoreError> {

@@ -2,6 +2,7 @@
 
 mod contracts;
 mod limits;
+mod other_subjects;
 mod requests;
 mod scopes;
 mod takeover;

@@ -118,3 +118,41 @@ fn malformed_rules_and_metadata_are_rejected_by_name_unless_they_are_stored_alre
         Ok((2, 1))
     );
 }
+
+#[test]
+fn rule_of_a_later_config_gives_a_known_schema_a_new_version_with_the_defaults_of_rules() {
+    let mut topic = Topic::default();
+    topic.register("s", body(&["x"])).unwrap();
+    let rules =
+        json!({ "domainRules": [{ "name": "r", "type": "MASK", "mode": null, "params": { "n": 1 } }] });
+    topic.configure("s", json!({ "overrideRuleSet": rules })).unwrap();
+    assert_eq!([0; 2].map(|_| topic.register("s", body(&["x"]))), [Ok((2, 2)); 2]);
+    let stored = topic.catalog.schema(".", 2).unwrap().definition.rule_set.clone().unwrap();
+    let rule = r#"{"name":"r","type":"MASK","params":{"n":"1"},"kind":"TRANSFORM","mode":"WRITEREAD"}"#;
+    assert_eq!(stored.text(), format!(r#"{{"domainRules":[{rule}]}}"#));
+}
+
+#[test]
+fn stored_rule_without_its_defaults_is_found_with_and_without_them() {
+    let mut topic = Topic::default();
+    let rule = |more| {
+        let rules = [with(json!({ "name": "r", "type": "MASK" }), more)];
+        with(body(&["x"]), json!({ "ruleSet": { "domainRules": rules } }))
+    };
+    let stored = with(rule(json!({})), json!({ "id": 1 })).to_string();
+    topic.append(r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#, Some(&stored)).unwrap();
+    let found = [json!({}), json!({ "kind": "TRANSFORM", "mode": "WRITEREAD" }), json!({ "mode": "READ" })];
+    assert_eq!(found.map(|more| topic.find("s", rule(more))), [Some(1), Some(1), None]);
+}
+
+#[test]
+fn property_is_text_and_counts_even_if_it_is_empty_or_false() {
+    let mut topic = Topic::default();
+    topic.register("s", body(&["x"])).unwrap();
+    let values = [json!(""), json!(false), json!("false"), json!(1), json!("1")];
+    let ids =
+        values.map(|it| topic.register("s", with(body(&["x"]), properties(json!({ "p": it })))).unwrap().0);
+    assert_eq!(ids, [2, 3, 3, 4, 4]);
+    let stored = topic.catalog.schema(".", 4).unwrap().definition.metadata.clone().unwrap();
+    assert_eq!(stored.text(), r#"{"properties":{"p":"1"}}"#);
+}

@@ -41,8 +41,8 @@ fn repeated_references_count() {
     let mut topic = Topic::default();
     topic.register("r", body(&["x"])).unwrap();
     let using = |count| json!({ "schema": "\"R\"", "references": vec![json!({ "name": "R", "subject": "r", "version": 1 }); count] });
-    assert!(topic.register("s", using(256)).is_ok());
-    assert!(topic.rejection("s", using(257)).contains("more than 256 references"));
+    assert!(topic.register("s", using(1024)).is_ok());
+    assert!(topic.rejection("s", using(1025)).contains("more than 1024 references"));
 }
 
 /// Returns metadata of about `size` parts, whose names start with `prefix`. Only a record can have shapes 3 and 4.

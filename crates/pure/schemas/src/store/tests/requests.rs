@@ -310,6 +310,8 @@ fn protobuf_schemas_share_an_id_only_if_their_nested_messages_have_the_same_inde
         assert_eq!(topic.register("s", same), Ok((1, 1)));
     }
     assert_eq!(topic.find("s", proto([nested, map])), Some(1));
+    // A serializer would write the indexes of its own form.
+    assert_eq!(topic.find("s", proto([nested, entry])), None);
     assert_eq!(topic.register("s", proto([nested, map])), Ok((2, 2)));
     assert_eq!([[entry, nested], [nested, entry]].map(|it| topic.find("s", proto(it))), [Some(1), Some(2)]);
 }
