@@ -365,11 +365,17 @@ impl RegistryClient {
     /// Returns the config that is set on a subject, a context or all contexts, with the names of an update.
     pub fn config(&self, scope: &Subject) -> Result<Option<Map<String, Value>>> {
         let found = optional(self.get(&scoped("config", scope)))?;
-        let Some(Ok(Value::Object(fields))) = found.map(|it| it.text().parse()) else {
+        let Some(Ok(Value::Object(mut fields))) = found.map(|it| it.text().parse()) else {
             return Ok(None);
         };
+        // The default context reports the registry's default as its own level, even if it inherits another.
+        let applied = if scope.is_global() { self.inherited("config", LEVEL, scope)? } else { None };
+        if applied.is_some_and(|it| fields.get(LEVEL) != Some(&it.into())) {
+            fields.remove(LEVEL);
+        }
         let renamed = |name: String| if name == LEVEL { "compatibility".to_owned() } else { name };
-        Ok(Some(fields.into_iter().filter(|it| !it.1.is_null()).map(|it| (renamed(it.0), it.1)).collect()))
+        let set = fields.into_iter().filter(|it| !it.1.is_null()).map(|it| (renamed(it.0), it.1));
+        Ok(Some(Map::from_iter(set)).filter(|it| !it.is_empty()))
     }
 
     /// Returns the mode that is set on a subject, a context or all contexts.
@@ -380,11 +386,13 @@ impl RegistryClient {
 
     /// Returns the compatibility level and the mode that apply to a scope, whether it has or inherits them.
     pub fn effective(&self, scope: &Subject) -> Result<[Option<String>; 2]> {
-        let read = |kind, field: &str| {
-            let found = optional(self.get(&format!("{}?defaultToGlobal=true", scoped(kind, scope))))?;
-            Ok::<_, RegistryError>(found.and_then(|it| it.json().field(field).as_str().map(String::from)))
-        };
-        Ok([read("config", LEVEL)?, read("mode", "mode")?])
+        Ok([self.inherited("config", LEVEL, scope)?, self.inherited("mode", "mode", scope)?])
+    }
+
+    /// Returns a field of the config or the mode that applies to a scope.
+    fn inherited(&self, kind: &str, field: &str, scope: &Subject) -> Result<Option<String>> {
+        let found = optional(self.get(&format!("{}?defaultToGlobal=true", scoped(kind, scope))))?;
+        Ok(found.and_then(|it| it.json().field(field).as_str().map(String::from)))
     }
 
     /// Sets these fields of a config, or with `None` removes the whole config.

@@ -40,10 +40,11 @@ impl Export {
         let contexts = client.contexts()?;
         scopes.extend(contexts.iter().cloned().chain([Subject::default()]));
         let mut export = Self::read_scopes(client, &scopes)?;
-        if !contexts.is_empty() {
-            export.read_inherited(client, &contexts)?;
+        match export.read_inherited(client, &contexts) {
+            // A registry without contexts may reject the name of their scope.
+            Err(error) if contexts.is_empty() && error.is_specific() => Ok(export),
+            read => read.map(|()| export),
         }
-        Ok(export)
     }
 
     /// Adds what the contexts inherit: the settings of `:.__GLOBAL:`, unless they are the defaults, and any level or
@@ -55,6 +56,13 @@ impl Export {
             |it: &Map<String, Value>| it.len() == 1 && it.get(LEVEL).is_some_and(|it| it == "BACKWARD");
         self.configs.extend(client.config(&all)?.filter(|it| !is_default(it)).map(|it| (all.clone(), it)));
         self.modes.extend(client.mode(&all)?.filter(|it| it != "READWRITE").map(|it| (all, it)));
+        let default = Subject::default();
+        // The default context reports this mode as its own, even if it inherits another.
+        if self.modes.get(&default).is_some_and(|it| it == "READWRITE")
+            && client.effective(&default)?[1].as_deref() == Some("READONLY")
+        {
+            self.modes.remove(&default);
+        }
         for context in contexts {
             let [level, mode] = client.effective(context)?;
             if let Some(level) = level.filter(|it| Some(it) != inherited[0].as_ref()) {

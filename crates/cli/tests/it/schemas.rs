@@ -120,6 +120,19 @@ impl Drop for Shell {
 }
 
 #[test]
+fn default_context_keeps_inheriting_from_all_contexts_through_unset_and_export() {
+    let broker = broker();
+    let shell = Shell::on_topic(&broker, "_schemas");
+    shell.prints("ottla schemas set :.__GLOBAL: compatibility=FULL; ottla schemas set normalize=true");
+    assert_eq!(shell.json("ottla schemas describe")["compatibility"], "FULL");
+    shell.prints("ottla schemas unset normalize; ottla schemas set :.__GLOBAL: mode=READONLY");
+    assert_eq!(shell.json("ottla schemas describe"), json!({"compatibility": "FULL", "mode": "READONLY"}));
+    let export = shell.json("ottla schemas export");
+    assert_eq!(export["configs"], json!({":.__GLOBAL:": {"compatibility": "FULL"}}));
+    assert_eq!(export["modes"], json!({":.__GLOBAL:": "READONLY"}));
+}
+
+#[test]
 fn subject_is_registered_checked_configured_and_deleted() {
     let broker = broker();
     let shell = Shell::on_topic(&broker, "_schemas");
