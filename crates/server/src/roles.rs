@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::Guard;
+use ottla_http::FairQueue;
 use ottla_metadata::MetadataImage;
 use ottla_model::NodeId;
 use ottla_protocol::Listener;
@@ -49,6 +50,8 @@ pub struct Capacity {
     pub large_threads: Offload,
     /// The thread for batches whose schema validation takes long, or much memory.
     pub costly_thread: Offload,
+    /// The one place at that thread, for which users take turns.
+    pub costly_turns: FairQueue,
 }
 
 impl Capacity {
@@ -62,6 +65,7 @@ impl Capacity {
             threads: threads(),
             large_threads: threads(),
             costly_thread: Offload::new(1),
+            costly_turns: FairQueue::new(1),
         }
     }
 }

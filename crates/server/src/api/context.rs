@@ -4,12 +4,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ottla_auth::SecurityProtocol;
+use ottla_http::Party;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{RequestKey, Str};
 
 use super::long_poll::LongPoll;
 use crate::counters::ConnectionMeter;
 use crate::quotas::Client;
+
+const ANONYMOUS: &str = "ANONYMOUS";
 
 /// Everything about a request except its body.
 #[derive(Clone, Debug)]
@@ -42,6 +45,14 @@ impl RequestContext {
         Client::new(&self.principal, self.client_id.as_ref())
     }
 
+    /// Returns the sender's user, or without a login its address.
+    pub(crate) fn party(&self) -> Party {
+        match &*self.principal.name {
+            ANONYMOUS => self.peer.ip().into(),
+            name => Party::User(name.into()),
+        }
+    }
+
     /// Returns the client's address as Apache Kafka writes it into group metadata, such as `/127.0.0.1`.
     pub fn client_host(&self) -> String {
         format!("/{}", self.peer.ip())
@@ -52,6 +63,6 @@ impl RequestContext {
 ///
 /// Each connection has its own, because every request changes the reference count.
 pub fn anonymous() -> Arc<DefaultPrincipalData> {
-    let (kind, name) = (Str::from_static("User"), Str::from_static("ANONYMOUS"));
+    let (kind, name) = (Str::from_static("User"), Str::from_static(ANONYMOUS));
     Arc::new(DefaultPrincipalData { r#type: kind, name, token_authenticated: false })
 }

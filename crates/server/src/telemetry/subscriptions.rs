@@ -1,6 +1,7 @@
 //! The client metrics subscriptions of the cluster, and what they request from one client.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ottla_metadata::configs::ConfigMap;
 use ottla_metadata::{ConfigsImage, client_metrics_key};
@@ -19,7 +20,7 @@ pub struct Subscriptions {
     /// Counts the changes that this broker has seen.
     version: u64,
     sources: Vec<ConfigMap>,
-    parsed: Vec<Parsed>,
+    parsed: Vec<Arc<Parsed>>,
 }
 
 struct Parsed {
@@ -41,13 +42,17 @@ pub struct Subscription {
 }
 
 impl Subscriptions {
-    /// Returns the subscriptions in `configs`, unless they equal these.
+    /// Returns the subscriptions in `configs`, unless they equal these. Only the changed ones are compiled.
     pub fn updated(&self, configs: &ConfigsImage) -> Option<Self> {
         let sources = || configs.of_kind(ClientMetrics).map(|(_, settings)| settings);
+        let parse = |source: &ConfigMap| match self.sources.iter().position(|known| known == source) {
+            Some(at) => self.parsed[at].clone(),
+            None => Arc::new(Parsed::new(source)),
+        };
         sources().ne(&self.sources).then(|| Self {
             version: self.version + 1,
             sources: sources().cloned().collect(),
-            parsed: sources().map(Parsed::new).collect(),
+            parsed: sources().map(parse).collect(),
         })
     }
 

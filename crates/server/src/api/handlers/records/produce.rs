@@ -369,12 +369,13 @@ impl PendingProduce<'_> {
         }
     }
 
-    /// Validates the deferred batches. From the first costly one on, it takes turns with other such requests.
+    /// Validates the deferred batches. From the first costly one on, its user takes turns with others.
     async fn validate_offloaded(&mut self, capacity: &Capacity, attempt: fn(Allowance) -> Attempt) {
         let mut batches = std::mem::take(&mut self.deferred).into_iter();
         let shared = async { self.validate_deferred(&mut batches, attempt(Allowance::Shared), DEFERRED_MS) };
         capacity.large_threads.run(shared).await;
         if std::mem::take(&mut self.is_costly) {
+            let _turn = capacity.costly_turns.acquire(&self.context.party()).await;
             let mut batches = self.deferred.pop().into_iter().chain(batches);
             let full = async { self.validate_deferred(&mut batches, attempt(Allowance::Full), COSTLY_MS) };
             capacity.costly_thread.run(full).await;
