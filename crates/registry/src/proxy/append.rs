@@ -5,7 +5,8 @@
 //! content only if the broker names it, or rejects it alone.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_admin::utc::Timestamp;
@@ -28,6 +29,8 @@ const BATCH_BYTES_MAX: usize = 256 << 10;
 const BY_NAME_VERSION: i16 = 12;
 /// The most bytes of a broker's message that are repeated for a record.
 const MESSAGE_BYTES_MAX: usize = 1000;
+/// The most records of a request that may each use up a budget of validation. Its further records are not sent.
+const OVER_BUDGET_RECORDS_MAX: usize = 2;
 
 /// The offset of a record, or why it has not been written.
 pub type Outcome = Result<Offset, Error>;
@@ -37,7 +40,37 @@ pub struct Appender<'a> {
     producer: &'a Lease<'a>,
     partition: TopicPartition,
     leader: AtomicI32,
+    allowance: &'a Allowance,
+}
+
+/// The limits that the partitions of one request share.
+pub struct Allowance {
     deadline: Instant,
+    over_budget_records: AtomicUsize,
+}
+
+impl Allowance {
+    pub fn until(deadline: Instant) -> Self {
+        Self { deadline, over_budget_records: AtomicUsize::new(0) }
+    }
+
+    /// Counts the records that the broker has rejected for the work of their validation.
+    fn charge<'e>(&self, rejected: impl Iterator<Item = &'e Error>) {
+        let count = rejected.filter(|error| error.to_string().contains(OVER_BUDGET)).count();
+        self.over_budget_records.fetch_add(count, Relaxed);
+    }
+
+    /// Returns the time that is left for the next batch, or the retriable error of the records that are not sent.
+    fn time_left(&self) -> Result<Duration, Error> {
+        let cause = match self.deadline.saturating_duration_since(Instant::now()) {
+            Duration::ZERO => "the record was not sent in time",
+            _ if self.over_budget_records.load(Relaxed) >= OVER_BUDGET_RECORDS_MAX => {
+                "the record was not sent, because others of its request were too large to validate"
+            }
+            time => return Ok(time),
+        };
+        Err(Error::broker(ErrorCode::RequestTimedOut, Some(cause)))
+    }
 }
 
 /// What has become of a batch.
@@ -58,9 +91,9 @@ impl<'a> Appender<'a> {
         producer: &'a Lease<'a>,
         partition: TopicPartition,
         leader: i32,
-        deadline: Instant,
+        allowance: &'a Allowance,
     ) -> Self {
-        Self { client, producer, partition, leader: leader.into(), deadline }
+        Self { client, producer, partition, leader: leader.into(), allowance }
     }
 
     /// Writes the records, and returns the outcome of each.
@@ -84,6 +117,7 @@ impl<'a> Appender<'a> {
                     if count == 1 {
                         named.entry(0).or_insert(error);
                     }
+                    self.allowance.charge(named.values());
                     records_max = (count / 2).max(named.len() * 2);
                     let sent: Vec<_> = pending.drain(..count).enumerate().collect();
                     for (in_batch, index) in sent.into_iter().rev() {
@@ -123,14 +157,10 @@ impl<'a> Appender<'a> {
 
     /// Sends a batch until a broker decides on it.
     async fn send(&self, batch: Bytes, count: usize) -> Verdict {
-        let (timeout, was_repeated) =
-            (self.deadline.saturating_duration_since(Instant::now()), AtomicBool::new(false));
-        if timeout.is_zero() {
-            return Verdict::Failed(Error::broker(
-                ErrorCode::RequestTimedOut,
-                Some("the record was not sent in time"),
-            ));
-        }
+        let (timeout, was_repeated) = match self.allowance.time_left() {
+            Ok(timeout) => (timeout, AtomicBool::new(false)),
+            Err(error) => return Verdict::Failed(error),
+        };
         let attempt = |attempts| {
             was_repeated.store(attempts > 0, Relaxed);
             self.attempt(batch.clone(), count, attempts)
@@ -211,6 +241,17 @@ mod tests {
     use ottla_protocol::api::produce::BatchIndexAndErrorMessage;
 
     use super::*;
+
+    #[test]
+    fn request_sends_no_further_batch_after_two_records_have_used_up_a_budget() {
+        let allowance = Allowance::until(Instant::now() + Duration::from_secs(600));
+        let is_open = ["bad", OVER_BUDGET, "bad", OVER_BUDGET].map(|cause| {
+            allowance.charge([Error::broker(ErrorCode::InvalidRecord, Some(cause))].iter());
+            allowance.time_left().is_ok()
+        });
+        assert_eq!(is_open, [true, true, true, false]);
+        assert!(allowance.time_left().unwrap_err().is_retriable());
+    }
 
     #[test]
     fn record_at_which_the_budget_ends_is_rejected_only_as_the_first_of_its_batch() {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use ottla_auth::acl::Operation;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::consumer::EncodedBatch;
 use ottla_client::{ClientConfig, Consumer, Error, RecordRef};
@@ -23,6 +24,7 @@ use super::metadata;
 use super::terms::{BINARY, Embedding, failed};
 use crate::access::{Caller, Gate, Session};
 use crate::call::{Offload, Params};
+use crate::describe::describe_topic;
 use crate::error::ApiError;
 
 /// The longest time that a fetch waits for records.
@@ -88,11 +90,24 @@ impl Fetch<'_> {
             }
             let waited = began.elapsed();
             if waited >= wait {
+                self.check_read_right().await?;
                 return Ok(Bytes::from_static(b"[]"));
             }
             sleep_until(began + wait.min(waited + (waited / 2).clamp(PAUSE_MIN, PAUSE_MAX))).await;
             stable = own(offsets.end_offsets(only).await.map_err(not_fetched)?);
         }
+    }
+
+    /// Fails unless the caller may read the topic. Listing its offsets needs only DESCRIBE.
+    async fn check_read_right(&self) -> Result<(), ApiError> {
+        let (session, topic) = (self.gate.session(self.caller)?, &*self.partition.topic);
+        let described = describe_topic(&session.client, topic, true).await.map_err(not_fetched)?;
+        // Brokers before version 2.3 do not report rights.
+        let rights = Some(described.topic_authorized_operations).filter(|it| *it != i32::MIN);
+        if rights.is_some_and(|it| it & (1 << Operation::Read.id()) == 0) {
+            return Err(not_fetched(Error::broker(ErrorCode::TopicAuthorizationFailed, Some(topic))));
+        }
+        Ok(())
     }
 
     /// Returns the response with the first records from the start of `offsets`, or `None` if there are none in it.

@@ -12,7 +12,7 @@ use ottla_model::hash::murmur2;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::append::{Appender, Outcome};
+use super::append::{Allowance, Appender, Outcome};
 use super::metadata::Topic;
 use super::records::Record;
 use super::terms::{failed, is_denied};
@@ -66,11 +66,11 @@ pub async fn send(
         client.updated_metadata().await.map_err(|error| failed("find the brokers", &error))?;
     }
     let lease = session.producers.lease().await.map_err(|error| failed("produce", &error))?;
-    let producer = &lease;
+    let (producer, allowance) = (&lease, &Allowance::until(deadline));
     let append = |(index, (positions, records)): (i32, (Vec<usize>, Vec<Record>))| async move {
         let leader = topic.partitions.get(index as usize).map_or(-1, |it| it.leader_id);
         let partition = TopicPartition::new(topic.name, index);
-        let outcomes = Appender::new(client, producer, partition, leader, deadline).run(&records).await;
+        let outcomes = Appender::new(client, producer, partition, leader, allowance).run(&records).await;
         Vec::from_iter(positions.into_iter().zip(outcomes.into_iter().map(|outcome| (index, outcome))))
     };
     let mut outcomes =

@@ -76,6 +76,7 @@ async fn any_user_reads_and_a_change_needs_the_right_on_its_topic_or_the_cluster
     assert_eq!(alice.get("/topics").await, json!(["orders"]));
     assert_eq!(alice.ok("POST /topics/orders", records).await["offsets"][0]["offset"], 0);
     alice.fails(40301, "GET /topics/orders/partitions/0/records", "").await;
+    alice.fails(40301, "GET /topics/orders/partitions/0/records?offset=1&timeout=0", "").await;
     alice.fails(40301, "POST /topics/_schemas", records).await;
     bob.fails(40301, "POST /topics/orders", records).await;
     assert_eq!(bob.get("/topics/orders/partitions/0/records").await[0]["value"], "YQ==");
