@@ -31,7 +31,7 @@ pub fn dump(
     let mut next = None;
     loop {
         let position = segment.position;
-        let entry = segment.next()?;
+        let entry = segment.next_entry()?;
         let is_intact = match &entry {
             Entry::End => return Ok(()),
             Entry::Batch(batch) => {
@@ -216,7 +216,7 @@ impl Entry {
 pub struct SegmentFile {
     file: BufReader<File>,
     size: u64,
-    /// Where [`Self::next`] reads.
+    /// Where [`Self::next_entry`] reads.
     pub position: u64,
 }
 
@@ -236,7 +236,7 @@ impl SegmentFile {
     }
 
     /// Reads one batch. After [`Entry::Broken`] nothing follows.
-    pub fn next(&mut self) -> io::Result<Entry> {
+    pub fn next_entry(&mut self) -> io::Result<Entry> {
         let rest = self.size - self.position;
         if rest == 0 {
             return Ok(Entry::End);

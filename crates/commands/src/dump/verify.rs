@@ -131,7 +131,7 @@ fn walk(index: &Path, mut visit: impl FnMut(u64, &BatchHeader, Option<ControlTyp
     let mut segment = SegmentFile::open(&log).with_context(|| format!("open {}", log.display()))?;
     loop {
         let position = segment.position;
-        let entry = segment.next()?;
+        let entry = segment.next_entry()?;
         let Some(header) = entry.header() else { return Ok(()) };
         let control = if let Entry::Batch(batch) = &entry { control_type(batch) } else { None };
         visit(position, &header, control);

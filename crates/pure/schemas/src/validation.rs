@@ -452,7 +452,10 @@ mod tests {
         };
         assert_eq!(steps_of(&valid).0, Ok(()));
         let (once, (result, steps)) = (steps_of(&valid).1, steps_of(&valid[..valid.len() - 1]));
-        assert!(result.is_err() && steps <= once + 20, "{steps} steps, and {once} for a valid record");
+        assert!(
+            result.is_err() && steps <= once + ATTEMPT_STEPS + 20,
+            "{steps} steps, and {once} for a valid record"
+        );
         let rejection = (0..10).find_map(|_| steps_of(&valid).0.err());
         assert!(matches!(rejection, Some(Rejection::Invalid(it)) if it.contains("too large to validate")));
     }

@@ -60,7 +60,8 @@ async fn plan() -> Plan {
 fn restore(disk: &SimDisk, node: &Node, plan: &Plan, now: Millis) -> Result<(), Error> {
     write_node(&(Arc::new(disk.clone()) as Arc<dyn Disk>), node, plan, now, || {
         for file in ["/b", "/a"].map(|dir| Path::new(dir).join(META_PROPERTIES)) {
-            write_file_atomically(disk, &file, b"version=1").during("write", || file.clone())?;
+            write_file_atomically(disk, &file, b"version=1\ncluster.id=c\nnode.id=1")
+                .during("write", || file.clone())?;
         }
         Ok(())
     })

@@ -45,7 +45,7 @@ impl Dump<'_> {
         let (mut previous, mut gaps) = (Offset(-1), Vec::new());
         loop {
             let position = file.position;
-            let entry = file.next()?;
+            let entry = file.next_entry()?;
             if self.bytes_max.is_some_and(|max| file.position > max || position + HEAD_BYTES >= max) {
                 break;
             }

@@ -47,7 +47,7 @@ impl<E: IndexEntry> Index<E> {
     fn batch_from(&mut self, position: u32, offset: Offset) -> Result<Option<BatchHeader>> {
         self.segment.seek(position.into())?;
         loop {
-            match self.segment.next()?.header() {
+            match self.segment.next_entry()?.header() {
                 Some(header) if header.last_offset() < offset => {}
                 found => return Ok(found),
             }
