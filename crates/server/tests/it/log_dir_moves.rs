@@ -402,6 +402,12 @@ async fn throttled_move_does_not_delay_shutdown() {
     }
     let stop = node.restart(|| assert_eq!(futures(), 1));
     let node = tokio::time::timeout(Duration::from_secs(20), stop).await.expect("the node restarts promptly");
-    assert_eq!(running(&node).len(), 1, "the move must resume");
+    // The only batch has been copied, so the resumed move may have ended already.
+    let moved = async {
+        while futures() > 0 || !paths[to].join("t-0").exists() {
+            poll.tick().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), moved).await.expect("the move resumes and completes");
     node.running.stop().await;
 }
