@@ -98,8 +98,8 @@ impl Log {
         self.staged = StagedBatches::default();
         self.leader_epoch = None;
         self.prepare_truncation(offset)?;
-        let removed: Vec<_> = self.segments.drain(..).rev().collect();
-        for segment in removed {
+        // The list stays until the restart replaces it, so that it is not empty after a fault in between.
+        for segment in self.segments.clone().into_iter().rev() {
             self.schedule_removal(segment, now)?;
         }
         // The new segment may need the inodes of the old ones.
@@ -121,7 +121,7 @@ impl Log {
         now: Millis,
     ) -> Result<(), StorageError> {
         let segment = Arc::new(Segment::create(&self.dir.context.files, &self.path, offset, now)?);
-        self.segments.push(segment.clone());
+        self.segments = vec![segment.clone()];
         self.publish_segments();
         self.publish_epochs();
         self.activate(segment, offset)?;

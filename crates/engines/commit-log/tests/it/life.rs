@@ -481,6 +481,24 @@ fn a_fault_takes_the_log_offline_for_good() {
 }
 
 #[test]
+fn log_accepts_a_config_after_a_fault_at_any_step_of_its_restart() {
+    for step in 0.. {
+        let disk = SimDisk::new();
+        let dir = open_dir(disk.clone(), DIR);
+        let mut log = create(&dir, &config());
+        append(&mut log, batch(1, 100, 0));
+        disk.inject(SimFault::StopAt(disk.operations() + step));
+        let restarted = log.truncate_fully_and_start_at(Offset(7), NOW);
+        log.set_config(small());
+        assert_eq!(log.is_offline(), restarted.is_err(), "step {step}");
+        if restarted.is_ok() {
+            assert!(step > 3 && log.segment_count() == 1, "step {step}");
+            break;
+        }
+    }
+}
+
+#[test]
 fn directories_come_and_go() {
     let disk = SimDisk::new();
     let dir = open_dir(disk.clone(), DIR);
