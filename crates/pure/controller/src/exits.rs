@@ -131,7 +131,7 @@ impl ExitDetector {
         None
     }
 
-    /// Starts a term as the active controller, in which every closed connection is checked anew.
+    /// Starts a term as the active controller, in which every closed connection is checked again.
     pub fn activate(&mut self) {
         for (_, phase) in self.brokers.values_mut() {
             if !matches!(phase, Phase::Unverified | Phase::Open) {
