@@ -239,7 +239,8 @@ fn displaced_leaders(health: &Health) -> Option<String> {
 /// Reports a log directory that is offline or nearly full.
 fn log_directory(broker: NodeId, directory: &LogDir) -> Option<String> {
     let state = if directory.error_code != 0 {
-        "is offline; repair or replace its disk, and restart the broker".to_owned()
+        "is offline; fix the cause that the broker has logged, such as a failed disk, and restart the broker"
+            .to_owned()
     } else if is_nearly_full(directory) {
         format!(
             "is nearly full, with {} left; find the largest replicas with `ottla log-dirs describe --replicas`",

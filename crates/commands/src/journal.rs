@@ -1,9 +1,10 @@
 //! `ottla journal`: replays the journal of a stopped node, so that other programs can use its log directory.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use ottla_commit_log::{
     FileCache, LogContext, LogDir, OnDamage, RealDisk, ReplayOutcome, TailBudget, names, read_meta_properties,
 };
@@ -37,6 +38,11 @@ pub fn run(args: &Args) -> Result<()> {
     let name = directory.display();
     read_meta_properties(&RealDisk, directory)?
         .with_context(|| format!("{name} is not a log directory: it has no meta.properties"))?;
+    let owner = directory.join("meta.properties").metadata().with_context(|| format!("read {name}"))?.uid();
+    ensure!(
+        owner == 0 || !rustix::process::geteuid().is_root(),
+        "the node could not use the files that root would write: run this as the user with the id {owner}, which owns {name}"
+    );
     let context =
         LogContext { files: FileCache::new(Arc::new(RealDisk), OPEN_FILES_MAX), tails: TailBudget::new(0) };
     let dir = LogDir::open(context, directory)?;

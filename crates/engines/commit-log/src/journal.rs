@@ -29,6 +29,7 @@ use std::sync::{Arc, OnceLock};
 use ottla_model::{Offset, Uuid};
 use ottla_record::StampedBatch;
 use parking_lot::Mutex;
+use tracing::warn;
 
 pub(crate) use self::mark::is_marked;
 pub use self::outbox::Outbox;
@@ -267,7 +268,14 @@ impl Journal {
     /// Stops the journal, and waits until no thread changes its files. The directory may then be unlocked.
     pub(crate) fn stop(&self) {
         self.stopped.get_or_init(|| None);
-        drop((self.upkeep.lock(), self.writer.lock()));
+        let (mut upkeep, _writer) = (self.upkeep.lock(), self.writer.lock());
+        if std::mem::take(&mut upkeep.is_on_disk) {
+            warn!(
+                "the journal stays in {dir}; before Apache Kafka or an earlier release uses the directory, run \
+                 `ottla journal replay {dir}`",
+                dir = self.dir.display()
+            );
+        }
     }
 }
 

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use ottla_backup::RESTORE_MARKER;
 use ottla_commit_log::disk::write_file_atomically;
-use ottla_commit_log::{Disk, IoContext, MetaProperties, OpenDirError, StorageError, read_meta_properties};
+use ottla_commit_log::{
+    Disk, IoContext, MetaProperties, OpenDirError, StorageError, names, read_meta_properties,
+};
 use ottla_metadata::features::{self, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, SupportedFeature};
 use ottla_model::{Address, Millis, NodeId, Offset, Uuid};
 use ottla_protocol::EncodeError;
@@ -151,6 +153,10 @@ pub fn format_restored(
     format_with(disk, config, options, restored, now, ottla_runtime::random::uuid).map(drop)
 }
 
+fn has_journal(disk: &dyn Disk, dir: &Path) -> bool {
+    disk.list(dir).is_ok_and(|entries| entries.iter().any(|entry| names::is_journal_file(&entry.name)))
+}
+
 fn format_with(
     disk: &dyn Disk,
     config: &ServerConfig,
@@ -173,6 +179,13 @@ fn format_with(
     let mut todo = Vec::new();
     for path in directories(config) {
         match read_meta_properties(disk, &path) {
+            Ok(None) if has_journal(disk, &path) => {
+                return Err(FormatError::Usage(format!(
+                    "{} has a journal but no meta.properties, and formatting would lose the journal's records: restore \
+                     that file, or empty the directory if other replicas have its partitions",
+                    path.display()
+                )));
+            }
             Ok(None) => todo.push(path),
             Ok(Some(found)) => {
                 check_owner(&found, config, options, &path)?;

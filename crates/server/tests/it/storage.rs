@@ -97,6 +97,14 @@ fn a_standalone_node_is_the_only_voter() {
     let (text, fine) = storage::info(&RealDisk, &config);
     assert!(fine && text.contains("cluster.id=DFF4aVFKT9OXlxhwrJUsDg"), "{text}");
 
+    let (meta, moved) =
+        (config.metadata_log_dir.join("meta.properties"), config.metadata_log_dir.join("moved"));
+    std::fs::rename(&meta, &moved).unwrap();
+    std::fs::write(config.metadata_log_dir.join(".ottla-journal.0"), "").unwrap();
+    let rejected = storage::format(&RealDisk, &config, &ignored, ottla_model::Millis(0), || unreachable!());
+    assert!(rejected.unwrap_err().to_string().contains("has a journal but no meta.properties"));
+    std::fs::rename(&moved, &meta).unwrap();
+
     let of_another = FormatOptions { cluster_id: "AAAAAAAAAAAAAAAAAAAAAw".into(), ..ignored };
     let rejected =
         storage::format(&RealDisk, &config, &of_another, ottla_model::Millis(0), || unreachable!());

@@ -54,7 +54,7 @@ impl Header {
     /// Reads the header of a file. Returns `None` if the file is free or has never been used.
     pub fn decode(file: &[u8]) -> Result<Option<Self>, HeaderError> {
         // A header is synced before the first commit, so zeros in front of a commit are damage.
-        if file.iter().take(BLOCK_BYTES + COMMIT_HEAD_BYTES).all(|byte| *byte == 0) {
+        if file.chunks(BLOCK_BYTES).all(|block| *block == [0; BLOCK_BYTES][..block.len()]) {
             return Ok(None);
         }
         let (covered, mut crc) =

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_model::Uuid;
+use ottla_record::BatchHeader;
 use tracing::warn;
 
 use super::format::{self, BLOCK_BYTES, Entry, Header, HeaderError};
@@ -65,6 +66,13 @@ pub(crate) fn replay(
         warn!(dir = %dir.display(), "deleting journal files unread, because meta.properties has no journal mark");
         return paths.iter().try_for_each(delete).map(|()| ReplayOutcome::NoJournal);
     };
+    if paths.is_empty() {
+        warn!(
+            dir = %dir.display(),
+            "meta.properties has a journal mark, but the journal's files are missing; if they were deleted or not \
+             copied, the logs may lack acknowledged records"
+        );
+    }
     let is_damage =
         |error: &StorageError| matches!(error, StorageError::Corrupt { .. }) || error.is_failed_disk();
     let survey = match Survey::of(disk, &paths, meta.directory_id) {
@@ -84,7 +92,7 @@ pub(crate) fn replay(
     };
     let outcome = survey.apply(dir, files, reserve)?;
     // The header of a free file may not be durable yet, and its entries are the oldest.
-    survey.free.iter().chain(survey.used.iter().map(|used| &used.path)).try_for_each(delete)?;
+    survey.free.iter().rev().chain(survey.used.iter().map(|used| &used.path)).try_for_each(delete)?;
     mark::clear(disk, dir).map(|()| outcome)
 }
 
@@ -110,6 +118,10 @@ impl Survey {
         let (mut survey, mut voids) = (Self::default(), BTreeSet::new());
         for path in paths {
             let content = read_file(disk, path).during("read", || path.clone())?;
+            // Only the last file can have been in the making, and the first is complete before the mark is set.
+            if content.is_empty() && (paths.len() == 1 || Some(path) != paths.last()) {
+                return Err(StorageError::corrupt(path, "it is empty"));
+            }
             let Some(header) = read_header(path, &content, directory_id)? else {
                 survey.free.push(path.clone());
                 continue;
@@ -143,29 +155,45 @@ impl Survey {
         reserve: &Reserve,
     ) -> Result<ReplayOutcome, StorageError> {
         let mut segments = BTreeMap::<SegmentKey, Option<Destination>>::new();
+        self.visit_bytes(files.disk(), |segment, position, bytes| {
+            let destination = match segments.entry(segment) {
+                btree_map::Entry::Occupied(known) => known.into_mut(),
+                btree_map::Entry::Vacant(new) => new.insert(self.find(dir, files, segment)?),
+            };
+            destination.as_ref().map_or(Ok(()), |it| it.check_same_log(bytes, position))
+        })?;
         let (mut writes, mut written_bytes) = (0, 0);
+        self.visit_bytes(files.disk(), |segment, position, bytes| {
+            let destination = segments.get_mut(&segment).and_then(Option::as_mut);
+            // An entry past the end follows a write that was never synced, so it was not acknowledged.
+            if let Some(destination) = destination.filter(|it| it.len >= Some(position)) {
+                destination.write(bytes, position, reserve)?;
+                (writes, written_bytes) = (writes + 1, written_bytes + bytes.len() as u64);
+            }
+            Ok(())
+        })?;
+        let handles: Vec<_> = segments.values().flatten().map(|destination| &destination.file).collect();
+        sync_segments(&handles, JournalConfig::default().sync_threads_max)?;
+        Ok(ReplayOutcome::Replayed { writes, bytes: written_bytes })
+    }
+
+    /// Passes the segment, the position and the bytes of each `bytes` entry to `each`, in order.
+    fn visit_bytes(
+        &self,
+        disk: &dyn Disk,
+        mut each: impl FnMut(SegmentKey, u64, &[u8]) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         for SurveyedFile { path, header, end } in &self.used {
-            let content = read_file(files.disk(), path).during("read", || path.clone())?;
-            let reached = visit(path, &content, *header, |entry| {
-                let Entry::Bytes { segment, position, bytes } = entry else { return Ok(()) };
-                let destination = match segments.entry(segment) {
-                    btree_map::Entry::Occupied(known) => known.into_mut(),
-                    btree_map::Entry::Vacant(new) => new.insert(self.find(dir, files, segment)?),
-                };
-                // An entry past the end follows a write that was never synced, so it was not acknowledged.
-                if let Some(destination) = destination.as_mut().filter(|it| it.len >= Some(position)) {
-                    destination.write(bytes, position, reserve)?;
-                    (writes, written_bytes) = (writes + 1, written_bytes + bytes.len() as u64);
-                }
-                Ok(())
+            let content = read_file(disk, path).during("read", || path.clone())?;
+            let reached = visit(path, &content, *header, |entry| match entry {
+                Entry::Bytes { segment, position, bytes } => each(segment, position, bytes),
+                Entry::Log { .. } | Entry::Void { .. } => Ok(()),
             })?;
             if reached != *end {
                 return Err(missing_commit(path, reached));
             }
         }
-        let handles: Vec<_> = segments.values().flatten().map(|destination| &destination.file).collect();
-        sync_segments(&handles, JournalConfig::default().sync_threads_max)?;
-        Ok(ReplayOutcome::Replayed { writes, bytes: written_bytes })
+        Ok(())
     }
 
     /// Returns the file of a segment, unless its log has a `void` or its directory belongs to another topic.
@@ -181,6 +209,13 @@ impl Survey {
             .is_some_and(|found| found != *topic_id && *topic_id != Uuid::ZERO)
         {
             return Ok(None);
+        }
+        if files.disk().list(&dir).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+            warn!(
+                dir = %dir.display(),
+                "skipping the journal's records of a missing partition directory; if it was moved after a crash, it \
+                 may lack acknowledged records"
+            );
         }
         let file = files.handle(dir.join(names::offset_file(base_offset, names::LOG)));
         let len = match file.get().and_then(|file| file.len()) {
@@ -199,6 +234,34 @@ struct Destination {
 }
 
 impl Destination {
+    /// Fails if the file has a batch of another leader epoch in the place of one in `bytes`. No crash leaves that, so the
+    /// file is a copy of another replica's, into which the entry would bring back truncated records.
+    fn check_same_log(&self, bytes: &[u8], position: u64) -> Result<(), StorageError> {
+        let stored_len = self.len.unwrap_or(0).saturating_sub(position).min(bytes.len() as u64);
+        let mut stored = vec![0; stored_len as usize];
+        // The write repairs what cannot be read, or reports the error.
+        if self.file.get().and_then(|file| file.read_exact_at(&mut stored, position)).is_err() {
+            return Ok(());
+        }
+        let header_at = |bytes: &[u8], at: usize| BatchHeader::parse(bytes.get(at..)?).ok();
+        let mut at = 0;
+        while let Some(own) = header_at(bytes, at) {
+            if let Some(other) = header_at(&stored, at)
+                && other.base_offset == own.base_offset
+                && other.leader_epoch != own.leader_epoch
+            {
+                let reason = format!(
+                    "offset {} has leader epoch {}, and {} in the journal, so the partition's directory was replaced after \
+                     a crash; move it out of the log directory, run `ottla journal replay`, and move it back",
+                    own.base_offset, other.leader_epoch, own.leader_epoch
+                );
+                return Err(StorageError::Foreign { path: self.file.path(), reason });
+            }
+            at += own.size_bytes();
+        }
+        Ok(())
+    }
+
     /// Writes even if the file seems to have the bytes, because the page cache can hold what the disk has lost.
     fn write(&mut self, bytes: &[u8], position: u64, reserve: &Reserve) -> Result<(), StorageError> {
         let write = || self.file.get()?.write_all_at(bytes, position);

@@ -26,7 +26,7 @@ const WRITES_TO_REOPEN: u64 = 32;
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
     /// Whether the directory may have files or the mark.
-    is_on_disk: bool,
+    pub is_on_disk: bool,
     has_been_open: bool,
     /// The number of the next commit.
     commits: Observed,

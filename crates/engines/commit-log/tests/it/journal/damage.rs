@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use ottla_commit_log::disk::{CrashImage, read_file, write_file_atomically};
 use ottla_commit_log::{Disk, OnDamage, OpenMode, ReplayOutcome, SimDisk, StorageError, checkpoint, names};
-use ottla_model::Uuid;
+use ottla_model::{LeaderEpoch, Uuid};
 use ottla_record::crc::crc32c;
+use ottla_record::{Batch, BatchHeader, Batches, StampedBatch};
 
 use super::workload::Step::*;
 use super::workload::{Workload, is_marked, journal_files, start};
@@ -34,12 +35,14 @@ fn log_end(disk: &SimDisk) -> i64 {
 #[test]
 fn damage_keeps_the_directory_offline_until_the_journal_is_discarded() {
     type Damage = fn(&SimDisk);
-    let cases: [(Damage, &str); 7] = [
+    let cases: [(Damage, &str); 9] = [
         (|disk| overwrite(disk, 0, 2 * 4096 + 200, b"x"), "commit 2 is invalid"),
         (|disk| overwrite(disk, 0, 5 * 4096, &[0; 4096]), "commit 5 is invalid"),
         (|disk| overwrite(disk, 1, 4096 + 4, &[0xff; 4]), "commit 6 is invalid"),
         (|disk| overwrite(disk, 1, 20, b"x"), "header is invalid"),
         (|disk| overwrite(disk, 1, 0, &[0; 4096]), "header is invalid"),
+        (|disk| overwrite(disk, 1, 0, &[0; 8192]), "header is invalid"),
+        (|disk| disk.open(&file(0), OpenMode::ReadWrite).unwrap().set_len(0).unwrap(), "it is empty"),
         (|disk| disk.open(&file(1), OpenMode::ReadWrite).unwrap().set_len(8192).unwrap(), "has 8192 bytes"),
         (|disk| change_header(disk, 27), "belongs to the directory"),
     ];
@@ -121,4 +124,24 @@ fn replay_skips_another_topic_and_creates_no_file_or_hole() {
         assert!(matches!(outcome, Ok(ReplayOutcome::Replayed { writes: 0, .. })), "{outcome:?}");
         assert_eq!(read_file(&disk, &path_of(SEGMENT)).ok(), before);
     }
+}
+
+#[test]
+fn replay_changes_nothing_if_a_log_was_replaced_by_that_of_a_later_leader() {
+    const SEGMENT: &str = "00000000000000000000.log";
+    let (disk, replayed) = (crashed(), crashed());
+    assert_eq!(log_end(&replayed), 8);
+    let batches = Batches::new(read_file(&replayed, &path_of(SEGMENT)).unwrap().into()).map(Result::unwrap);
+    let of_later_leader = |batch: Batch| {
+        let BatchHeader { base_offset, leader_epoch, .. } = batch.header;
+        let epoch = LeaderEpoch(leader_epoch.0 + i32::from(base_offset.0 >= 6));
+        StampedBatch::restamp(batch, base_offset, epoch).to_bytes()
+    };
+    let copy = Vec::from_iter(batches.flat_map(of_later_leader));
+    write(&disk, SEGMENT, &copy);
+    for on_damage in [OnDamage::Fail, OnDamage::Discard] {
+        let error = open_dir(disk.clone(), DIR).replay_journal(on_damage).unwrap_err().to_string();
+        assert!(error.contains("offset 6 has leader epoch") && error.contains("move it out"), "{error}");
+    }
+    assert_eq!((journal_files(&disk), read_file(&disk, &path_of(SEGMENT)).unwrap()), (2, copy));
 }
