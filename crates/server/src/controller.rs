@@ -5,6 +5,7 @@ mod event_loop;
 mod events;
 mod full_disk;
 mod handle;
+mod known_controllers;
 mod leadership;
 mod probe;
 pub mod registration;

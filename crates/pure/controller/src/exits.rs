@@ -95,8 +95,11 @@ impl ExitDetector {
     pub fn observe(&mut self, now: Millis, event: WatchEvent) -> Option<Watch> {
         match event {
             WatchEvent::Requested(watch) => {
-                let known = self.brokers.get(&watch.broker);
-                if known.is_none_or(|(known, _)| known.connection <= watch.connection) {
+                // A broker that knows this node by two addresses has two connections.
+                let is_replaced = |(known, phase): &(Watch, Phase)| {
+                    known.connection > watch.connection && matches!(phase, Phase::Unverified | Phase::Open)
+                };
+                if !self.brokers.get(&watch.broker).is_some_and(is_replaced) {
                     self.brokers.insert(watch.broker, (watch, Phase::Unverified));
                 }
             }
@@ -259,6 +262,12 @@ mod tests {
         let current = [Requested(watch(2)), Reached { connection: 2 }];
         let late = [Requested(watch(1)), Reached { connection: 1 }, Closed { connection: 1 }];
         assert_eq!(probe(&mut after(&[&current[..], &late].concat()), 0), None);
+    }
+
+    #[test]
+    fn request_on_an_older_connection_cancels_the_evidence_of_a_closed_one() {
+        let closed = [Requested(watch(2)), Reached { connection: 2 }, Closed { connection: 2 }];
+        assert_eq!(probe(&mut after(&[&closed[..], &[Requested(watch(1))]].concat()), 0), None);
     }
 
     #[test]

@@ -28,6 +28,7 @@ use super::full_disk;
 use super::handle::{
     Atomicity, ControllerError, Decision, Message, QuorumInfo, QuorumLeader, Recipient, Release,
 };
+use super::known_controllers::KnownControllers;
 use super::leadership::{Active, Intervals};
 use super::status::QuorumMeter;
 use super::syncer::Syncer;
@@ -74,6 +75,7 @@ pub(super) struct ControllerThread {
     /// Starts a probe of a broker's port, whose outcome arrives in the inbox.
     pub start_probe: Box<dyn FnMut(ProbeTicket) + Send>,
     pub exits: ExitDetector,
+    pub known_controllers: KnownControllers,
     /// Set while this node is the active controller.
     pub active: Option<Active>,
     pub controller_config: ControllerConfig,
@@ -474,18 +476,17 @@ impl ControllerThread {
             let endpoint = endpoints.iter().find(|endpoint| endpoint.listener == self.listener)?;
             Some(NodeAddress { host: endpoint.host.clone(), port: endpoint.port })
         };
-        // With a static quorum, a broker that has only bootstrap servers knows no voters.
-        let unlisted = raft.leader().filter(|id| raft.voters().get(*id).is_none());
-        let voters = raft.voters().iter().map(|voter| (voter.key.id, &voter.endpoints[..]));
-        let controllers = voters.chain(unlisted.map(|id| (id, raft.leader_endpoints())));
-        let others = controllers.filter(|(id, _)| *id != self.controller_config.node_id);
+        let voters =
+            raft.voters().iter().filter_map(|voter| Some((voter.key.id, address(&voter.endpoints)?)));
+        let other_controllers =
+            self.known_controllers.others(voters, raft.leader().zip(address(raft.leader_endpoints())));
         let leader = QuorumLeader {
             epoch,
             leader: raft.leader(),
             address: address(raft.leader_endpoints()),
             is_active: self.active.is_some(),
             is_cut_off: raft.is_cut_off(),
-            other_controllers: others.filter_map(|(_, endpoints)| address(endpoints)).collect(),
+            other_controllers,
         };
         self.leader.send_if_modified(|known| {
             let changed = *known != leader;

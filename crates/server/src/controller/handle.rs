@@ -112,7 +112,7 @@ pub struct QuorumLeader {
     pub is_active: bool,
     /// This node is a voter and reaches too few other voters to elect a leader.
     pub is_cut_off: bool,
-    /// The addresses of the voters and of the leader, without this node.
+    /// The addresses of the controllers that could become active, without this node.
     pub other_controllers: Vec<NodeAddress>,
 }
 

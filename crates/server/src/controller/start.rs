@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::event_loop::{ControllerThread, Fault, RunInBackground};
 use super::handle::{ControllerHandle, Message, QuorumLeader};
+use super::known_controllers::KnownControllers;
 use super::leadership::Intervals;
 use super::probe::probe;
 use super::status::QuorumMeter;
@@ -191,6 +192,7 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
         run_in_background,
         start_probe,
         exits: ExitDetector::default(),
+        known_controllers: KnownControllers::new(config.node_id, &config.quorum.bootstrap_servers),
         active: None,
         controller_config: controller_config(options),
         seed: options.seed,

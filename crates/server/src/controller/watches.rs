@@ -1,5 +1,7 @@
 //! A broker's watch connections: one to each controller, which [detects](ottla_controller::ExitDetector) the exit of
 //! this process when it closes.
+//!
+//! A running broker never closes one, because the controller would keep that as evidence of an exit.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -39,7 +41,6 @@ impl Watches {
         let mut tasks: Vec<(NodeAddress, JoinSet<()>)> = Vec::new();
         loop {
             let wanted = self.quorum.borrow().other_controllers.clone();
-            tasks.retain(|(address, _)| wanted.contains(address));
             for address in &wanted {
                 if tasks.iter().all(|(known, _)| known != address) {
                     tasks.push((
@@ -56,7 +57,7 @@ impl Watches {
 
     async fn keep_one(mut self, address: NodeAddress) {
         let (mut pauses, mut logged) = (RECONNECT.pauses(), ErrorCode::None);
-        loop {
+        while self.quorum.wait_for(|known| known.other_controllers.contains(&address)).await.is_ok() {
             let (began, leader) = (Instant::now(), self.quorum.borrow().leader);
             let on_response = |error| {
                 pauses.reset();
