@@ -27,8 +27,6 @@ use ottla_runtime::loops;
 pub const TICK: Duration = Duration::from_secs(1);
 /// The kernel has written back most data of this age, so syncing it is cheap.
 const SYNC_AFTER: Duration = Duration::from_secs(30);
-/// The maximum amount of dirty data in all logs together. Recovering it takes about a second on restart.
-const DIRTY_BYTES_MAX: u64 = 1 << 30;
 /// The syncs in flight per directory. A file system combines concurrent syncs into one journal commit.
 const SYNCS_MAX: usize = 8;
 
@@ -44,6 +42,7 @@ pub struct Maintenance {
     log_starts: Schedule,
     high_watermarks: Schedule,
     dirty: Schedule,
+    dirty_bytes_max: u64,
 }
 
 /// The schedule of a periodic task.
@@ -85,6 +84,7 @@ impl Maintenance {
             log_starts: Schedule::every_ms(config.log_manager.start_offset_checkpoint_interval_ms.into()),
             high_watermarks: Schedule::every_ms(config.replication.high_watermark_checkpoint_interval_ms),
             dirty: Schedule::every_ms(SYNC_AFTER.as_millis() as i64),
+            dirty_bytes_max: config.resources.dirty_bytes_max(),
         }
     }
 
@@ -101,7 +101,7 @@ impl Maintenance {
             (self.retention.is_due(now), dir.dir.is_full(), self.partitions.table());
         // Dirty data is the data that recovery must scan after a crash.
         let dirty_bytes: u64 = table.partitions().map(|handle| handle.view().dirty_bytes()).sum();
-        let dirty = self.dirty.is_due(now) || dirty_bytes > DIRTY_BYTES_MAX;
+        let dirty = self.dirty.is_due(now) || dirty_bytes > self.dirty_bytes_max;
         let rebuilds = dir.dir.rebuilds_requested();
         let visits_all = std::mem::replace(&mut self.rebuilds_seen, rebuilds) != rebuilds || is_full;
         let (wall, mut unsynced) = (clock::now(), Vec::new());
