@@ -149,7 +149,8 @@ impl RunningNode {
         let http_connections_max = descriptors.take_for_http(config.http_listeners().count());
         let service_ports =
             ServicePorts::open(&config, security.https(), http_connections_max, &http_runtime).await?;
-        let quotas = ConnectionQuotas::new(descriptors, config.layers());
+        let files = FileCache::with_config(disk, file_cache_config(descriptors.log_files));
+        let quotas = ConnectionQuotas::new(descriptors, files.clone(), config.layers());
         let network = Arc::new(Network::new(&config.network, &budgets, quotas));
         let Ports { mut addresses, controllers, clients } = Ports::take(&network, &*machine, &config).await?;
         let http = match &config.http {
@@ -160,10 +161,7 @@ impl RunningNode {
         };
         let opened_ports: Vec<(String, u16)> =
             addresses.iter().map(|(listener, address)| (listener.clone(), address.port())).collect();
-        let context = LogContext {
-            files: FileCache::with_config(disk, file_cache_config(descriptors.log_files)),
-            tails: TailBudget::new(budgets.tail_cache as usize),
-        };
+        let context = LogContext { files, tails: TailBudget::new(budgets.tail_cache as usize) };
         let directories = storage::open(&context, &config, random::uuid)?;
         let incarnation = random::uuid();
         let quorum_guard = quorum_runtime.enter();

@@ -119,7 +119,7 @@ fn too_few_descriptors_for_the_written_partitions_cause_one_warning() {
     produce.args(["produce", "t", "--json", "-b", node.address()]).stdin(fs::File::open(input).unwrap());
     assert!(produce.output().unwrap().status.success());
     assert!(node.stop(Signal::TERM).success());
-    assert_eq!(node.log.matches("eight descriptors for each partition").count(), 1, "{}", node.log);
+    assert_eq!(node.log.matches("four descriptors for each partition").count(), 1, "{}", node.log);
 }
 
 /// A log that cannot open its files would be mistaken for a disk failure.

@@ -7,6 +7,7 @@
 //! Invariant: a file with unsynced writes is not closed. The kernel reports a write-back error reliably only to a
 //! descriptor that was open when the error occurred.
 
+mod append_file;
 mod open_file;
 mod unsynced;
 
@@ -18,6 +19,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
+pub(crate) use self::append_file::AppendFile;
 use self::open_file::OpenFile;
 use self::unsynced::UnsyncedFiles;
 use crate::disk::{Disk, DiskFile, OpenMode};
@@ -95,9 +97,19 @@ impl FileCache {
         (open, self.config.recent_files_max)
     }
 
-    /// Returns the number of files that are open because of unsynced writes, and their limit.
+    /// Returns the number of files that are open because of unsynced writes, and their present limit.
     pub fn unsynced_usage(&self) -> (usize, usize) {
-        (self.unsynced.count(), self.config.unsynced_files_max)
+        (self.unsynced.count(), self.config.unsynced_files_max + self.unsynced.borrowable())
+    }
+
+    /// Lets files with unsynced writes exceed their limit by as many descriptors as `spare` returns at the time.
+    pub fn borrow_descriptors(&self, spare: impl Fn() -> usize + Send + Sync + 'static) {
+        self.unsynced.borrow_from(Box::new(spare));
+    }
+
+    /// Returns how many of the descriptors of [`Self::borrow_descriptors`] are in use.
+    pub fn borrowed_descriptors(&self) -> usize {
+        self.unsynced.count().saturating_sub(self.config.unsynced_files_max)
     }
 
     /// Returns the reserve that serves all writes below the log directory `dir` for as long as it is held.
@@ -209,12 +221,12 @@ struct HandleState {
 impl FileHandle {
     /// Returns the open file, and opens it if necessary. Fails with `NotFound` if it was removed or never created.
     pub fn get(self: &Arc<Self>) -> io::Result<Arc<dyn DiskFile>> {
-        self.get_with(OpenMode::ReadWrite)
+        Ok(self.get_with(OpenMode::ReadWrite)?)
     }
 
     /// Like [`Self::get`], but creates the file if it does not exist.
     pub(crate) fn get_or_create(self: &Arc<Self>) -> io::Result<Arc<dyn DiskFile>> {
-        self.get_with(OpenMode::Create)
+        Ok(self.get_with(OpenMode::Create)?)
     }
 
     /// Sets a flag that asks for a rebuild of this index, and lets the maintenance of logs know.
@@ -224,7 +236,7 @@ impl FileHandle {
         }
     }
 
-    fn get_with(self: &Arc<Self>, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+    fn get_with(self: &Arc<Self>, mode: OpenMode) -> io::Result<Arc<OpenFile>> {
         let mut state = self.state.lock();
         self.used.store(true, Ordering::Relaxed);
         if let Some(file) = &state.recent {

@@ -48,7 +48,7 @@ use crate::config::LogConfig;
 use crate::dir_shared::DirShared;
 use crate::epoch_cache::EpochCache;
 use crate::error::{AppendError, IoContext, StorageError};
-use crate::file_cache::FileCache;
+use crate::file_cache::{AppendFile, FileCache};
 use crate::index::{OffsetEntry, TimeEntry};
 use crate::names::{self, offset_file};
 use crate::producer_state::{
@@ -145,6 +145,8 @@ pub struct Log {
 struct Active {
     /// The segment itself, whose published size counts only written batches.
     segment: Arc<Segment>,
+    /// The log file of `segment`.
+    file: AppendFile,
     /// The file position of the next batch: the written bytes plus the staged ones.
     size: u64,
     /// The next batch gets an index entry if this exceeds `index.interval.bytes`.
@@ -331,6 +333,7 @@ impl Log {
             first_timestamp: segment.first_timestamp()?,
             roll_jitter_ms: roll_jitter(&self.config, &self.shared.partition, segment.base_offset),
             segment: segment.clone(),
+            file: AppendFile::default(),
         };
         segment.set_active();
         if let Some(journalling) = &mut self.journalling {

@@ -132,7 +132,7 @@ impl ProducerState {
 
     fn push(&mut self, batch: BatchMetadata) {
         if usize::from(self.batch_count) == BATCHES_REMEMBERED {
-            self.batches.rotate_left(1);
+            self.batches.copy_within(1.., 0);
             self.batch_count -= 1;
         }
         self.batches[usize::from(self.batch_count)] = batch;

@@ -4,6 +4,7 @@
 //! of the active segment ends at `size`, which the owner raises after the bytes are written.
 
 mod checks;
+mod max_timestamp;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +14,6 @@ use bytes::Bytes;
 use ottla_model::{Millis, Offset};
 use ottla_record::legacy::LegacyEntry;
 use ottla_record::{Batch, BatchError, BatchHeader, Record};
-use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
@@ -23,6 +23,7 @@ use crate::names::{self, offset_file};
 use crate::scan::{BatchScan, Walk};
 
 use checks::Checks;
+use max_timestamp::MaxTimestamp;
 
 /// A segment.
 #[derive(Debug)]
@@ -33,7 +34,7 @@ pub struct Segment {
     pub(crate) time_index: SparseIndex<TimeEntry>,
     pub(crate) txn_index: SparseIndex<AbortedTxn>,
     size: AtomicU64,
-    max_timestamp: Mutex<Option<TimeEntry>>,
+    max_timestamp: MaxTimestamp,
     /// Timestamp of the first batch, or `i64::MIN` if it has not been read yet.
     first_timestamp: AtomicI64,
     /// When it was created, or at a restart: when its file was last written.
@@ -82,7 +83,7 @@ impl Segment {
             time_index: SparseIndex::new(base_offset, handle(names::TIME_INDEX), sizes.time_index),
             txn_index: SparseIndex::new(base_offset, handle(names::TXN_INDEX), sizes.txn_index),
             size: AtomicU64::new(sizes.log),
-            max_timestamp: Mutex::new(None),
+            max_timestamp: MaxTimestamp::default(),
             first_timestamp: AtomicI64::new(i64::MIN),
             created,
             first_append: AtomicI64::new(created.0),
@@ -130,17 +131,16 @@ impl Segment {
 
     /// The largest timestamp and the last offset of its batch; timestamp -1 for none.
     pub(crate) fn max_timestamp(&self) -> Result<TimeEntry, StorageError> {
-        let mut cached = self.max_timestamp.lock();
-        if let Some(entry) = *cached {
-            return Ok(entry);
-        }
-        let entry = self.read_max_timestamp()?;
-        *cached = Some(entry);
-        Ok(entry)
+        self.max_timestamp.get_or_read(|| self.read_max_timestamp())
     }
 
     pub(crate) fn set_max_timestamp(&self, entry: TimeEntry) {
-        *self.max_timestamp.lock() = Some(entry);
+        self.max_timestamp.set(entry);
+    }
+
+    /// As [`Self::set_max_timestamp`], for an append to the active segment.
+    pub(crate) fn raise_max_timestamp(&self, entry: TimeEntry) {
+        self.max_timestamp.raise(entry);
     }
 
     /// Timestamp of the first batch, -1 if there is none.

@@ -8,6 +8,7 @@
 mod ring;
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -139,6 +140,13 @@ impl Tail {
         bytes
     }
 
+    /// Returns the batches from the one that holds the start of `offsets` up to its end, if they are in memory.
+    #[inline]
+    pub(crate) fn slices(&self, offsets: Range<Offset>) -> Option<[&[u8]; 2]> {
+        let positions = self.batches[self.find(offsets.start)?].position..self.position_below(offsets.end)?;
+        if positions.is_empty() { None } else { self.ring.get(positions) }
+    }
+
     /// Frees the bytes; positions stay. The next batch allocates as much again.
     pub(crate) fn release_bytes(&mut self) {
         self.budget.used.fetch_sub(std::mem::take(&mut self.ring).capacity(), Ordering::Relaxed);
@@ -151,9 +159,13 @@ impl Tail {
     }
 
     /// Returns the batch that holds `offset`, or the first one after it, if it is in the tail.
+    #[inline]
     pub(crate) fn find(&self, offset: Offset) -> Option<usize> {
         if self.batches.front().is_none_or(|first| offset < first.base_offset) || offset >= self.end_offset {
             return None;
+        }
+        if self.batches.back().is_some_and(|last| last.base_offset <= offset) {
+            return Some(self.batches.len() - 1);
         }
         Some(self.first_after(|batch| batch.next_offset <= offset))
     }

@@ -371,7 +371,36 @@ impl LogView {
         Ok(self.or_offline(plan.to_bytes().during("read", path))?)
     }
 
-    /// The usual read: the consumer is at the log's end, everything it wants is in memory.
+    /// Passes the batches of `offsets` to `copy` in two parts, and returns their size. This is the usual read of a
+    /// fetch, and saves it a copy. `offsets` ends at `limit`.
+    ///
+    /// It applies only if all batches are in memory, have fewer than `max_bytes`, and need no list of aborted
+    /// transactions. Otherwise it returns `None`, and the caller uses [`Self::read`] or [`Self::read_committed`].
+    #[inline]
+    pub fn copy_tail(
+        &self,
+        offsets: Range<Offset>,
+        limit: ReadLimit,
+        max_bytes: usize,
+        copy: impl FnOnce([&[u8]; 2]),
+    ) -> Option<usize> {
+        let tail = self.shared.tail.lock();
+        let parts = tail.slices(offsets.clone())?;
+        let size = parts[0].len() + parts[1].len();
+        // In this order, because a truncation may reopen a transaction and remove its index entry.
+        let has_none_aborted =
+            || tail.segment.txn_index.is_empty() && self.last_stable_offset() >= offsets.end;
+        if size >= max_bytes
+            || offsets.start < self.log_start_offset()
+            || limit == ReadLimit::LastStableOffset && !has_none_aborted()
+        {
+            return None;
+        }
+        copy(parts);
+        Some(size)
+    }
+
+    /// Plans a read near the log end, where the positions of the batches are in memory.
     fn read_tail(&self, request: &ReadRequest) -> Option<ReadPlan> {
         let mut tail = self.shared.tail.lock();
         let (first, end) = (tail.find(request.fetch_offset)?, tail.position_below(request.upper_bound)?);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ottla_commit_log::FileCache;
 use ottla_metadata::broker_key;
 use ottla_metadata::configs::{BrokerKey, Layers};
 use ottla_transport::WhenFull::{Evict, Reject};
@@ -66,6 +67,8 @@ impl fmt::Display for Scope {
 /// The connection limits of a node, and the connections that count against them.
 pub struct ConnectionQuotas {
     shares: DescriptorShares,
+    /// Borrows descriptors that connections do not use.
+    log_files: Arc<FileCache>,
     configs: ArcSwap<Configs>,
     open: Arc<Admission<Scope>>,
     /// The time until which earlier connections have used up each scope's rate.
@@ -89,9 +92,15 @@ impl Configs {
 }
 
 impl ConnectionQuotas {
-    pub fn new(shares: DescriptorShares, layers: Layers) -> Self {
+    /// Lends `log_files` half of the descriptors that connections leave unused. The other half is for new connections.
+    pub fn new(shares: DescriptorShares, log_files: Arc<FileCache>, layers: Layers) -> Self {
         let configs = ArcSwap::from_pointee(Configs { per_ip_overrides: per_ip_overrides(&layers), layers });
-        Self { shares, configs, open: Arc::default(), rate_used_until: Mutex::default() }
+        let open = Arc::<Admission<Scope>>::default();
+        let counted = Arc::clone(&open);
+        log_files.borrow_descriptors(move || {
+            shares.client_connections.saturating_sub(counted.count(&Scope::Descriptors)) / 2
+        });
+        Self { shares, log_files, configs, open, rate_used_until: Mutex::default() }
     }
 
     /// Applies changed configs to later connections. Blocks while it resolves the host names of changed overrides.
@@ -124,7 +133,7 @@ impl ConnectionQuotas {
             (Scope::Clients, configs.number(CONNECTIONS_MAX), Evict),
             (Scope::Listener(Arc::clone(listener)), configs.of_listener(listener, CONNECTIONS_MAX), Evict),
             (peer, per_ip.unwrap_or_else(|| configs.number(broker_key!("max.connections.per.ip"))), Reject),
-            (Scope::Descriptors, self.shares.client_connections + reserve, Evict),
+            (Scope::Descriptors, self.client_descriptors() + reserve, Evict),
         ];
         self.open.admit(holder, if peers == Peers::Clients { &limits } else { &limits[1..] })
     }
@@ -153,7 +162,11 @@ impl ConnectionQuotas {
 
     /// Returns the number of open connections, and the number at which clients are rejected for lack of descriptors.
     pub fn descriptor_usage(&self) -> Usage {
-        (self.open(), self.shares.client_connections)
+        (self.open(), self.client_descriptors())
+    }
+
+    fn client_descriptors(&self) -> usize {
+        self.shares.client_connections.saturating_sub(self.log_files.borrowed_descriptors())
     }
 
     /// Returns the number of connections on all listeners for clients, and `max.connections`.
@@ -189,6 +202,8 @@ fn per_ip_overrides(layers: &Layers) -> HashMap<IpAddr, usize> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_commit_log::SimDisk;
+
     use super::Peers::{Brokers, Clients, Quorum};
     use super::*;
 
@@ -197,6 +212,7 @@ mod tests {
             configs.iter().map(|&(name, value)| (Arc::<str>::from(name), Arc::<str>::from(value))).collect();
         ConnectionQuotas::new(
             DescriptorShares::of(descriptors),
+            FileCache::new(Arc::new(SimDisk::new()), 4),
             Layers { static_broker, ..Layers::default() },
         )
     }
@@ -219,6 +235,14 @@ mod tests {
         assert_eq!(fill(&quotas, "A", Clients, "::1"), (640, Scope::Descriptors));
         assert_eq!(fill(&quotas, "B", Brokers, "::1"), (32, Scope::Descriptors));
         assert_eq!(fill(&quotas, "C", Quorum, "::1"), (32, Scope::Descriptors));
+    }
+
+    #[test]
+    fn log_files_may_borrow_half_of_the_unused_descriptors() {
+        let quotas = quotas(1024, &[("listener.name.a.max.connections", "40")]);
+        assert_eq!(quotas.log_files.unsynced_usage(), (0, 4 + 320));
+        fill(&quotas, "A", Clients, "::1");
+        assert_eq!(quotas.log_files.unsynced_usage(), (0, 4 + 300));
     }
 
     #[test]

@@ -68,7 +68,8 @@ impl DiskFile for OpenFile {
     fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<()> {
         self.check_not_failed()?;
         self.file.write_all_vectored_at(bufs, position)?;
-        if !self.is_dirty.swap(true, Ordering::SeqCst)
+        if !self.is_dirty()
+            && !self.is_dirty.swap(true, Ordering::SeqCst)
             && let Some((handle, this)) = self.handle.upgrade().zip(self.this.upgrade())
         {
             handle.cache.unsynced.insert(this, &self.config);

@@ -46,6 +46,40 @@ fn files_beyond_the_limits_are_synced_closed_and_reopened() {
 }
 
 #[test]
+fn unsynced_files_borrow_spare_descriptors_and_return_them_when_they_are_needed() {
+    let (disk, spare) = (SimDisk::new(), Arc::new(AtomicU64::new(20)));
+    let (handles, lent) = (handles(&disk, 4, 8), spare.clone());
+    let (cache, write) = (&handles[0].cache, |it: &Arc<FileHandle>| {
+        it.get_or_create().unwrap().write_all_at(b"x", 0).unwrap()
+    });
+    cache.borrow_descriptors(move || lent.load(Ordering::Relaxed) as usize);
+    handles[..28].iter().for_each(write);
+    assert_eq!(
+        (cache.unsynced_usage(), cache.borrowed_descriptors(), BLOCKING_CALLS.get()),
+        ((28, 28), 20, 0)
+    );
+    spare.store(0, Ordering::Relaxed);
+    handles[28..].iter().for_each(write);
+    assert_eq!(cache.borrowed_descriptors(), 0);
+}
+
+#[test]
+fn writer_does_not_keep_a_synced_file_open() {
+    let disk = SimDisk::new();
+    let (handles, mut writer) = (handles(&disk, 4, 4), AppendFile::default());
+    create_all(&handles);
+    for position in 0..3 {
+        writer.get(&handles[0]).unwrap().write_all_at(b"x", position).unwrap();
+        create_all(&handles[1..]);
+        assert_eq!(disk.open_files(), 5);
+    }
+    handles[0].get().unwrap().sync().unwrap();
+    create_all(&handles[1..]);
+    assert_eq!(disk.open_files(), 4);
+    assert_eq!(writer.get(&handles[0]).unwrap().len().unwrap(), 3);
+}
+
+#[test]
 fn unused_files_are_closed_when_descriptors_run_out() {
     let disk = SimDisk::new();
     disk.inject(SimFault::OpenFilesMax(8));

@@ -1,8 +1,9 @@
 //! The files that are kept open because they have unsynced writes.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tracing::{error, warn};
@@ -20,7 +21,17 @@ const SYNCS_PER_WRITE_MAX: usize = 128;
 #[derive(Debug, Default)]
 pub(super) struct UnsyncedFiles {
     state: Mutex<State>,
+    lender: OnceLock<Lender>,
     has_warned: AtomicBool,
+}
+
+/// Returns the number of descriptors that the set may use beyond its own.
+struct Lender(Box<dyn Fn() -> usize + Send + Sync>);
+
+impl fmt::Debug for Lender {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Lender")
+    }
 }
 
 #[derive(Debug, Default)]
@@ -37,22 +48,35 @@ fn address(file: &OpenFile) -> usize {
 impl UnsyncedFiles {
     /// Adds a file that was just written. If the set is now over its limit, syncs the oldest files.
     pub fn insert(&self, file: Arc<OpenFile>, config: &FileCacheConfig) {
-        let limit = config.unsynced_files_max;
         let mut state = self.state.lock();
         state.insertions += 1;
         let insertion = state.insertions;
         state.files.insert(address(&file), (insertion, file));
-        if state.files.len() <= limit {
+        let count = state.files.len();
+        drop(state);
+        if count <= config.unsynced_files_max {
             return;
         }
-        drop(state);
+        let limit = config.unsynced_files_max + self.borrowable();
+        if count <= limit {
+            return;
+        }
         if !self.has_warned.swap(true, Ordering::Relaxed) {
             warn!(
                 "more than {limit} log files have unsynced writes, so writes wait for files to be synced and closed; \
-                 raise the limit of open files (ulimit -n) to eight descriptors for each partition that is written to"
+                 raise the limit of open files (ulimit -n) to four descriptors for each partition that is written to"
             );
         }
-        config.blocking(|| self.sync_down_to(limit - (limit / 2).min(SYNCS_PER_WRITE_MAX)));
+        // The limit may have fallen far. The following writes then share the work.
+        config.blocking(|| self.sync_down_to(count - 1 - (limit / 2).min(SYNCS_PER_WRITE_MAX)));
+    }
+
+    pub fn borrow_from(&self, spare: Box<dyn Fn() -> usize + Send + Sync>) {
+        self.lender.set(Lender(spare)).expect("invariant: a cache has one lender");
+    }
+
+    pub fn borrowable(&self) -> usize {
+        self.lender.get().map_or(0, |Lender(spare)| spare())
     }
 
     pub fn remove(&self, file: &OpenFile) {

@@ -57,10 +57,14 @@ impl Log {
     ) -> Result<Staged, AppendError> {
         self.check_online()?;
         self.assert_current_epoch(leader_epoch);
-        let header = batch.header();
-        if matches!(origin, AppendOrigin::Client { .. })
-            && header.has_producer_id()
-            && let Some(duplicate) = self.find_duplicate(header)?
+        let stamped = batch.stamp(self.next_offset, leader_epoch);
+        let checked =
+            self.check_size(stamped.size_bytes()).and_then(|()| self.check_producer(&stamped, origin));
+        // A retry is out of sequence, unless it has no epoch in which sequences are checked.
+        if (checked.is_err() || !stamped.header.producer_epoch.is_some())
+            && matches!(origin, AppendOrigin::Client { .. })
+            && stamped.header.has_producer_id()
+            && let Some(duplicate) = self.find_duplicate(&stamped.header)?
         {
             return Ok(Staged {
                 base_offset: duplicate.first_offset(),
@@ -69,9 +73,7 @@ impl Log {
                 duplicate: true,
             });
         }
-        self.check_size(batch.size_bytes())?;
-        let stamped = batch.stamp(self.next_offset, leader_epoch);
-        let marker = self.check_producer(&stamped, origin)?;
+        let marker = checked?;
         let header = stamped.header;
         let staged = Staged {
             base_offset: header.base_offset,
@@ -156,6 +158,7 @@ impl Log {
     }
 
     /// Checks the batch's producer. Returns the transaction marker if the batch is one.
+    #[inline(always)]
     fn check_producer(
         &self,
         stamped: &StampedBatch,
@@ -242,6 +245,7 @@ impl Log {
     }
 
     /// Whether a batch must go into a new segment.
+    #[inline(always)]
     fn is_roll_due(&self, header: &BatchHeader, size: u64, now: Millis) -> bool {
         let active = &self.active;
         let span = header.last_offset() - active.segment.base_offset;
@@ -312,7 +316,7 @@ impl Log {
     fn write_batches(&mut self) -> Result<u64, StorageError> {
         let segment = &self.active.segment;
         let context = || segment.log.path();
-        let file = segment.file()?;
+        let file = self.active.file.get(&segment.log).during("open", context)?;
         let (start, end) = (self.staged.position, self.active.size);
         assert_eq!(
             start,
@@ -346,7 +350,7 @@ impl Log {
     /// Lets readers see what was written: bytes first, then offsets.
     fn publish_written(&mut self) {
         let active = &self.active;
-        active.segment.set_max_timestamp(active.max_timestamp);
+        active.segment.raise_max_timestamp(active.max_timestamp);
         self.staged.epochs_before = None;
         let mut position = self.staged.position;
         {
@@ -365,7 +369,7 @@ impl Log {
 
 /// Writes batches with up to `SLICES` slices in each system call. Returns the position after them.
 fn write_at<const SLICES: usize>(
-    file: &dyn DiskFile,
+    file: &impl DiskFile,
     batches: &[StampedBatch],
     mut position: u64,
 ) -> io::Result<u64> {

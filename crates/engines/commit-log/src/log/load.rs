@@ -230,6 +230,7 @@ impl Loader {
             retry_window: RetryWindow::new(self.retry_window_start.min(end), end, options.now),
             active: Active {
                 segment: active.clone(),
+                file: Default::default(),
                 size: 0,
                 bytes_since_index_entry: 0,
                 max_timestamp: TimeEntry { timestamp: Millis::NONE, offset: Offset::ZERO },

@@ -49,25 +49,27 @@ impl Ring {
         self.held = start.max(end.saturating_sub(self.capacity() as u64))..end;
     }
 
-    /// Returns a copy of the bytes at `positions`, if the ring has all of them.
+    /// Returns the bytes at `positions` in two parts, if the ring has all of them. The second part is usually empty.
+    #[inline]
+    pub fn get(&self, positions: Range<u64>) -> Option<[&[u8]; 2]> {
+        (positions.start >= self.held.start && positions.end <= self.held.end).then(|| self.slices(positions))
+    }
+
+    /// Returns a copy of the result of [`Self::get`].
     pub fn copy(&self, positions: Range<u64>) -> Option<Bytes> {
-        if positions.start < self.held.start || positions.end > self.held.end {
-            return None;
-        }
-        let [first, wrapped] = self.slices(positions);
+        let [first, wrapped] = self.get(positions)?;
         COPIES.with_borrow_mut(|copies| {
             let len = first.len() + wrapped.len();
             if !copies.try_reclaim(len) {
                 *copies = BytesMut::with_capacity(len.max(COPIES_BYTES));
             }
             copies.extend_from_slice(first);
-            if !wrapped.is_empty() {
-                copies.extend_from_slice(wrapped);
-            }
+            copies.extend_from_slice(wrapped);
             Some(copies.split().freeze())
         })
     }
 
+    #[inline]
     fn slices(&self, positions: Range<u64>) -> [&[u8]; 2] {
         let (wrapped, first) = self.bytes.split_at(self.index(positions.start));
         let len = (positions.end - positions.start) as usize;

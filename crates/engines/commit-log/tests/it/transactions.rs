@@ -1,7 +1,8 @@
 //! Transactions in one log: verification guards, markers, the last stable offset and the aborted transactions.
 
 use ottla_commit_log::{
-    AppendOrigin, CleanerLimits, FirstBatch, Log, LogConfig, LogDir, TransactionProtocol, VerificationGuard,
+    AppendOrigin, CleanerLimits, FirstBatch, Log, LogConfig, LogDir, ReadLimit, TransactionProtocol,
+    VerificationGuard,
 };
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId};
 use ottla_record::control::TransactionResult::{self, Abort, Commit};
@@ -255,6 +256,38 @@ fn last_stable_offset_is_right_at_once_after_a_restart() {
         commit_all(&mut log);
         assert_eq!(consume(&log, Offset(0), 1000), (2..11).collect::<Vec<_>>());
     }
+}
+
+#[test]
+fn tail_is_copied_only_if_it_is_complete_and_needs_no_aborted_transactions() {
+    let (_, _, mut log) = new_log(&config());
+    let copy = |log: &Log, from: i64, limit, max_bytes| {
+        let mut copied = None;
+        let size =
+            log.copy_tail(Offset(from)..log.limit(limit), limit, max_bytes, |it| copied = Some(it.concat()));
+        assert_eq!(size, copied.as_ref().map(Vec::len));
+        copied
+    };
+    let read = |log: &Log, from| log.read_bytes(Offset(from), log.log_end_offset(), 10_000).unwrap().to_vec();
+    // The tail keeps bytes only after a reader has missed them.
+    (0..20).for_each(|sequence| _ = append(&mut log, keyed(1, sequence, "k")));
+    assert_eq!(copy(&log, 0, ReadLimit::LogEnd, 10_000), None);
+    read(&log, 0);
+    append(&mut log, keyed(1, 20, "k"));
+    end(&mut log, 1, Commit);
+    commit_all(&mut log);
+    let both = read(&log, 20);
+    assert_eq!(copy(&log, 20, ReadLimit::LastStableOffset, 10_000).as_ref(), Some(&both));
+    assert_eq!(copy(&log, 20, ReadLimit::HighWatermark, both.len() - 1), None);
+
+    append(&mut log, keyed(1, 21, "k"));
+    assert_eq!(copy(&log, 20, ReadLimit::HighWatermark, 10_000), Some(both));
+    end(&mut log, 1, Abort);
+    commit_all(&mut log);
+    assert_eq!(copy(&log, 22, ReadLimit::LastStableOffset, 10_000), None);
+    assert_eq!(copy(&log, 22, ReadLimit::HighWatermark, 10_000), Some(read(&log, 22)));
+    log.delete_records(Offset(23)).unwrap();
+    assert_eq!(copy(&log, 22, ReadLimit::HighWatermark, 10_000), None);
 }
 
 #[test]
