@@ -18,9 +18,11 @@ extern crate self as ottla_protocol;
 pub mod api;
 mod api_key;
 pub mod error_response;
+mod fetch_encoder;
 mod frame;
 mod header;
 mod message;
+mod produce_encoder;
 pub mod records;
 mod records_field;
 mod request_key;
@@ -31,6 +33,7 @@ mod versions;
 pub mod wire;
 
 pub use api_key::{ApiKey, Listener, Request};
+pub use fetch_encoder::{FetchEncoder, FetchedRecords};
 pub use frame::{
     decode_any_response, decode_private_response, decode_response, encode_any_request,
     encode_private_request, encode_request, encode_response,
@@ -40,6 +43,7 @@ pub use message::Message;
 pub use message::any::AnyMessage;
 /// Derives [`Message`](trait@Message) and its parts.
 pub use ottla_protocol_derive::Message;
+pub use produce_encoder::{Acknowledgement, encode_acknowledgements};
 pub use records_field::Records;
 pub use request_key::{PrivateKey, PrivateRequest, RequestKey};
 pub use str::Str;

@@ -27,6 +27,12 @@ impl Str {
         Ok(Self(bytes))
     }
 
+    /// As [`Self::from_utf8`], but returns the bytes if they are not UTF-8.
+    #[inline]
+    pub(crate) fn from_utf8_or_return(bytes: Bytes) -> Result<Self, Bytes> {
+        if bytes.is_ascii() || std::str::from_utf8(&bytes).is_ok() { Ok(Self(bytes)) } else { Err(bytes) }
+    }
+
     pub fn as_str(&self) -> &str {
         // The bytes were validated at construction. Skipping this scan of a few bytes is not worth unsafe code.
         std::str::from_utf8(&self.0).unwrap_or_default()

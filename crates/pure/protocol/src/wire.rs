@@ -195,10 +195,10 @@ impl WireNullable for Str {
             Some(0) => Ok(Some(Self::EMPTY)),
             Some(len) => {
                 let bytes = d.slice(len)?;
-                if let Ok(text) = Self::from_utf8(bytes.clone()) {
-                    d.count_string(len)?;
-                    return Ok(Some(text));
-                }
+                let bytes = match Self::from_utf8_or_return(bytes) {
+                    Ok(text) => return d.count_string(len).map(|()| Some(text)),
+                    Err(bytes) => bytes,
+                };
                 // Kafka replaces invalid UTF-8 and continues. A replacement turns one byte into three, so the result is
                 // limited to what a length prefix can express: the string may have to be encoded again.
                 let text = String::from_utf8_lossy(&bytes).into_owned();

@@ -11,6 +11,9 @@ use crate::{Records, Versions};
 /// Payloads up to this size are copied into the buffer, which is cheaper than a separate segment.
 const COPIED_BYTES_MAX: usize = 512;
 
+/// The unused room that is not worth shrinking a buffer.
+const SPARE_BYTES_MAX: usize = 256;
+
 /// The size of a frame's length prefix.
 const FRAME_LENGTH_BYTES: usize = 4;
 
@@ -46,6 +49,14 @@ enum Piece {
         len: u32,
         id: u32,
     },
+}
+
+/// An array whose length is written after its elements.
+#[derive(Clone, Copy)]
+pub(crate) struct OpenArray {
+    /// The place of the length in the buffer.
+    position: usize,
+    pub len: usize,
 }
 
 /// Collects an encoded message.
@@ -273,8 +284,67 @@ impl Encoder {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn null_len(&mut self) {
         if self.flexible { self.uvarint(0) } else { self.i32(-1) }
+    }
+
+    /// Leaves room for the length of an array. [`Self::end_array`] must follow, for the innermost array first.
+    #[inline]
+    pub(crate) fn begin_array(&mut self) -> OpenArray {
+        let position = self.buffer.len();
+        self.null_len();
+        OpenArray { position, len: 0 }
+    }
+
+    #[inline]
+    pub(crate) fn end_array(&mut self, OpenArray { position, len }: OpenArray) -> Result<(), EncodeError> {
+        let len = i32::try_from(len).map_err(|_| EncodeError::new(EncodeErrorKind::TooLong))?;
+        match len as u32 + 1 {
+            _ if !self.flexible => self.buffer[position..position + 4].copy_from_slice(&len.to_be_bytes()),
+            short @ ..0x80 => self.buffer[position] = short as u8,
+            long => self.replace_with_uvarint(position, long),
+        }
+        Ok(())
+    }
+
+    /// Replaces the byte at `position` of the buffer by a longer number.
+    #[cold]
+    fn replace_with_uvarint(&mut self, position: usize, value: u32) {
+        let (bytes, len) = uvarint_bytes(value);
+        self.buffer.splice(position..=position, bytes.into_iter().take(len));
+        let shifted = |at: usize| if at > position { at + len - 1 } else { at };
+        self.run_start = shifted(self.run_start);
+        let runs = self.pieces.iter_mut().rev().filter_map(|piece| match piece {
+            Piece::Run(run) => Some(run),
+            Piece::Payload(_) | Piece::External { .. } => None,
+        });
+        runs.take_while(|run| run.end > position).for_each(|run| *run = shifted(run.start)..shifted(run.end));
+    }
+
+    /// Writes an index, the error code 0 and two numbers at once. A partition of a Fetch or Produce response starts so.
+    #[inline]
+    pub(crate) fn partition_head(&mut self, index: i32, [first, second]: [i64; 2]) {
+        let mut head = [0; 22];
+        head[..4].copy_from_slice(&index.to_be_bytes());
+        head[6..14].copy_from_slice(&first.to_be_bytes());
+        head[14..].copy_from_slice(&second.to_be_bytes());
+        self.raw(&head);
+    }
+
+    /// As [`Self::raw`], but the bytes do not count against [`Self::limit_buffer`].
+    #[inline]
+    pub(crate) fn raw_beyond_limit(&mut self, bytes: &[u8]) {
+        self.buffer_bytes_max = self.buffer_bytes_max.saturating_add(bytes.len());
+        self.raw(bytes);
+    }
+
+    /// Shrinks a buffer that is much larger than its contents.
+    #[inline]
+    pub(crate) fn release_spare(&mut self) {
+        if self.buffer.capacity() > 2 * self.buffer.len() + SPARE_BYTES_MAX {
+            self.buffer.shrink_to_fit();
+        }
     }
 
     #[inline]
