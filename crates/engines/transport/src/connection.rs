@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ServerConfig};
 use thiserror::Error;
@@ -202,7 +202,10 @@ impl Connection {
         self.after_large = large.is_some();
         Ok(Some(match large {
             Some(large) => large.buffer.freeze(len),
-            None => self.chunk.split_to(LENGTH_BYTES + len).freeze().split_off(LENGTH_BYTES),
+            None => {
+                self.chunk.advance(LENGTH_BYTES);
+                self.chunk.split_to(len).freeze()
+            }
         }))
     }
 
@@ -360,8 +363,10 @@ impl Connection {
     }
 
     /// Sends as much as the socket accepts. Ready when the queue is empty.
+    #[inline]
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.tls {
+            None if self.sender.is_idle() => Poll::Ready(Ok(())),
             None => self.sender.poll_flush(&self.stream, &self.pool, cx),
             Some(tls) => tls.poll_flush(&self.stream, &mut self.sender, cx),
         }

@@ -39,7 +39,14 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
+    /// Returns whether [`Self::poll_flush`] has nothing to do.
+    #[inline]
+    pub fn is_idle(&self) -> bool {
+        self.outgoing.is_empty() && !self.corked
+    }
+
     /// Sends as much as the socket accepts. Ready when the queue is empty.
+    #[inline(never)]
     pub fn poll_flush(
         &mut self,
         stream: &Stream,

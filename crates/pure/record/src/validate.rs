@@ -140,35 +140,41 @@ pub fn is_transactional(records: &[u8]) -> Result<bool, InvalidBatch> {
 /// or magic that cannot be, in what follows too; `UNSUPPORTED_COMPRESSION_TYPE` for zstd below version 7. An incomplete
 /// tail is ignored.
 pub fn request_batch(records: &Bytes, produce_version: i16) -> Result<Batch, InvalidBatch> {
+    let header = request_header(records, produce_version)?;
+    Ok(Batch { header, bytes: records.slice(..header.size_bytes()) })
+}
+
+/// As [`request_batch`], but returns only the header of the batch with which `records` begins.
+#[inline]
+pub fn request_header(records: &[u8], produce_version: i16) -> Result<BatchHeader, InvalidBatch> {
     let invalid = |reason| Err(InvalidBatch::new(ErrorCode::InvalidRecord, reason));
-    let batch = match Batch::parse(records) {
-        Ok(batch) => batch,
-        Err(BatchError::Truncated { .. }) => return invalid("no complete batch"),
+    let header = match BatchHeader::parse(records) {
+        Ok(header) if header.size_bytes() <= records.len() => header,
+        Ok(_) | Err(BatchError::Truncated { .. }) => return invalid("no complete batch"),
         Err(BatchError::Magic(0 | 1)) => return invalid("only record batch format 2 is accepted"),
         Err(error) => return Err(error.into()),
     };
-    if records.len() > batch.bytes.len() {
-        let tail = &records[batch.bytes.len()..];
+    if let tail @ [_, ..] = &records[header.size_bytes()..] {
         // A tail too short for a magic still has a length that must be possible.
         if let Some(length) = tail.get(8..12).and_then(|length| length.try_into().ok())
             && i32::from_be_bytes(length) < MIN_ENTRY_BYTES
         {
             return Err(BatchError::Length(i32::from_be_bytes(length)).into());
         }
-        match BatchHeader::parse(&records[batch.bytes.len()..]) {
+        match BatchHeader::parse(tail) {
             Err(BatchError::Truncated { .. }) => {}
-            Ok(next) if next.size_bytes() > records.len() - batch.bytes.len() => {}
+            Ok(next) if next.size_bytes() > tail.len() => {}
             Ok(_) | Err(BatchError::Magic(0 | 1)) => return invalid("more than one batch"),
             Err(error) => return Err(error.into()),
         }
     }
-    if batch.header.codec() == Ok(Codec::Zstd) && produce_version < 7 {
+    if header.codec() == Ok(Codec::Zstd) && produce_version < 7 {
         return Err(InvalidBatch::new(
             ErrorCode::UnsupportedCompressionType,
             "zstd requires Produce version 7 or later",
         ));
     }
-    Ok(batch)
+    Ok(header)
 }
 
 /// Checks a client's batch and gives it the timestamps and the compression of the topic. The caller appends it with

@@ -48,10 +48,11 @@ impl<'a> Wait<'a> {
         match self.long_poll {
             _ if self.is_over() => return false,
             None => _ = Box::pin(timeout_at(deadline, changed)).await,
+            Some(long_poll) if waiter.follower().is_none() => _ = long_poll.until(deadline, changed).await,
             Some(long_poll) => tokio::select! {
                 biased;
                 _ = long_poll.until(deadline, changed) => {}
-                () = long_poll.more_received.notified(), if waiter.follower().is_some() => self.deadline = self.now,
+                () = long_poll.more_received.notified() => self.deadline = self.now,
             },
         }
         self.now = Instant::now();
@@ -64,8 +65,8 @@ impl<'a> Wait<'a> {
 pub struct LongPoll {
     /// Notified when the peer has sent another request, so that a fetch can stop waiting.
     pub more_received: Notify,
-    /// Stays registered between fetches. Postponing a timer is one atomic operation, whereas a new one locks the
-    /// runtime's timer wheel and may interrupt its poll with a system call.
+    /// Stays registered between fetches, and is postponed only when it fires too early. A new one would lock the
+    /// runtime's timer wheel, and may interrupt its poll with a system call.
     timer: Mutex<Option<Pin<Box<Sleep>>>>,
 }
 
@@ -79,10 +80,16 @@ impl LongPoll {
             }
             let mut timer = self.timer.lock();
             let timer = timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
-            if timer.deadline() != deadline {
+            if timer.deadline() > deadline {
                 timer.as_mut().reset(deadline);
             }
-            timer.as_mut().poll(cx).map(|()| None)
+            while timer.as_mut().poll(cx).is_ready() {
+                if timer.deadline() == deadline {
+                    return Poll::Ready(None);
+                }
+                timer.as_mut().reset(deadline);
+            }
+            Poll::Pending
         })
         .await
     }

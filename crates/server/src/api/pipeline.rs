@@ -62,7 +62,7 @@ impl Admission {
 
 /// The result of [`start`].
 pub enum Started<'a> {
-    Pending(PendingProduce<'a>),
+    Pending(Box<PendingProduce<'a>>),
     /// The request is not Produce, or is too large to be pipelined. It goes to [`handle`].
     Alone(RequestContext, Decoder),
 }
@@ -244,13 +244,12 @@ async fn produce_alone(
     while !pending.is_complete() {
         completed.notified().await;
     }
-    Ok(finish_produce(pending)?.unwrap_or_default())
+    Ok(finish_produce(&pending)?.unwrap_or_default())
 }
 
 /// Runs the remaining stages of a complete produce request. A request with `acks=0` has no response.
-pub fn finish_produce(mut pending: PendingProduce<'_>) -> Result<Option<EncodedResponse>, Rejected> {
-    let response = pending.take_response()?;
-    response.map(|response| stages::respond(pending.context(), response.into_reply())).transpose()
+pub fn finish_produce(pending: &PendingProduce<'_>) -> Result<Option<EncodedResponse>, Rejected> {
+    pending.response()
 }
 
 /// Sends a request to the active controller. The local handler runs if that is this node, or if no controller is found

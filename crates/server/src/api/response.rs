@@ -1,14 +1,11 @@
 //! The outcomes of a request: a response, or the end of the connection.
 
-use std::any::Any;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::api::fetch::FetchResponse;
-use ottla_protocol::api::produce::ProduceResponse;
 use ottla_protocol::{
-    ApiKey, DecodeError, Decoder, EncodeError, EncodeErrorKind, Encoder, Message, Records, RequestKey,
-    ResponseHeader, Segment, encode_response,
+    ApiKey, DecodeError, Decoder, EncodeError, EncodeErrorKind, Encoder, Message, RequestKey, ResponseHeader,
+    Segment, encode_response,
 };
 use ottla_transport::{FileRange, Outgoing};
 use thiserror::Error;
@@ -21,15 +18,13 @@ pub const RESPONSE_BYTES_MAX: usize = 192 << 20;
 /// The memory of a response besides its bytes: the spare room of its buffer, and its entry in the send queue.
 const RESPONSE_OVERHEAD_BYTES: usize = 256;
 
-/// Records up to this size are copied into a Fetch response, which costs less than sending two more segments.
-const COPIED_RECORDS_BYTES_MAX: usize = 4096;
+/// At least the usual size of a header, a topic without its name, or a partition without its records.
+pub const ENTRY_BYTES: usize = 42;
 
 /// The result of a handler: a response message, and the file ranges that its external records refer to by index.
 pub struct Reply<M> {
     pub message: M,
     pub files: Vec<FileRange>,
-    /// Whether the request was the fetch of a replica, to which client quotas do not apply.
-    pub is_for_replica: bool,
 }
 
 /// The return types of handlers: a response message, or a [`Reply`] with file ranges.
@@ -39,7 +34,7 @@ pub trait IntoReply<M> {
 
 impl<M: Message> IntoReply<M> for M {
     fn into_reply(self) -> Reply<M> {
-        Reply { message: self, files: Vec::new(), is_for_replica: false }
+        Reply { message: self, files: Vec::new() }
     }
 }
 
@@ -125,20 +120,23 @@ pub struct EncodedResponse {
 impl EncodedResponse {
     /// Encodes a response with its frame length and header.
     pub(super) fn new<M: Message>(context: &RequestContext, reply: Reply<M>) -> Result<Self, Rejected> {
-        let mut e = Self::with_header(frame_for(&reply.message), context)?;
+        let mut e = Self::encoder(context)?;
         match reply.message.encode(&mut e, context.api_version) {
             Err(error) if error.kind() == EncodeErrorKind::TooLong && e.len() > RESPONSE_BYTES_MAX => {
                 return Err(OverLimit::ResponseBytes { limit: RESPONSE_BYTES_MAX }.into());
             }
             encoded => encoded?,
         }
-        Self::finish_reply(e, Reply { message: (), files: reply.files, is_for_replica: reply.is_for_replica })
+        Self::with_files(e, reply.files)
     }
 
-    /// Runs the part of [`Self::new`] that is the same for all message types.
-    fn finish_reply(e: Encoder, reply: Reply<()>) -> Result<Self, Rejected> {
-        let files = reply.files.into_iter().map(Some).collect();
-        Ok(Self { segments: e.finish_frame()?, files, is_for_replica: reply.is_for_replica })
+    /// As [`Self::finish`], with the file ranges that the external records refer to by index.
+    pub(super) fn with_files(e: Encoder, files: Vec<FileRange>) -> Result<Self, Rejected> {
+        Ok(Self {
+            segments: e.finish_frame()?,
+            files: files.into_iter().map(Some).collect(),
+            is_for_replica: false,
+        })
     }
 
     /// Encodes a response that does not pass the pipeline, because its connection is still logging in.
@@ -156,7 +154,8 @@ impl EncodedResponse {
         Self::with_header(Encoder::frame(), context)
     }
 
-    fn with_header(mut e: Encoder, context: &RequestContext) -> Result<Encoder, EncodeError> {
+    /// As [`Self::encoder`], in a frame of the caller's.
+    pub(super) fn with_header(mut e: Encoder, context: &RequestContext) -> Result<Encoder, EncodeError> {
         e.limit_buffer(RESPONSE_BYTES_MAX);
         let header = ResponseHeader { correlation_id: context.correlation_id };
         header.encode(&mut e, context.api_key.response_header_version(context.api_version))?;
@@ -173,9 +172,13 @@ impl EncodedResponse {
         RESPONSE_OVERHEAD_BYTES + in_memory.map(Segment::len).sum::<usize>()
     }
 
-    /// Returns [`Reply::is_for_replica`].
+    /// Returns whether the request was the fetch of a replica, to which client quotas do not apply.
     pub fn is_for_replica(&self) -> bool {
         self.is_for_replica
+    }
+
+    pub(super) fn set_for_replica(&mut self, is_for_replica: bool) {
+        self.is_for_replica = is_for_replica;
     }
 
     /// Returns the throttle time of a response whose first field it is.
@@ -216,23 +219,4 @@ impl EncodedResponse {
             }
         }
     }
-}
-
-/// Starts the frame of a response. That of a Fetch or Produce response does not have to grow for its partitions.
-fn frame_for(message: &dyn Any) -> Encoder {
-    /// At least the usual size of a header, a topic without its name, or a partition without its records.
-    const ENTRY_BYTES: usize = 42;
-    let entries = |name: &[u8], partitions: usize| name.len() + (1 + partitions) * ENTRY_BYTES;
-    let bytes: usize = if let Some(FetchResponse { responses, .. }) = message.downcast_ref() {
-        let copied = responses.iter().flat_map(|topic| &topic.partitions).map(|data| match &data.records {
-            Some(Records::Bytes(bytes)) if bytes.len() <= COPIED_RECORDS_BYTES_MAX => bytes.len(),
-            _ => 0,
-        });
-        responses.iter().map(|it| entries(it.topic.as_bytes(), it.partitions.len())).chain(copied).sum()
-    } else if let Some(ProduceResponse { responses, .. }) = message.downcast_ref() {
-        responses.iter().map(|it| entries(it.name.as_bytes(), it.partition_responses.len())).sum()
-    } else {
-        return Encoder::frame();
-    };
-    Encoder::sized_frame(ENTRY_BYTES + bytes, COPIED_RECORDS_BYTES_MAX)
 }

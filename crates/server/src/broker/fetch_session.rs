@@ -23,7 +23,7 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::partition::Waiter;
-pub use session::{Reread, Session, SessionPartition, TopicKey};
+pub use session::{Report, Reread, Session, SessionPartition, TopicKey};
 
 /// The first Fetch version that identifies topics by id.
 pub const TOPIC_ID_VERSION: i16 = 13;
@@ -87,7 +87,7 @@ impl SessionFetch {
     pub fn lock(&self) -> Result<MappedMutexGuard<'_, Session>, ErrorCode> {
         let state = self.cached.state.lock();
         if state.epoch != self.epoch {
-            // This fetch may have received the other one's wake-up.
+            // This fetch may have changed what the other one waits for.
             self.waiter.wake();
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }

@@ -24,12 +24,12 @@ mod verification;
 mod waiters;
 mod write;
 
-pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket};
+pub use append::{Acks, AppendOutcome, Appended, Completion, Durability, ProduceTicket, StagedAppend};
 pub use follower::FollowerWrites;
-pub use follower_task::{Correction, FollowError, FollowerLog, FollowerTask, Replicated};
+pub use follower_task::{Correction, FollowError, FollowedSlot, FollowerLog, FollowerTask, Replicated};
 pub use leadership::{Served, id_list};
 pub use log_wait::LogWait;
-pub use read::{Read, ReadBudget, Subscription};
+pub use read::{Read, ReadBudget, ReadOffsets, Subscription};
 pub use registry::{Partitions, TopicRef};
 pub use releases::SharedReleases;
 #[cfg(test)]

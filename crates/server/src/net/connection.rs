@@ -284,7 +284,7 @@ impl Session<'_> {
         let mut now = None;
         while let Some((pending, read_at)) = self.pending.pop_complete() {
             self.timing.produced(pending.context().api_version, read_at, &mut now);
-            if let Some(response) = pipeline::finish_produce(pending)? {
+            if let Some(response) = pipeline::finish_produce(&pending)? {
                 self.queue(response);
             }
         }

@@ -16,16 +16,18 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_protocol::Str;
-use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchableTopicResponse, PartitionData};
+use ottla_protocol::api::fetch::{FetchPartition, FetchRequest};
 use tokio::time::Instant;
 
-use crate::broker::partition::{PartitionHandle, Partitions, Slot, Subscription, TopicRef, Waiter};
+use crate::broker::partition::{
+    PartitionHandle, Partitions, ReadOffsets, Slot, Subscription, TopicRef, Waiter,
+};
 
 /// The interval of a busy consumer's rechecks. With the default `fetch.max.wait.ms`, an idle one has the same.
 pub(super) const CONSUMER_RECHECK: Duration = Duration::from_millis(500);
 const FOLLOWER_RECHECK: Duration = Duration::from_millis(100);
 /// The high watermark and log start offset of a partition that the next response must include.
-const NOT_SENT: (i64, i64) = (-1, -1);
+const NOT_SENT: (Offset, Offset) = (Offset::NONE, Offset::NONE);
 
 /// The state of a fetch session. A fetch without a session has one of its own.
 pub struct Session {
@@ -54,8 +56,19 @@ pub struct Session {
 struct Visit {
     rank: u64,
     index: u32,
-    /// Whether the result of the pass includes it, or it has not been read yet. Either keeps it for the next pass.
-    is_reported: bool,
+    report: Report,
+}
+
+/// What a pass has found in one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Report {
+    /// Whether the response includes the partition.
+    pub is_included: bool,
+    pub error: ErrorCode,
+    pub high_watermark: Offset,
+    log_start: Offset,
+    /// The size of the records in the response, or of the extents in their place.
+    pub records_bytes: usize,
 }
 
 /// A topic as the request names it.
@@ -78,7 +91,7 @@ pub struct SessionPartition {
     /// The place in the reading order. A partition that returns records moves to the end, so that none starves.
     rank: u64,
     /// The high watermark and log start offset that the client knows.
-    sent: (i64, i64),
+    sent: (Offset, Offset),
     /// Whether the next pass reads the slot, which is then in [`Session::due`].
     is_due: bool,
     /// Whether the slot is in [`Session::unsettled`].
@@ -95,7 +108,7 @@ pub enum Reread {
 }
 
 impl TopicKey {
-    fn to_ref(&self) -> TopicRef<'_> {
+    pub fn to_ref(&self) -> TopicRef<'_> {
         match self {
             Self::Id(id) => TopicRef::Id(*id),
             Self::Name(name) => TopicRef::Name(name),
@@ -109,14 +122,22 @@ impl TopicKey {
             Self::Name(name) => Self::Name(name.detached()),
         })
     }
+}
 
-    fn response(&self, partitions: Vec<PartitionData>) -> FetchableTopicResponse {
-        match self {
-            Self::Id(id) => FetchableTopicResponse { topic: Str::EMPTY, topic_id: *id, partitions },
-            Self::Name(name) => {
-                FetchableTopicResponse { topic: name.clone(), topic_id: Uuid::ZERO, partitions }
-            }
-        }
+impl Report {
+    const NOTHING: Self = Self { is_included: false, ..Self::failed(ErrorCode::None) };
+
+    /// Returns the report of a partition that the response includes in any case.
+    pub fn included(
+        ReadOffsets { high_watermark, log_start, .. }: ReadOffsets,
+        records_bytes: usize,
+    ) -> Self {
+        Self { is_included: true, error: ErrorCode::None, high_watermark, log_start, records_bytes }
+    }
+
+    /// Returns the report of an error. It has no offsets, so the recovery from it is reported too.
+    pub const fn failed(error: ErrorCode) -> Self {
+        Self { is_included: true, error, high_watermark: NOT_SENT.0, log_start: NOT_SENT.1, records_bytes: 0 }
     }
 }
 
@@ -126,7 +147,7 @@ impl SessionPartition {
         self.subscription.as_ref().map(Subscription::handle)
     }
 
-    /// Returns the partition and the request for it. Looks it up and subscribes to it, unless the slot's handle is
+    /// Returns the slot and its partition. Looks that up and subscribes to it, unless the slot's handle is
     /// still in service.
     ///
     /// Errors: those of [`Partitions::find`].
@@ -135,11 +156,11 @@ impl SessionPartition {
         &mut self,
         partitions: &Partitions,
         waiter: &Arc<Waiter>,
-    ) -> Result<(&PartitionHandle, &FetchPartition), ErrorCode> {
+    ) -> Result<(&Self, &PartitionHandle), ErrorCode> {
         if !self.handle().is_some_and(|it| it.leadership().epoch.is_some() && !it.view().is_offline()) {
             self.look_up(partitions, waiter)?;
         }
-        Ok((self.handle().expect("the slot has just subscribed"), &self.request))
+        Ok((self, self.handle().expect("the slot has just subscribed")))
     }
 
     #[inline(never)]
@@ -166,23 +187,16 @@ impl SessionPartition {
     /// Returns whether the client has received all committed records of `handle`, and its offsets.
     #[inline]
     pub fn is_up_to_date(&self, handle: &PartitionHandle) -> bool {
-        let high_watermark = handle.view().high_watermark().0;
-        self.request.fetch_offset == high_watermark
-            && self.sent == (high_watermark, handle.log_start_offset().0)
+        let high_watermark = handle.view().high_watermark();
+        self.request.fetch_offset == high_watermark.0
+            && self.sent == (high_watermark, handle.log_start_offset())
     }
 
-    /// Returns whether a response must include `data`.
-    fn is_news(&self, data: &PartitionData) -> bool {
-        has_records(data)
-            || self.sent != (data.high_watermark, data.log_start_offset)
-            || data.error_code != ErrorCode::None.code()
-            || data.preferred_read_replica >= 0
-            || data.diverging_epoch.end_offset >= 0
+    /// Returns the report of a read. A response includes it if it has records, or offsets that are new to the client.
+    pub fn report(&self, offsets: ReadOffsets, records_bytes: usize) -> Report {
+        let is_included = records_bytes > 0 || self.sent != (offsets.high_watermark, offsets.log_start);
+        Report { is_included, ..Report::included(offsets, records_bytes) }
     }
-}
-
-fn has_records(data: &PartitionData) -> bool {
-    data.records.as_ref().is_some_and(|records| !records.is_empty())
 }
 
 impl Session {
@@ -296,7 +310,7 @@ impl Session {
             self.recheck(now);
         }
         let Self { slots, due, .. } = self;
-        make_due(slots, due, self.last_pass.iter().filter(|it| it.is_reported).map(|it| it.index));
+        make_due(slots, due, self.last_pass.iter().filter(|it| it.report.is_included).map(|it| it.index));
         let is_urgent = self.waiter.take(|listed| make_due(slots, due, listed.iter().copied()));
         self.last_pass.clear();
         self.last_pass.reserve(due.len());
@@ -304,7 +318,7 @@ impl Session {
             if let Some(partition) = &mut slots[index as usize]
                 && mem::take(&mut partition.is_due)
             {
-                self.last_pass.push(Visit { rank: partition.rank, index, is_reported: true });
+                self.last_pass.push(Visit { rank: partition.rank, index, report: Report::NOTHING });
             }
         }
         due.clear();
@@ -312,9 +326,9 @@ impl Session {
         is_urgent
     }
 
-    /// Returns whether the pass that has begun has no partition to read.
-    pub fn is_pass_empty(&self) -> bool {
-        self.last_pass.is_empty()
+    /// Returns the number of partitions in the pass that has begun.
+    pub fn pass_len(&self) -> usize {
+        self.last_pass.len()
     }
 
     /// Returns whether the last pass has read every partition.
@@ -341,53 +355,31 @@ impl Session {
         self.slots.iter_mut().flatten().for_each(|partition| partition.subscription = None);
     }
 
-    /// Reads the selected partitions, and returns those with something to report. They stay due until
-    /// [`Self::sent`].
-    pub fn pass(
-        &mut self,
-        mut read: impl FnMut(&mut SessionPartition, &Arc<Waiter>) -> (PartitionData, Reread),
-    ) -> Vec<FetchableTopicResponse> {
-        let (mut topics, mut last_reported) = (Vec::<FetchableTopicResponse>::new(), None);
-        for at in 0..self.last_pass.len() {
-            let index = self.last_pass[at].index;
-            let Some(partition) = &mut self.slots[index as usize] else { continue };
-            let (data, reread) = read(partition, &self.waiter);
+    /// Reads the selected partitions. Those that the response includes stay due until [`Self::sent`].
+    pub fn pass(&mut self, mut read: impl FnMut(&mut SessionPartition, &Arc<Waiter>) -> (Report, Reread)) {
+        for visit in &mut self.last_pass {
+            let Some(partition) = &mut self.slots[visit.index as usize] else { continue };
+            let reread;
+            (visit.report, reread) = read(partition, &self.waiter);
             partition.schedule(reread, &mut self.due, &mut self.unsettled);
-            self.last_pass[at].is_reported = partition.is_news(&data);
-            if !self.last_pass[at].is_reported {
-                continue;
-            }
-            let topic_at = |index: u32| self.slots[index as usize].as_ref().map(|it| &it.topic);
-            let topic = topic_at(index);
-            if last_reported.replace(index).and_then(topic_at) != topic {
-                let same_topic = self.last_pass[at..].iter().take_while(|next| topic_at(next.index) == topic);
-                topics.extend(topic.map(|it| it.response(Vec::with_capacity(same_topic.count()))));
-            }
-            topics.last_mut().expect("the topic has been added").partitions.push(data);
         }
-        topics
     }
 
-    /// Records that the client receives `topics`, the result of the last pass. Calls `each` for every partition that
-    /// the pass has read, with its part of the response.
-    pub fn sent(
-        &mut self,
-        topics: &[FetchableTopicResponse],
-        mut each: impl FnMut(&SessionPartition, Option<&PartitionData>),
-    ) {
-        let mut reported = topics.iter().flat_map(|topic| &topic.partitions);
-        for Visit { index, is_reported, .. } in self.last_pass.drain(..) {
-            let Some(partition) = &mut self.slots[index as usize] else { continue };
-            let data = if is_reported { reported.next() } else { None };
-            each(partition, data);
-            let Some(data) = data else { continue };
-            // An error has no offsets, so the recovery from it is reported too.
-            partition.sent = (data.high_watermark, data.log_start_offset);
-            if has_records(data) {
+    /// Records that the client receives the response of the last pass. Calls `each` for every partition that the pass
+    /// has read.
+    pub fn sent(&mut self, mut each: impl FnMut(&SessionPartition, &Report)) {
+        for Visit { index, report, .. } in &self.last_pass {
+            let Some(partition) = &mut self.slots[*index as usize] else { continue };
+            each(partition, report);
+            if report.is_included {
+                partition.sent = (report.high_watermark, report.log_start);
+            }
+            if report.records_bytes > 0 {
                 partition.rank = self.next_rank;
                 self.next_rank += 1;
             }
         }
+        self.last_pass.clear();
     }
 }
 

@@ -3,15 +3,17 @@
 use bytes::Bytes;
 use ottla_commit_log::SimDisk;
 use ottla_model::{BrokerEpoch, Millis, Offset, PartitionEpoch};
-use ottla_protocol::api::fetch::{FetchPartition, FetchTopic, ForgottenTopic, PartitionData};
-use ottla_protocol::{Records, Str};
+use ottla_protocol::Str;
+use ottla_protocol::api::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
 use ottla_replication::{FollowerFetch, Registration};
 
 use super::*;
 use crate::broker::partition::tests::{append_at, durable_partition, registration};
-use crate::broker::partition::{Partition, PartitionHandle};
+use crate::broker::partition::{Partition, PartitionHandle, ReadOffsets};
 
 const NONE: [i32; 0] = [];
+const OFFSETS: ReadOffsets =
+    ReadOffsets { log_start: Offset(0), last_stable: Offset(5), high_watermark: Offset(5) };
 const TICK: Duration = Duration::from_millis(1);
 
 /// A cache with a clock, and the partitions that its fetches read.
@@ -71,31 +73,25 @@ impl Harness {
 
     /// Returns the partitions that a pass reads, and those that it reports.
     fn pass(&self, fetch: &SessionFetch, is_sent: bool) -> [Vec<i32>; 2] {
-        let (mut session, mut read) = (fetch.lock().unwrap(), Vec::new());
+        let (mut session, mut read, mut reported) = (fetch.lock().unwrap(), Vec::new(), Vec::new());
         session.begin_pass(self.now);
-        let topics = session.pass(|partition, waiter| {
+        session.pass(|partition, waiter| {
             let index = partition.request.partition;
             read.push(index);
             if let (None, Some(handle)) = (partition.handle(), self.handles.get(index as usize)) {
                 partition.subscribe(handle.clone(), waiter);
             }
-            let records = (self.with_records == Some(index)).then(|| Records::Bytes("batch".into()));
-            let (error_code, high_watermark) = if self.failing == Some(index) { (6, -1) } else { (0, 5) };
-            (
-                PartitionData {
-                    partition_index: index,
-                    records,
-                    error_code,
-                    high_watermark,
-                    ..Default::default()
-                },
-                Reread::Never,
-            )
+            let report = match self.failing == Some(index) {
+                true => Report::failed(ErrorCode::NotLeaderOrFollower),
+                false => partition.report(OFFSETS, (self.with_records == Some(index)).into()),
+            };
+            reported.extend(report.is_included.then_some(index));
+            (report, Reread::Never)
         });
         if is_sent {
-            session.sent(&topics, |_, _| ());
+            session.sent(|_, _| ());
         }
-        [read, topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.partition_index).collect()]
+        [read, reported]
     }
 
     fn fetch(&self, request: FetchRequest) -> [Vec<i32>; 2] {
@@ -238,7 +234,7 @@ fn last_entry_wins_for_a_duplicate_partition() {
     fetch.lock().unwrap().begin_pass(Instant::now());
     fetch.lock().unwrap().pass(|partition, _| {
         read.push((partition.request.partition, partition.request.fetch_offset));
-        (PartitionData::default(), Reread::Never)
+        (partition.report(OFFSETS, 0), Reread::Never)
     });
     assert_eq!(read, [(2, 0), (3, 9)]);
 }

@@ -69,7 +69,7 @@ fn next_record(
     deadline: Instant,
 ) -> Result<NextRecord, ErrorCode> {
     handle.check_leader_epoch(LeaderEpoch::NONE)?;
-    let ends = handle.read_offsets(ReadLimit::HighWatermark);
+    let ends = handle.offsets();
     let record = find(handle, offset, ends.high_watermark, deadline)?;
     let open_producer = record.filter(|it| it.offset == ends.last_stable).and_then(|it| it.producer);
     Ok(NextRecord {

@@ -1,5 +1,6 @@
 //! Pending appends to a partition: their acknowledgement requirements, and how their outcome is reported.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 
@@ -131,7 +132,7 @@ impl AppendOutcome {
 
 /// The outcome of a successful append, which is cheap to move.
 #[derive(Clone, Copy)]
-pub(super) struct Appended {
+pub struct Appended {
     pub base_offset: Offset,
     pub log_append_time: Millis,
     pub log_start_offset: Offset,
@@ -195,20 +196,26 @@ impl ProduceTicket {
         self.remaining.load(Ordering::Acquire) == 0
     }
 
+    /// Returns whether a partition of a complete ticket has failed.
+    pub fn has_failure(&self) -> bool {
+        !self.failures.lock().is_empty()
+    }
+
+    /// Returns the outcomes at `positions` of a complete ticket. Those of failed partitions have no meaning.
+    pub fn appended(&self, positions: Range<usize>) -> impl ExactSizeIterator<Item = Appended> {
+        self.offsets[positions].iter().map(|[base_offset, time, log_start]| Appended {
+            base_offset: Offset(base_offset.load(Ordering::Relaxed)),
+            log_append_time: Millis(time.load(Ordering::Relaxed)),
+            log_start_offset: Offset(log_start.load(Ordering::Relaxed)),
+        })
+    }
+
     /// Removes and returns the outcomes of a complete ticket, in the order of the request.
     pub fn take_outcomes(&self) -> impl Iterator<Item = AppendOutcome> {
         let mut failures = std::mem::take(&mut *self.failures.lock());
         failures.sort_unstable_by_key(|(index, _)| u32::MAX - index);
-        (0..).zip(&self.offsets).map(move |(index, [base_offset, time, log_start])| {
-            match failures.pop_if(|(failed, _)| *failed == index) {
-                Some((_, failure)) => failure,
-                None => AppendOutcome {
-                    base_offset: Offset(base_offset.load(Ordering::Relaxed)),
-                    log_append_time: Millis(time.load(Ordering::Relaxed)),
-                    log_start_offset: Offset(log_start.load(Ordering::Relaxed)),
-                    ..AppendOutcome::failed(ErrorCode::None)
-                },
-            }
+        (0..).zip(self.appended(0..self.offsets.len())).map(move |(index, appended)| {
+            failures.pop_if(|(failed, _)| *failed == index).map_or(appended.into(), |(_, failure)| failure)
         })
     }
 

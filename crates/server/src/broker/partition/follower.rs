@@ -12,8 +12,8 @@ use tracing::{info, warn};
 
 use super::append::Durability;
 use super::follower_task::{
-    Correction, FollowError, FollowerLog, FollowerTask, FollowerTicket, HeldResult, QueuedTask, Replicated,
-    TaskResult,
+    Correction, FollowError, FollowedSlot, FollowerLog, FollowerTask, FollowerTicket, HeldResult, QueuedTask,
+    Replicated, ShardResults, TaskResult,
 };
 use super::replica::{Partition, PartitionHandle, Work};
 use super::waiters::Change;
@@ -29,10 +29,10 @@ pub struct FollowerWrites {
 }
 
 impl FollowerWrites {
-    /// Queues a task. [`Self::run`] must follow.
-    pub fn push(&mut self, partition: &PartitionHandle, task: FollowerTask) {
-        let (key, ticket) = ((partition.topic_id, partition.name.partition), self.ticket.clone());
-        partition.shard.push(Work::Follow { slot: partition.slot, queued: QueuedTask { task, key, ticket } });
+    /// Queues a task, whose result will name `followed`. [`Self::run`] must follow.
+    pub fn push(&mut self, partition: &PartitionHandle, followed: FollowedSlot, task: FollowerTask) {
+        let queued = QueuedTask { task, followed, ticket: self.ticket.clone() };
+        partition.shard.push(Work::Follow { slot: partition.slot, queued });
         self.shards.insert(&partition.shard);
         self.queued += 1;
     }
@@ -53,7 +53,8 @@ impl FollowerWrites {
 impl Partition {
     /// Runs a fetcher's task. The result of a journalled append waits for the commit, which all partitions of the
     /// response share. Otherwise each would leave the fetch session until then, and rejoin it in a further request.
-    pub(super) fn run_task(&mut self, QueuedTask { task, key, ticket }: QueuedTask, now: Millis) {
+    pub(super) fn run_task(&mut self, queued: QueuedTask, results: &mut ShardResults, now: Millis) {
+        let QueuedTask { task, followed, ticket } = queued;
         self.release_result();
         let result = match task {
             FollowerTask::Append(replicated) => {
@@ -61,7 +62,7 @@ impl Partition {
                 let result = self.replicate(replicated, now);
                 self.wake_journal();
                 if result.is_ok() && self.log.awaits_commit() {
-                    self.held_result = Some(HeldResult { epoch, key, ticket, log: None });
+                    self.held_result = Some(HeldResult { epoch, followed, ticket, log: None });
                     return;
                 }
                 result
@@ -69,7 +70,7 @@ impl Partition {
             FollowerTask::Correct(epoch, correction) => self.correct(epoch, correction, now),
             FollowerTask::Position(epoch) => self.follower_position(epoch),
         };
-        ticket.complete((key, result));
+        results.push(ticket, (followed, result));
     }
 
     /// Sends the result that waits for a commit, if there is one, with the log's present position.

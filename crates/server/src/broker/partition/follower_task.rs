@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_commit_log::{AppendError, LocalStart, StorageError};
-use ottla_model::{LeaderEpoch, Offset, Uuid};
+use ottla_model::{LeaderEpoch, Offset};
 use ottla_record::Batch;
 use ottla_replication::EpochEnd;
 use parking_lot::Mutex;
@@ -66,8 +66,12 @@ pub enum FollowError {
     Storage(#[from] StorageError),
 }
 
-/// A partition's topic id and index, and the result of its task.
-pub type TaskResult = ((Uuid, i32), Result<FollowerLog, FollowError>);
+/// The index of a partition in its fetcher.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FollowedSlot(pub u32);
+
+/// A partition, and the result of its task.
+pub type TaskResult = (FollowedSlot, Result<FollowerLog, FollowError>);
 
 /// The results of a fetcher's tasks. One ticket serves all its fetches.
 #[derive(Default)]
@@ -78,9 +82,9 @@ pub struct FollowerTicket {
 }
 
 impl FollowerTicket {
-    pub fn complete(&self, result: TaskResult) {
+    fn complete(&self, completed: impl IntoIterator<Item = TaskResult>) {
         let (results, awaited) = &mut *self.state.lock();
-        results.push(result);
+        results.extend(completed);
         if *awaited == Some(results.len()) {
             self.completed.notify_one();
         }
@@ -101,17 +105,42 @@ impl FollowerTicket {
     }
 }
 
+/// The results of consecutive tasks of one fetcher, which a shard delivers together.
+#[derive(Default)]
+pub struct ShardResults {
+    ticket: Option<Arc<FollowerTicket>>,
+    results: Vec<TaskResult>,
+}
+
+impl ShardResults {
+    /// Adds a result. [`Self::deliver`] must follow.
+    pub fn push(&mut self, ticket: Arc<FollowerTicket>, result: TaskResult) {
+        if !self.ticket.as_ref().is_some_and(|last| Arc::ptr_eq(last, &ticket)) {
+            self.deliver();
+            self.ticket = Some(ticket);
+        }
+        self.results.push(result);
+    }
+
+    #[inline]
+    pub fn deliver(&mut self) {
+        if let Some(ticket) = self.ticket.take() {
+            ticket.complete(self.results.drain(..));
+        }
+    }
+}
+
 /// A queued task, and the recipient of its result.
 pub struct QueuedTask {
     pub task: FollowerTask,
-    pub key: (Uuid, i32),
+    pub followed: FollowedSlot,
     pub ticket: Arc<FollowerTicket>,
 }
 
 /// The result of an append that is held back until the journal's commit. The fetcher receives it when it is dropped.
 pub struct HeldResult {
     pub epoch: LeaderEpoch,
-    pub key: (Uuid, i32),
+    pub followed: FollowedSlot,
     pub ticket: Arc<FollowerTicket>,
     /// `None` stands for [`FollowError::Fenced`].
     pub log: Option<FollowerLog>,
@@ -119,6 +148,6 @@ pub struct HeldResult {
 
 impl Drop for HeldResult {
     fn drop(&mut self) {
-        self.ticket.complete((self.key, self.log.ok_or(FollowError::Fenced)));
+        self.ticket.complete([(self.followed, self.log.ok_or(FollowError::Fenced))]);
     }
 }

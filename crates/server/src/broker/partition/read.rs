@@ -19,6 +19,12 @@ pub struct Read {
     pub records: ReadPlan,
     /// The aborted transactions that overlap the records, for [`ReadLimit::LastStableOffset`].
     pub aborted: Option<Vec<AbortedTxn>>,
+    pub offsets: ReadOffsets,
+}
+
+/// The offsets of a partition at the time of a read.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadOffsets {
     pub log_start: Offset,
     /// At most `high_watermark`.
     pub last_stable: Offset,
@@ -76,7 +82,6 @@ impl PartitionHandle {
     ///
     /// Errors: [`ReadError::OffsetOutOfRange`] outside of the log, [`ReadError::Remote`], and for
     /// [`ReadLimit::LogEnd`] [`ReadError::NotLocal`].
-    #[inline(always)]
     pub fn read(
         &self,
         offset: Offset,
@@ -85,12 +90,8 @@ impl PartitionHandle {
         budget: &mut ReadBudget,
     ) -> Result<Read, ReadError> {
         let mut read = self.read_offsets(limit);
-        let end = match limit {
-            ReadLimit::LogEnd => self.view.log_end_offset(),
-            ReadLimit::HighWatermark => read.high_watermark,
-            ReadLimit::LastStableOffset => read.last_stable,
-        };
-        if offset == end && offset >= read.log_start {
+        let end = self.read_end(read.offsets, limit);
+        if offset == end && offset >= read.offsets.log_start {
             return Ok(read);
         }
         let (room, first_batch) = (budget.room().min(max_bytes), budget.first_batch());
@@ -118,16 +119,48 @@ impl PartitionHandle {
         Ok(read)
     }
 
+    /// As [`Self::read`], if [the log's tail](ottla_commit_log::LogView::copy_tail) has all records. Passes them to
+    /// `copy`, and returns their size.
+    #[inline(always)]
+    pub fn copy_tail(
+        &self,
+        offset: Offset,
+        limit: ReadLimit,
+        max_bytes: usize,
+        budget: &mut ReadBudget,
+        copy: impl FnOnce(ReadOffsets, [&[u8]; 2]),
+    ) -> Option<(ReadOffsets, usize)> {
+        let (offsets, room) = (self.offsets(), budget.room().min(max_bytes));
+        let wanted = Some(offset..self.read_end(offsets, limit)).filter(|it| !it.is_empty())?;
+        let size = self.view.copy_tail(wanted, limit, room, |records| copy(offsets, records))?;
+        budget.found_bytes += size;
+        Some((offsets, size))
+    }
+
     /// Returns the result of a read without records.
     #[inline]
     pub fn read_offsets(&self, limit: ReadLimit) -> Read {
-        Read {
-            records: ReadPlan::default(),
-            aborted: (limit == ReadLimit::LastStableOffset).then(Vec::new),
-            // In this order, the last stable offset is not past the high watermark.
+        let aborted = (limit == ReadLimit::LastStableOffset).then(Vec::new);
+        Read { records: ReadPlan::default(), aborted, offsets: self.offsets() }
+    }
+
+    #[inline]
+    pub fn offsets(&self) -> ReadOffsets {
+        // In this order, the last stable offset is not past the high watermark.
+        ReadOffsets {
             last_stable: self.view.last_stable_offset(),
             high_watermark: self.view.high_watermark(),
             log_start: self.view.log_start_offset(),
+        }
+    }
+
+    /// Returns the offset below which a read may return records.
+    #[inline]
+    fn read_end(&self, offsets: ReadOffsets, limit: ReadLimit) -> Offset {
+        match limit {
+            ReadLimit::LogEnd => self.view.log_end_offset(),
+            ReadLimit::HighWatermark => offsets.high_watermark,
+            ReadLimit::LastStableOffset => offsets.last_stable,
         }
     }
 

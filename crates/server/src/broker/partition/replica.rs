@@ -31,7 +31,7 @@ use tracing::warn;
 pub use self::handle::PartitionHandle;
 pub use self::mirror::{MirrorWriteError, write_rejection};
 use super::append::{Acks, AppendOutcome, Appended, Completion, Durability, StagedAppend};
-use super::follower_task::{HeldResult, QueuedTask};
+use super::follower_task::{HeldResult, QueuedTask, ShardResults};
 use super::leadership::{LeadershipState, ReplicaSets};
 use super::settings::{Side, TopicSettings};
 use super::shard::{self, ShardedPartition, Slot};
@@ -676,8 +676,8 @@ impl ShardedPartition for Partition {
         Partition::fetched(self, fetch, now);
     }
 
-    fn run_task(&mut self, queued: QueuedTask, now: Millis) {
-        Partition::run_task(self, queued, now);
+    fn run_task(&mut self, queued: QueuedTask, results: &mut ShardResults, now: Millis) {
+        Partition::run_task(self, queued, results, now);
     }
 
     fn committed(&mut self, now: Millis) {

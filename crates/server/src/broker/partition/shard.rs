@@ -2,7 +2,7 @@
 //!
 //! A caller pushes work onto the shard's queue. If the shard is free, the caller locks it and drains the queue,
 //! including work that other threads push in the meantime. A request therefore needs no thread wake-up, and under load
-//! many appends are combined into one write.
+//! many appends are combined into one write. A producer's batch skips the queue if that is empty and the shard is free.
 //!
 //! Invariants: a partition's log is written only inside its shard. Work runs in the order in which it was queued. After
 //! every drain, all staged batches have been written and their waiters notified.
@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::append::StagedAppend;
-use super::follower_task::{FollowError, QueuedTask};
+use super::follower_task::{FollowError, QueuedTask, ShardResults};
 use ottla_runtime::{clock, threads};
 
 /// The number of work items that a caller processes before a spawned task takes over. This bounds the delay of the
@@ -41,8 +41,8 @@ pub trait ShardedPartition: Send + 'static {
     /// Records a follower's fetch position.
     fn fetched(&mut self, fetch: FollowerFetch, now: Millis);
 
-    /// Applies a part of the leader's fetch response, and completes the task's ticket.
-    fn run_task(&mut self, queued: QueuedTask, now: Millis);
+    /// Applies a part of the leader's fetch response. Its result goes to `results`, or later to the task's ticket.
+    fn run_task(&mut self, queued: QueuedTask, results: &mut ShardResults, now: Millis);
 
     /// Applies the outcome of a commit of the journal.
     fn committed(&mut self, now: Millis);
@@ -98,6 +98,8 @@ type Task<P> = Box<dyn FnOnce(&mut ShardState<P>) + Send>;
 /// A work queue and the partitions that it serves. The partitions' lock is only ever acquired with `try_lock`.
 pub struct Shard<P> {
     queue: Mutex<VecDeque<Work<P>>>,
+    /// Whether `queue` has work. It changes only while `queue` is locked.
+    has_queued: AtomicBool,
     state: Mutex<ShardState<P>>,
     /// The wake-ups of the current drain, and whether there are any. Only the holder of `state` uses them.
     wake_ups: Mutex<WakeUps>,
@@ -113,6 +115,7 @@ pub struct ShardState<P> {
     partitions: Vec<Option<Box<P>>>,
     /// Partitions with staged appends that are not written yet.
     staged: Vec<Slot>,
+    results: ShardResults,
     batch: VecDeque<Work<P>>,
 }
 
@@ -121,9 +124,11 @@ impl<P: ShardedPartition> Shard<P> {
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             queue: Mutex::default(),
+            has_queued: AtomicBool::default(),
             state: Mutex::new(ShardState {
                 partitions: Vec::new(),
                 staged: Vec::new(),
+                results: ShardResults::default(),
                 batch: VecDeque::new(),
             }),
             wake_ups: Mutex::default(),
@@ -135,7 +140,25 @@ impl<P: ShardedPartition> Shard<P> {
 
     /// Queues work without running it. [`Shard::enter`] must follow.
     pub fn push(&self, work: Work<P>) {
-        self.queue.lock().push_back(work);
+        let mut queue = self.queue.lock();
+        queue.push_back(work);
+        self.has_queued.swap(true, Ordering::AcqRel);
+    }
+
+    /// Stages an append at once if no other work is queued or running, and otherwise queues it. The caller must hold no
+    /// lock, and [`Shard::enter`] must follow.
+    #[inline]
+    pub(super) fn stage(self: &Arc<Self>, slot: Slot, append: StagedAppend, now: Millis) {
+        let is_idle = !self.has_queued.load(Ordering::Acquire) && !self.stalls.is_slow();
+        let Some(mut state) = is_idle.then(|| self.state.try_lock()).flatten() else {
+            return self.push(Work::Append { slot, append });
+        };
+        state.stage(slot, append, now);
+        drop(state);
+        // Another thread has found the shard locked. Its work need not wait for the rest of the caller's request.
+        if self.has_queued.load(Ordering::Relaxed) {
+            self.enter();
+        }
     }
 
     /// Locks the shard and drains its queue, unless another thread is already doing so.
@@ -154,8 +177,12 @@ impl<P: ShardedPartition> Shard<P> {
         let mut done = 0;
         // The lock holder re-checks the queue after unlocking, so no work is lost if `try_lock` fails.
         while let Some(mut state) = self.state.try_lock() {
-            std::mem::swap(&mut *self.queue.lock(), &mut state.batch);
-            if !state.batch.is_empty() {
+            if self.has_queued.load(Ordering::Acquire) {
+                let mut queue = self.queue.lock();
+                std::mem::swap(&mut *queue, &mut state.batch);
+                self.has_queued.store(false, Ordering::Release);
+            }
+            if !state.batch.is_empty() || !state.staged.is_empty() {
                 let began = now.take().unwrap_or_else(|| Now {
                     wall: clock::now(),
                     steady: clock::steady(),
@@ -170,7 +197,8 @@ impl<P: ShardedPartition> Shard<P> {
                 self.wake_ups.lock().0.drain(..).for_each(|waker| wake_ups.add(&waker));
             }
             drop(state);
-            if self.queue.lock().is_empty() {
+            // Unlike a load, this either sees a concurrent push, or lets its thread see that the shard is free.
+            if !self.has_queued.fetch_or(false, Ordering::AcqRel) {
                 return;
             }
             *now = None;
@@ -234,9 +262,8 @@ impl<P: ShardedPartition> Shard<P> {
 
 impl<P: ShardedPartition> ShardState<P> {
     fn run(&mut self, Now { wall: now, steady, .. }: Now) -> usize {
-        let mut batch = std::mem::take(&mut self.batch);
-        let count = batch.len();
-        while let Some(work) = batch.pop_front() {
+        let count = self.batch.len();
+        while let Some(work) = self.batch.pop_front() {
             match work {
                 Work::Append { slot, append } => self.stage(slot, append, now),
                 Work::Fetched { slot, fetch } => {
@@ -244,9 +271,9 @@ impl<P: ShardedPartition> ShardState<P> {
                         partition.fetched(fetch, steady);
                     }
                 }
-                Work::Follow { slot, queued } => match self.partition(slot) {
-                    Some(partition) => partition.run_task(queued, now),
-                    None => queued.ticket.complete((queued.key, Err(FollowError::Fenced))),
+                Work::Follow { slot, queued } => match self.partitions.get_mut(slot.0 as usize) {
+                    Some(Some(partition)) => partition.run_task(queued, &mut self.results, now),
+                    _ => self.results.push(queued.ticket, (queued.followed, Err(FollowError::Fenced))),
                 },
                 Work::Committed { slots } => {
                     self.write_staged(steady);
@@ -264,10 +291,10 @@ impl<P: ShardedPartition> ShardState<P> {
             }
         }
         self.write_staged(steady);
-        self.batch = batch;
         count
     }
 
+    #[inline]
     fn stage(&mut self, slot: Slot, append: StagedAppend, now: Millis) {
         match self.partition(slot) {
             Some(partition) => {
@@ -279,7 +306,9 @@ impl<P: ShardedPartition> ShardState<P> {
         }
     }
 
+    /// Writes the staged appends, and delivers the results of the fetchers' tasks.
     fn write_staged(&mut self, now: Millis) {
+        self.results.deliver();
         while let Some(slot) = self.staged.pop() {
             if let Some(partition) = self.partition(slot) {
                 partition.write_staged(now);
@@ -326,7 +355,7 @@ mod tests {
 
         fn fetched(&mut self, _: FollowerFetch, _: Millis) {}
 
-        fn run_task(&mut self, _: QueuedTask, _: Millis) {}
+        fn run_task(&mut self, _: QueuedTask, _: &mut ShardResults, _: Millis) {}
 
         fn committed(&mut self, _: Millis) {}
     }

@@ -3,13 +3,15 @@
 //! A waiter takes its list and then reads the partitions. A writer updates a partition and then checks whether it is
 //! listed. A fence between the two steps on both sides guarantees that at least one side sees the other.
 
+use std::future::poll_fn;
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, fence};
+use std::task::{Poll, Waker};
 
 use ottla_model::{Millis, NodeId};
-use parking_lot::Mutex;
-use tokio::sync::Notify;
+use parking_lot::{Mutex, MutexGuard};
+use smallvec::SmallVec;
 
 /// The changed partitions of a fetch session or of a task, by the indexes with which it subscribed to them.
 #[derive(Default)]
@@ -21,7 +23,6 @@ pub struct Waiter {
     /// How often the list has been taken. It changes only while `changes` is locked.
     round: AtomicU64,
     changes: Mutex<Changes>,
-    arrived: Notify,
 }
 
 /// The changes in the current round of a [`Waiter`].
@@ -34,6 +35,8 @@ struct Changes {
     is_urgent: bool,
     /// The value of `bytes` that a task is waiting for.
     awaited: Option<u64>,
+    /// The waiting task, and any whose fetch it has overtaken.
+    wakers: SmallVec<[Waker; 1]>,
 }
 
 /// A change of a partition, by its effect on a waiting fetch.
@@ -74,6 +77,7 @@ impl Waiter {
         let mut changes = self.changes.lock();
         listed(&changes.indexes);
         changes.indexes.clear();
+        changes.wakers.clear();
         (changes.bytes, changes.awaited) = (0, None);
         self.round.store(self.round.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         fence(Ordering::SeqCst);
@@ -86,22 +90,25 @@ impl Waiter {
     }
 
     /// Waits until changes of `bytes_min` have arrived since the list was taken. Only one task may wait at a time.
-    pub async fn changed(&self, bytes_min: u64) {
-        while self.begin_wait(bytes_min) {
-            self.arrived.notified().await;
-        }
-    }
-
-    fn begin_wait(&self, bytes_min: u64) -> bool {
-        let mut changes = self.changes.lock();
-        changes.awaited = (changes.bytes < bytes_min).then_some(bytes_min);
-        changes.awaited.is_some()
+    pub fn changed(&self, bytes_min: u64) -> impl Future<Output = ()> {
+        poll_fn(move |cx| {
+            let mut changes = self.changes.lock();
+            if changes.bytes >= bytes_min {
+                return Poll::Ready(());
+            }
+            changes.awaited = Some(bytes_min);
+            if !changes.wakers.iter().any(|known| known.will_wake(cx.waker())) {
+                changes.wakers.push(cx.waker().clone());
+            }
+            Poll::Pending
+        })
     }
 
     /// Counts a change that belongs to no partition.
     pub fn wake(&self) {
-        self.changes.lock().bytes += 1;
-        self.arrived.notify_one();
+        let mut changes = self.changes.lock();
+        changes.bytes += 1;
+        wake_tasks(changes);
     }
 }
 
@@ -182,9 +189,19 @@ impl Subscriber {
         changes.bytes += bytes;
         changes.is_urgent |= change == Change::Urgent;
         if changes.awaited.is_some_and(|awaited| changes.bytes >= awaited) {
-            changes.awaited = None;
-            drop(changes);
-            self.waiter.arrived.notify_one();
+            wake_tasks(changes);
         }
     }
+}
+
+#[inline]
+fn wake_tasks(mut changes: MutexGuard<'_, Changes>) {
+    changes.awaited = None;
+    let last = changes.wakers.pop();
+    while let Some(overtaken) = changes.wakers.pop() {
+        overtaken.wake();
+    }
+    // The task may run on another thread at once, and needs the lock.
+    drop(changes);
+    last.into_iter().for_each(Waker::wake);
 }

@@ -32,6 +32,15 @@ impl PartitionHandle {
         &self.shard
     }
 
+    /// As [`Self::append`], for a caller that holds no lock. The batch may then skip the shard's queue. `now` is the
+    /// wall-clock time.
+    #[must_use = "the batch is not written until its shard is entered"]
+    #[inline]
+    pub fn stage(&self, append: StagedAppend, now: Millis) -> &Arc<Shard> {
+        self.shard.stage(self.slot, append, now);
+        &self.shard
+    }
+
     /// Queues a follower's fetch position, which may commit appends. The caller must enter the returned shard.
     #[must_use = "the position has no effect until its shard is entered"]
     pub fn fetched(&self, fetch: FollowerFetch) -> &Arc<Shard> {

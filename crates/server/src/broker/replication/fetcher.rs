@@ -31,7 +31,8 @@ use super::tiered_topics::TieredTopics;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::Side;
 use crate::broker::partition::{
-    Correction, FollowError, FollowerLog, FollowerTask, FollowerWrites, PartitionHandle, Replicated,
+    Correction, FollowError, FollowedSlot, FollowerLog, FollowerTask, FollowerWrites, PartitionHandle,
+    Replicated,
 };
 use crate::broker::tiering::{Restart, RestartFrom, Tiering};
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
@@ -134,10 +135,10 @@ impl Fetcher {
         for command in self.inbox.take() {
             match command {
                 Command::Follow(handle, epoch) => {
-                    let (key, is_durable) = ((handle.topic_id, handle.name.partition), handle.is_durable());
-                    self.session.follow(handle, epoch);
+                    let is_durable = handle.is_durable();
+                    let slot = self.session.follow(handle, epoch);
                     if is_durable {
-                        self.sync_first(key);
+                        self.sync_first(slot);
                     }
                 }
                 Command::Forget(key) => self.session.forget(key),
@@ -151,10 +152,10 @@ impl Fetcher {
     }
 
     /// Pauses fetching of a partition until its log is synced.
-    fn sync_first(&mut self, key: PartitionKey) {
-        let Some(followed) = self.session.get(&key) else { return };
+    fn sync_first(&mut self, slot: FollowedSlot) {
+        let Some(followed) = self.session.get(slot) else { return };
         followed.state.await_sync();
-        let (inbox, epoch) = (Arc::clone(&self.inbox), followed.state.leader_epoch());
+        let (inbox, key, epoch) = (Arc::clone(&self.inbox), followed.key, followed.state.leader_epoch());
         followed.handle.submit(move |partition| {
             // In a newer epoch, another fetcher may already have registered its callback.
             if partition.follower_position(epoch).is_ok() {
@@ -279,12 +280,12 @@ impl Fetcher {
         }
         self.write().await;
         let mut result = Ok(());
-        for key in out_of_range {
+        for slot in out_of_range {
             if result.is_ok() {
-                result = self.find_range(key).await;
+                result = self.find_range(slot).await;
             }
             if result.is_err() {
-                self.back_off(&key);
+                self.back_off(slot);
             }
         }
         result
@@ -293,23 +294,23 @@ impl Fetcher {
     /// Runs the queued shard tasks, and applies their results.
     async fn write(&mut self) {
         self.writes.run().await;
-        while let Some((key, result)) = self.writes.next_result() {
-            self.written(key, result);
+        while let Some((slot, result)) = self.writes.next_result() {
+            self.written(slot, result);
         }
     }
 
     /// Delays the next fetch of a partition by the backoff.
-    fn back_off(&mut self, key: &PartitionKey) {
+    fn back_off(&mut self, slot: FollowedSlot) {
         let backoff_ms = self.backoff_ms();
-        if let Some(followed) = self.session.get(key) {
+        if let Some(followed) = self.session.get(slot) {
             followed.state.fail(clock::steady(), backoff_ms);
         }
     }
 
     /// Backs off, and logs the cause if the partition keeps failing.
-    fn retry(&mut self, key: &PartitionKey, cause: Retry) {
-        self.back_off(key);
-        if let Some(followed) = self.session.get(key) {
+    fn retry(&mut self, slot: FollowedSlot, cause: Retry) {
+        self.back_off(slot);
+        if let Some(followed) = self.session.get(slot) {
             self.retries.report(followed, cause);
         }
     }
@@ -320,11 +321,11 @@ impl Fetcher {
         key: PartitionKey,
         data: PartitionData,
         now: Millis,
-        out_of_range: &mut Vec<PartitionKey>,
+        out_of_range: &mut Vec<FollowedSlot>,
     ) {
         let (leader, backoff_ms) = (self.leader.0, self.backoff_ms());
-        let Some(followed) = self.session.get_if_current(&key) else { return };
-        let (epoch, offset) = followed.asked;
+        let Some(followed) = self.session.find_if_current(&key) else { return };
+        let ((epoch, offset), slot) = (followed.asked, followed.slot);
         let name = &followed.handle.name;
         if followed.handle.is_throttled(Side::Follower) {
             self.any_throttled = true;
@@ -350,11 +351,11 @@ impl Fetcher {
             match restart(&self.tiering, &self.broker, &followed.handle, (self.leader, epoch), has_moved) {
                 Restart::At(start) => {
                     let task = FollowerTask::Correct(epoch, Correction::Tiered(start));
-                    return self.writes.push(&followed.handle, task);
+                    return self.writes.push(&followed.handle, slot, task);
                 }
                 Restart::Pending if may_skip => {
-                    self.retry(&key, Retry::AwaitsTier);
-                    return self.session.touch(key);
+                    self.retry(slot, Retry::AwaitsTier);
+                    return self.session.touch(slot);
                 }
                 Restart::Pending | Restart::Failed => {}
             }
@@ -362,11 +363,12 @@ impl Fetcher {
         match step {
             Step::Append => match batches(data.records.as_ref(), epoch) {
                 Ok(batches) if batches.is_empty() && has_batch(data.records.as_ref()) => {
-                    self.retry(&key, Retry::LaterBatch);
-                    self.session.touch(key);
+                    self.retry(slot, Retry::LaterBatch);
+                    self.session.touch(slot);
                 }
                 Ok(batches) => self.writes.push(
                     &followed.handle,
+                    slot,
                     FollowerTask::Append(Replicated {
                         epoch,
                         batches,
@@ -377,48 +379,49 @@ impl Fetcher {
                 Err(error) => {
                     warn!(partition = %name, leader, %offset, %error, "rejecting a corrupt batch from the leader");
                     followed.state.fail(now, backoff_ms);
-                    self.session.touch(key);
+                    self.session.touch(slot);
                 }
             },
             Step::Truncate(end) => self.writes.push(
                 &followed.handle,
+                slot,
                 FollowerTask::Correct(epoch, Correction::Diverged(end, Offset(data.log_start_offset))),
             ),
             Step::AskForEnds => {
-                out_of_range.push(key);
+                out_of_range.push(slot);
             }
             Step::Retry(error) => {
                 self.retries.report(followed, Retry::Rejected(error));
-                self.session.touch(key);
+                self.session.touch(slot);
             }
             Step::Stop => {
                 info!(partition = %name, leader, epoch = epoch.0, "the leader has a newer epoch: waiting for metadata");
-                self.session.touch(key);
+                self.session.touch(slot);
             }
         }
     }
 
     /// Updates a partition's fetch state with the result of its shard task.
-    fn written(&mut self, key: PartitionKey, result: Result<FollowerLog, FollowError>) {
+    fn written(&mut self, slot: FollowedSlot, result: Result<FollowerLog, FollowError>) {
         let (leader, backoff_ms) = (self.leader.0, self.backoff_ms());
-        let Some(followed) = self.session.get(&key) else { return };
+        let Some(followed) = self.session.get(slot) else { return };
         match result {
             Ok(log) => {
                 let moved =
                     followed.state.offset() != log.end || followed.state.last_epoch() != log.last_epoch;
                 followed.state.advance(log.end, log.last_epoch);
                 if moved || followed.has_log_start_moved() {
-                    self.session.touch(key);
+                    self.session.touch(slot);
                 }
                 if !log.is_durable {
-                    self.sync_first(key);
+                    self.sync_first(slot);
                 }
                 return;
             }
             // The log directory has reported this once for all its partitions.
             Err(FollowError::DiskFull(log)) => {
-                self.written(key, Ok(log));
-                self.back_off(&key);
+                self.written(slot, Ok(log));
+                self.back_off(slot);
             }
             // The metadata has changed. A command will follow with the new assignment.
             Err(FollowError::Fenced) => followed.state.stop(),
@@ -431,13 +434,13 @@ impl Fetcher {
                 followed.state.fail(clock::steady(), backoff_ms);
             }
         }
-        self.session.touch(key);
+        self.session.touch(slot);
     }
 
     /// Handles a fetch offset that is out of range: truncates the log to the leader's log end offset, or restarts it at
     /// the leader's log start offset.
-    async fn find_range(&mut self, key: PartitionKey) -> Result<(), RoundError> {
-        let Some(followed) = self.session.get(&key) else { return Ok(()) };
+    async fn find_range(&mut self, slot: FollowedSlot) -> Result<(), RoundError> {
+        let Some(followed) = self.session.get(slot) else { return Ok(()) };
         let (handle, epoch) = (Arc::clone(&followed.handle), followed.state.leader_epoch());
         let (log_end, last_epoch) = (followed.state.offset(), followed.state.last_epoch());
         let found = match self.list_offset(&handle, epoch, LATEST).await? {
@@ -456,15 +459,15 @@ impl Fetcher {
         match found {
             Ok(task) => {
                 let is_in_range = matches!(task, FollowerTask::Position(_));
-                self.writes.push(&handle, task);
+                self.writes.push(&handle, slot, task);
                 self.write().await;
                 if is_in_range {
-                    self.retry(&key, Retry::UnknownEpoch(last_epoch));
+                    self.retry(slot, Retry::UnknownEpoch(last_epoch));
                 }
             }
-            Err(error) => self.retry(&key, Retry::NoOffsets(error)),
+            Err(error) => self.retry(slot, Retry::NoOffsets(error)),
         }
-        self.session.touch(key);
+        self.session.touch(slot);
         Ok(())
     }
 

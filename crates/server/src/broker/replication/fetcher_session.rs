@@ -1,6 +1,9 @@
 //! A fetcher's partitions and its fetch session with the leader. Builds each incremental request from the changes.
 //!
 //! This module only keeps state. It does not access connections or shards.
+//!
+//! Each partition has a slot, so that it is looked up only once for a response. A slot is reused after its partition is
+//! forgotten. A list that still has it then names the new partition in one more request, which is harmless.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,11 +15,12 @@ use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, Forgo
 use ottla_replication::{FollowerState, Phase};
 
 use super::fetcher_inbox::PartitionKey;
-use crate::broker::partition::PartitionHandle;
-use crate::broker::partition::Side;
+use crate::broker::partition::{FollowedSlot, PartitionHandle, Side};
 
 /// A partition that the fetcher replicates.
 pub struct Followed {
+    pub slot: FollowedSlot,
+    pub key: PartitionKey,
     pub handle: Arc<PartitionHandle>,
     pub state: FollowerState,
     in_session: bool,
@@ -40,12 +44,14 @@ pub struct FetchSession {
     /// The numbers of requests sent and responses processed since the fetcher started.
     requests: u64,
     responses: u64,
+    slots: Vec<Option<Followed>>,
     /// Clients cannot choose topic ids, so a fixed hasher is safe.
-    partitions: HashMap<PartitionKey, Followed, FixedState>,
+    occupied: HashMap<PartitionKey, FollowedSlot, FixedState>,
+    free: Vec<FollowedSlot>,
     /// Partitions to include in the next request, or to remove from the session.
-    changed: Vec<PartitionKey>,
+    changed: Vec<FollowedSlot>,
     /// Partitions that are waiting for a backoff or a throttle to expire.
-    delayed: Vec<PartitionKey>,
+    delayed: Vec<FollowedSlot>,
     /// Partitions that were removed here but are still in the leader's session.
     forgotten: Vec<PartitionKey>,
     in_session: usize,
@@ -61,58 +67,79 @@ pub struct FetchLimits {
 }
 
 impl FetchSession {
-    pub fn follow(&mut self, handle: Arc<PartitionHandle>, epoch: LeaderEpoch) {
+    pub fn follow(&mut self, handle: Arc<PartitionHandle>, epoch: LeaderEpoch) -> FollowedSlot {
         let key = (handle.topic_id, handle.name.partition);
         let (offset, last_epoch) = handle.view().fetch_position();
         let state = FollowerState::new(epoch, offset, last_epoch);
-        match self.partitions.get_mut(&key) {
-            Some(known) => {
-                known.handle = handle;
-                known.state = state;
-            }
-            None => {
-                let asked = (LeaderEpoch::NONE, Offset::NONE);
-                let followed =
-                    Followed { handle, state, in_session: false, asked, requested_in: 0, sent_log_start: -1 };
-                self.partitions.insert(key, followed);
+        let slot = *self.occupied.entry(key).or_insert_with(|| {
+            self.free.pop().unwrap_or_else(|| {
+                self.slots.push(None);
+                FollowedSlot(self.slots.len() as u32 - 1)
+            })
+        });
+        match &mut self.slots[slot.0 as usize] {
+            Some(known) => (known.handle, known.state) = (handle, state),
+            free => {
+                let (asked, in_session) = ((LeaderEpoch::NONE, Offset::NONE), false);
+                *free = Some(Followed {
+                    slot,
+                    key,
+                    handle,
+                    state,
+                    in_session,
+                    asked,
+                    requested_in: 0,
+                    sent_log_start: -1,
+                });
             }
         }
-        self.changed.push(key);
+        self.changed.push(slot);
+        slot
     }
 
     pub fn forget(&mut self, key: PartitionKey) {
-        if let Some(followed) = self.partitions.remove(&key)
-            && followed.in_session
-        {
+        let Some(slot) = self.occupied.remove(&key) else { return };
+        self.free.push(slot);
+        if self.slots[slot.0 as usize].take().is_some_and(|followed| followed.in_session) {
             self.in_session -= 1;
             self.forgotten.push(key);
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.partitions.is_empty()
+        self.occupied.is_empty()
     }
 
-    pub fn get(&mut self, key: &PartitionKey) -> Option<&mut Followed> {
-        self.partitions.get_mut(key)
+    pub fn get(&mut self, slot: FollowedSlot) -> Option<&mut Followed> {
+        self.slots[slot.0 as usize].as_mut()
+    }
+
+    pub fn find(&mut self, key: &PartitionKey) -> Option<&mut Followed> {
+        self.get(*self.occupied.get(key)?)
     }
 
     /// Returns a partition if the last response belongs to the latest request for it. If a newer request is in flight,
     /// possibly with another epoch, the response's error or records for the partition are stale.
-    pub fn get_if_current(&mut self, key: &PartitionKey) -> Option<&mut Followed> {
-        self.partitions.get_mut(key).filter(|followed| followed.requested_in <= self.responses)
+    pub fn find_if_current(&mut self, key: &PartitionKey) -> Option<&mut Followed> {
+        let responses = self.responses;
+        self.find(key).filter(|followed| followed.requested_in <= responses)
     }
 
     /// Marks a partition for the next request because its position, log start offset or phase has changed.
-    pub fn touch(&mut self, key: PartitionKey) {
-        self.changed.push(key);
+    pub fn touch(&mut self, slot: FollowedSlot) {
+        self.changed.push(slot);
+    }
+
+    /// As [`Self::touch`], for a partition that may have been forgotten.
+    pub fn touch_key(&mut self, key: &PartitionKey) {
+        self.changed.extend(self.occupied.get(key));
     }
 
     /// Records that a partition's log is synced up to `offset`.
     pub fn synced(&mut self, key: PartitionKey, offset: Offset) {
-        if let Some(followed) = self.partitions.get_mut(&key) {
+        if let Some(followed) = self.find(&key) {
             followed.state.synced(offset);
-            self.changed.push(key);
+            self.touch_key(&key);
         }
     }
 
@@ -125,7 +152,7 @@ impl FetchSession {
 
     /// Returns when the earliest delayed partition is due.
     pub fn next_due(&self) -> Option<Millis> {
-        self.delayed.iter().filter_map(|key| self.partitions.get(key)).map(|p| p.state.delayed_until()).min()
+        self.delayed.iter().filter_map(|slot| at(&self.slots, *slot)).map(|it| it.state.delayed_until()).min()
     }
 
     /// Discards the session. The next request is a full fetch that opens a new one.
@@ -137,24 +164,26 @@ impl FetchSession {
         self.changed.clear();
         self.delayed.clear();
         self.in_session = 0;
-        for (key, followed) in &mut self.partitions {
+        for followed in self.slots.iter_mut().flatten() {
             followed.in_session = false;
-            self.changed.push(*key);
+            self.changed.push(followed.slot);
         }
     }
 
     /// Returns the next request, or `None` if no partition is ready to be fetched.
     pub fn next_request(&mut self, now: Millis, limits: FetchLimits) -> Option<FetchRequest> {
-        let due = |key: &mut PartitionKey| {
-            self.partitions.get(key).is_none_or(|followed| followed.state.delayed_until() <= now)
+        let due = |slot: &mut FollowedSlot| {
+            at(&self.slots, *slot).is_none_or(|followed| followed.state.delayed_until() <= now)
         };
         self.changed.extend(self.delayed.extract_if(.., due));
         let mut topics: Vec<FetchTopic> = Vec::new();
         let mut changed = std::mem::take(&mut self.changed);
-        changed.sort_unstable_by_key(|(topic, index)| (u128::from_be_bytes(topic.0), *index));
+        let order = |Followed { key: (topic, index), .. }: &Followed| (u128::from_be_bytes(topic.0), *index);
+        changed.sort_unstable_by_key(|slot| at(&self.slots, *slot).map(order));
         changed.dedup();
-        for (at, &key) in changed.iter().enumerate() {
-            let Some(followed) = self.partitions.get_mut(&key) else { continue };
+        for (place, &slot) in changed.iter().enumerate() {
+            let Some(followed) = &mut self.slots[slot.0 as usize] else { continue };
+            let key = followed.key;
             if let Some(until) = limits.throttled_until
                 && followed.is_throttled(limits.node_id)
             {
@@ -168,8 +197,10 @@ impl FetchSession {
                 match topics.last_mut() {
                     Some(last) if last.topic_id == key.0 => last.partitions.push(partition),
                     _ => {
+                        let is_of_topic =
+                            |next: &_| at(&self.slots, *next).is_some_and(|it| it.key.0 == key.0);
                         let mut partitions =
-                            Vec::with_capacity(changed[at..].partition_point(|next| next.0 == key.0));
+                            Vec::with_capacity(changed[place..].partition_point(is_of_topic));
                         partitions.push(partition);
                         topics.push(FetchTopic { topic: Str::EMPTY, topic_id: key.0, partitions });
                     }
@@ -181,7 +212,7 @@ impl FetchSession {
                 self.forgotten.push(key);
             }
             if followed.state.phase() == Phase::Fetching {
-                self.delayed.push(key);
+                self.delayed.push(slot);
             }
         }
         changed.clear();
@@ -189,7 +220,7 @@ impl FetchSession {
         if self.in_session == 0 {
             let is_syncing = |followed: &Followed| followed.state.phase() == Phase::Syncing;
             // Keep the session, because a syncing partition rejoins it shortly.
-            if self.partitions.values().any(is_syncing) {
+            if self.slots.iter().flatten().any(is_syncing) {
                 return None;
             }
             self.epoch = 0;
@@ -212,7 +243,8 @@ impl FetchSession {
         let mut topics: Vec<ForgottenTopic> = Vec::new();
         for (topic_id, partition) in self.forgotten.drain(..) {
             // A partition that has already rejoined the session is listed in the request's topics instead.
-            if self.partitions.get(&(topic_id, partition)).is_some_and(|known| known.in_session) {
+            let slot = self.occupied.get(&(topic_id, partition));
+            if slot.and_then(|slot| at(&self.slots, *slot)).is_some_and(|known| known.in_session) {
                 continue;
             }
             match topics.last_mut() {
@@ -250,6 +282,10 @@ impl FetchSession {
         }
         Ok(())
     }
+}
+
+fn at(slots: &[Option<Followed>], slot: FollowedSlot) -> Option<&Followed> {
+    slots[slot.0 as usize].as_ref()
 }
 
 impl Followed {

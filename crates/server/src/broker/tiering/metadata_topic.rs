@@ -359,7 +359,11 @@ impl MetadataTopic {
                 handle.read(offset, ReadLimit::HighWatermark, max_bytes, &mut ReadBudget::new(0, READ_BYTES));
             let read = read.map_err(|error| error.error_code())?;
             let records = read.records.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?;
-            Ok(Fetched { records, log_start: read.log_start, high_watermark: read.high_watermark })
+            Ok(Fetched {
+                records,
+                log_start: read.offsets.log_start,
+                high_watermark: read.offsets.high_watermark,
+            })
         })
     }
 }

@@ -18,7 +18,7 @@ pub struct ProduceQueue<'a> {
     /// Notified when a request completes.
     pub completed: Arc<Notify>,
     /// With the times at which they were read, on a node that has metrics.
-    requests: VecDeque<(PendingProduce<'a>, Option<Instant>)>,
+    requests: VecDeque<(Box<PendingProduce<'a>>, Option<Instant>)>,
     /// The sum of the entries of `requests`.
     entries: usize,
     /// How many of the newest requests may have batches that are still queued in their shards.
@@ -39,7 +39,7 @@ impl<'a> ProduceQueue<'a> {
     }
 
     /// Adds a request. [`Self::enter_shards`] must follow.
-    pub fn push(&mut self, request: PendingProduce<'a>, read_at: Option<Instant>) {
+    pub fn push(&mut self, request: Box<PendingProduce<'a>>, read_at: Option<Instant>) {
         self.entries += request.entries();
         self.unwritten += 1;
         self.requests.push_back((request, read_at));
@@ -52,7 +52,7 @@ impl<'a> ProduceQueue<'a> {
     }
 
     /// Removes the oldest request if it is complete.
-    pub fn pop_complete(&mut self) -> Option<(PendingProduce<'a>, Option<Instant>)> {
+    pub fn pop_complete(&mut self) -> Option<(Box<PendingProduce<'a>>, Option<Instant>)> {
         let oldest = self.requests.pop_front_if(|(request, _)| request.is_complete());
         oldest.inspect(|(request, _)| self.entries -= request.entries())
     }

@@ -33,7 +33,43 @@ impl<'a> Session<'a> {
             // Consecutive produce requests from one read share a reading of the clock.
             read_at = read_at.filter(|_| !self.pending.is_empty()).or_else(|| self.timing.now());
             self.turn.count(frame.len() as u64);
-            self.dispatch((frame.len(), read_at), frame).await?;
+            let (arrival, (context, mut body)) = ((frame.len(), read_at), self.parse(frame)?);
+            let verdict = self.credentials.session.as_ref().map(|it| it.check(context.api_key, self.peer));
+            if let Some(verdict) = verdict.filter(|verdict| *verdict != Verdict::Serve) {
+                Box::pin(self.renew_session(verdict, context, body)).await?;
+                continue;
+            }
+            let fate = match pipeline::intervene(self.listener, &context, &body) {
+                None => Fate::Handle,
+                Some(intervention) => Box::pin(self.intervene(intervention, &mut body)).await?,
+            };
+            if fate == Fate::Skip {
+                continue;
+            }
+            // A function for one request would be a large future, which is copied for each.
+            let admission = pipeline::admit(self.listener, &context, &body)?;
+            match pipeline::start(
+                self.listener,
+                admission,
+                context,
+                body,
+                &self.pending.completed,
+                &self.meter,
+            )? {
+                Started::Pending(mut produce) => {
+                    if self.turn.has_used_time(produce.began()) || produce.has_deferred() {
+                        self.end_turn(&mut produce).await;
+                    }
+                    self.pipeline(produce, arrival);
+                }
+                Started::Alone(mut context, body) => {
+                    self.serve_alone(admission, &mut context, body, arrival).await?
+                }
+            }
+            if fate == Fate::HandleAndClose {
+                self.wait_for_pending().await?;
+                return Err(closed_by_hook());
+            }
         }
         // Under load, other connections have batches too. Yield, so that the first task to resume writes them together.
         if self.pending.unwritten() > 1 {
@@ -41,39 +77,6 @@ impl<'a> Session<'a> {
         }
         self.pending.enter_shards();
         self.queue_completed()
-    }
-
-    async fn dispatch(&mut self, arrival: Arrival, frame: Bytes) -> io::Result<()> {
-        let (context, mut body) = self.parse(frame)?;
-        let verdict = self.credentials.session.as_ref().map(|it| it.check(context.api_key, self.peer));
-        if let Some(verdict) = verdict.filter(|verdict| *verdict != Verdict::Serve) {
-            return Box::pin(self.renew_session(verdict, context, body)).await;
-        }
-        let fate = match pipeline::intervene(self.listener, &context, &body) {
-            None => Fate::Handle,
-            Some(intervention) => Box::pin(self.intervene(intervention, &mut body)).await?,
-        };
-        if fate == Fate::Skip {
-            return Ok(());
-        }
-        let admission = pipeline::admit(self.listener, &context, &body)?;
-        match pipeline::start(self.listener, admission, context, body, &self.pending.completed, &self.meter)?
-        {
-            Started::Pending(mut produce) => {
-                if self.turn.has_used_time(produce.began()) || produce.has_deferred() {
-                    self.end_turn(&mut produce).await;
-                }
-                self.pipeline(produce, arrival);
-            }
-            Started::Alone(mut context, body) => {
-                self.serve_alone(admission, &mut context, body, arrival).await?
-            }
-        }
-        if fate == Fate::HandleAndClose {
-            self.wait_for_pending().await?;
-            return Err(closed_by_hook());
-        }
-        Ok(())
     }
 
     /// Writes the earlier requests, and lets other tasks run before `produce` joins them.
@@ -86,9 +89,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Adds a produce request to those that wait for their acknowledgements. As a future, it would copy the request
-    /// twice more.
-    fn pipeline(&mut self, mut produce: PendingProduce<'a>, (bytes, read_at): Arrival) {
+    /// Adds a produce request to those that wait for their acknowledgements.
+    fn pipeline(&mut self, mut produce: Box<PendingProduce<'a>>, (bytes, read_at): Arrival) {
         produce.throttle_time_ms = self.throttle.produce(produce.context().client(), bytes);
         self.meter.received(bytes);
         self.pending.push(produce, read_at);

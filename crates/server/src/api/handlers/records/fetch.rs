@@ -6,6 +6,7 @@
 mod consumer;
 mod follower;
 mod passes;
+mod response_builder;
 mod responses;
 
 use std::sync::Arc;
@@ -17,9 +18,10 @@ use ottla_protocol::api::fetch::FetchRequest;
 use ottla_protocol::api::fetch_references::TaggedFetchRequest;
 
 use self::follower::references;
+use self::responses::FetchError;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::response::{EncodedResponse, Rejected, Reply};
+use crate::api::response::{EncodedResponse, Rejected};
 use crate::broker::Broker;
 use crate::broker::fetch_session::follower_of;
 
@@ -52,20 +54,22 @@ async fn serve(
             return EncodedResponse::new(context, reply);
         }
     };
-    let Some(id) = follower_of(&request) else {
-        let reply = consumer::fetch(broker, context, request, isolation).await;
-        return EncodedResponse::new(context, reply.unwrap_or_else(responses::failed));
-    };
-    if !Access::new(broker, context).allows_cluster(Operation::ClusterAction) {
-        return EncodedResponse::new(context, responses::denied_to_follower(request));
-    }
-    let fetched = if store_hash != 0 && references::direct_cause(broker, id, store_hash).is_none() {
-        match Box::pin(references::fetch(broker, context, request, (id, store_hash))).await {
-            Ok(reply) => return EncodedResponse::new(context, reply),
-            Err(error) => Err(error),
+    let follower = follower_of(&request);
+    let fetched = match follower {
+        None => consumer::fetch(broker, context, request, isolation).await,
+        Some(_) if !Access::new(broker, context).allows_cluster(Operation::ClusterAction) => {
+            return EncodedResponse::new(context, responses::denied_to_follower(request));
         }
-    } else {
-        follower::fetch(broker, context, request, (id, store_hash)).await
+        Some(id) if store_hash != 0 && references::direct_cause(broker, id, store_hash).is_none() => {
+            Box::pin(references::fetch(broker, context, request, (id, store_hash))).await
+        }
+        Some(id) => follower::fetch(broker, context, request, (id, store_hash)).await,
     };
-    EncodedResponse::new(context, Reply { is_for_replica: true, ..fetched.unwrap_or_else(responses::failed) })
+    let mut response = match fetched {
+        Ok(response) => response,
+        Err(FetchError::Session(error)) => EncodedResponse::new(context, responses::failed(error))?,
+        Err(FetchError::Rejected(rejected)) => return Err(rejected),
+    };
+    response.set_for_replica(follower.is_some());
+    Ok(response)
 }

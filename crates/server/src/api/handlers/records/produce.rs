@@ -8,6 +8,7 @@
 //! A transactional batch takes the same path. If it is the first of its transaction in the partition, it waits there
 //! until the transaction coordinator has verified it (KIP-890).
 
+mod response;
 mod schemas;
 
 use std::sync::Arc;
@@ -15,20 +16,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_model::{ErrorCode, Millis, Offset, Uuid};
-use ottla_protocol::api::produce::{
-    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
-};
+use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::{Records, Str};
-use ottla_record::{BatchHeader, Codec, validate};
+use ottla_record::validate::{self, ProduceRules};
+use ottla_record::{Batch, BatchHeader, Codec};
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
+use self::response::NamedTopic;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::handlers::shared::{leaders, repeats};
+use crate::api::handlers::shared::repeats;
 use crate::api::limits;
-use crate::api::response::Rejected;
 use crate::broker::Broker;
-use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket};
+use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
 use crate::broker::partition::{
     LogWait, PartitionHandle, ShardSet, TopicRef, TransactionalRequest, VerificationMode,
 };
@@ -39,8 +40,6 @@ use ottla_runtime::clock;
 
 /// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
-/// The first version whose clients know KAFKA_STORAGE_ERROR.
-const STORAGE_ERROR_VERSION: i16 = 4;
 /// The first version whose clients know TRANSACTION_ABORTABLE. Later versions add partitions to the transaction.
 const ABORTABLE_VERSION: i16 = 11;
 
@@ -67,8 +66,9 @@ pub struct PendingProduce<'a> {
     /// The deadline for replication.
     deadline: Millis,
     ticket: Arc<ProduceTicket>,
-    /// The response, whose partitions are in the order of the ticket's outcomes.
-    topics: Vec<TopicProduceResponse>,
+    topics: SmallVec<[NamedTopic; 1]>,
+    /// The indexes of the partitions of all topics, in the order of the ticket's outcomes.
+    partitions: SmallVec<[i32; 16]>,
     /// What is left of [`UNTIMED_BYTES_MAX`].
     untimed_bytes: usize,
     shards: ShardSet,
@@ -97,7 +97,7 @@ pub fn start<'a>(
     mut request: ProduceRequest,
     completed: &Arc<Notify>,
     meter: Option<&ConnectionMeter>,
-) -> PendingProduce<'a> {
+) -> Box<PendingProduce<'a>> {
     drop_repeated(&mut request.topic_data);
     let (now, began) = (clock::now(), clock::steady());
     let count = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum::<usize>();
@@ -107,7 +107,7 @@ pub fn start<'a>(
     };
     let ticket = ProduceTicket::new(count, transaction, Arc::clone(completed));
     let acks = Acks::from_wire(request.acks);
-    let mut pending = PendingProduce {
+    let mut pending = Box::new(PendingProduce {
         broker,
         context,
         acks: acks.unwrap_or(Acks::Leader),
@@ -115,26 +115,27 @@ pub fn start<'a>(
         began,
         deadline: began + i64::from(request.timeout_ms.max(0)),
         ticket,
-        topics: Vec::with_capacity(request.topic_data.len()),
+        topics: SmallVec::new(),
+        partitions: SmallVec::new(),
         untimed_bytes: UNTIMED_BYTES_MAX,
         shards: ShardSet::default(),
         record_errors_left: RECORD_ERRORS_MAX,
         deferred: Vec::new(),
         is_costly: false,
         throttle_time_ms: 0,
-    };
+    });
     let mut index = 0;
     for (at, topic) in request.topic_data.into_iter().enumerate() {
         let error =
             request_error.clone().or_else(|| pending.authorize(&topic).err().map(AppendOutcome::failed));
-        let entries = topic
-            .partition_data
-            .iter()
-            .map(|it| PartitionProduceResponse { index: it.index, ..Default::default() });
+        pending.partitions.extend(topic.partition_data.iter().map(|it| it.index));
         // Copy the name: a slice would retain the request buffer until the last replica has the records.
-        let (name, topic_id) = (topic.name.detached(), topic.topic_id);
-        pending.topics.push(TopicProduceResponse { name, topic_id, partition_responses: entries.collect() });
-        broker.partitions.with_topic(pending.topic_ref(topic_id, &topic.name), |hosted| {
+        let (name, id, positions) =
+            (topic.name.detached(), topic.topic_id, index as usize..pending.partitions.len());
+        pending.topics.push(NamedTopic { name, id, positions });
+        broker.partitions.with_topic(pending.topic_ref(id, &topic.name), |hosted| {
+            // All partitions of a topic have the same rules.
+            let mut rules = None;
             if let (Some(meter), Some(hosted), None) = (meter, hosted, &error) {
                 meter.used(hosted.id);
             }
@@ -149,7 +150,8 @@ pub fn start<'a>(
                 } else if pending.has_deferred() || pending.has_used_inline_time() {
                     pending.deferred.push(entry);
                 } else if let Some(handle) = hosted.and_then(|it| it.led(data.index)) {
-                    pending.validate(handle, entry, now, Attempt::Inline);
+                    let rules = rules.get_or_insert_with(|| handle.rules.load());
+                    pending.validate((handle, rules), entry, now, Attempt::Inline);
                 } else {
                     pending.find_and_validate(entry, now, Attempt::Inline);
                 }
@@ -165,7 +167,7 @@ pub fn start<'a>(
 fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
     topics.retain(|topic| !topic.partition_data.is_empty());
     if !repeats::any(topics, |topic| (topic.topic_id, &topic.name))
-        && !topics.iter().any(|topic| repeats::any(&topic.partition_data, |data| data.index))
+        && !topics.iter().any(|topic| has_repeated(&topic.partition_data))
     {
         return;
     }
@@ -178,6 +180,12 @@ fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
         topic_id,
         partition_data: partitions.into_iter().map(|(_, data)| data).collect(),
     }));
+}
+
+/// Returns whether a partition is named twice. Usually no two indexes even have the same low bits.
+fn has_repeated(partitions: &[PartitionProduceData]) -> bool {
+    let seen = partitions.iter().fold(0u128, |seen, data| seen | 1 << (data.index & 127));
+    seen.count_ones() as usize != partitions.len() && repeats::any(partitions, |data| data.index)
 }
 
 /// Returns the transaction of a request that has transactional batches. The flags of the batches decide that, and a
@@ -244,7 +252,7 @@ impl PendingProduce<'_> {
     }
 
     fn topic_of(&self, entry: &Unvalidated) -> TopicRef<'_> {
-        self.topic_ref(self.topics[entry.topic].topic_id, &self.topics[entry.topic].name)
+        self.topic_ref(self.topics[entry.topic].id, &self.topics[entry.topic].name)
     }
 
     fn has_used_inline_time(&mut self) -> bool {
@@ -262,14 +270,20 @@ impl PendingProduce<'_> {
             return self.deferred.push(entry);
         }
         match partitions.find(topic, entry.partition) {
-            Ok(handle) => self.validate(&handle, entry, now, attempt),
+            Ok(handle) => self.validate((&handle, &handle.rules.load()), entry, now, attempt),
             Err(error) => self.ticket.fail(entry.index, AppendOutcome::failed(error)),
         }
     }
 
     /// Queues, fails or defers the batch of one partition.
-    fn validate(&mut self, handle: &PartitionHandle, entry: Unvalidated, now: Millis, attempt: Attempt) {
-        match self.push(handle, &entry, now, attempt) {
+    fn validate(
+        &mut self,
+        (handle, rules): (&PartitionHandle, &ProduceRules),
+        mut entry: Unvalidated,
+        now: Millis,
+        attempt: Attempt,
+    ) {
+        match self.push((handle, rules), &mut entry, now, attempt) {
             Ok(Pushed::Queued) => {}
             Ok(Pushed::Deferred) => self.deferred.push(entry),
             Err(outcome) => {
@@ -282,28 +296,31 @@ impl PendingProduce<'_> {
     /// Validates and queues a batch, unless that would take too long for this attempt.
     fn push(
         &mut self,
-        handle: &PartitionHandle,
-        &Unvalidated { ref records, index, .. }: &Unvalidated,
+        (handle, rules): (&PartitionHandle, &ProduceRules),
+        &mut Unvalidated { ref mut records, index, .. }: &mut Unvalidated,
         now: Millis,
         attempt: Attempt,
     ) -> Result<Pushed, AppendOutcome> {
         if handle.is_internal && self.context.client_id.as_deref() != Some("__admin_client") {
             return Err(AppendOutcome::failed(ErrorCode::InvalidTopicException));
         }
-        let rules = handle.rules.load();
-        let batch = validate::request_batch(records, self.context.api_version)?;
+        let header = validate::request_header(records, self.context.api_version)?;
         if !self.acks_are_valid {
             return Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks));
         }
         // The size does not predict the time that a codec takes.
-        let is_plain = batch.header.codec() == Ok(Codec::None) && rules.compression.is_none();
+        let is_plain = header.codec() == Ok(Codec::None) && rules.compression.is_none();
         self.untimed_bytes = if is_plain { self.untimed_bytes.saturating_sub(records.len()) } else { 0 };
+        let may_be_deferred = !is_plain || rules.schemas.is_some();
+        let mut bytes = if may_be_deferred { records.clone() } else { std::mem::take(records) };
+        bytes.truncate(header.size_bytes());
+        let batch = Batch { header, bytes };
         let batch = if rules.schemas.is_some() && !schemas::is_dead_letter(self.broker, &self.context) {
             // Nor does it predict the time that payloads take.
             if rules.schemas.is_some_and(|it| it.checks_payloads) {
                 self.untimed_bytes = 0;
             }
-            match schemas::validate(self.broker, batch, &rules, &handle.name, now, attempt) {
+            match schemas::validate(self.broker, batch, rules, &handle.name, now, attempt) {
                 Ok(batch) => Ok(batch),
                 Err(NotValid::Mismatch(invalid) | NotValid::Invalid(invalid)) => Err(invalid),
                 Err(reason @ (NotValid::Postponed | NotValid::Costly)) => {
@@ -313,11 +330,10 @@ impl PendingProduce<'_> {
             }
         } else {
             let mut is_long = false;
-            let batch =
-                validate::produce_batch_with(batch, &rules, &handle.name, now, |work| match attempt {
-                    Attempt::Inline => is_long = true,
-                    Attempt::Offloaded(_) | Attempt::CaughtUp(_) => work(),
-                });
+            let batch = validate::produce_batch_with(batch, rules, &handle.name, now, |work| match attempt {
+                Attempt::Inline => is_long = true,
+                Attempt::Offloaded(_) | Attempt::CaughtUp(_) => work(),
+            });
             if is_long {
                 return Ok(Pushed::Deferred);
             }
@@ -334,7 +350,8 @@ impl PendingProduce<'_> {
             AppendOutcome { log_start_offset, ..AppendOutcome::from(invalid) }
         })?;
         let completion = Completion::Produce { ticket: Arc::clone(&self.ticket), index };
-        self.shards.insert(handle.append(batch, self.acks, self.deadline, completion));
+        let append = StagedAppend { batch, acks: self.acks, deadline: self.deadline, completion };
+        self.shards.insert(handle.stage(append, now));
         Ok(Pushed::Queued)
     }
 
@@ -423,8 +440,7 @@ impl PendingProduce<'_> {
 
     /// Returns a measure of the memory that the request holds until its response is built.
     pub fn entries(&self) -> usize {
-        let named =
-            self.topics.iter().map(|topic| 1 + topic.name.len() / 256 + topic.partition_responses.len());
+        let named = self.topics.iter().map(|topic| 1 + topic.name.len() / 256 + topic.positions.len());
         named.sum::<usize>() + RECORD_ERRORS_MAX - self.record_errors_left
     }
 
@@ -440,65 +456,10 @@ impl PendingProduce<'_> {
     pub fn context(&self) -> &RequestContext {
         &self.context
     }
-
-    /// Returns the response of a complete request. A request with `acks=0` has none; its failure closes the connection,
-    /// so that the client refreshes its metadata.
-    pub fn take_response(&mut self) -> Result<Option<ProduceResponse>, Rejected> {
-        let (mut responses, mut outcomes, mut has_failed) =
-            (std::mem::take(&mut self.topics), self.ticket.take_outcomes(), false);
-        for topic in &mut responses {
-            for (partition, outcome) in topic.partition_responses.iter_mut().zip(&mut outcomes) {
-                if !outcome.error.is_ok() {
-                    has_failed = true;
-                    self.count_error(
-                        self.topic_ref(topic.topic_id, &topic.name),
-                        partition.index,
-                        outcome.error,
-                    );
-                }
-                *partition = partition_response(partition.index, outcome, self.context.api_version);
-            }
-        }
-        if self.acks == Acks::None {
-            return if has_failed { Err(Rejected::UnacknowledgedFailure) } else { Ok(None) };
-        }
-        let mut response =
-            ProduceResponse { responses, throttle_time_ms: self.throttle_time_ms, ..Default::default() };
-        if has_failed {
-            leaders::add_to_produce_response(&self.broker.image(), &self.context, &mut response);
-        }
-        Ok(Some(response))
-    }
-
-    fn count_error(&self, topic: TopicRef<'_>, partition: i32, error: ErrorCode) {
-        if let Some(counters) = &self.broker.context.counters {
-            let handle = self.broker.partitions.find(topic, partition).ok();
-            counters.produce_failed(error, handle.as_ref().map(|it| &*it.traffic));
-        }
-    }
-}
-
-fn partition_response(index: i32, outcome: AppendOutcome, version: i16) -> PartitionProduceResponse {
-    let error = match outcome.error {
-        ErrorCode::KafkaStorageError if version < STORAGE_ERROR_VERSION => ErrorCode::NotLeaderOrFollower,
-        error => error,
-    };
-    PartitionProduceResponse {
-        index,
-        error_code: error.code(),
-        base_offset: outcome.base_offset.0,
-        log_append_time_ms: outcome.log_append_time.0,
-        log_start_offset: outcome.log_start_offset.0,
-        record_errors: outcome.record_errors,
-        error_message: outcome.message,
-        ..Default::default()
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use ottla_protocol::api::produce::PartitionProduceData;
-
     use super::*;
 
     #[test]
@@ -515,6 +476,7 @@ mod tests {
             ..Default::default()
         };
         let unique = vec![topic("a", &[(0, b"1"), (1, b"2")]), topic("b", &[(0, b"3")])];
+        assert!(!has_repeated(&topic("a", &[(0, b"1"), (128, b"2"), (-128, b"3")]).partition_data));
         let mut topics = unique.clone();
         drop_repeated(&mut topics);
         assert_eq!(topics, unique);

@@ -85,7 +85,7 @@ pub async fn handle(
         ..Default::default()
     };
     leaders::add_to_share_fetch_response(&broker.image(), context, &mut response);
-    Reply { message: response, files, is_for_replica: false }
+    Reply { message: response, files }
 }
 
 /// Returns the acknowledgements for all partitions of the request, or nothing if no partition has any.

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use ottla_metadata::{BrokerRegistration, Listener, MetadataImage, PartitionRegistration, TopicImage};
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Uuid};
 use ottla_protocol::Str;
-use ottla_protocol::api::fetch::{self, FetchResponse};
+use ottla_protocol::api::fetch;
 use ottla_protocol::api::produce::{self, ProduceResponse};
 use ottla_protocol::api::share_acknowledge::{self, ShareAcknowledgeResponse};
 use ottla_protocol::api::share_fetch::{self, ShareFetchResponse};
 
 use crate::api::context::RequestContext;
+use crate::broker::partition::TopicRef;
 
 /// The first versions whose error responses name the current leader (KIP-951).
 const PRODUCE_LEADERS_VERSION: i16 = 10;
@@ -104,26 +105,32 @@ pub fn add_to_produce_response(
     response.node_endpoints = leaders.endpoints(image, context).map(node).collect();
 }
 
-/// Adds the current leaders like [`add_to_produce_response`], and also does so for FENCED_LEADER_EPOCH.
-pub fn add_to_fetch_response(image: &MetadataImage, context: &RequestContext, response: &mut FetchResponse) {
-    if context.api_version < FETCH_LEADERS_VERSION {
-        return;
-    }
-    let moved = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::FencedLeaderEpoch.code()];
-    let mut leaders = Leaders::default();
-    for topic in &mut response.responses {
-        for partition in &mut topic.partitions {
-            let index = partition.partition_index;
-            if moved.contains(&partition.error_code)
-                && let Some((leader, epoch)) = leaders.of(image, topic.topic_id, &topic.topic, index)
-            {
-                let (leader_id, leader_epoch) = (leader.0, epoch.0);
-                partition.current_leader = fetch::LeaderIdAndEpoch { leader_id, leader_epoch };
-            }
+/// The leaders that a Fetch response refers to.
+#[derive(Default)]
+pub struct FetchLeaders(Leaders);
+
+impl FetchLeaders {
+    /// Adds the current leader to a partition that failed with NOT_LEADER_OR_FOLLOWER or FENCED_LEADER_EPOCH.
+    pub fn add_to(
+        &mut self,
+        data: &mut fetch::PartitionData,
+        topic: TopicRef<'_>,
+        image: &MetadataImage,
+        context: &RequestContext,
+    ) {
+        let moved = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::FencedLeaderEpoch.code()];
+        if let (FETCH_LEADERS_VERSION.., TopicRef::Id(id)) = (context.api_version, topic)
+            && moved.contains(&data.error_code)
+            && let Some((leader, epoch)) = self.0.of(image, id, "", data.partition_index)
+        {
+            data.current_leader = fetch::LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
         }
     }
-    let node = |(id, at, rack)| fetch::NodeEndpoint { node_id: id, host: host(at), port: port(at), rack };
-    response.node_endpoints = leaders.endpoints(image, context).map(node).collect();
+
+    pub fn endpoints(self, image: &MetadataImage, context: &RequestContext) -> Vec<fetch::NodeEndpoint> {
+        let node = |(id, at, rack)| fetch::NodeEndpoint { node_id: id, host: host(at), port: port(at), rack };
+        self.0.endpoints(image, context).map(node).collect()
+    }
 }
 
 /// Adds the current leader and its endpoint for each partition whose fetch or acknowledgements failed with

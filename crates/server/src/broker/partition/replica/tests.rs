@@ -127,6 +127,43 @@ pub fn append_at(partition: &mut Partition, now: Millis) {
     partition.write_staged(now);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn appends_keep_their_order_whether_they_skip_the_shards_queue_or_not() {
+    const APPENDS: u32 = 2_000;
+    let log = log_dir(&SimDisk::new()).create_log(&name(), Uuid::ONE, LogConfig::default(), Millis(1));
+    let handle = handle_of(log.unwrap()).await;
+    handle.submit(|partition| {
+        partition.set_durability(Durability::PageCache);
+        partition.apply(&registration(NodeId(1)), Millis(1));
+    });
+    let produce = || {
+        let ticket = ProduceTicket::new(APPENDS as usize, None, Arc::default());
+        ticket.seal();
+        for index in 0..APPENDS {
+            let completion = Completion::Produce { ticket: ticket.clone(), index };
+            let shard = match index % 5 {
+                1 => handle.append(batch(), Acks::Leader, Millis::MAX, completion),
+                _ => handle.stage(
+                    StagedAppend { batch: batch(), acks: Acks::Leader, deadline: Millis::MAX, completion },
+                    Millis(1),
+                ),
+            };
+            if index % 3 == 0 || index == APPENDS - 1 {
+                shard.enter();
+            }
+        }
+        ticket
+    };
+    let tickets =
+        std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(produce)).map(|it| it.join().unwrap()));
+    // A task may have taken over a long drain.
+    handle.shard.run(|_| ()).await;
+    for ticket in tickets {
+        assert!(ticket.is_complete() && !ticket.has_failure());
+        assert!(ticket.appended(0..APPENDS as usize).is_sorted_by_key(|it| it.base_offset));
+    }
+}
+
 async fn receive_with_timeout<T>(callback: oneshot::Receiver<T>) -> T {
     tokio::time::timeout(Duration::from_secs(10), callback).await.expect("callback runs in time").unwrap()
 }

@@ -149,7 +149,7 @@ impl Fetcher {
         let objects_max = OBJECTS_MAX.saturating_sub(downloads.queue.iter().map(|it| it.objects).sum());
         let (mut runs, mut extents, mut objects) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (key, offered) in offered {
-            let Some(followed) = self.session.get_if_current(&key) else { continue };
+            let Some(followed) = self.session.find_if_current(&key) else { continue };
             let (epoch, offset) = (followed.state.leader_epoch(), followed.state.offset());
             if followed.asked != (epoch, offset) || followed.state.phase() != Phase::Fetching {
                 continue;
@@ -183,8 +183,9 @@ impl Fetcher {
         } else if downloads.queue.is_empty() {
             // No download will end the wait of these partitions.
             for key in std::mem::take(&mut downloads.deferred) {
-                self.back_off(&key);
-                self.session.touch(key);
+                let Some(slot) = self.session.find(&key).map(|it| it.slot) else { continue };
+                self.back_off(slot);
+                self.session.touch(slot);
             }
         }
     }
@@ -193,7 +194,7 @@ impl Fetcher {
     async fn apply_download(&mut self, downloads: &mut Downloads, result: Result<Vec<Bytes>, DownloadError>) {
         let queued = downloads.queue.pop_front().expect("invariant: only a queued download finishes");
         for key in std::mem::take(&mut downloads.deferred) {
-            self.session.touch(key);
+            self.session.touch_key(&key);
         }
         let bytes = match result {
             Ok(bytes) => bytes,
@@ -207,7 +208,7 @@ impl Fetcher {
             if !is_appended || downloads.ends.get(&key) == Some(&(epoch, runs[runs.len() - 1].2.end)) {
                 downloads.ends.remove(&key);
             }
-            self.session.touch(key);
+            self.session.touch_key(&key);
         }
         self.write().await;
     }
@@ -220,7 +221,7 @@ impl Fetcher {
         runs: Vec<Bytes>,
     ) -> bool {
         let (leader, backoff_ms) = (self.leader.0, self.backoff_ms());
-        let Some(followed) = self.session.get(&key) else { return false };
+        let Some(followed) = self.session.find(&key) else { return false };
         let (state, handle) = (&mut followed.state, &followed.handle);
         if state.leader_epoch() != epoch
             || state.offset() < start
@@ -244,7 +245,7 @@ impl Fetcher {
         // The leader's current offsets arrive with the next response.
         let (high_watermark, log_start) = (handle.view().high_watermark(), handle.log_start_offset());
         let replicated = Replicated { epoch, batches: missing, high_watermark, log_start };
-        self.writes.push(handle, FollowerTask::Append(replicated));
+        self.writes.push(handle, followed.slot, FollowerTask::Append(replicated));
         true
     }
 
@@ -257,7 +258,7 @@ impl Fetcher {
         downloads.paused_until = now + PAUSE_MS;
         downloads.ends.clear();
         for queued in std::mem::take(&mut downloads.queue).iter().chain([failed]) {
-            queued.runs.iter().for_each(|(key, ..)| self.session.touch(*key));
+            queued.runs.iter().for_each(|(key, ..)| self.session.touch_key(key));
         }
     }
 }

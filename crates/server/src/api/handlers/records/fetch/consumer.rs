@@ -5,20 +5,20 @@ use std::sync::Arc;
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_commit_log::{ReadError, ReadLimit};
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData};
-use ottla_protocol::{Records, Str};
 use tokio::time::Instant;
 
 use super::passes::{Found, Passes, Reader, diverging_epoch};
-use super::responses::unknown_partitions_last;
+use super::responses::{FetchError, failed_partition};
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::handlers::shared::leaders;
+use crate::api::handlers::shared::leaders::FetchLeaders;
 use crate::api::long_poll::Wait;
-use crate::api::response::{IntoReply, Reply};
+use crate::api::response::{EncodedResponse, IntoReply};
 use crate::broker::Broker;
-use crate::broker::fetch_session::{Reread, SessionPartition, TOPIC_ID_VERSION, TopicKey};
-use crate::broker::partition::{LogWait, PartitionHandle, Served, TopicRef, Waiter};
+use crate::broker::fetch_session::{Report, Reread, SessionPartition, TopicKey};
+use crate::broker::partition::{LogWait, PartitionHandle, Served, Waiter};
 use crate::counters::Counters;
 use crate::quotas::FetchGrant;
 
@@ -29,22 +29,27 @@ const FOLLOWER_FETCH_VERSION: i16 = 11;
 /// The only `replica.selector.class` that Apache Kafka ships, in `org.apache.kafka.common.replica`.
 const RACK_SELECTOR: &str = "RackAwareReplicaSelector";
 
-/// Errors: those of the fetch session.
+/// The errors of partitions that do not exist or are denied, which Kafka lists at the end of a response.
+const LISTED_LAST: [ErrorCode; 2] = [ErrorCode::UnknownTopicOrPartition, ErrorCode::TopicAuthorizationFailed];
+
 pub async fn fetch(
     broker: &Broker,
     context: &RequestContext,
     request: FetchRequest,
     isolation: ReadLimit,
-) -> Result<Reply<FetchResponse>, ErrorCode> {
+) -> Result<EncodedResponse, FetchError> {
     let (version, quotas) = (context.api_version, &broker.context.quotas);
     let mut reader = Consumer {
         broker,
+        context,
         access: Access::new(broker, context),
         authorized: None,
         isolation,
         served: if version >= FOLLOWER_FETCH_VERSION { Served::ByAnyReplica } else { Served::ByLeader },
         // Copy the string, because it outlives the request buffer.
         rack: (!request.rack_id.is_empty() && reads_in_rack(broker)).then(|| request.rack_id.detached()),
+        failed: Vec::new(),
+        leaders: FetchLeaders::default(),
     };
     let budget = broker.read_budget(request.min_bytes, request.max_bytes, Some(context.client()));
     let wait = Wait::new(context.long_poll.as_deref(), request.max_wait_ms);
@@ -52,45 +57,46 @@ pub async fn fetch(
         if reader.has_nothing_for(partition) { Reread::Never } else { Reread::InNextPass }
     })?;
     reader.end_pass();
-    let mut passes = Passes { broker, session, wait, budget, reader };
-    let mut found = passes.read().await?;
-    if found.budget.is_urgent && Box::pin(await_logs(broker, &found, version)).await {
-        found = passes.read().await?;
+    let mut passes = Passes::new((broker, context), session, wait, budget, reader);
+    passes.read().await?;
+    if !passes.reader.failed.is_empty() && Box::pin(passes.reader.await_logs()).await {
+        passes.read().await?;
     }
-    if passes.session.id != 0 || !found.topics.is_empty() {
-        passes.complete(&mut found).await?;
+    if passes.session.id != 0 || !passes.found.response.is_empty() {
+        passes.complete().await?;
     }
-    let (Found { mut topics, files, budget }, session) = (found, passes.session);
-    let bytes: usize = topics.iter().flat_map(|topic| &topic.partitions).map(records_bytes).sum();
-    let FetchGrant { is_granted, throttle_time_ms } = quotas.record_fetch(context.client(), bytes as u64);
+    let Passes { session, reader, found, .. } = &mut passes;
+    let FetchGrant { is_granted, throttle_time_ms } =
+        quotas.record_fetch(context.client(), found.records_bytes as u64);
     if !is_granted {
-        let session_id = broker.consumer_sessions.abandon(&session);
-        return Ok(FetchResponse { throttle_time_ms, session_id, ..Default::default() }.into_reply());
+        let session_id = broker.consumer_sessions.abandon(session);
+        let response = FetchResponse { throttle_time_ms, session_id, ..Default::default() };
+        return Ok(EncodedResponse::new(context, response.into_reply())?);
     }
-    session.lock()?.sent(&topics, |partition, data| {
-        if let (Some(bytes @ 1..), Some(handle)) = (data.map(records_bytes), partition.handle()) {
-            handle.traffic.bytes_out.add(bytes as u64);
+    session.lock()?.sent(|partition, report| {
+        if let (1.., Some(handle)) = (report.records_bytes, partition.handle()) {
+            handle.traffic.bytes_out.add(report.records_bytes as u64);
             context.meter.iter().for_each(|meter| meter.used(handle.topic_id));
         }
-        broker.context.counters.iter().for_each(|counters| count(counters, partition, data));
+        broker.context.counters.iter().for_each(|counters| count(counters, partition, report.error));
     });
-    if version < STORAGE_ERROR_VERSION {
-        let all = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-        for data in all.filter(|data| data.error_code == ErrorCode::KafkaStorageError.code()) {
-            data.error_code = ErrorCode::NotLeaderOrFollower.code();
+    let mut node_endpoints = Vec::new();
+    if !reader.failed.is_empty() {
+        for (topic, index, error) in reader.failed.iter().filter(|it| LISTED_LAST.contains(&it.2)) {
+            found.response.add(topic, &failed_partition(*index, *error));
         }
+        node_endpoints = std::mem::take(&mut reader.leaders).endpoints(&broker.image(), context);
     }
-    let responses = unknown_partitions_last(topics);
-    let mut response =
-        FetchResponse { throttle_time_ms, session_id: session.id, responses, ..Default::default() };
-    if budget.is_urgent {
-        leaders::add_to_fetch_response(&broker.image(), context, &mut response);
+    let mut response = found.response.finish(node_endpoints)?;
+    if throttle_time_ms != 0 {
+        response.set_throttle_time_ms(context.api_key, version, throttle_time_ms);
     }
-    Ok(Reply { message: response, files: files.0, is_for_replica: false })
+    Ok(response)
 }
 
 struct Consumer<'a> {
     broker: &'a Broker,
+    context: &'a RequestContext,
     access: Access<'a>,
     /// The last topic that this pass has authorized.
     authorized: Option<(Arc<TopicKey>, Result<(), ErrorCode>)>,
@@ -98,6 +104,9 @@ struct Consumer<'a> {
     served: Served,
     /// The consumer's rack, if the consumer may be redirected to a replica in the same rack.
     rack: Option<Str>,
+    /// The partitions that have failed in this pass.
+    failed: Vec<(Arc<TopicKey>, i32, ErrorCode)>,
+    leaders: FetchLeaders,
 }
 
 impl Consumer<'_> {
@@ -128,39 +137,78 @@ impl Consumer<'_> {
         self.authorized = Some((topic.clone(), result));
         result
     }
+
+    /// Waits for the failed partitions that this broker is about to lead. Returns whether it leads any of them now.
+    async fn await_logs(&self) -> bool {
+        let (errors, partitions) =
+            ([ErrorCode::NotLeaderOrFollower, ErrorCode::UnknownLeaderEpoch], &self.broker.partitions);
+        let (mut wait, mut leads_any) = (LogWait::new(partitions), false);
+        for (topic, index, error) in &self.failed {
+            if errors.contains(error) {
+                wait.ready(topic.to_ref(), *index).await;
+                leads_any |= partitions.find(topic.to_ref(), *index).is_ok_and(|it| it.leadership().leads);
+            }
+        }
+        leads_any
+    }
 }
 
 impl Reader for Consumer<'_> {
-    const AFTER_ERROR: Reread = Reread::InNextPass;
+    fn begin_pass(&mut self) {
+        if !self.failed.is_empty() {
+            (self.failed, self.leaders) = Default::default();
+        }
+    }
 
     #[inline]
     fn read(
         &mut self,
         partition: &mut SessionPartition,
         waiter: &Arc<Waiter>,
-        found: &mut Found,
-    ) -> Result<(PartitionData, Reread), ErrorCode> {
+        found: &mut Found<'_>,
+    ) -> Result<(Report, Reread), ErrorCode> {
         self.authorize(&partition.topic)?;
-        let (handle, request) = partition.resolve(&self.broker.partitions, waiter)?;
+        let (partition, handle) = partition.resolve(&self.broker.partitions, waiter)?;
+        let request = &partition.request;
         handle.check_epoch(LeaderEpoch(request.current_leader_epoch), self.served)?;
         let (offset, diverging) = (Offset(request.fetch_offset), diverging_epoch(handle, request)?);
         let rack = self.rack.as_ref().filter(|_| diverging.is_none());
         let preferred = rack.and_then(|rack| replica_in_rack(self.broker, handle, rack, offset));
         if diverging.is_some() || preferred.is_some() {
             found.budget.is_urgent = true;
+            let read = handle.read_offsets(self.isolation);
+            let report = Report::included(read.offsets, 0);
             let data = PartitionData {
                 diverging_epoch: diverging.unwrap_or_default(),
                 preferred_read_replica: preferred.map_or(-1, |replica| replica.0),
-                ..found.data(request.partition, handle.read_offsets(self.isolation))
+                ..found.response.data(request.partition, read)
             };
-            return Ok((data, Reread::InNextPass));
+            found.response.add(&partition.topic, &data);
+            return Ok((report, Reread::InNextPass));
         }
-        let read = handle
-            .read(offset, self.isolation, request.partition_max_bytes.max(0) as usize, &mut found.budget)
+        let report = found
+            .read(partition, handle, self.isolation)
             .map_err(|error| read_error_code(&error, || self.broker.session.is_alive(Instant::now())))?;
         // The consumer may discard the records, and a size limit or an open transaction may hold some back.
-        let reread = if offset < read.high_watermark { Reread::InNextPass } else { Reread::Never };
-        Ok((found.data(request.partition, read), reread))
+        Ok((report, if offset < report.high_watermark { Reread::InNextPass } else { Reread::Never }))
+    }
+
+    #[cold]
+    fn fail(&mut self, partition: &SessionPartition, error: ErrorCode, found: &mut Found<'_>) -> Reread {
+        let (topic, index) = (&partition.topic, partition.request.partition);
+        self.failed.push((topic.clone(), index, error));
+        if !LISTED_LAST.contains(&error) {
+            let error = match error {
+                ErrorCode::KafkaStorageError if self.context.api_version < STORAGE_ERROR_VERSION => {
+                    ErrorCode::NotLeaderOrFollower
+                }
+                error => error,
+            };
+            let mut data = failed_partition(index, error);
+            self.leaders.add_to(&mut data, topic.to_ref(), &self.broker.image(), self.context);
+            found.response.add(topic, &data);
+        }
+        Reread::InNextPass
     }
 
     fn end_pass(&mut self) {
@@ -168,35 +216,11 @@ impl Reader for Consumer<'_> {
     }
 }
 
-/// Waits for the failed partitions that this broker is about to lead. Returns whether it leads any of them now.
-async fn await_logs(broker: &Broker, found: &Found, version: i16) -> bool {
-    let errors = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::UnknownLeaderEpoch.code()];
-    let (mut wait, mut leads_any) = (LogWait::new(&broker.partitions), false);
-    for it in &found.topics {
-        let topic =
-            if version >= TOPIC_ID_VERSION { TopicRef::Id(it.topic_id) } else { TopicRef::Name(&it.topic) };
-        for data in &it.partitions {
-            if errors.contains(&data.error_code) {
-                wait.ready(topic, data.partition_index).await;
-                leads_any |=
-                    broker.partitions.find(topic, data.partition_index).is_ok_and(|it| it.leadership().leads);
-            }
-        }
-    }
-    leads_any
-}
-
-fn records_bytes(data: &PartitionData) -> usize {
-    data.records.as_ref().map_or(0, Records::len)
-}
-
 /// Counts a partition of the pass whose result is sent, for the metrics.
-fn count(counters: &Counters, partition: &SessionPartition, data: Option<&PartitionData>) {
+fn count(counters: &Counters, partition: &SessionPartition, error: ErrorCode) {
     let traffic = partition.handle().map(|handle| &*handle.traffic);
     traffic.iter().for_each(|traffic| traffic.fetch_requests.add(1));
-    if let Some(error) =
-        data.filter(|it| it.error_code != 0).and_then(|it| ErrorCode::from_code(it.error_code))
-    {
+    if !error.is_ok() {
         counters.fetch_failed(error, traffic);
     }
 }

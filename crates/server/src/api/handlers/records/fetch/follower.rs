@@ -7,18 +7,17 @@ use std::time::Duration;
 
 use ottla_commit_log::ReadLimit;
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset};
-use ottla_protocol::api::fetch::{
-    EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, PartitionData,
-};
+use ottla_protocol::api::fetch::{EpochEndOffset, FetchPartition, FetchRequest, PartitionData};
 use ottla_replication::FollowerFetch;
 use ottla_runtime::clock;
 
 use super::passes::{Found, Passes, Reader, diverging_epoch};
+use super::responses::FetchError;
 use crate::api::context::RequestContext;
 use crate::api::long_poll::Wait;
-use crate::api::response::Reply;
+use crate::api::response::EncodedResponse;
 use crate::broker::Broker;
-use crate::broker::fetch_session::{Reread, SessionPartition};
+use crate::broker::fetch_session::{Report, Reread, SessionPartition};
 use crate::broker::partition::{PartitionHandle, ShardSet, Side, Slot, Waiter};
 
 /// A fetch has a fixed cost regardless of its size. A follower that just received this many bytes therefore waits for
@@ -27,13 +26,12 @@ use crate::broker::partition::{PartitionHandle, ShardSet, Side, Slot, Waiter};
 const COLLECTED_BYTES: usize = 256 * 1024;
 const COLLECT_TIME: Duration = Duration::from_millis(1);
 
-/// Errors: those of the fetch session.
 pub async fn fetch(
     broker: &Broker,
     context: &RequestContext,
     request: FetchRequest,
     (id, store_hash): (NodeId, i64),
-) -> Result<Reply<FetchResponse>, ErrorCode> {
+) -> Result<EncodedResponse, FetchError> {
     let mut reader = Follower::new(broker, &request, id, store_hash);
     let budget = broker.read_budget(request.min_bytes, request.max_bytes, None);
     let wait = Wait::new(context.long_poll.as_deref(), request.max_wait_ms);
@@ -49,15 +47,13 @@ pub async fn fetch(
         let _ = Box::pin(tokio::time::timeout(COLLECT_TIME, session.waiter.changed(COLLECTED_BYTES as u64)))
             .await;
     }
-    let mut passes = Passes { broker, session, wait, budget, reader };
-    let mut found = passes.read().await?;
-    passes.complete(&mut found).await?;
-    let mut session = passes.session.lock()?;
+    let mut passes = Passes::new((broker, context), session, wait, budget, reader);
+    passes.read().await?;
+    passes.complete().await?;
+    let (mut session, found) = (passes.session.lock()?, &mut passes.found);
     session.collects = found.budget.found_bytes >= COLLECTED_BYTES && !found.budget.is_cut;
-    session.sent(&found.topics, |_, _| ());
-    let message =
-        FetchResponse { session_id: passes.session.id, responses: found.topics, ..Default::default() };
-    Ok(Reply { message, files: found.files.0, is_for_replica: true })
+    session.sent(|_, _| ());
+    Ok(found.response.finish(Vec::new())?)
 }
 
 struct Follower<'a> {
@@ -90,7 +86,9 @@ impl<'a> Follower<'a> {
 
     /// Reports the progress in a partition that the request names. One that is caught up need not be read.
     fn note_progress(&mut self, partition: &mut SessionPartition, waiter: &Arc<Waiter>) -> Reread {
-        let Ok((handle, request)) = partition.resolve(&self.broker.partitions, waiter) else {
+        let Ok((SessionPartition { request, .. }, handle)) =
+            partition.resolve(&self.broker.partitions, waiter)
+        else {
             return Reread::InNextPass;
         };
         let Ok(position @ (Position::InSync | Position::OutOfSync)) = self.check(handle, request) else {
@@ -160,24 +158,24 @@ impl<'a> Follower<'a> {
 }
 
 impl Reader for Follower<'_> {
-    /// The follower names the partition again after its backoff.
-    const AFTER_ERROR: Reread = Reread::Never;
-
     #[inline]
     fn read(
         &mut self,
         partition: &mut SessionPartition,
         waiter: &Arc<Waiter>,
-        found: &mut Found,
-    ) -> Result<(PartitionData, Reread), ErrorCode> {
+        found: &mut Found<'_>,
+    ) -> Result<(Report, Reread), ErrorCode> {
         let mut noted_by = partition.noted_by;
-        let (handle, request) = partition.resolve(&self.broker.partitions, waiter)?;
-        let (index, offset) = (request.partition, Offset(request.fetch_offset));
+        let (resolved, handle) = partition.resolve(&self.broker.partitions, waiter)?;
+        let request = &resolved.request;
         let is_in_sync = match self.check(handle, request)? {
             Position::Diverged(diverging_epoch) => {
                 found.budget.is_urgent = true;
-                let data = found.data(index, handle.read_offsets(ReadLimit::LogEnd));
-                return Ok((PartitionData { diverging_epoch, ..data }, Reread::Never));
+                let read = handle.read_offsets(ReadLimit::LogEnd);
+                let report = Report::included(read.offsets, 0);
+                let data = PartitionData { diverging_epoch, ..found.response.data(request.partition, read) };
+                found.response.add(&resolved.topic, &data);
+                return Ok((report, Reread::Never));
             }
             position => matches!(position, Position::InSync),
         };
@@ -190,33 +188,26 @@ impl Reader for Follower<'_> {
         let throttle = handle.is_throttled(Side::Leader).then_some(&self.broker.replication.quotas);
         let is_held_back = !is_in_sync
             && throttle.is_some_and(|it| it.is_exceeded(&self.broker.context, Side::Leader, clock::steady()));
-        let read = match is_held_back {
-            true => handle.read_offsets(ReadLimit::LogEnd),
-            false => handle
-                .read(
-                    offset,
-                    ReadLimit::LogEnd,
-                    request.partition_max_bytes.max(0) as usize,
-                    &mut found.budget,
-                )
-                .map_err(|error| error.error_code())?,
+        let report = match is_held_back {
+            true => found.add(resolved, handle.read_offsets(ReadLimit::LogEnd)),
+            false => found.read(resolved, handle, ReadLimit::LogEnd).map_err(|error| error.error_code())?,
         };
         if let Some(quotas) = throttle.filter(|_| !is_held_back) {
-            quotas.record(Side::Leader, read.records.size_bytes as u64, clock::steady());
+            quotas.record(Side::Leader, report.records_bytes as u64, clock::steady());
         }
         if handle.is_replicated_remotely() {
-            references::sent_directly(self, handle, read.records.size_bytes);
+            references::sent_directly(self, handle, report.records_bytes);
         }
         let log_end = handle.view().log_end_offset();
-        let reread = if !is_in_sync || read.records.size_bytes == 0 && offset < log_end {
+        let reread = if !is_in_sync || report.records_bytes == 0 && Offset(request.fetch_offset) < log_end {
             Reread::InNextPass
-        } else if read.high_watermark < log_end {
+        } else if report.high_watermark < log_end {
             Reread::AtRecheck
         } else {
             Reread::Never
         };
         partition.noted_by = noted_by;
-        Ok((found.data(index, read), reread))
+        Ok((report, reread))
     }
 
     fn end_pass(&mut self) {

@@ -3,92 +3,119 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_commit_log::{ReadError, ReadLimit};
 use ottla_metadata::broker_key;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
-use ottla_protocol::api::fetch::{
-    AbortedTransaction, EpochEndOffset, FetchPartition, FetchableTopicResponse, PartitionData,
-};
+use ottla_protocol::FetchedRecords;
+use ottla_protocol::api::fetch::{EpochEndOffset, FetchPartition};
 use tokio::time::Instant;
 
+use super::response_builder::ResponseBuilder;
 use super::responses::failed_partition;
-use crate::api::handlers::shared::record_files::Files;
+use crate::api::context::RequestContext;
 use crate::api::long_poll::Wait;
 use crate::broker::Broker;
-use crate::broker::fetch_session::{Reread, SessionFetch, SessionPartition};
-use crate::broker::partition::{PartitionHandle, Read, ReadBudget, Waiter};
+use crate::broker::fetch_session::{Report, Reread, SessionFetch, SessionPartition};
+use crate::broker::partition::{PartitionHandle, Read, ReadBudget, ReadOffsets, Waiter};
 
 /// The part of a fetch that differs between consumers and followers.
 pub trait Reader {
-    /// When a partition is read again after its error has been reported.
-    const AFTER_ERROR: Reread;
+    /// Runs before each pass.
+    fn begin_pass(&mut self) {}
 
-    /// Reads one partition.
+    /// Reads one partition, and adds it to the response if there is something to report. An error adds nothing.
     fn read(
         &mut self,
         partition: &mut SessionPartition,
         waiter: &Arc<Waiter>,
-        found: &mut Found,
-    ) -> Result<(PartitionData, Reread), ErrorCode>;
+        found: &mut Found<'_>,
+    ) -> Result<(Report, Reread), ErrorCode>;
 
-    /// Runs after each pass, when the session is no longer locked.
+    /// Adds a partition's error to the response. A follower names the partition again after its backoff.
+    fn fail(&mut self, partition: &SessionPartition, error: ErrorCode, found: &mut Found<'_>) -> Reread {
+        found.response.add(&partition.topic, &failed_partition(partition.request.partition, error));
+        Reread::Never
+    }
+
+    /// Runs after each pass that has read a partition, when the session is no longer locked.
     fn end_pass(&mut self);
 }
 
 /// A fetch in progress.
 pub struct Passes<'a, R> {
-    pub broker: &'a Broker,
+    broker: &'a Broker,
     pub session: SessionFetch,
-    pub wait: Wait<'a>,
+    wait: Wait<'a>,
     /// The budget with which each pass starts.
-    pub budget: ReadBudget,
+    budget: ReadBudget,
     pub reader: R,
+    pub found: Found<'a>,
 }
 
-/// The result of one pass.
-pub struct Found {
-    pub topics: Vec<FetchableTopicResponse>,
-    pub files: Files,
+/// The result of the last pass.
+pub struct Found<'a> {
+    pub response: ResponseBuilder<'a>,
     pub budget: ReadBudget,
+    /// The sum of [`Report::records_bytes`].
+    pub records_bytes: usize,
 }
 
-impl<R: Reader> Passes<'_, R> {
+impl<'a, R: Reader> Passes<'a, R> {
+    #[inline]
+    pub fn new(
+        (broker, context): (&'a Broker, &'a RequestContext),
+        session: SessionFetch,
+        wait: Wait<'a>,
+        budget: ReadBudget,
+        reader: R,
+    ) -> Self {
+        let found = Found { response: ResponseBuilder::new(context, session.id), budget, records_bytes: 0 };
+        Self { broker, session, wait, budget, reader, found }
+    }
+
     /// Makes one pass. Errors: those of [`SessionFetch::lock`].
-    pub async fn read(&mut self) -> Result<Found, ErrorCode> {
-        let Self { broker, session, wait, budget, reader } = self;
+    pub async fn read(&mut self) -> Result<(), ErrorCode> {
+        let Self { broker, session, wait, budget, reader, found } = self;
         let _permit = broker.partitions.reads.admit(&session.waiter).await;
-        let (mut session, mut found) =
-            (session.lock()?, Found { topics: Vec::new(), files: Files::default(), budget: *budget });
-        found.budget.is_urgent = session.begin_pass(wait.now());
-        if !session.is_pass_empty() {
-            found.topics = broker.partitions.reads.run(|| {
-                session.pass(|partition, waiter| {
-                    reader.read(partition, waiter, &mut found).unwrap_or_else(|error| {
+        let mut session = session.lock()?;
+        found.budget = *budget;
+        (found.budget.is_urgent, found.records_bytes) = (session.begin_pass(wait.now()), 0);
+        found.response.restart(session.pass_len());
+        reader.begin_pass();
+        if session.pass_len() > 0 {
+            broker.partitions.reads.run(|| {
+                session.pass(|partition, waiter| match reader.read(partition, waiter, found) {
+                    Ok((report, reread)) => {
+                        found.records_bytes += report.records_bytes;
+                        (report, reread)
+                    }
+                    Err(error) => {
                         found.budget.is_urgent = true;
-                        (failed_partition(partition.request.partition, error), R::AFTER_ERROR)
-                    })
+                        (Report::failed(error), reader.fail(partition, error, found))
+                    }
                 })
             });
             drop(session);
             reader.end_pass();
         }
-        Ok(found)
+        Ok(())
     }
 
-    /// Replaces `found`, the result of the first pass, until it is ready or the wait is over.
-    pub async fn complete(&mut self, found: &mut Found) -> Result<(), ErrorCode> {
+    /// Makes further passes after the first, until the result is ready or the wait is over.
+    pub async fn complete(&mut self) -> Result<(), ErrorCode> {
         let requested = (self.wait.now(), self.wait.deadline);
-        while !found.budget.is_ready() {
-            if found.budget.awaits_tier {
-                self.wait_for_tier(requested, found.budget.found_bytes);
+        while !self.found.budget.is_ready() {
+            if self.found.budget.awaits_tier {
+                self.wait_for_tier(requested, self.found.budget.found_bytes);
             }
             if !self.wait.for_change(&self.session.waiter).await {
                 break;
             }
-            *found = self.read().await?;
+            self.read().await?;
         }
-        if found.budget.found_bytes == 0 && !self.session.lock()?.has_read_all() {
+        if self.found.budget.found_bytes == 0 && !self.session.lock()?.has_read_all() {
             self.session.lock()?.recheck(self.wait.now());
-            *found = self.read().await?;
+            self.read().await?;
         }
         Ok(())
     }
@@ -102,23 +129,43 @@ impl<R: Reader> Passes<'_, R> {
     }
 }
 
-impl Found {
-    /// Converts a read to its part of the response.
+impl Found<'_> {
+    /// Reads the records that the client has requested of a partition, up to `limit`, into the response.
     #[inline(always)]
-    pub fn data(&mut self, partition_index: i32, read: Read) -> PartitionData {
-        let aborted_transactions = read.aborted.map(|aborted| {
-            let all = aborted.iter().map(|it| (it.producer_id.0, it.first_offset.0));
-            all.map(|(producer_id, first_offset)| AbortedTransaction { producer_id, first_offset }).collect()
-        });
-        PartitionData {
-            partition_index,
-            high_watermark: read.high_watermark.0,
-            last_stable_offset: read.last_stable.0,
-            log_start_offset: read.log_start.0,
-            aborted_transactions,
-            records: Some(self.files.records(read.records)),
-            ..Default::default()
+    pub fn read(
+        &mut self,
+        partition: &SessionPartition,
+        handle: &PartitionHandle,
+        limit: ReadLimit,
+    ) -> Result<Report, ReadError> {
+        let SessionPartition { topic, request, .. } = partition;
+        let (offset, max_bytes) = (Offset(request.fetch_offset), request.partition_max_bytes.max(0) as usize);
+        let copy = |offsets: ReadOffsets, records: [&[u8]; 2]| {
+            let fetched = FetchedRecords {
+                partition_index: request.partition,
+                high_watermark: offsets.high_watermark.0,
+                last_stable_offset: offsets.last_stable.0,
+                log_start_offset: offsets.log_start.0,
+                is_read_committed: limit == ReadLimit::LastStableOffset,
+                records,
+            };
+            self.response.add_records(topic, fetched);
+        };
+        match handle.copy_tail(offset, limit, max_bytes, &mut self.budget, copy) {
+            Some((offsets, bytes)) => Ok(Report::included(offsets, bytes)),
+            None => handle.read(offset, limit, max_bytes, &mut self.budget).map(|it| self.add(partition, it)),
         }
+    }
+
+    /// Adds a read to the response, unless it has no records and the client knows its offsets.
+    #[inline(never)]
+    pub fn add(&mut self, partition: &SessionPartition, read: Read) -> Report {
+        let report = partition.report(read.offsets, read.records.size_bytes);
+        if report.is_included {
+            let data = self.response.data(partition.request.partition, read);
+            self.response.add(&partition.topic, &data);
+        }
+        report
     }
 }
 

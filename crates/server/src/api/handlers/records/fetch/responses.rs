@@ -6,8 +6,27 @@ use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
 use ottla_protocol::{Records, Str};
 
-use crate::api::response::{IntoReply, Reply};
+use crate::api::response::{IntoReply, Rejected, Reply};
 use crate::broker::fetch_session::TOPIC_ID_VERSION;
+
+/// Why a fetch returns no partitions.
+pub enum FetchError {
+    /// An error of the fetch session, for the top level of the response.
+    Session(ErrorCode),
+    Rejected(Rejected),
+}
+
+impl From<ErrorCode> for FetchError {
+    fn from(error: ErrorCode) -> Self {
+        Self::Session(error)
+    }
+}
+
+impl From<Rejected> for FetchError {
+    fn from(rejected: Rejected) -> Self {
+        Self::Rejected(rejected)
+    }
+}
 
 /// Returns a response with a top-level error.
 pub fn failed(error: ErrorCode) -> Reply<FetchResponse> {
@@ -61,24 +80,6 @@ pub fn failed_partition(index: i32, error: ErrorCode) -> PartitionData {
         records: Some(Records::default()),
         ..Default::default()
     }
-}
-
-/// Moves the partitions that do not exist or are denied to the end of a response, where Kafka lists them.
-pub fn unknown_partitions_last(topics: Vec<FetchableTopicResponse>) -> Vec<FetchableTopicResponse> {
-    let codes = [ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::TopicAuthorizationFailed.code()];
-    let is_unknown = |data: &PartitionData| codes.contains(&data.error_code);
-    if topics.len() < 2 || !topics.iter().flat_map(|topic| &topic.partitions).any(is_unknown) {
-        return topics;
-    }
-    let (mut sorted, mut topics) = (Vec::new(), topics);
-    for unknown in [false, true] {
-        for topic in &mut topics {
-            for data in topic.partitions.extract_if(.., |data| is_unknown(data) == unknown) {
-                push(&mut sorted, (topic.topic_id, &topic.topic), data);
-            }
-        }
-    }
-    sorted
 }
 
 /// Adds a partition to a response, which groups consecutive partitions of the same topic.

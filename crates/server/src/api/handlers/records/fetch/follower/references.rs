@@ -4,24 +4,23 @@
 //! The follower keeps fetching from the same offset while it downloads. Its session therefore remembers which extents
 //! it has been sent, until a request names the partition again.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_commit_log::ReadLimit;
-use ottla_model::{ErrorCode, NodeId, Offset, Uuid};
-use ottla_protocol::Records;
-use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData};
-use ottla_protocol::api::fetch_references::{FetchExtent, TaggedFetchResponse, TaggedPartitionData};
+use ottla_model::{ErrorCode, NodeId, Offset};
+use ottla_protocol::api::fetch::FetchRequest;
+use ottla_protocol::api::fetch_references::{FetchExtent, TaggedPartitionData};
 use ottla_replication::{DirectCause, Extent, Offer};
 use ottla_runtime::clock;
 
 use super::{Follower, Position};
 use crate::api::context::RequestContext;
 use crate::api::handlers::records::fetch::passes::{Found, Passes, Reader};
+use crate::api::handlers::records::fetch::responses::FetchError;
 use crate::api::long_poll::Wait;
-use crate::api::response::Reply;
+use crate::api::response::EncodedResponse;
 use crate::broker::Broker;
-use crate::broker::fetch_session::{Reread, SessionPartition};
+use crate::broker::fetch_session::{Report, Reread, SessionPartition};
 use crate::broker::partition::{PartitionHandle, SharedReleases, Side, Waiter};
 
 /// The limit on the bytes that one response refers to. `replica.fetch.max.bytes` does not apply: a partition could
@@ -53,13 +52,12 @@ pub(super) fn sent_directly(follower: &Follower<'_>, handle: &PartitionHandle, b
     follower.broker.replication.routes.add_direct(cause.unwrap_or(DirectCause::CatchUp), bytes as u64);
 }
 
-/// Errors: those of the fetch session.
 pub async fn fetch(
     broker: &Broker,
     context: &RequestContext,
     request: FetchRequest,
     (id, store_hash): (NodeId, i64),
-) -> Result<Reply<TaggedFetchResponse>, ErrorCode> {
+) -> Result<EncodedResponse, FetchError> {
     let mut follower = Follower::new(broker, &request, id, store_hash);
     let budget = broker.read_budget(request.min_bytes, request.max_bytes, None);
     let wait = Wait::new(context.long_poll.as_deref(), request.max_wait_ms);
@@ -70,28 +68,17 @@ pub async fn fetch(
     follower.end_pass();
     let session = session?;
     session.waiter.record_fetch(clock::steady());
-    let reader = ReferenceReader { follower, extents: BTreeMap::new(), bytes: 0 };
-    let mut passes = Passes { broker, session, wait, budget, reader };
-    let mut found = passes.read().await?;
-    passes.complete(&mut found).await?;
-    passes.session.lock()?.sent(&found.topics, |_, _| ());
-    let message =
-        FetchResponse { session_id: passes.session.id, responses: found.topics, ..Default::default() };
-    let message = TaggedFetchResponse::new(message, |topic_id, mut data| {
-        let extents = passes.reader.extents.remove(&(topic_id, data.partition_index));
-        if extents.is_some() {
-            data.records = Some(Records::EMPTY);
-        }
-        TaggedPartitionData::new(data, extents.unwrap_or_default())
-    });
-    Ok(Reply { message, files: found.files.0, is_for_replica: true })
+    let mut passes =
+        Passes::new((broker, context), session, wait, budget, ReferenceReader { follower, bytes: 0 });
+    passes.read().await?;
+    passes.complete().await?;
+    passes.session.lock()?.sent(|_, _| ());
+    Ok(passes.found.response.finish(Vec::new())?)
 }
 
 struct ReferenceReader<'a> {
     follower: Follower<'a>,
-    /// The extents of the response. The first pass that finds any is the last.
-    extents: BTreeMap<(Uuid, i32), Vec<FetchExtent>>,
-    /// Their total length.
+    /// The total length of the extents in the response. The first pass that finds any is the last.
     bytes: usize,
 }
 
@@ -137,17 +124,16 @@ impl ReferenceReader<'_> {
 }
 
 impl Reader for ReferenceReader<'_> {
-    const AFTER_ERROR: Reread = Follower::AFTER_ERROR;
-
     fn read(
         &mut self,
         partition: &mut SessionPartition,
         waiter: &Arc<Waiter>,
-        found: &mut Found,
-    ) -> Result<(PartitionData, Reread), ErrorCode> {
+        found: &mut Found<'_>,
+    ) -> Result<(Report, Reread), ErrorCode> {
         let (broker, mut noted_by, mut sent_end) =
             (self.follower.broker, partition.noted_by, partition.referenced);
-        let (handle, request) = partition.resolve(&broker.partitions, waiter)?;
+        let (resolved, handle) = partition.resolve(&broker.partitions, waiter)?;
+        let request = &resolved.request;
         let (position @ (Position::InSync | Position::OutOfSync), Some(releases)) =
             (self.follower.check(handle, request)?, handle.releases())
         else {
@@ -189,18 +175,21 @@ impl Reader for ReferenceReader<'_> {
         // A release lists the partition. The rechecks report that a follower which waits for one is caught up.
         let reread = match is_cut || !is_in_sync {
             true => Reread::InNextPass,
-            false if read.high_watermark < handle.view().log_end_offset() => Reread::AtRecheck,
+            false if read.offsets.high_watermark < handle.view().log_end_offset() => Reread::AtRecheck,
             false => Reread::Never,
         };
-        let mut data = found.data(request.partition, read);
-        if !extents.is_empty() {
-            // The session counts the placeholder as records, and `fetch` removes it.
-            data.records = Some(Records::External { len: 1, id: u32::MAX });
+        let report = if extents.is_empty() {
+            found.add(resolved, read)
+        } else {
             (found.budget.found_bytes, found.budget.is_urgent) = (found.budget.found_bytes + 1, true);
-            self.extents.insert((handle.topic_id, request.partition), extents.iter().map(to_wire).collect());
-        }
+            let report = Report::included(read.offsets, extents.iter().map(|it| it.length as usize).sum());
+            let data = found.response.data(request.partition, read);
+            let tagged = TaggedPartitionData::new(data, extents.iter().map(to_wire).collect());
+            found.response.add(&resolved.topic, &tagged);
+            report
+        };
         (partition.noted_by, partition.referenced) = (noted_by, sent_end);
-        Ok((data, reread))
+        Ok((report, reread))
     }
 
     fn end_pass(&mut self) {
