@@ -276,7 +276,8 @@ fn stall(node: &Node, pid: u32) -> Result<()> {
     }
     let connect = || Connection::open(node.address(), Duration::from_secs(120));
     let mut connection = connect()?;
-    connection.create_topic("wide", PARTITIONS, &[])?;
+    // Files with unsynced writes stay open, and may borrow descriptors for that.
+    connection.create_topic("wide", PARTITIONS, &[("flush.ms", "1")])?;
     for partition in 0..PARTITIONS {
         ensure!(
             produce(&mut connection, "wide", partition, RECORD_BYTES)? == 0,
@@ -294,8 +295,11 @@ fn stall(node: &Node, pid: u32) -> Result<()> {
         consumer.stream.peek(&mut [0])?;
         stalled.push(consumer);
     }
-    let open_files = fs::read_dir(format!("/proc/{pid}/fd"))?.count();
-    ensure!(open_files < 400, "the node has {open_files} open files");
+    eventually_within(TIMEOUT, || {
+        let open_files = fs::read_dir(format!("/proc/{pid}/fd"))?.count();
+        ensure!(open_files < 400, "the node has {open_files} open files");
+        Ok(())
+    })?;
     connection.create_topic("later", 1, &[])?;
     await_write(&mut connection, "later")?;
     // A response with an error for any partition would be shorter.
