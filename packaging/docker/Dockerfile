@@ -3,6 +3,7 @@
 #     docker build --file packaging/docker/Dockerfile --tag ottla:0.3.0 .
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends bash-static busybox-static umoci
+RUN rustup component add llvm-tools
 WORKDIR /src
 COPY . .
 RUN cargo xtask dist image --output /packages

@@ -101,7 +101,7 @@ pub fn packages() -> Result<PathBuf> {
     }
     let directory = std::path::absolute(target_dir().join("e2e/packages"))?;
     let mut dist = Command::new("cargo");
-    dist.current_dir(crate_dir()).args(["xtask", "dist", "--output"]).arg(&directory);
+    dist.current_dir(crate_dir()).args(["xtask", "dist", "--no-pgo", "--output"]).arg(&directory);
     let built = BUILT.get_or_init(|| run(&mut dist).map_err(|error| format!("{error:#}")));
     built.clone().map(|()| directory).map_err(anyhow::Error::msg)
 }

@@ -30,9 +30,12 @@ pub struct Args {
     /// Package this `ottla` instead of building the static one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// Optimise the binary with a profile of a training run; needs llvm-profdata of rustc's LLVM version
+    /// Fail if the tools for profile-guided optimisation are missing, instead of building without it
     #[arg(long, conflicts_with = "binary")]
     pgo: bool,
+    /// Skip profile-guided optimisation, which builds the binary twice
+    #[arg(long, conflicts_with_all = ["binary", "pgo"])]
+    no_pgo: bool,
     /// The directory for the packages and SHA256SUMS [default: target/packages]
     #[arg(long, value_name = "DIRECTORY")]
     output: Option<PathBuf>,
@@ -59,15 +62,21 @@ pub fn run(args: &Args) -> Result<()> {
     let kinds =
         if args.kinds.is_empty() { &[Kind::Tarball, Kind::Deb, Kind::Image] } else { &args.kinds[..] };
     let needs = kinds.iter().flat_map(|kind| kind.needs()).chain(binary::NEEDS);
-    let needs = needs.chain(args.pgo.then_some(&Prerequisite::Program("openssl")));
     let missing: Vec<_> = needs.filter(|need| !need.is_met()).map(|need| need.name()).collect();
     ensure!(missing.is_empty(), "this machine lacks {}", missing.join(", "));
 
     let scratch = tempfile::tempdir().context("create a temporary directory")?;
     let path = match &args.binary {
         Some(path) => path.clone(),
-        None if args.pgo => pgo::build(scratch.path())?,
-        None => binary::build_static(None)?,
+        None if args.no_pgo => binary::build_static(None)?,
+        None => match pgo::find_tools() {
+            Ok(profdata) => pgo::build(&profdata, scratch.path())?,
+            Err(missing) if args.pgo => return Err(missing),
+            Err(missing) => {
+                eprintln!("warning: building a slower binary, because {missing}");
+                binary::build_static(None)?
+            }
+        },
     };
     let contents = Contents::of(Binary::strip(&path, scratch.path())?, scratch.path())?;
     let output = args.output.clone().unwrap_or_else(|| command::built("packages"));

@@ -4,15 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::binary::{build_static, rustc_version};
 use super::{training, tree};
+use crate::ci::prerequisite::Prerequisite;
 use crate::command;
 
 /// Returns the path of the optimised static binary.
-pub fn build(scratch: &Path) -> Result<PathBuf> {
-    let profdata = find_profdata()?;
+pub fn build(profdata: &Path, scratch: &Path) -> Result<PathBuf> {
     let (raw, merged) = (scratch.join("profiles"), scratch.join("merged.profdata"));
     training::run(&build_static(Some("-Cprofile-generate"))?, &raw)?;
     command::run(Command::new(profdata).args(["merge", "-o"]).arg(&merged).arg(raw))?;
@@ -22,8 +22,10 @@ pub fn build(scratch: &Path) -> Result<PathBuf> {
     build_static(Some(&format!("-Cprofile-use={}", profile.display())))
 }
 
-/// Finds an `llvm-profdata` of rustc's LLVM version, since the format of raw profiles changes between versions.
-fn find_profdata() -> Result<PathBuf> {
+/// Checks for the tools of [`build`], and returns the path of `llvm-profdata`. That must have rustc's LLVM version, since
+/// the format of raw profiles changes between versions.
+pub fn find_tools() -> Result<PathBuf> {
+    ensure!(Prerequisite::Program("openssl").is_met(), "profile-guided optimisation needs openssl");
     let llvm = rustc_version("LLVM version")?;
     let major = llvm.split('.').next().unwrap_or_default();
     let libraries = command::stdout(Command::new("rustc").args(["--print", "target-libdir"]))?;
@@ -34,8 +36,8 @@ fn find_profdata() -> Result<PathBuf> {
     };
     [of_rustup, format!("llvm-profdata-{major}").into(), "llvm-profdata".into()].into_iter().find(matches).with_context(|| {
         format!(
-            "--pgo needs llvm-profdata {major}: run `rustup component add llvm-tools`, or add conda-forge's \
-             `llvm-tools={major}` to the PATH"
+            "profile-guided optimisation needs llvm-profdata {major}: run `rustup component add llvm-tools`, or add \
+             conda-forge's `llvm-tools={major}` to the PATH"
         )
     })
 }
