@@ -109,8 +109,8 @@ impl ResourceConfig {
 
     /// Returns the unsynced data of all logs at which they are synced early, so that recovery takes about a second.
     ///
-    /// Appends can stall while a large sync saturates the disk. Linux starts its own write-back at a tenth of the memory,
-    /// so a burst that it would absorb is not disturbed.
+    /// Appends can stall while a large sync saturates the disk. Linux starts its own write-back at a tenth of the
+    /// memory, so a burst that it would absorb is not disturbed.
     pub fn dirty_bytes_max(&self) -> u64 {
         (self.memory_bytes() / 10).clamp(1024 * MIB, 4096 * MIB)
     }

@@ -22,8 +22,8 @@ pub fn build(profdata: &Path, scratch: &Path) -> Result<PathBuf> {
     build_static(Some(&format!("-Cprofile-use={}", profile.display())))
 }
 
-/// Checks for the tools of [`build`], and returns the path of `llvm-profdata`. That must have rustc's LLVM version, since
-/// the format of raw profiles changes between versions.
+/// Checks for the tools of [`build`], and returns the path of `llvm-profdata`. That must have rustc's LLVM version,
+/// since the format of raw profiles changes between versions.
 pub fn find_tools() -> Result<PathBuf> {
     ensure!(Prerequisite::Program("openssl").is_met(), "profile-guided optimisation needs openssl");
     let llvm = rustc_version("LLVM version")?;

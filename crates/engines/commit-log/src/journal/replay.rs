@@ -234,8 +234,8 @@ struct Destination {
 }
 
 impl Destination {
-    /// Fails if the file has a batch of another leader epoch in the place of one in `bytes`. No crash leaves that, so the
-    /// file is a copy of another replica's, into which the entry would bring back truncated records.
+    /// Fails if the file has a batch of another leader epoch in the place of one in `bytes`. No crash leaves that, so
+    /// the file is a copy of another replica's, into which the entry would bring back truncated records.
     fn check_same_log(&self, bytes: &[u8], position: u64) -> Result<(), StorageError> {
         let stored_len = self.len.unwrap_or(0).saturating_sub(position).min(bytes.len() as u64);
         let mut stored = vec![0; stored_len as usize];
