@@ -118,7 +118,7 @@ impl Survey {
         let (mut survey, mut voids) = (Self::default(), BTreeSet::new());
         for path in paths {
             let content = read_file(disk, path).during("read", || path.clone())?;
-            // Only the last file can have been in the making, and the first is complete before the mark is set.
+            // A crash can interrupt only the creation of the last file. The first is complete before the mark is set.
             if content.is_empty() && (paths.len() == 1 || Some(path) != paths.last()) {
                 return Err(StorageError::corrupt(path, "it is empty"));
             }
