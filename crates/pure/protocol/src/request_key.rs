@@ -56,11 +56,13 @@ private_keys! {
     Mirrors = 20000: mirrors::{MirrorsRequest, MirrorsResponse};
     Diagnose = 20001: diagnose::{DiagnoseRequest, DiagnoseResponse};
     DescribeTiering = 20002: describe_tiering::{DescribeTieringRequest, DescribeTieringResponse};
-    RebuildTier = 20003: rebuild_tier::{RebuildTierRequest, RebuildTierResponse};
-    AdoptStore = 20004: adopt_store::{AdoptStoreRequest, AdoptStoreResponse};
+    Scrub = 20003: scrub::{ScrubRequest, ScrubResponse};
+    ReportLogs = 20004: report_logs::{ReportLogsRequest, ReportLogsResponse};
     DescribeBackup = 20005: describe_backup::{DescribeBackupRequest, DescribeBackupResponse};
     CallerAddress = 20006: caller_address::{CallerAddressRequest, CallerAddressResponse};
     WatchBroker = 20007: watch_broker::{WatchBrokerRequest, WatchBrokerResponse};
+    RebuildTier = 20008: rebuild_tier::{RebuildTierRequest, RebuildTierResponse};
+    AdoptStore = 20009: adopt_store::{AdoptStoreRequest, AdoptStoreResponse};
 }
 
 impl PrivateKey {

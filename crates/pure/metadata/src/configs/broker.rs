@@ -48,8 +48,11 @@ config_table! {
     String "http.console.listener" = none, Any, ReadOnly internal, Honoured, "The broker listener to which the console connects. Default: one with SASL, else one with TLS, else the inter-broker listener.";
     String "http.console.mode" = "auto", OneOf(&["auto", "read-write", "read-only", "off"]), ReadOnly internal, Honoured, "Whether the console may change the cluster and show records. `auto`: both only if people log in, or if it listens on loopback without a proxy and `http.console.hosts` is empty. `read-only` shows records.";
     String "http.listener" = none, Any, ReadOnly internal, Honoured, "Where the node serves metrics, health checks and the console: `HOST:PORT`, or `https://HOST:PORT` with the `ssl.*` configs. Default: no listener.";
+    Long "log.fetch.verify.age.ms" = "300000", AtLeast(-1), ClusterWide internal, Honoured, "A fetch verifies batches that the broker has not written or verified within this time before it sends them; -1 never does.";
     String "log.journal" = "fsync", OneOf(&["off", "fsync"]), ReadOnly internal, Honoured, "`fsync`: small writes to topics with `acks.durability=fsync` or `flush.messages=1` share one sync of a journal in their log directory. `off`: each partition is synced on its own.";
     Boolean "log.remote.replication.enable" = "false", Any, ClusterWide, Honoured, "The default of `remote.replication.enable`: whether followers in other racks copy a topic's records through the object store.";
+    Long "log.scrub.bytes.per.second" = "8388608", AtLeast(1), ClusterWide internal, Honoured, "The rate at which the scrub reads each log directory, also for requested passes. It does not limit repairs.";
+    Long "log.scrub.interval.ms" = "604800000", AtLeast(-1), ClusterWide internal, Honoured, "Time from the start of one scrub of a replica to the next; -1 scrubs only on request.";
     Long "memory.limit.bytes" = none, AtLeast(1), ReadOnly internal, Honoured, "The memory from which the node derives its budgets. Default: the lowest of the physical memory, the cgroup's limit and half of `ulimit -v`.";
     Long "mirror.metadata.refresh.interval.ms" = "10000", AtLeast(1), ClusterWide internal, Honoured, "Time between the rounds in which mirrors copy new topics, configs, ACLs and group offsets.";
     Int "mirror.num.replica.fetchers" = "1", Between(1, 64), ClusterWide internal, Honoured, "The connections over which a broker fetches from one broker of a mirror's source.";
@@ -77,6 +80,7 @@ config_table! {
     String "ssl.key.location" = none, Any, ReadOnly internal, Honoured, "PEM file with the private key, instead of a key store. It and its chain are reloaded when they change.";
     String "telemetry.otlp.endpoint" = none, Any, ReadOnly internal, Honoured, "The URL to which a broker forwards the metrics of clients (KIP-714), by OTLP over HTTP. Default: it collects none.";
     Boolean "test.move.connections" = "false", Any, ReadOnly internal, Honoured, "For tests: moves connections between the threads constantly, and varies the number of replica fetchers.";
+    Long "unclean.recovery.timeout.ms" = "300000", AtLeast(0), ReadOnly internal, Honoured, "How long a controller waits for all replicas to report their logs, after a partition has lost its ISR and its eligible leader replicas.";
 }
 
 config_table! {

@@ -1,10 +1,10 @@
-//! AdoptStore, API key 20004. It is [private to Ottla](crate::PrivateKey).
+//! AdoptStore, API key 20009. It is [private to Ottla](crate::PrivateKey).
 
 use crate::{Message, Str};
 
 /// Makes a broker's object store that of its cluster, by writing the cluster's marker into it.
 #[derive(Message, Clone, Debug, PartialEq)]
-#[message(request, key = 20004, versions = "0", flexible = "0+")]
+#[message(request, key = 20009, versions = "0", flexible = "0+")]
 pub struct AdoptStoreRequest {
     /// Whether to only look for the cluster's segments.
     pub validate_only: bool,
@@ -14,7 +14,7 @@ pub struct AdoptStoreRequest {
 
 /// The response to [`AdoptStoreRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
-#[message(response, key = 20004, versions = "0", flexible = "0+")]
+#[message(response, key = 20009, versions = "0", flexible = "0+")]
 pub struct AdoptStoreResponse {
     pub throttle_time_ms: i32,
     /// UNSUPPORTED_VERSION from a broker without tiered storage, and POLICY_VIOLATION if segments are missing.

@@ -1,4 +1,4 @@
-//! RebuildTier, API key 20003. It is [private to Ottla](crate::PrivateKey).
+//! RebuildTier, API key 20008. It is [private to Ottla](crate::PrivateKey).
 
 use ottla_model::Uuid;
 
@@ -13,7 +13,7 @@ pub const REGISTER: i8 = 2;
 
 /// Lists the segments that are in the object store in `__remote_log_metadata` again.
 #[derive(Message, Clone, Debug, PartialEq)]
-#[message(request, key = 20003, versions = "0", flexible = "0+")]
+#[message(request, key = 20008, versions = "0", flexible = "0+")]
 pub struct RebuildTierRequest {
     /// [`PREVIEW`], [`LOWER`] or [`REGISTER`].
     pub step: i8,
@@ -31,7 +31,7 @@ pub struct RebuildPartition {
 
 /// The response to [`RebuildTierRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
-#[message(response, key = 20003, versions = "0", flexible = "0+")]
+#[message(response, key = 20008, versions = "0", flexible = "0+")]
 pub struct RebuildTierResponse {
     pub throttle_time_ms: i32,
     /// UNSUPPORTED_VERSION from a broker without tiered storage.

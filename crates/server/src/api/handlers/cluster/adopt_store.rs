@@ -1,4 +1,4 @@
-//! AdoptStore (20004, private): version 0. Makes this broker's store the cluster's, for `ottla tier adopt`.
+//! AdoptStore (20009, private): version 0. Makes this broker's store the cluster's, for `ottla tier adopt`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! RebuildTier (20003, private): version 0. Runs one step of `ottla tier rebuild` on this broker's replicas.
+//! RebuildTier (20008, private): version 0. Runs one step of `ottla tier rebuild` on this broker's replicas.
 
 use std::sync::Arc;
 

@@ -1,0 +1,41 @@
+//! ReportLogs, API key 20004. It is [private to Ottla](crate::PrivateKey).
+
+use ottla_model::Uuid;
+
+use crate::Message;
+
+/// Reports to the active controller where a broker's logs end, for the partitions that have no leader, no ISR and no
+/// eligible leader replica. The controller elects the best log.
+#[derive(Message, Clone, Debug, PartialEq)]
+#[message(request, key = 20004, versions = "0", flexible = "0+")]
+pub struct ReportLogsRequest {
+    pub broker_id: i32,
+    pub broker_epoch: i64,
+    pub topics: Vec<ReportedTopic>,
+}
+
+#[derive(Message, Clone, Debug, PartialEq)]
+pub struct ReportedTopic {
+    pub topic_id: Uuid,
+    pub partitions: Vec<ReportedLog>,
+}
+
+/// The end of one replica's log, before any gap that has not been confirmed.
+#[derive(Message, Clone, Debug, PartialEq)]
+pub struct ReportedLog {
+    pub partition_index: i32,
+    /// The partition's leader epoch in the broker's metadata.
+    pub leader_epoch: i32,
+    /// The leader epoch of the last batch, or -1 if there is none.
+    pub last_epoch: i32,
+    pub end_offset: i64,
+}
+
+/// The response to [`ReportLogsRequest`].
+#[derive(Message, Clone, Debug, PartialEq)]
+#[message(response, key = 20004, versions = "0", flexible = "0+")]
+pub struct ReportLogsResponse {
+    pub throttle_time_ms: i32,
+    /// NOT_CONTROLLER, or STALE_BROKER_EPOCH if the controller's metadata does not have this registration.
+    pub error_code: i16,
+}
