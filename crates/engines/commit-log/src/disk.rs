@@ -14,13 +14,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use real::RealDisk;
-pub use sim::{CrashImage, SimDisk, SimFault};
+pub use sim::{CrashImage, SimDamage, SimDisk, SimFault};
+
+/// The alignment of reads with [`OpenMode::Direct`], in bytes.
+pub const DIRECT_ALIGNMENT: usize = 4096;
 
 /// How a file is opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
     /// Must exist; never written.
     Read,
+    /// Like `Read`, but past the page cache where the system supports that. The address, length and position of each
+    /// read must be multiples of [`DIRECT_ALIGNMENT`].
+    Direct,
     /// Must exist; read and written.
     ReadWrite,
     /// Created if absent; read and written.

@@ -273,6 +273,7 @@ impl LogDir {
             loaded.report.segments_recovered += report.segments_recovered;
             loaded.report.bytes_scanned += report.bytes_scanned;
             loaded.report.bytes_truncated += report.bytes_truncated;
+            loaded.report.logs_shortened += report.logs_shortened;
             if is_future {
                 loaded.future_logs.push(log);
             } else {

@@ -29,6 +29,7 @@ impl Disk for RealDisk {
         options.read(true);
         match mode {
             OpenMode::Read => &mut options,
+            OpenMode::Direct => return open_direct(path).map(RealFile::shared),
             OpenMode::ReadWrite => options.write(true),
             OpenMode::Create => options.write(true).create(true).truncate(false),
             OpenMode::CreateEmpty => options.write(true).create(true).truncate(true),
@@ -135,6 +136,23 @@ impl Disk for RealDisk {
         let stat = rustix::fs::statvfs(path)?;
         Ok((stat.f_files > 0).then_some(stat.f_favail))
     }
+}
+
+#[cfg(target_os = "linux")]
+fn open_direct(path: &Path) -> io::Result<File> {
+    use rustix::fs::{Mode, OFlags, open};
+    match open(path, OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty()) {
+        Err(Errno::INVAL) => File::open(path),
+        opened => Ok(opened?.into()),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn open_direct(path: &Path) -> io::Result<File> {
+    let file = File::open(path)?;
+    #[cfg(target_vendor = "apple")]
+    let _ = rustix::fs::fcntl_nocache(&file, true);
+    Ok(file)
 }
 
 /// Files that this process has locked.

@@ -6,6 +6,8 @@
 //! system), and `sync_dir` makes every name change up to the last one in that directory durable. Everything is
 //! deterministic: the same calls and seed give the same image.
 
+mod damage;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -18,6 +20,9 @@ use ottla_model::random::Random;
 use parking_lot::Mutex;
 
 use super::{DirEntry, Disk, DiskFile, OpenMode};
+
+use damage::Defects;
+pub use damage::SimDamage;
 
 /// What a torn write is a multiple of, as on real disks.
 const SECTOR_BYTES: u64 = 512;
@@ -99,6 +104,7 @@ struct Inode {
     write_back_errors: u64,
     is_cold: bool,
     syncs: u64,
+    defects: Defects,
 }
 
 #[derive(Debug, Clone)]
@@ -157,7 +163,10 @@ impl SimDisk {
 
     /// Makes the next read of every file miss the page cache.
     pub fn drop_page_cache(&self) {
-        self.state.lock().inodes.values_mut().for_each(|inode| inode.is_cold = true);
+        for inode in self.state.lock().inodes.values_mut() {
+            inode.is_cold = true;
+            inode.defects.reveal(&mut inode.data);
+        }
     }
 
     /// Returns how often the existing files whose paths match have been synced.
@@ -235,7 +244,9 @@ impl SimDisk {
                 CrashImage::Scattered(_) => inode.scattered(&mut random),
             };
             let (modified_ms, padding) = (inode.modified_ms, inode.padding);
-            let inode = Inode { durable: data.clone(), data, modified_ms, padding, ..Inode::default() };
+            let defects = inode.defects.after_crash();
+            let inode =
+                Inode { durable: data.clone(), data, modified_ms, padding, defects, ..Inode::default() };
             after.inodes.insert(*id, inode);
         }
         after.durable_names = names.clone();
@@ -403,6 +414,7 @@ impl Disk for SimDisk {
                 let clock_ms = state.clock_ms;
                 let inode = state.inodes.get_mut(&id).expect("every name has an inode");
                 inode.data.clear();
+                inode.defects = Defects::default();
                 inode.unsynced.push(Change::SetLen(0));
                 inode.modified_ms = clock_ms;
                 id
@@ -427,7 +439,7 @@ impl Disk for SimDisk {
         };
         state.open_files.push(id);
         let errors_seen = AtomicU64::new(state.inodes[&id].write_back_errors);
-        Ok(Arc::new(SimFile { id, path: path.to_owned(), errors_seen, state: self.state.clone() }))
+        Ok(Arc::new(SimFile { id, path: path.to_owned(), mode, errors_seen, state: self.state.clone() }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -569,6 +581,7 @@ struct SimFile {
     id: u64,
     /// When it was opened.
     path: PathBuf,
+    mode: OpenMode,
     errors_seen: AtomicU64,
     state: Arc<Mutex<State>>,
 }
@@ -596,6 +609,7 @@ impl SimFile {
         let clock_ms = state.clock_ms;
         let inode = self.inode(state);
         apply(&mut inode.data, &change);
+        inode.defects.overwrite(&change);
         inode.unsynced.push(change);
         inode.modified_ms = clock_ms;
     }
@@ -620,12 +634,12 @@ impl DiskFile for SimFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let mut state = self.state.lock();
         state.check_health(&self.path)?;
-        self.inode(&mut state).is_cold = false;
-        let data = &state.inodes[&self.id].data;
+        self.inode(&mut state).is_cold &= self.mode == OpenMode::Direct;
+        let Inode { data, defects, .. } = &state.inodes[&self.id];
         let start = usize::try_from(position).unwrap_or(usize::MAX).min(data.len());
         let n = buf.len().min(data.len() - start);
         buf[..n].copy_from_slice(&data[start..start + n]);
-        Ok(n)
+        defects.apply_to_read(&mut buf[..n], position, self.mode)
     }
 
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {

@@ -190,6 +190,9 @@ impl Loader {
         }
         self.check_epochs(log_start, end)?;
         let gaps = self.find_gaps(&partition, log_start)?;
+        if end < self.options.recovery_point || gaps.lost_tail.is_some() {
+            self.report.logs_shortened = 1;
+        }
         // A snapshot after a lost tail would report the lost batches as duplicates.
         let intact_end = gaps.lost_tail.unwrap_or(end);
         self.remove_snapshots(|offset| offset > intact_end)?;

@@ -84,4 +84,7 @@ pub struct LoadReport {
     pub bytes_scanned: u64,
     /// Bytes that were truncated because they were not a complete, valid batch.
     pub bytes_truncated: u64,
+    /// The logs that lack records at their end which the exit of a process cannot have lost. The broker must not claim
+    /// to have all its data.
+    pub logs_shortened: usize,
 }

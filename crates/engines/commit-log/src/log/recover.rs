@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use ottla_model::{Millis, Offset};
+use ottla_record::HEADER_BYTES;
 
 use super::loader::Loader;
 use super::reindex::IndexBuilder;
@@ -67,6 +68,11 @@ impl Loader {
                     "next segment starts before this one ends; deleting the later segments");
             }
             if !complete || overlaps {
+                let last = segment.scan(sound_bytes, Walk::Headers)?.peek()?;
+                let last_bytes = last.map_or(HEADER_BYTES, |(header, _)| header.size_bytes());
+                if next_base.is_some() || segment.size_bytes() - sound_bytes >= last_bytes as u64 {
+                    self.report.logs_shortened = 1;
+                }
                 // Remove the later segments first, so that an interrupted recovery finds the damage again.
                 self.remove_segments_from(at + 1)?;
                 if !complete {

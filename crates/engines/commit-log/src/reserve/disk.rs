@@ -90,7 +90,7 @@ impl ReservingDisk {
 impl Disk for ReservingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.reserves.retry(path, Call::CreateFile, || self.disk.open(path, mode))?;
-        Ok(if mode == OpenMode::Read { file } else { self.wrap(file, path) })
+        Ok(if matches!(mode, OpenMode::Read | OpenMode::Direct) { file } else { self.wrap(file, path) })
     }
 
     fn open_cached(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
