@@ -136,6 +136,7 @@ impl Dump {
                 // A `.log` file beside the partitions is some program's output, not a segment.
                 (false, Some(_)) => {
                     name != LOCK
+                        && name != names::RUNNING
                         && !name.starts_with(names::RESERVE)
                         && !names::is_journal_file(name)
                         && kind.is_none_or(|kind| kind == Kind::Segment)

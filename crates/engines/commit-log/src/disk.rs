@@ -45,6 +45,19 @@ pub struct DirEntry {
     pub len: u64,
 }
 
+/// Identifies a file in one mount during one boot. A copy of the file has another identity.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FileIdentity {
+    pub boot_id: String,
+    /// Never reused during a boot.
+    pub mount_id: u64,
+    /// Distinguishes subvolumes that share a mount.
+    pub device: u64,
+    pub inode: u64,
+    /// The time of creation, because inode numbers are reused. It is 0 if the file system does not store it.
+    pub created_ns: i128,
+}
+
 /// Names and directories.
 pub trait Disk: Send + Sync + Debug {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
@@ -90,6 +103,11 @@ pub trait Disk: Send + Sync + Debug {
 
     /// Returns the number of files that can still be created under `path`, or `None` if there is no fixed limit.
     fn free_inodes(&self, path: &Path) -> io::Result<Option<u64>>;
+
+    /// Returns the identity of a file, or `None` where the system has no unique ids for boots and mounts.
+    fn identity(&self, _path: &Path) -> io::Result<Option<FileIdentity>> {
+        Ok(None)
+    }
 }
 
 /// One open file. Dropping the last reference closes it.

@@ -13,6 +13,7 @@
 mod batch_run;
 mod checked_reader;
 pub mod checkpoint;
+pub mod claim;
 mod cleaner;
 mod config;
 mod dir_shared;

@@ -15,6 +15,7 @@ use crate::checkpoint::{
     self, CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, CheckpointError, LOCK, LOG_START_CHECKPOINT, META_PROPERTIES,
     MetaProperties, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
+use crate::claim;
 use crate::config::LogConfig;
 use crate::dir_shared::{DirShared, LogContext};
 use crate::disk::{Disk, write_file_atomically};
@@ -175,6 +176,9 @@ impl LogDir {
     /// Errors: [`StorageError::Corrupt`] for a damaged journal, [`StorageError::Foreign`] for an unknown version,
     /// and faults. The mark then stays.
     pub fn replay_journal(&self, on_damage: OnDamage) -> Result<ReplayOutcome, StorageError> {
+        if on_damage == OnDamage::Discard {
+            claim::remove(self.disk(), self.path())?;
+        }
         journal::replay(self.path(), &self.shared.context.files, &self.shared.reserve, on_damage)
     }
 
@@ -630,6 +634,7 @@ impl LogDir {
         self.checkpoint_high_watermarks()?;
         self.checkpoint_recovery_points()?;
         self.checkpoint_log_starts()?;
+        claim::remove(self.disk(), self.path())?;
         self.write_text(CLEAN_SHUTDOWN, &checkpoint::format_clean_shutdown(broker_epoch))?;
         self.unlock()
     }

@@ -14,6 +14,8 @@ pub const DELETED: &str = ".deleted";
 pub const CLEANED: &str = ".cleaned";
 pub const SWAP: &str = ".swap";
 pub const UNSYNCED: &str = ".unsynced";
+/// The [claim](crate::claim) of a running broker. Apache Kafka ignores it.
+pub const RUNNING: &str = ".ottla-running";
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// The file that holds a log directory's reserved disk space, and the prefix of the empty files that hold its

@@ -136,6 +136,30 @@ impl Disk for RealDisk {
         let stat = rustix::fs::statvfs(path)?;
         Ok((stat.f_files > 0).then_some(stat.f_favail))
     }
+
+    #[cfg(target_os = "linux")]
+    fn identity(&self, path: &Path) -> io::Result<Option<super::FileIdentity>> {
+        use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
+        /// `STATX_MNT_ID_UNIQUE`, since Linux 6.8. The ids of `STATX_MNT_ID` are reused.
+        const UNIQUE_MOUNT_ID: StatxFlags = StatxFlags::from_bits_retain(0x4000);
+        let required = UNIQUE_MOUNT_ID | StatxFlags::INO;
+        let stat = match statx(CWD, path, AtFlags::empty(), required | StatxFlags::BTIME) {
+            Err(Errno::NOSYS) => return Ok(None),
+            stat => stat?,
+        };
+        let has = |fields| StatxFlags::from_bits_retain(stat.stx_mask).contains(fields);
+        // A sandbox may hide the file.
+        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let created_ns =
+            i128::from(stat.stx_btime.tv_sec) * 1_000_000_000 + i128::from(stat.stx_btime.tv_nsec);
+        Ok((has(required) && !boot_id.trim().is_empty()).then(|| super::FileIdentity {
+            boot_id: boot_id.trim().to_owned(),
+            mount_id: stat.stx_mnt_id,
+            device: makedev(stat.stx_dev_major, stat.stx_dev_minor),
+            inode: stat.stx_ino,
+            created_ns: if has(StatxFlags::BTIME) { created_ns } else { 0 },
+        }))
+    }
 }
 
 #[cfg(target_os = "linux")]

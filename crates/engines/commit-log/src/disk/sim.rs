@@ -7,6 +7,7 @@
 //! deterministic: the same calls and seed give the same image.
 
 mod damage;
+mod mount;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Debug;
@@ -19,10 +20,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ottla_model::random::Random;
 use parking_lot::Mutex;
 
-use super::{DirEntry, Disk, DiskFile, OpenMode};
+use super::{DirEntry, Disk, DiskFile, FileIdentity, OpenMode};
 
 use damage::Defects;
 pub use damage::SimDamage;
+use mount::Mount;
 
 /// What a torn write is a multiple of, as on real disks.
 const SECTOR_BYTES: u64 = 512;
@@ -82,6 +84,7 @@ struct State {
     open_files_max: Option<usize>,
     sick_dir: Option<PathBuf>,
     clock_ms: i64,
+    mount: Mount,
 }
 
 type Names = BTreeMap<PathBuf, Node>;
@@ -211,6 +214,7 @@ impl SimDisk {
             durable_names: state.durable_names.clone(),
             name_changes: state.name_changes.clone(),
             clock_ms: state.clock_ms,
+            mount: state.mount,
             ..State::default()
         };
         SimDisk { state: Arc::new(Mutex::new(after)) }
@@ -251,6 +255,7 @@ impl SimDisk {
         }
         after.durable_names = names.clone();
         after.names = names;
+        after.mount = state.mount.after(image);
         SimDisk { state: Arc::new(Mutex::new(after)) }
     }
 }
@@ -562,6 +567,11 @@ impl Disk for SimDisk {
 
     fn free_inodes(&self, _path: &Path) -> io::Result<Option<u64>> {
         Ok(self.state.lock().free_inodes())
+    }
+
+    fn identity(&self, path: &Path) -> io::Result<Option<FileIdentity>> {
+        let state = self.state.lock();
+        Ok(Some(state.mount.identity(state.file_id(path)?)))
     }
 }
 

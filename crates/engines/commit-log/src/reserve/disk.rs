@@ -1,4 +1,6 @@
 //! A [`Disk`] that repeats a call that failed for lack of space, after releasing some of the directory's [`Reserve`].
+//!
+//! Every sync passes through it, so it also revokes the directory's [`claim`] when one fails.
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -9,7 +11,8 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::{Priority, Reserve};
-use crate::disk::{DirEntry, Disk, DiskFile, OpenMode};
+use crate::claim;
+use crate::disk::{DirEntry, Disk, DiskFile, FileIdentity, OpenMode};
 use crate::error::is_out_of_space;
 
 /// The disk of all log directories of a process.
@@ -40,6 +43,16 @@ impl Reserves {
                 Err(error) if is_out_of_space(&error) && self.release(path, call, failures) => failures += 1,
                 result => return result,
             }
+        }
+    }
+
+    /// Revokes the claims of the log directories that contain `path`. The kernel reports a failed write-back only once,
+    /// and the process may die before it takes the directory offline.
+    #[cold]
+    fn revoke_claims(&self, path: &Path) {
+        let reserves: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
+        for reserve in reserves.iter().filter(|reserve| path.starts_with(&reserve.dir)) {
+            claim::revoke(&*reserve.disk, &reserve.dir);
         }
     }
 
@@ -122,7 +135,7 @@ impl Disk for ReservingDisk {
     }
 
     fn sync_all(&self, dir: &Path) -> io::Result<()> {
-        self.disk.sync_all(dir)
+        self.disk.sync_all(dir).inspect_err(|_| self.reserves.revoke_claims(dir))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Send + Sync + Debug>>> {
@@ -143,6 +156,10 @@ impl Disk for ReservingDisk {
 
     fn free_inodes(&self, path: &Path) -> io::Result<Option<u64>> {
         self.disk.free_inodes(path)
+    }
+
+    fn identity(&self, path: &Path) -> io::Result<Option<FileIdentity>> {
+        self.disk.identity(path)
     }
 }
 
@@ -177,7 +194,7 @@ impl DiskFile for ReservingFile {
 
     /// Never repeated: after a failed sync, the data may be lost.
     fn sync(&self) -> io::Result<()> {
-        self.file.sync()
+        self.file.sync().inspect_err(|_| self.reserves.revoke_claims(&self.path))
     }
 
     fn allocate(&self, position: u64, len: u64) {

@@ -10,7 +10,8 @@ const COORDINATOR_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_stat
 /// How much of the reserve a write may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Priority {
-    /// The output of compaction, and the journal. They use nothing, and a failure does not mark the directory as full.
+    /// The output of compaction, the journal and the claim. They use nothing, and a failure does not mark the directory
+    /// as full.
     Optional,
     /// Records of producers use nothing.
     Records,
@@ -39,8 +40,9 @@ impl Priority {
     /// Returns the priority of writes to `path`, which is relative to the log directory.
     pub(super) fn of_file(path: &Path) -> Self {
         let Some((dir, name)) = path.to_str().and_then(|path| path.split_once('/')) else {
-            let is_journal = path.to_str().is_some_and(names::is_journal_file);
-            return if is_journal { Self::Optional } else { Self::Essential };
+            let is_optional =
+                path.to_str().is_some_and(|name| names::is_journal_file(name) || name == names::RUNNING);
+            return if is_optional { Self::Optional } else { Self::Essential };
         };
         let records = match PartitionDir::parse(dir) {
             Some(PartitionDir::Live(partition) | PartitionDir::Future(partition)) => {

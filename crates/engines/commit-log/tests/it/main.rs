@@ -2,6 +2,7 @@
 
 mod batch_runs;
 mod checksums;
+mod claim;
 mod compaction;
 mod crash;
 mod deleted_logs;
