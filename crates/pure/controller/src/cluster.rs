@@ -53,7 +53,7 @@ impl ClusterControl<'_> {
         let existing = self.state.broker(id);
         let same_incarnation = existing.filter(|broker| broker.incarnation == request.incarnation_id);
         // The broker of this very process is alive in no other one: the node's directories are locked.
-        let is_own = self.state.config.incarnation == Some(request.incarnation_id);
+        let is_own = self.state.config.is_own(request.incarnation_id);
         let other_may_live = !is_own && self.heartbeats.has_valid_session(now, id);
         if existing.is_some() && same_incarnation.is_none() && other_may_live {
             let message = "Another broker is registered with that broker id. If the broker was recently restarted this \

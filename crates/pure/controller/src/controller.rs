@@ -45,6 +45,7 @@ use ottla_protocol::api::list_partition_reassignments::{
 use ottla_protocol::api::renew_delegation_token::{
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
+use ottla_protocol::api::report_logs::{ReportLogsRequest, ReportLogsResponse};
 use ottla_protocol::api::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use ottla_protocol::api::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 use ottla_protocol::api::update_features::UpdateFeaturesRequest;
@@ -60,6 +61,7 @@ use crate::directories::DirectoryControl;
 use crate::features::{FeatureControl, FeatureOutcome, min_isr_records};
 use crate::full_disks::FullDisks;
 use crate::heartbeats::{BrokerState, Heartbeats};
+use crate::log_reports::LogReports;
 use crate::maintenance::Maintenance;
 use crate::outcome::code_and_message;
 use crate::producer_ids::ProducerIdControl;
@@ -69,6 +71,7 @@ use crate::scram::ScramControl;
 use crate::tokens::{TokenControl, TokenIndex};
 use crate::topic_names::MetricNames;
 use crate::topics::TopicControl;
+use crate::unclean_recovery::UncleanRecovery;
 use crate::{ControllerConfig, MutationBudget, Outcome, Random, Rejection, State};
 
 /// Elections of one round of [`Controller::balance_leaders`] and [`Controller::elect_uncleanly`]: after a full round
@@ -91,6 +94,8 @@ pub struct Controller {
     heartbeats: Heartbeats,
     full_disks: FullDisks,
     maintenance: Maintenance,
+    reports: LogReports,
+    recovery: UncleanRecovery,
     /// Offsets of the brokers' registration records.
     registered_at: BTreeMap<NodeId, Offset>,
     random: Random,
@@ -120,8 +125,12 @@ impl Controller {
             known_tokens,
             known_tokens.iter().map(|(id, _)| id),
         );
+        let reports = LogReports::default();
+        let state = State { image: &image, config: &config, reports: &reports };
         Self {
-            maintenance: Maintenance::new(State { image: &image, config: &config }),
+            maintenance: Maintenance::new(state),
+            recovery: UncleanRecovery::new(now, state),
+            reports,
             config,
             image,
             metric_names,
@@ -155,7 +164,7 @@ impl Controller {
         if records.iter().all(|record| delta.replay(record).is_ok()) {
             let image = delta.apply(Provenance::NONE);
             if image.features.level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0 {
-                records.extend(min_isr_records(State { image: &image, config: &self.config }));
+                records.extend(min_isr_records(State { image: &image, ..self.state() }));
             }
             if image.metadata_version().supports_transactions() {
                 let name = Some(Str::from("Bootstrap records"));
@@ -193,7 +202,10 @@ impl Controller {
             &image.delegation_tokens,
             token_ids,
         );
-        self.maintenance.update(State { image: &image, config: &self.config }, changes);
+        self.reports.update(&image, changes);
+        let state = State { image: &image, config: &self.config, reports: &self.reports };
+        self.maintenance.update(state, changes);
+        self.recovery.update(now, state, changes);
         self.image = image;
         self.next_offset = Offset(base.0 + records.len() as i64);
         Ok(())
@@ -231,7 +243,7 @@ impl Controller {
         request: &CreateTopicsRequest,
         budget: &mut MutationBudget,
     ) -> Outcome<CreateTopicsResponse> {
-        let state = State { image: &self.image, config: &self.config };
+        let state = State { image: &self.image, config: &self.config, reports: &self.reports };
         TopicControl { state, full_disks: &self.full_disks, budget }.create(
             request,
             &self.metric_names,
@@ -252,7 +264,7 @@ impl Controller {
         request: &CreatePartitionsRequest,
         budget: &mut MutationBudget,
     ) -> Outcome<CreatePartitionsResponse> {
-        let state = State { image: &self.image, config: &self.config };
+        let state = State { image: &self.image, config: &self.config, reports: &self.reports };
         TopicControl { state, full_disks: &self.full_disks, budget }
             .create_partitions(request, &mut self.random)
     }
@@ -294,7 +306,7 @@ impl Controller {
     }
 
     pub fn create_acls(&mut self, request: &CreateAclsRequest) -> Outcome<CreateAclsResponse> {
-        let state = State { image: &self.image, config: &self.config };
+        let state = State { image: &self.image, config: &self.config, reports: &self.reports };
         AclControl { state, lookup: &self.acls }.create(request, &mut self.random)
     }
 
@@ -317,7 +329,7 @@ impl Controller {
         requester: &str,
         request: &CreateDelegationTokenRequest,
     ) -> Result<Outcome<CreateDelegationTokenResponse>, ErrorCode> {
-        let state = State { image: &self.image, config: &self.config };
+        let state = State { image: &self.image, config: &self.config, reports: &self.reports };
         TokenControl { state, index: &self.tokens, now }.create(requester, request, &mut self.random)
     }
 
@@ -441,6 +453,17 @@ impl Controller {
         outcome
     }
 
+    /// Stores where a broker's logs end. Ignores the partitions that have a leader or another leader epoch.
+    pub fn report_logs(&mut self, now: Millis, request: &ReportLogsRequest) -> ReportLogsResponse {
+        if let Err(rejection) = self.cluster().check_epoch(NodeId(request.broker_id), request.broker_epoch) {
+            return ReportLogsResponse { error_code: rejection.code.code(), ..Default::default() };
+        }
+        for key in self.reports.insert(&self.image, request) {
+            self.recovery.check(now, key);
+        }
+        ReportLogsResponse::default()
+    }
+
     /// Records that the heartbeat connection of the broker with this epoch has closed.
     pub fn lost(&mut self, now: Millis, id: NodeId, epoch: BrokerEpoch) {
         if self.image.cluster.broker(id).is_some_and(|broker| broker.epoch == epoch) {
@@ -519,7 +542,7 @@ impl Controller {
     /// The broker of this very process, once it has registered. Another incarnation with the node's id is not it.
     fn own_broker(&self) -> Option<NodeId> {
         let broker = self.image.cluster.broker(self.config.node_id)?;
-        (self.config.incarnation == Some(broker.incarnation)).then_some(broker.id)
+        self.config.is_own(broker.incarnation).then_some(broker.id)
     }
 
     /// Moves leaders back to preferred replicas (`auto.leader.rebalance.enable`).
@@ -530,12 +553,27 @@ impl Controller {
     /// Moves leaders away from brokers in maintenance, and back to those that have ended it, at most
     /// [`ELECTIONS_PER_ROUND`] at a time. The caller must append the records.
     pub fn elect_for_maintenance(&mut self) -> Vec<MetadataRecord> {
-        self.maintenance.elect(State { image: &self.image, config: &self.config }, ELECTIONS_PER_ROUND)
+        self.maintenance.elect(
+            State { image: &self.image, config: &self.config, reports: &self.reports },
+            ELECTIONS_PER_ROUND,
+        )
     }
 
     /// Returns whether [`Self::elect_for_maintenance`] has work.
     pub fn is_maintenance_due(&self) -> bool {
         self.maintenance.is_due()
+    }
+
+    /// Elects the best reported logs of partitions without ISR and ELR, at most [`ELECTIONS_PER_ROUND`] at a time. The
+    /// caller must append the records.
+    pub fn elect_best_logs(&mut self, now: Millis) -> Vec<MetadataRecord> {
+        let state = State { image: &self.image, config: &self.config, reports: &self.reports };
+        self.recovery.elect(now, state, ELECTIONS_PER_ROUND)
+    }
+
+    /// Returns when [`Self::elect_best_logs`] next has work.
+    pub fn next_best_log_check(&self) -> Millis {
+        self.recovery.deadline()
     }
 
     /// Elects for leaderless partitions whose topics allow unclean elections.
@@ -560,6 +598,6 @@ impl Controller {
     }
 
     fn state(&self) -> State<'_> {
-        State { image: &self.image, config: &self.config }
+        State { image: &self.image, config: &self.config, reports: &self.reports }
     }
 }

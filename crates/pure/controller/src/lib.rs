@@ -23,6 +23,7 @@ mod exits;
 mod features;
 mod full_disks;
 mod heartbeats;
+mod log_reports;
 mod maintenance;
 mod mirror_configs;
 mod mutation_budget;
@@ -39,6 +40,7 @@ mod tier_guard;
 mod tokens;
 mod topic_names;
 mod topics;
+mod unclean_recovery;
 
 pub use acls::{acl_binding, deleted_acls, requested_acl};
 pub use balancer_configs::{BrokerList, check_balancer_config, check_balancer_list, is_balancer_config};
@@ -52,8 +54,7 @@ pub use outcome::{Outcome, Rejection};
 pub use placement::{PlacementError, UsableBroker, place};
 pub use producer_ids::BLOCK_LEN as PRODUCER_ID_BLOCK_LEN;
 pub use random::Random;
-pub use state::ControllerConfig;
-pub use state::TokenConfig;
+pub use state::{ControllerConfig, TokenConfig, second_incarnation};
 pub use tier_guard::lists_tiered_segments;
 pub use tokens::{
     REQUESTER_TOKEN_BYTES_MAX, REQUESTER_TOKENS_MAX, TOKEN_BYTES_MAX, TOKENS_MAX, TOKENS_PER_SWEEP,

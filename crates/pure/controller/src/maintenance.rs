@@ -9,15 +9,13 @@
 use std::collections::BTreeSet;
 
 use ottla_metadata::{ConfigResource, MetadataChanges, PartitionRegistration};
-use ottla_model::{NodeId, Uuid};
+use ottla_model::NodeId;
 use ottla_protocol::records::metadata::MetadataRecord;
 
 use crate::State;
 use crate::balancer_configs::BrokerList;
+use crate::log_reports::PartitionKey;
 use crate::partition_change::{Election, PartitionChange};
-
-/// A topic id and a partition index.
-type PartitionKey = (Uuid, i32);
 
 /// The elections that maintenance still requires.
 #[derive(Debug, Default)]

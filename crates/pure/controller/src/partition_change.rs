@@ -17,8 +17,20 @@ pub(crate) enum Election {
     Preferred,
     /// The current leader if it can stay, else the first replica that can lead without loss.
     Online,
-    /// As `Online`, and if there is none, any living replica, whatever it misses.
+    /// As `Online`, and if there is none, any living replica, whatever it misses. The best report is preferred.
     Unclean,
+    /// For a partition without ISR and ELR: the replica with the best reported log.
+    BestLog(Awaited),
+}
+
+/// The reports without which the best log is not elected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Awaited {
+    AllReplicas,
+    /// All replicas, if the partition has no last known leader.
+    LastKnownLeader,
+    /// The last known leader is elected if it can lead and has not reported.
+    Nothing,
 }
 
 /// The desired state of a partition. [`Self::build`] elects a leader and returns a record of the differences.
@@ -128,6 +140,9 @@ impl<'a> PartitionChange<'a> {
             }
             record.leader = elected.leader.0;
             if elected.unclean {
+                if self.replicas.len() > 1 {
+                    self.log_unclean_election(elected.leader);
+                }
                 record.isr = Some(vec![elected.leader.0]);
                 elr.clear();
                 if partition.leader_recovery_state != LeaderRecoveryState::Recovering {
@@ -245,22 +260,70 @@ impl<'a> PartitionChange<'a> {
         if let Some(leader) = candidates.min_by_key(|replica| in_maintenance.contains(replica)) {
             return clean(leader);
         }
-        if let [last_known] = self.partition.last_known_elr[..]
-            && self.state.elr_enabled()
-            && elr.is_empty()
-            && self.isr.is_empty()
-            // A cancelled reassignment may have removed its replica since it led.
-            && self.replicas.contains(&last_known)
-            && acceptable(last_known)
-        {
-            return unclean(last_known);
+        let has_lost_all = self.state.elr_enabled() && elr.is_empty() && self.isr.is_empty();
+        // A cancelled reassignment may have removed its replica since it led.
+        let last_known = match self.partition.last_known_elr[..] {
+            [id] if has_lost_all && self.replicas.contains(&id) => Some(id),
+            _ => None,
+        };
+        let best_log = |awaited| self.best_log(awaited, last_known, &in_maintenance);
+        let leader = match (self.election, &self.replicas[..]) {
+            (_, &[only]) if has_lost_all => acceptable(only).then_some(only),
+            (Election::Unclean, _) => {
+                best_log(Awaited::Nothing).or_else(|| self.likely_to_have_most(&in_maintenance))
+            }
+            // Unlike an operator's election, this one never does without the last known leader.
+            (Election::BestLog(Awaited::Nothing), _) if last_known.is_some_and(acceptable) => {
+                best_log(Awaited::Nothing)
+            }
+            (Election::BestLog(Awaited::AllReplicas), _) if has_lost_all => best_log(Awaited::AllReplicas),
+            (Election::BestLog(_), _) if has_lost_all => best_log(Awaited::LastKnownLeader),
+            _ => None,
+        };
+        leader.map_or(clean(NodeId::NONE), unclean)
+    }
+
+    /// Returns the acceptable replica with the best reported log, unless an awaited replica may have a better one.
+    fn best_log(
+        &self,
+        awaited: Awaited,
+        last_known: Option<NodeId>,
+        in_maintenance: &BTreeSet<NodeId>,
+    ) -> Option<NodeId> {
+        let (reports, key) = (self.state.reports, (self.topic_id, self.index));
+        let has_reported = |replica: &NodeId| reports.get(key, *replica).is_some();
+        let awaited: &[NodeId] = match (awaited, last_known) {
+            // No other log is known to be better than that of the last known leader.
+            (Awaited::Nothing, Some(id)) if self.is_acceptable(id) && !has_reported(&id) => return Some(id),
+            (Awaited::Nothing, _) => &[],
+            (Awaited::LastKnownLeader, Some(_)) => last_known.as_slice(),
+            (Awaited::LastKnownLeader, None) | (Awaited::AllReplicas, _) => &self.replicas,
+        };
+        if !awaited.iter().all(has_reported) {
+            return None;
         }
-        if self.election == Election::Unclean
-            && let Some(leader) = self.likely_to_have_most(&in_maintenance)
+        let mut ranked = self.replicas.clone();
+        ranked.retain(|id| self.is_acceptable(*id) || awaited.contains(id));
+        // A replica that is being added probably has less than one that does not report.
+        if ranked.iter().any(|id| !has_reported(id) && !self.adding.contains(id))
+            && !last_known.is_some_and(|id| ranked.contains(&id))
         {
-            return unclean(leader);
+            ranked.retain(|id| !self.adding.contains(id));
         }
-        clean(NodeId::NONE)
+        ranked.sort_by_key(|id| {
+            (!self.is_acceptable(*id), Some(*id) != last_known, in_maintenance.contains(id))
+        });
+        reports.best(key, &ranked).filter(|best| self.is_acceptable(*best))
+    }
+
+    fn log_unclean_election(&self, leader: NodeId) {
+        let describe = |replica: &NodeId| match self.state.reports.get((self.topic_id, self.index), *replica)
+        {
+            Some(report) => report.to_string(),
+            None => format!("broker {replica} has not reported"),
+        };
+        let reports = self.replicas.iter().map(describe).collect::<Vec<_>>().join(", ");
+        tracing::warn!("electing broker {leader} for {}-{} uncleanly: {reports}", self.topic, self.index);
     }
 
     /// Returns the first acceptable replica, preferring those that no reassignment is adding, since a new replica may
@@ -413,7 +476,7 @@ mod tests {
             delete_topic_enable: true,
             tokens: Default::default(),
         };
-        let state = State { image: &MetadataImage::default(), config: &config };
+        let state = State { image: &MetadataImage::default(), config: &config, reports: &Default::default() };
         let record = PartitionRecord { replicas: vec![1, 2], isr: vec![1], leader: 1, ..Default::default() };
         let partition = PartitionRegistration::from_record(&record).unwrap();
         let mut change = PartitionChange::new(state, "t", Uuid::ONE, 0, &partition);

@@ -1,4 +1,5 @@
-//! The state that the controls read: the image with all decisions so far, and the controller's own config.
+//! The state that the controls read: the image with all decisions so far, the controller's own config, and the brokers'
+//! reports of their logs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use ottla_model::{ConfigResourceType, NodeId, Uuid};
 use ottla_protocol::Str;
 
 use crate::balancer_configs::BrokerList;
+use crate::log_reports::LogReports;
 
 /// The node's configs that affect the controller's decisions.
 #[derive(Clone, Debug)]
@@ -34,6 +36,20 @@ pub struct ControllerConfig {
     pub tokens: TokenConfig,
 }
 
+impl ControllerConfig {
+    /// Returns whether an incarnation is one of the broker in this process.
+    pub(crate) fn is_own(&self, incarnation: Uuid) -> bool {
+        self.incarnation.is_some_and(|first| [first, second_incarnation(first)].contains(&incarnation))
+    }
+}
+
+/// Returns the incarnation with which a process registers again, to withdraw the claim that it has lost no records. It
+/// follows from the first, so that a controller in the same process still recognises its broker.
+pub fn second_incarnation(mut first: Uuid) -> Uuid {
+    first.0[15] ^= 0xff;
+    first
+}
+
 /// The directory of a replica that no broker has placed yet.
 const UNASSIGNED: Uuid = Uuid::ONE;
 /// The directory of a replica whose broker does not report directories.
@@ -43,6 +59,7 @@ const MIGRATING: Uuid = Uuid::ZERO;
 pub(crate) struct State<'a> {
     pub image: &'a MetadataImage,
     pub config: &'a ControllerConfig,
+    pub reports: &'a LogReports,
 }
 
 impl State<'_> {

@@ -26,6 +26,7 @@ use ottla_protocol::api::describe_quorum::{
 };
 use ottla_protocol::api::envelope::EnvelopeRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
+use ottla_protocol::api::report_logs::ReportLogsRequest;
 use ottla_protocol::api::watch_broker::WatchBrokerRequest;
 use ottla_protocol::{ApiKey, Request, Versions};
 use parking_lot::Mutex;
@@ -43,6 +44,8 @@ const RETRY_WINDOW: Duration = Duration::from_secs(60);
 /// because a new leader becomes active within milliseconds, and then doubles.
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(50);
+/// How long a report of logs may take, after which the next one uses a new connection.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of idle connections. Each request in flight has its own connection, so none blocks another.
 const IDLE_CONNECTIONS_MAX: usize = 8;
 
@@ -122,6 +125,37 @@ impl ControllerClient {
     pub async fn keep_watched(self, request: WatchBrokerRequest) {
         let (network, quorum) = (Arc::clone(&self.0.network), self.0.local.leader().clone());
         Watches { network, quorum, request }.keep().await;
+    }
+
+    /// Makes one attempt to send a report, which the caller repeats in any case. Sends nothing to a controller without
+    /// the API. The caller keeps the `connection` between its reports.
+    pub async fn report_logs(
+        &self,
+        connection: &mut Option<(NodeAddress, NodeClient)>,
+        request: ReportLogsRequest,
+    ) {
+        let (leader, inner) = (self.leader(), &self.0);
+        if leader.leader == Some(inner.node_id) {
+            let response = inner.local.report_logs(request).await;
+            tracing::debug!(?response, "reported logs to the local controller");
+            return;
+        }
+        let Some(address) = leader.address else { return };
+        let call = async {
+            let mut client = match connection.take().filter(|(known, _)| *known == address) {
+                Some((_, client)) => client,
+                None => security::connect(&inner.network, &address, &inner.client_id, REPORT_TIMEOUT).await?,
+            };
+            let response = client.call_private(&request).await?;
+            *connection = Some((address.clone(), client));
+            Ok::<_, RpcError>(response)
+        };
+        let mut leaders = inner.local.leader().clone();
+        tokio::select! {
+            biased;
+            response = call => tracing::debug!(%address, ?response, "reported logs to the controller"),
+            _ = leaders.wait_for(|known| known.leader != leader.leader) => {}
+        }
     }
 
     /// Makes later requests use new connections. If one connection got no response, the idle ones may be dead too.

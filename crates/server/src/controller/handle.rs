@@ -2,7 +2,7 @@
 //!
 //! Only the requests of clients count against the inbox's limit. The cluster's availability depends on the other
 //! messages: those of the quorum and of this node's threads, and the nodes' registrations, heartbeats, ISR changes,
-//! directory assignments and producer id allocations. Each node has only a few of them in flight.
+//! log reports, directory assignments and producer id allocations. Each node has only a few of them in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
@@ -40,6 +40,7 @@ use ottla_protocol::api::incremental_alter_configs::{
 use ottla_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
+use ottla_protocol::api::report_logs::{ReportLogsRequest, ReportLogsResponse};
 use ottla_protocol::api::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use ottla_protocol::api::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 use ottla_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -310,6 +311,15 @@ impl ControllerHandle {
     ) -> Result<BrokerHeartbeatResponse, ControllerError> {
         let decide = move |now, controller: &mut Controller| controller.heartbeat(now, &request);
         self.decide(Recipient::Broker, Atomicity::Splittable, decide).await
+    }
+
+    pub async fn report_logs(
+        &self,
+        request: ReportLogsRequest,
+    ) -> Result<ReportLogsResponse, ControllerError> {
+        let decide =
+            move |now, controller: &mut Controller| Outcome::answer(controller.report_logs(now, &request));
+        self.decide(Recipient::Broker, Atomicity::Atomic, decide).await
     }
 
     /// Reports that the connection used by a broker with this epoch has closed; the broker may be down.

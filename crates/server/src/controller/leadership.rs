@@ -83,6 +83,10 @@ impl Active {
         if !records.is_empty() {
             return records;
         }
+        let records = self.controller.elect_best_logs(now);
+        if !records.is_empty() {
+            return records;
+        }
         let records = self.controller.elect_for_maintenance();
         if !records.is_empty() {
             tracing::info!(partitions = records.len(), "moving leaders because of broker maintenance");
@@ -135,7 +139,8 @@ impl Active {
         };
         let balance = intervals.balance_ms.map_or(Millis::MAX, |_| self.next_balance);
         let session_end = self.controller.next_session_end().unwrap_or(Millis::MAX);
-        no_op.min(session_end).min(balance).min(self.next_unclean).min(self.next_token_sweep)
+        let election = balance.min(self.next_unclean).min(self.controller.next_best_log_check());
+        no_op.min(session_end).min(election).min(self.next_token_sweep)
     }
 
     pub fn pending(&mut self, recipient: Recipient) -> &mut Pending {

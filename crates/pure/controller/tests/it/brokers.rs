@@ -158,3 +158,16 @@ fn reports_of_leaders_are_checked() {
     assert_eq!(cluster.heartbeat(2, true), (0, true, true), "leads nothing");
     assert_eq!(cluster.alter("t", 1, &[1, 2]), 107, "a fenced broker is not in sync");
 }
+
+#[test]
+fn broker_in_the_controllers_process_keeps_its_session_after_withdrawing_its_claim() {
+    let mut cluster = Cluster::new(WITH_ELR);
+    let first = crate::cluster::config().incarnation.unwrap();
+    for incarnation in [first, ottla_controller::second_incarnation(first)] {
+        let earlier = cluster.epochs.get(&100).copied();
+        assert_eq!(cluster.register(100, u128::from_be_bytes(incarnation.0) - 1000, -1), 0);
+        assert!(Some(cluster.epochs[&100]) > earlier);
+    }
+    assert_eq!(cluster.heartbeat(100, false), (0, false, false));
+    assert_eq!(cluster.controller.next_session_end(), None);
+}

@@ -61,11 +61,11 @@ fn random_requests_keep_partitions_consistent() {
         world.run(&format!(
             "create t replicas=1,2 unclean.leader.election.enable={unclean} min.insync.replicas={min_isr}"
         ));
-        for step in 0..120 {
+        for step in 0..150 {
             let broker = 1 + random.below(4);
             let others = (1..=4).filter(|id| *id != broker && random.below(2) == 0);
             let brokers = others.fold(broker.to_string(), |list, id| format!("{list},{id}"));
-            let command = match random.below(14) {
+            let command = match random.below(17) {
                 0 | 1 => format!("heartbeat {broker}"),
                 2 | 3 => format!("heartbeat {broker} fence"),
                 4 => format!("register {broker} incarnation={step}"),
@@ -75,6 +75,8 @@ fn random_requests_keep_partitions_consistent() {
                 8 => "balance".to_owned(),
                 9 => format!("config balancer.maintenance.brokers={brokers}"),
                 10 => "maintain".to_owned(),
+                11 | 12 => format!("report {broker} t-0 last={} end={step}", random.below(3)),
+                13 => "recover".to_owned(),
                 _ if world.run("show t").contains("leader=-1") => continue,
                 _ => format!("alter t-0 isr={brokers}"),
             };

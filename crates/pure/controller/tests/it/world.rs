@@ -27,6 +27,7 @@ use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
+use ottla_protocol::api::report_logs::{ReportLogsRequest, ReportedLog, ReportedTopic};
 use ottla_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -121,6 +122,9 @@ impl World {
                 let records = self.cluster.controller.elect_uncleanly();
                 self.append(records);
             }
+            "quietly" => _ = self.run(command.trim_start_matches("quietly ")),
+            "report" => self.report(words),
+            "recover" => self.recover(),
             "config" => self.config(words),
             "maintain" => {
                 let records = self.cluster.controller.elect_for_maintenance();
@@ -348,6 +352,40 @@ impl World {
         self.perform(outcome, |response| {
             format!("reassign {topic}-{index}: {}", error(response.responses[0].partitions[0].error_code))
         });
+    }
+
+    /// `report 1 t-0 last=3 end=70`: the other epochs are the right ones unless given as a difference.
+    fn report(&mut self, words: &Words<'_>) {
+        let broker_id = brokers(words).next().unwrap();
+        let (topic, index) = topic_partition(words.plain().nth(1).unwrap());
+        let topic_id = self.cluster.controller.image().topics.id(topic).unwrap();
+        let log = ReportedLog {
+            partition_index: index,
+            leader_epoch: self.cluster.partition(topic, index).leader_epoch.0
+                + words.number("leader-epoch", 0) as i32,
+            last_epoch: words.number("last", 0) as i32,
+            end_offset: words.number("end", 0),
+        };
+        let request = ReportLogsRequest {
+            broker_id,
+            broker_epoch: self.epochs[&broker_id] + words.number("broker-epoch", 0),
+            topics: vec![ReportedTopic { topic_id, partitions: vec![log] }],
+        };
+        let code = self.cluster.controller.report_logs(self.cluster.now, &request).error_code;
+        if code != 0 {
+            self.say(format!("report {broker_id}: {}", error(code)));
+        }
+    }
+
+    /// Elects the best logs, or prints when the controller checks again without an event.
+    fn recover(&mut self) {
+        let records = self.cluster.controller.elect_best_logs(self.cluster.now);
+        match self.cluster.controller.next_best_log_check() {
+            _ if !records.is_empty() => self.say("recover"),
+            Millis::MAX => self.say("recover: waits"),
+            next => self.say(format!("recover: waits until {}", next.0)),
+        }
+        self.append(records);
     }
 
     /// `elect preferred t-0`

@@ -15,5 +15,6 @@ pub mod find_coordinator;
 pub mod mirrors;
 pub mod quorum;
 pub mod rebuild_tier;
+pub mod report_logs;
 pub mod telemetry;
 pub mod watch_broker;

@@ -1,0 +1,113 @@
+//! Where the logs of leaderless partitions end, as their brokers report it, and which of them is the best.
+//!
+//! Like the sessions, this state is not in the metadata log. Brokers repeat their reports for a new controller.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use ottla_metadata::{MetadataChanges, MetadataImage};
+use ottla_model::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
+use ottla_protocol::api::report_logs::ReportLogsRequest;
+
+/// A topic id and a partition index.
+pub(crate) type PartitionKey = (Uuid, i32);
+
+/// The latest report of each replica of the partitions without a leader.
+#[derive(Debug, Default)]
+pub(crate) struct LogReports(BTreeMap<PartitionKey, BTreeMap<NodeId, LogReport>>);
+
+/// The end of one replica's log. It holds until the broker restarts or the leader epoch changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogReport {
+    replica: NodeId,
+    broker_epoch: BrokerEpoch,
+    leader_epoch: LeaderEpoch,
+    /// The epoch of the last batch, if there is one.
+    last_epoch: Option<LeaderEpoch>,
+    end: Offset,
+}
+
+impl LogReports {
+    /// Stores the reports that match `image`, and returns the partitions for which they are new. The caller has checked
+    /// the broker's epoch.
+    pub fn insert(&mut self, image: &MetadataImage, request: &ReportLogsRequest) -> Vec<PartitionKey> {
+        let replica = NodeId(request.broker_id);
+        let mut changed = Vec::new();
+        for topic in &request.topics {
+            for log in &topic.partitions {
+                let key = (topic.topic_id, log.partition_index);
+                let report = LogReport {
+                    replica,
+                    broker_epoch: BrokerEpoch(request.broker_epoch),
+                    leader_epoch: LeaderEpoch(log.leader_epoch),
+                    last_epoch: (log.last_epoch >= 0).then_some(LeaderEpoch(log.last_epoch)),
+                    end: Offset(log.end_offset),
+                };
+                let is_wanted = image.topics.partition(key.0, key.1).is_some_and(|known| {
+                    !known.has_leader()
+                        && known.leader_epoch == report.leader_epoch
+                        && known.replicas.contains(&replica)
+                });
+                if is_wanted && self.0.entry(key).or_default().insert(replica, report) != Some(report) {
+                    changed.push(key);
+                }
+            }
+        }
+        changed
+    }
+
+    /// Drops the reports that the `changes`, which led to `image`, have made obsolete.
+    pub fn update(&mut self, image: &MetadataImage, changes: &MetadataChanges) {
+        if self.0.is_empty() {
+            return;
+        }
+        for key in changed_partitions(changes) {
+            let epoch = image.topics.partition(key.0, key.1).map(|known| known.leader_epoch);
+            if self.of(key).all(|report| Some(report.leader_epoch) != epoch) {
+                self.0.remove(&key);
+            }
+        }
+        for &id in &changes.brokers {
+            let epoch = image.cluster.broker(id).map(|broker| broker.epoch);
+            for reports in self.0.values_mut() {
+                reports.retain(|replica, report| *replica != id || Some(report.broker_epoch) == epoch);
+            }
+        }
+    }
+
+    /// Returns all reports for a partition.
+    fn of(&self, key: PartitionKey) -> impl Iterator<Item = &LogReport> {
+        self.0.get(&key).into_iter().flat_map(BTreeMap::values)
+    }
+
+    pub fn get(&self, key: PartitionKey, replica: NodeId) -> Option<&LogReport> {
+        self.0.get(&key)?.get(&replica)
+    }
+
+    /// Returns the one of `replicas` that has reported the highest epoch, and then the highest offset. Among equal
+    /// logs, it returns the first.
+    ///
+    /// A log without batches competes by its offset alone, because retention may have emptied the most complete log.
+    pub fn best(&self, key: PartitionKey, replicas: &[NodeId]) -> Option<NodeId> {
+        let reports = || replicas.iter().filter_map(|replica| self.get(key, *replica));
+        let highest_epoch = reports().filter_map(|report| report.last_epoch).max();
+        let best = reports().min_by_key(|report| Reverse((report.last_epoch.or(highest_epoch), report.end)));
+        best.map(|report| report.replica)
+    }
+}
+
+impl fmt::Display for LogReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "broker {} ends at offset {}", self.replica, self.end)?;
+        match self.last_epoch {
+            Some(epoch) => write!(f, " in epoch {epoch}"),
+            None => f.write_str(" and is empty"),
+        }
+    }
+}
+
+/// Returns the partitions that were created, changed or deleted.
+pub(crate) fn changed_partitions(changes: &MetadataChanges) -> impl Iterator<Item = PartitionKey> {
+    changes.topics.iter().flat_map(|(id, change)| change.partitions.iter().map(move |index| (*id, *index)))
+}
