@@ -58,6 +58,8 @@ pub struct Loaded {
     pub logs: usize,
     pub bytes_scanned: u64,
     pub clean: bool,
+    /// The logs that are missing, or lack records which the exit of a process cannot have lost.
+    pub incomplete: usize,
 }
 
 impl Reconciler {
@@ -100,7 +102,7 @@ impl Reconciler {
         let (broker, log_dirs) = (Arc::clone(&self.broker), Arc::clone(&self.log_dirs));
         let layers = broker.layers_of(image);
         let threads = broker.layers().get(broker_key!("num.recovery.threads.per.data.dir")) as usize;
-        let mut sum = Loaded { logs: 0, bytes_scanned: 0, clean: true };
+        let mut sum = Loaded { logs: 0, bytes_scanned: 0, clean: true, incomplete: 0 };
         let mut last_fault = None;
         for (index, dir) in log_dirs.opened().iter().enumerate() {
             let choose = |partition: &TopicPartition, topic_id: Option<Uuid>| {
@@ -117,6 +119,7 @@ impl Reconciler {
             };
             sum.bytes_scanned += found.report.bytes_scanned;
             sum.clean &= found.clean;
+            sum.incomplete += found.report.logs_shortened;
             if !found.deleted_dirs.is_empty() {
                 let (partitions, dir) = (found.deleted_dirs.len(), &dir.dir);
                 info!(dir = %dir.path().display(), partitions, "removing leftover directories of deleted partitions");
@@ -136,7 +139,7 @@ impl Reconciler {
             return Err(error);
         }
         self.promote_abandoned_futures(image)?;
-        self.report_missing_logs(image);
+        sum.incomplete += self.report_missing_logs(image);
         Ok(sum)
     }
 

@@ -43,7 +43,7 @@ pub struct Registration {
     pub rack: Option<String>,
     /// The ids of the online log directories.
     pub directories: Vec<Uuid>,
-    /// The broker epoch from the clean shutdown marker, or -1 if there is none.
+    /// The broker epoch of the previous process if none of its writes are lost, or else -1.
     pub previous_epoch: BrokerEpoch,
 }
 

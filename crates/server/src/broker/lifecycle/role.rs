@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_commit_log::StorageError;
+use ottla_controller::second_incarnation;
 use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, ConfigResourceType};
 use ottla_protocol::api::watch_broker::WatchBrokerRequest;
@@ -13,7 +14,9 @@ use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
 use super::background::Background;
+use super::claims;
 use super::heartbeat::{BrokerLifecycle, LifecycleError, Registration};
+use super::log_reports::LogReporter;
 use crate::broker::log_dirs::LogReplacer;
 use crate::broker::parts::Broker;
 use crate::config::Endpoint;
@@ -54,18 +57,25 @@ pub struct BrokerRole {
     heartbeats: Option<JoinHandle<()>>,
     /// Keeps the watch connections. Dropping it closes them.
     watches: JoinSet<()>,
+    reporter: Arc<LogReporter>,
+    /// Runs the reporter. Dropping it stops the task.
+    reports: JoinSet<()>,
     background: Option<Background>,
 }
 
 /// Applies each new metadata image to the broker.
-struct BrokerPublisher(Arc<Broker>);
+struct BrokerPublisher {
+    broker: Arc<Broker>,
+    reporter: Arc<LogReporter>,
+}
 
 impl Publisher for BrokerPublisher {
     fn publish(&mut self, changes: &MetadataChanges, image: &Arc<MetadataImage>) {
-        self.0.reconciler.lock().apply(image, changes);
+        self.broker.reconciler.lock().apply(image, changes);
+        self.reporter.update(image, changes);
         // `cordoned.log.dirs` may have changed.
         if changes.configs.iter().any(|resource| resource.kind == ConfigResourceType::Broker) {
-            self.0.log_dirs.changed.notify_one();
+            self.broker.log_dirs.changed.notify_one();
         }
     }
 }
@@ -79,7 +89,7 @@ impl BrokerRole {
         metadata: &MetadataHandle,
         publishing: &ControllerHandle,
     ) -> Result<Self, StartError> {
-        registration.previous_epoch = previous_epoch(broker);
+        registration.previous_epoch = loops::run_long_here(|| claims::previous_epoch(&broker.log_dirs));
         let lifecycle = BrokerLifecycle::new(
             &broker.context.config,
             broker.context.controller.clone(),
@@ -89,8 +99,23 @@ impl BrokerRole {
         );
         // Register before loading, so that the image is at least as recent as the start of this process.
         lifecycle.register(&registration).await?;
+        claims::revoke(&broker.log_dirs);
         let loaded = loops::run_long_here(|| broker.reconciler.lock().load(&broker.image()))?;
-        publishing.add_publisher(Box::new(BrokerPublisher(Arc::clone(broker)))).await?;
+        // Loading has removed the signs of the loss. A crash here is still safe: the broker is fenced, and no file has
+        // its new epoch.
+        if loaded.incomplete > 0 && registration.previous_epoch != BrokerEpoch::NONE {
+            warn!(
+                logs = loaded.incomplete,
+                "logs have lost records: registering again to report an unclean shutdown"
+            );
+            registration.incarnation = second_incarnation(registration.incarnation);
+            registration.previous_epoch = BrokerEpoch::NONE;
+            lifecycle.register(&registration).await?;
+        }
+        claims::write(&broker.log_dirs, lifecycle.epoch());
+        let reporter = LogReporter::new(Arc::clone(&broker.context), Arc::clone(&broker.partitions));
+        let publisher = BrokerPublisher { broker: Arc::clone(broker), reporter: Arc::clone(&reporter) };
+        publishing.add_publisher(Box::new(publisher)).await?;
         for dir in broker.log_dirs.online() {
             info!("data in {}", absolute(dir.dir.path().to_owned()).display());
         }
@@ -109,6 +134,8 @@ impl BrokerRole {
             lifecycle,
             heartbeats: None,
             watches: JoinSet::new(),
+            reporter,
+            reports: JoinSet::new(),
             background: None,
         })
     }
@@ -130,6 +157,7 @@ impl BrokerRole {
         self.broker.reconciler.lock().resume_moves(&replacer);
         let (alive, registration) = (self.lifecycle.clone(), self.registration.clone());
         self.heartbeats = Some(tokio::spawn(async move { alive.keep_alive(&registration).await }));
+        self.reports.spawn(Arc::clone(&self.reporter).run(self.lifecycle.epoch()));
         self.background = Some(Background::start(&self.broker));
         Ok(())
     }
@@ -175,24 +203,20 @@ impl BrokerRole {
             heartbeats.abort();
             let _ = heartbeats.await;
         }
+        self.reports.shutdown().await;
         self.broker.log_dir_moves.stop().await;
         self.broker.replication.fetchers.stop();
         self.broker.mirrors.stop();
         let epoch = self.lifecycle.epoch();
-        let closed = loops::run_long(move || self.broker.reconciler.lock().close(epoch)).await;
+        let close = move || {
+            let closed = self.broker.reconciler.lock().close(epoch);
+            closed.inspect_err(|_| claims::revoke(&self.broker.log_dirs))
+        };
+        let closed = loops::run_long(close).await;
         if let Ok(Err(error)) = closed {
             error!(%error, "a log could not be closed cleanly; the next start will recover it");
         }
     }
-}
-
-/// Returns the broker epoch of the last clean shutdown, if all directories of `log.dirs` are online and their markers
-/// agree.
-fn previous_epoch(broker: &Broker) -> BrokerEpoch {
-    // An unreadable marker counts as missing. The directory is detected as offline when its logs are loaded.
-    let mut epochs = broker.log_dirs.opened().iter().map(|dir| dir.dir.clean_marker().ok().flatten());
-    let first = epochs.next().flatten().filter(|_| !broker.log_dirs.any_offline());
-    if epochs.all(|epoch| epoch == first) { first.unwrap_or(BrokerEpoch::NONE) } else { BrokerEpoch::NONE }
 }
 
 fn absolute(path: PathBuf) -> PathBuf {

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla_commit_log::{Journal, JournalConfig, LogDir, StorageError};
+use ottla_commit_log::{Journal, JournalConfig, LogDir, StorageError, claim};
 use ottla_metadata::{PartitionRegistration, broker_key, full_directory};
 use ottla_model::Uuid;
 use ottla_runtime::random;
@@ -204,6 +204,7 @@ impl LogDirs {
         let table = self.partitions.table();
         table.partitions().filter(|known| known.dir_id == id).for_each(|lost| self.retire(lost));
         self.changed.notify_one();
+        claim::revoke(&*dir.dir.shared_disk(), dir.dir.path());
         if all_failed {
             self.fault.send_replace(Some("all log directories have failed".to_owned()));
         }

@@ -8,14 +8,19 @@ use super::Reconciler;
 
 impl Reconciler {
     /// Warns of each partition that restarts empty, and counts the missing logs that another replica will supply.
-    pub(super) fn report_missing_logs(&self, image: &MetadataImage) {
-        let mut replicated = 0;
+    /// Returns the number of missing logs that the controller takes for complete.
+    pub(super) fn report_missing_logs(&self, image: &MetadataImage) -> usize {
+        let (mut replicated, mut eligible) = (0, 0);
         for topic in image.topics.iter() {
             for (&index, known) in &topic.partitions {
                 let partition = TopicPartition::new(topic.name.clone(), index);
                 if !self.may_create(topic.id, index, known) || self.loaded.contains_key(&partition) {
                     continue;
                 }
+                // The controller itself removes a replica from the ELR if its directory has gone.
+                let assigned = known.directory(self.broker.node_id);
+                let has_dir = self.log_dirs.online().any(|dir| dir.is_assigned(assigned));
+                eligible += usize::from(has_dir && known.elr.contains(&self.broker.node_id));
                 let mut electable = known.isr.iter().chain(&known.elr).chain(&known.last_known_elr);
                 if electable.any(|id| *id != self.broker.node_id) {
                     replicated += 1;
@@ -29,5 +34,6 @@ impl Reconciler {
         if replicated > 0 {
             info!(partitions = replicated, "fetching missing logs from other replicas");
         }
+        eligible
     }
 }
