@@ -7,7 +7,8 @@
 //! The other modules are [`host`] (a node and its machine), [`client`] (clients that use the wire protocol), [`ledger`]
 //! (the responses that clients received, and checks of them), [`invariants`] (continuous checks across replicas),
 //! [`faults`] (injected faults), [`scenario`] (scripted faults), `full_disks` (availability with full disks),
-//! `failover` (which brokers are fenced, and when) and [`tamper`] (planted bugs in a broker).
+//! `failover` (which brokers are fenced, and when), `outages` (the loss of all replicas) and [`tamper`] (planted bugs
+//! in a broker).
 //!
 //! The workloads [`transactions`], [`groups`], [`tiering`], [`balancing`] and [`mirroring`] have their own clients and
 //! checks. They share `run` (the phases of a run), `session` (routing and retries) and [`journal`] (what their clients
@@ -38,6 +39,7 @@ pub mod life;
 pub mod mirroring;
 mod mixed;
 pub mod net;
+mod outages;
 mod properties;
 mod run;
 pub mod scenario;
@@ -49,5 +51,5 @@ pub mod transactions;
 pub mod world;
 
 pub use layout::Scenario;
-pub use mixed::{run, run_scenario};
+pub use mixed::{run, run_scenario, run_scenario_with};
 pub use world::Report;

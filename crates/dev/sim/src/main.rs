@@ -83,9 +83,10 @@ impl Sum {
     fn run(&mut self, seed: u64, args: &Args) -> Result<(), Failure> {
         let shows =
             |all: &[PlantedBug]| args.planted_bug.is_none_or(|planted_bug| all.contains(&planted_bug));
-        if args.world == Kind::Scenarios {
+        let needs_scenarios = args.planted_bug.is_some() && shows(&PlantedBug::OF_SCENARIOS);
+        if args.world == Kind::Scenarios || args.world == Kind::All && needs_scenarios {
             for scenario in cluster::Scenario::ALL {
-                self.add(cluster::run_scenario(seed, scenario)?);
+                self.add(cluster::run_scenario_with(seed, scenario, args.planted_bug)?);
             }
             return Ok(());
         }

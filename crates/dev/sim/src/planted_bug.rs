@@ -5,7 +5,7 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_commit_log::disk::DirEntry;
+use ottla_commit_log::disk::{DirEntry, FileIdentity};
 use ottla_commit_log::{Disk, DiskFile, OpenMode, SimDisk, names};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -34,6 +34,8 @@ pub enum PlantedBug {
     SkipBrokerEpoch,
     /// A broker that comes back after a crash is taken for one that stopped cleanly.
     TakeCrashForStop,
+    /// A broker claims to have all its records if its machine has not rebooted, even after a remount.
+    ClaimByBootId,
     /// A leader treats its ISR change as committed, but the controller never receives it. The high watermark then
     /// advances without replicas that may be elected.
     AssumeInSync,
@@ -132,6 +134,9 @@ impl PlantedBug {
         Self::MixAssignments,
     ];
 
+    /// Those that the scripted scenarios show.
+    pub const OF_SCENARIOS: [Self; 1] = [Self::ClaimByBootId];
+
     /// Those that the workload of transactions shows.
     pub const OF_TRANSACTIONS: [Self; 10] = [
         Self::AcceptLateEndTxn,
@@ -169,7 +174,14 @@ impl PlantedBug {
         [Self::ForgetSync, Self::RepeatForward, Self::ReorderForwards, Self::DelayEvent, Self::DropEvent];
 
     fn is_of_disk(self) -> bool {
-        matches!(self, Self::ForgetSync | Self::ForgetRecords | Self::ForgetVote | Self::ForgetNames)
+        matches!(
+            self,
+            Self::ForgetSync
+                | Self::ForgetRecords
+                | Self::ForgetVote
+                | Self::ForgetNames
+                | Self::ClaimByBootId
+        )
     }
 }
 
@@ -252,6 +264,13 @@ impl Disk for LyingDisk {
 
     fn free_inodes(&self, path: &Path) -> io::Result<Option<u64>> {
         self.disk.free_inodes(path)
+    }
+
+    fn identity(&self, path: &Path) -> io::Result<Option<FileIdentity>> {
+        Ok(self.disk.identity(path)?.map(|identity| match self.planted_bug {
+            PlantedBug::ClaimByBootId => FileIdentity { mount_id: 0, inode: 0, ..identity },
+            _ => identity,
+        }))
     }
 }
 

@@ -2,8 +2,9 @@
 //!
 //! Acknowledged bytes are in the page caches of the ISR, so only one host loses power at a time, and the next only
 //! after all replicas are in sync again. Any number of processes may crash, but not while a host that lost power is out
-//! of sync, because a controller cannot distinguish the two cases. If every record is synced before it is acknowledged,
-//! any number of hosts may lose power at any time, even all at once.
+//! of sync, because Apache Kafka cannot distinguish the two cases. If every record is synced before it is acknowledged,
+//! any number of hosts may lose power at any time, even all at once. A volume that is mounted again counts as a power
+//! loss.
 //!
 //! Nodes also shut down on request, and disks fail writes and syncs until the next start. A failed sync counts as a
 //! power loss. One of two log directories may fail on its own, but not while its node starts. A disk may also run full
@@ -24,7 +25,11 @@ pub fn inject(world: &mut World) {
     match world.random.below(21) {
         0 | 1 if is_up && !world.has_lost_power() => world.crash(id, CrashImage::ProcessKilled),
         2 if is_up && world.may_lose_power() => world.crash(id, CrashImage::LoseUnsynced),
-        3 | 4 if is_up && world.may_lose_power() => {
+        4 if is_up && world.may_lose_power() => {
+            let image = CrashImage::Torn(world.random.number());
+            world.remount(id, image);
+        }
+        3 if is_up && world.may_lose_power() => {
             let image = CrashImage::Torn(world.random.number());
             world.crash(id, image);
         }

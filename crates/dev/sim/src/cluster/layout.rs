@@ -123,10 +123,18 @@ pub enum Scenario {
     ProcessesAreKilled,
     /// Firewalls and proxies make live brokers look like killed ones.
     ConnectionsAreRejected,
+    /// All brokers are killed, and one returns before the others.
+    AllProcessesDie,
+    /// All brokers lose power with unequal logs, and the longest returns last.
+    AllReplicasLosePower,
+    /// As above, but the machines keep running and mount their volumes again.
+    AllVolumesAreRemounted,
+    /// The eligible replicas lose their last segments after a clean shutdown.
+    LastSegmentsAreDeleted,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 12] = [
         Self::LeaderStopsWithPendingAcks,
         Self::LeaderCrashesWithPendingAcks,
         Self::SegmentTailIsLost,
@@ -135,6 +143,10 @@ impl Scenario {
         Self::AllDisksAreFull,
         Self::ProcessesAreKilled,
         Self::ConnectionsAreRejected,
+        Self::AllProcessesDie,
+        Self::AllReplicasLosePower,
+        Self::AllVolumesAreRemounted,
+        Self::LastSegmentsAreDeleted,
     ];
 
     /// Returns the lines that the scenario adds to each node's properties.

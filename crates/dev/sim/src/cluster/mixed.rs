@@ -21,7 +21,16 @@ pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<R
 
 /// Runs one seed with the faults of a scenario, then audits the result.
 pub fn run_scenario(seed: u64, scenario: Scenario) -> Result<Report, Failure> {
-    simulate(seed, None, Workload::Scenario(scenario), |world| {
+    run_scenario_with(seed, scenario, None)
+}
+
+/// Like [`run_scenario`], with a planted bug.
+pub fn run_scenario_with(
+    seed: u64,
+    scenario: Scenario,
+    planted_bug: Option<PlantedBug>,
+) -> Result<Report, Failure> {
+    simulate(seed, planted_bug, Workload::Scenario(scenario), |world| {
         scenario.play(world)?;
         world.recover()?;
         world.audit_and_report()

@@ -16,7 +16,7 @@ use ottla_record::Batches;
 use super::layout::Scenario;
 use super::topics::{PARTITIONS, TOPIC};
 use super::world::World;
-use super::{failover, full_disks};
+use super::{failover, full_disks, outages};
 
 /// How long a script waits for the cluster to reach a state.
 const WAIT_MS_MAX: u64 = 30_000;
@@ -43,6 +43,10 @@ impl Scenario {
             Self::AllDisksAreFull => full_disks::fill_all(world, FULL_DISK_MS_MAX),
             Self::ProcessesAreKilled => failover::kill_processes(world),
             Self::ConnectionsAreRejected => failover::reject_connections(world),
+            Self::AllProcessesDie => outages::kill_all(world),
+            Self::AllReplicasLosePower => outages::lose_page_caches(world, SimDisk::crash),
+            Self::AllVolumesAreRemounted => outages::lose_page_caches(world, SimDisk::remount),
+            Self::LastSegmentsAreDeleted => outages::delete_last_segments(world),
         }
     }
 
@@ -76,7 +80,9 @@ impl Scenario {
     /// The broker leads one partition and follows the others, and loses a tail of each.
     fn lose_tails(self, world: &mut World, id: i32) -> Result<(), String> {
         world.kill(id);
-        let disk = world.hosts[id as usize - 1].disk.clone();
+        // The machine boots again, with all that the process wrote except for the tails.
+        let disk = world.hosts[id as usize - 1].disk.crash(CrashImage::LoseUnsynced);
+        world.hosts[id as usize - 1].disk = disk.clone();
         for partition in 0..PARTITIONS {
             let dir = Path::new("/data").join(format!("{TOPIC}-{partition}"));
             let segments = segments(&disk, partition);

@@ -385,6 +385,14 @@ impl World {
         self.crash_for(id, image, 9_000);
     }
 
+    /// Crashes a running node whose volume is then mounted again, without a reboot.
+    pub fn remount(&mut self, id: i32, image: CrashImage) {
+        let disk = self.hosts[id as usize - 1].disk.remount(image);
+        self.crash(id, image);
+        self.note(format!("host {id} has not rebooted, and mounts its volume again"));
+        self.hosts[id as usize - 1].disk = disk;
+    }
+
     /// Kills a node's process. It stays down until [`Self::start`].
     pub(super) fn kill(&mut self, id: i32) {
         self.crash(id, CrashImage::ProcessKilled);

@@ -1,7 +1,7 @@
 //! Fixed seeds of the simulation of whole nodes.
 
-use ottla_sim::Failure;
-use ottla_sim::cluster::{Report, Scenario, run, run_scenario};
+use ottla_sim::cluster::{Report, Scenario, run, run_scenario, run_scenario_with};
+use ottla_sim::{Failure, PlantedBug};
 
 fn clean(seed: u64, seconds: u64) -> Report {
     passed(run(seed, seconds, None))
@@ -53,6 +53,30 @@ fn killed_brokers_are_fenced_before_any_timeout() {
 #[test]
 fn live_brokers_keep_their_sessions_behind_firewalls_and_proxies() {
     assert_eq!(passed(run_scenario(0, Scenario::ConnectionsAreRejected)).crashes, 1);
+}
+
+#[test]
+fn outage_of_all_processes_leaves_the_replicas_eligible() {
+    assert_eq!(passed(run_scenario(0, Scenario::AllProcessesDie)).crashes, 3);
+}
+
+#[test]
+fn outage_of_all_machines_ends_with_the_election_of_the_best_log() {
+    assert_eq!(passed(run_scenario(0, Scenario::AllReplicasLosePower)).crashes, 4);
+}
+
+#[test]
+fn outage_of_all_volumes_loses_records_only_with_a_claim_by_boot_id() {
+    let run = |planted_bug| run_scenario_with(0, Scenario::AllVolumesAreRemounted, planted_bug);
+    assert_eq!(passed(run(None)).crashes, 4);
+    let what = run(Some(PlantedBug::ClaimByBootId)).expect_err("the planted bug is found").what;
+    assert!(what.contains("is back, may lead and ends at"), "{what}");
+}
+
+#[test]
+fn outage_with_deleted_segments_withdraws_the_claims_even_across_a_crash() {
+    let report = passed(run_scenario(0, Scenario::LastSegmentsAreDeleted));
+    assert_eq!((report.stops, report.crashes), (2, 5));
 }
 
 #[test]
