@@ -1,6 +1,8 @@
 //! Lasting failures: a log directory that fails while its broker keeps running, and partitions that lose their whole
 //! ISR.
 
+mod outages;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -27,6 +29,12 @@ pub const TESTS: &[Named] = &[
     ("unclean_election", unclean_election),
     ("killed_leader", killed_leader),
     ("stopped_leader", stopped_leader),
+    ("outage_late_replica", outages::late_replica),
+    ("outage_absent_replica", outages::absent_replica),
+    ("outage_unclean_election", outages::unclean_election),
+    ("outage_killed_processes", outages::killed_processes),
+    ("outage_deleted_segment", outages::deleted_segment),
+    ("outage_deleted_partition", outages::deleted_partition),
 ];
 
 const TOPIC: &str = "failures";

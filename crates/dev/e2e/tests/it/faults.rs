@@ -139,7 +139,12 @@ const APART: &[Fault] = &[Fault::Kill(Who::Controller), Fault::Restart(Who::Cont
 
 /// Combined nodes with disks that can be broken and replaced.
 fn combined(implementations: &[Implementation]) -> Shape {
-    Shape { disk: Disk::Loop(192), extra: JOINING.into(), ..Shape::of(implementations) }
+    let mut extra = JOINING.to_owned();
+    if implementations.iter().any(|it| *it != Implementation::Ottla) {
+        // Apache Kafka's brokers do not report their logs, so a partition that loses all replicas waits this long.
+        extra += "unclean.recovery.timeout.ms=5000\n";
+    }
+    Shape { disk: Disk::Loop(192), extra, ..Shape::of(implementations) }
 }
 
 fn nemesis(shape: Shape, deck: &[Fault], sample: usize) -> Result<()> {
