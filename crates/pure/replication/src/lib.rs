@@ -9,13 +9,14 @@
 //! registration from the metadata log makes a replica leader or follower.
 //!
 //! In reading order: [`Registration`], [`Leader`], [`Purgatory`], [`FollowerState`]. Remote replication adds
-//! [`Releases`] and [`Extent`].
+//! [`Releases`] and [`Extent`], and [`repair`] chooses the sources for a damaged range.
 
 mod extent;
 mod follower;
 mod leader;
 mod purgatory;
 mod releases;
+pub mod repair;
 
 use ottla_model::{LeaderEpoch, NodeId, Offset, PartitionEpoch};
 
