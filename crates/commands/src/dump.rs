@@ -137,11 +137,18 @@ impl Dump {
                 (false, Some(_)) => {
                     name != LOCK
                         && name != names::RUNNING
+                        && !name.starts_with(names::CHECKS)
                         && !name.starts_with(names::RESERVE)
                         && !names::is_journal_file(name)
                         && kind.is_none_or(|kind| kind == Kind::Segment)
                 }
-                (false, None) => is_partition && kind.is_none() && !name.ends_with(names::UNSYNCED),
+                (false, None) => {
+                    is_partition
+                        && kind.is_none()
+                        && ![names::UNSYNCED, names::DAMAGED, names::REPAIR_SPOOL]
+                            .iter()
+                            .any(|it| name.ends_with(it))
+                }
             };
             let dumped = match kind {
                 _ if is_foreign => self.output.skip(path),

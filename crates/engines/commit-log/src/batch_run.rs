@@ -14,7 +14,7 @@ use crate::error::{ReadError, StorageError};
 use crate::index::AbortedTxn;
 use crate::scan::Walk;
 use crate::segment::{Located, Segment, holder};
-use crate::view::{LogView, ReadLimit, ReadPart, ReadPlan, aborted_between, tail_part};
+use crate::view::{LogView, ReadLimit, ReadPart, ReadPlan, tail_part};
 
 /// Consecutive complete batches of one segment.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ impl LogView {
         self.check_local(&segments, offset)?;
         let wanted = offset..wanted.end.min(bound);
         let found = match self.run_in_tail(&wanted, max_bytes) {
-            None => self.or_offline(run_in_segments(&segments, &wanted, max_bytes))?,
+            None => self.or_offline(run_in_segments(self, &segments, &wanted, max_bytes))?,
             found => found,
         };
         let Some(Found { segment, positions, offsets }) = found.filter(|it| it.offsets.start < bound) else {
@@ -58,7 +58,7 @@ impl LogView {
         };
         let mut aborted = Vec::new();
         if limit == ReadLimit::LastStableOffset {
-            aborted = self.or_offline(aborted_batches(&segments, &segment, &positions, &offsets))?;
+            aborted = self.or_offline(aborted_batches(self, &segments, &segment, &positions, &offsets))?;
         }
         // A truncation may have replaced the batches, or reopened a transaction.
         if self.limit(limit) < offsets.end {
@@ -78,6 +78,9 @@ impl LogView {
 
     fn run_in_tail(&self, wanted: &Range<Offset>, max_bytes: usize) -> Option<Found> {
         let tail = self.shared.tail.lock();
+        if !self.is_fresh(wanted.start) || tail.segment.has_damage() {
+            return None;
+        }
         let mut batches = tail.batches.range(tail.find(wanted.start)?..);
         let first = batches.next()?;
         let fitting = batches.take_while(|batch| {
@@ -110,14 +113,16 @@ struct Found {
 }
 
 fn run_in_segments(
+    view: &LogView,
     segments: &[Arc<Segment>],
     wanted: &Range<Offset>,
     max_bytes: usize,
 ) -> Result<Option<Found>, StorageError> {
+    let changes = view.changes();
     for segment in &segments[holder(segments, wanted.start)..] {
-        if let Some(first) = segment.locate(wanted.start)? {
+        if let Some(first) = view.locate_intact(segment, wanted.start)? {
             let (mut position, mut offset) = end_of_run(segment, &first, wanted.end, max_bytes)?;
-            let len = segment.intact_len(first.position, (position - first.position) as usize)?;
+            let len = view.intact_len(segment, &first, (position - first.position) as usize, changes)?;
             if first.position + (len as u64) < position {
                 // The next read starts at the corrupt batch, and reports it.
                 (position, offset) = end_of_run(segment, &first, wanted.end, len)?;
@@ -166,12 +171,13 @@ fn end_of_run(
 
 /// Returns the offsets of the aborted batches and of the markers in a run, if it overlaps an aborted transaction.
 fn aborted_batches(
+    view: &LogView,
     segments: &[Arc<Segment>],
     segment: &Segment,
     positions: &Range<u64>,
     offsets: &Range<Offset>,
 ) -> Result<Vec<Range<Offset>>, StorageError> {
-    let transactions = aborted_between(segments, offsets.start, offsets.end)?;
+    let transactions = view.aborted_in(segments, offsets.clone())?;
     if transactions.is_empty() {
         return Ok(Vec::new());
     }

@@ -21,13 +21,13 @@ use ottla_record::Batch;
 
 use crate::config::LogConfig;
 use crate::error::StorageError;
-use crate::file_cache::FileCache;
 use crate::log::Log;
 use crate::segment::{Segment, holder};
 use crate::view::aborted_between;
 
 use offset_map::OffsetMap;
 use rewrite::rewrite_group;
+use source::Source;
 
 /// What a cleaning may use.
 #[derive(Clone, Copy, Debug)]
@@ -97,7 +97,7 @@ struct Rules {
 #[derive(Debug)]
 #[must_use]
 pub struct CleanJob {
-    files: Arc<FileCache>,
+    source: Source,
     dir: std::path::PathBuf,
     config: LogConfig,
     limits: CleanerLimits,
@@ -111,7 +111,7 @@ pub struct CleanJob {
 /// A cleaning in progress. The dirty part has been read, and the segments are rewritten group by group.
 #[derive(Debug)]
 pub struct Cleaning {
-    files: Arc<FileCache>,
+    source: Source,
     /// As they were when it began.
     segments: Vec<Arc<Segment>>,
     groups: std::vec::IntoIter<Vec<Arc<Segment>>>,
@@ -127,7 +127,11 @@ pub struct Cleaning {
 #[must_use]
 pub struct CleanedGroup {
     sources: Vec<Arc<Segment>>,
-    cleaned: Segment,
+    cleaned: Arc<Segment>,
+    /// The base offset of the segment after the sources.
+    end: Offset,
+    /// Whether the records before `end` are gone, so that the gap would pass for damage.
+    ends_with_gap: bool,
     generation: u64,
 }
 
@@ -161,9 +165,11 @@ impl CleanJob {
         let dirty = self.cleanable.first_uncleanable - self.cleanable.first_dirty;
         let keys_max = usize::try_from(dirty).unwrap_or(0);
         let mut map = OffsetMap::new(self.limits.map_bytes, self.limits.load_factor, keys_max);
+        // A wrong entry would keep aborted records for good.
+        self.segments.iter().for_each(|segment| segment.expire_txn_index_check());
         let aborted =
             aborted_between(&self.segments, self.cleanable.first_dirty, self.cleanable.first_uncleanable)?;
-        map.build(&self.segments, &self.cleanable, aborted, self.limits.batch_bytes_max, pace)?;
+        map.build(&self.source, &self.segments, &self.cleanable, aborted, self.limits.batch_bytes_max, pace)?;
         let end_offset = map.end_offset();
         if end_offset <= self.cleanable.first_dirty {
             return Err(StorageError::corrupt(
@@ -190,7 +196,7 @@ impl CleanJob {
         };
         Ok(Cleaning {
             groups: group_segments(&inputs, &self.config, self.cleanable.first_uncleanable).into_iter(),
-            files: self.files,
+            source: self.source,
             segments: self.segments,
             map,
             rules,
@@ -209,7 +215,7 @@ impl Cleaning {
         let Some(sources) = self.groups.next() else { return Ok(None) };
         let mut meter = Meter { stats: self.stats, pace };
         let cleaned = rewrite_group(
-            &self.files,
+            &self.source,
             &self.segments,
             &sources,
             &self.map,
@@ -218,7 +224,10 @@ impl Cleaning {
             &mut meter,
         )?;
         self.stats = CleanStats { segments_after: meter.stats.segments_after + 1, ..meter.stats };
-        Ok(Some(CleanedGroup { sources, cleaned, generation: self.generation }))
+        let end =
+            self.segments[holder(&self.segments, sources[sources.len() - 1].base_offset) + 1].base_offset;
+        let ends_with_gap = !cleaned.next_offset().is_ok_and(|next| next == end);
+        Ok(Some(CleanedGroup { sources, cleaned, end, ends_with_gap, generation: self.generation }))
     }
 }
 
@@ -256,14 +265,15 @@ fn group_segments(
 }
 
 impl Log {
-    /// What of the log could be cleaned, given its entry in the cleaner checkpoint; `None` if it is not compacted.
+    /// What of the log could be cleaned, given its entry in the cleaner checkpoint; `None` if it is not compacted,
+    /// or waits for a repair.
     pub fn cleanable(
         &self,
         checkpoint: Option<Offset>,
         now: Millis,
     ) -> Result<Option<Cleanable>, StorageError> {
         let config = self.config();
-        if !config.cleanup_compact {
+        if !config.cleanup_compact || self.is_in_repair() {
             return Ok(None);
         }
         let log_start = self.log_start_offset();
@@ -308,9 +318,12 @@ impl Log {
         Ok(Some(Cleanable { first_dirty, first_uncleanable, dirty_ratio, overdue, checkpoint_invalid }))
     }
 
+    fn is_in_repair(&self) -> bool {
+        self.needs_repair() || Arc::strong_count(&self.integrity.repairs) > 1
+    }
+
     /// A cleaning of what [`Self::cleanable`] found. One at a time per log.
     pub fn clean_job(&self, cleanable: Cleanable, limits: CleanerLimits, now: Millis) -> CleanJob {
-        self.segments().windows(2).for_each(|pair| pair[0].seal(pair[1].base_offset));
         let window_start = self.retry_window_start(now);
         let last = |state: &crate::producer_state::ProducerState| LastOfProducer {
             last_data_offset: state.last_batch().map(|batch| Offset(batch.last_offset)),
@@ -318,7 +331,7 @@ impl Log {
             epoch: state.epoch,
         };
         CleanJob {
-            files: self.files().clone(),
+            source: Source::new(self.view()),
             dir: self.path().to_owned(),
             config: self.config().clone(),
             limits,
@@ -334,15 +347,22 @@ impl Log {
     /// since the cleaning began, is no longer compacted, or lost some of the sources to retention (their records must
     /// not reappear). The caller then abandons the cleaning; groups that were swapped in earlier stay.
     pub fn put_cleaned(&mut self, group: CleanedGroup, now: Millis) -> Result<bool, StorageError> {
-        let CleanedGroup { sources, cleaned, generation } = group;
+        let CleanedGroup { sources, cleaned, end, ends_with_gap, generation } = group;
         let is_there = |source| self.segments().iter().any(|segment| Arc::ptr_eq(segment, source));
         let left = sources.iter().filter(|source| is_there(source)).count();
-        let is_wanted = generation == self.generation() && self.config().cleanup_compact;
+        let is_wanted =
+            generation == self.generation() && self.config().cleanup_compact && !self.is_in_repair();
         let journalled_from = self.first_journalled_segment().unwrap_or(Offset::MAX);
         let is_replaceable = sources.iter().all(|source| source.base_offset < journalled_from);
         let is_valid = is_wanted && is_replaceable && (left == 0 || left == sources.len());
         if is_valid && left > 0 {
-            self.replace_segments(sources, cleaned, now)?;
+            let is_new = self.known_gaps().compacted_end < end;
+            self.integrity.state.lock().gaps.raise_compacted_end(end);
+            // The cleaner offset is stored only after the last group.
+            if is_new && ends_with_gap {
+                self.checkpoint_checks().inspect_err(|_| _ = cleaned.remove_files())?;
+            }
+            self.replace_segments(sources, vec![cleaned], now)?;
         } else {
             cleaned.remove_files()?;
         }

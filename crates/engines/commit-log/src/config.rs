@@ -44,6 +44,8 @@ pub struct LogConfig {
     pub producer_id_expiration_ms: i64,
     /// `transaction.partition.verification.enable` (a broker config)
     pub transaction_verification: bool,
+    /// `log.fetch.verify.age.ms` (a broker config); -1: never
+    pub verify_age_ms: i64,
     /// Set for `remote.storage.enable`. The log start offset may then be below the first segment.
     pub tiering: Option<Tiering>,
 }
@@ -81,6 +83,7 @@ impl Default for LogConfig {
             preallocate: false,
             producer_id_expiration_ms: 86_400_000,
             transaction_verification: true,
+            verify_age_ms: 300_000,
             tiering: None,
         }
     }

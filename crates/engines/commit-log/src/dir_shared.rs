@@ -1,9 +1,11 @@
 //! The state that a log shares with its log directory, and with all logs of the process.
 
+mod listing;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_model::{Offset, TopicPartition};
 use parking_lot::Mutex;
@@ -19,6 +21,9 @@ use crate::names;
 use crate::reserve::Reserve;
 use crate::tail::TailBudget;
 use crate::view::LogStatus;
+
+use listing::Listing;
+pub(crate) use listing::metadata_partition;
 
 /// What all logs of a process share.
 #[derive(Clone, Debug)]
@@ -38,6 +43,10 @@ pub(crate) struct DirShared {
     pub deleted_dirs: Mutex<BTreeSet<PathBuf>>,
     pub lock: Mutex<Option<Box<dyn Send + Sync + Debug>>>,
     pub logs: Mutex<BTreeMap<TopicPartition, Arc<LogStatus>>>,
+    /// It is in no checkpoint, and therefore not in `logs`.
+    pub metadata_log: Mutex<Weak<LogStatus>>,
+    /// Locked after `log_starts`.
+    pub listing: Mutex<Listing>,
     /// What the recovery-point checkpoint says on the disk.
     pub recovery_points: Mutex<OffsetCheckpoint>,
     /// What the cleaner's checkpoint says on the disk.
@@ -133,6 +142,7 @@ impl DirShared {
         }
         let mut raised = on_disk.clone();
         raised.insert(partition.clone(), offset);
+        self.write_checks(&raised, None)?;
         self.write_offsets(LOG_START_CHECKPOINT, &raised)?;
         *on_disk = raised;
         Ok(())

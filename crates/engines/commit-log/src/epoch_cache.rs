@@ -4,7 +4,11 @@
 //! the log writes the file when it is due. After a crash the file may be out of date, and the missing entries are
 //! recovered from the batches after the recovery point.
 
+use std::ops::Range;
+
 use ottla_model::{LeaderEpoch, Offset};
+use ottla_record::BatchHeader;
+use ottla_record::crc::crc32c;
 
 use crate::checkpoint::EpochEntry;
 
@@ -97,7 +101,33 @@ impl EpochCache {
 
     /// The epoch that wrote `offset`, if known.
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.entries.iter().rev().find(|entry| entry.start_offset <= offset).map(|entry| entry.epoch)
+        let begun = self.entries.partition_point(|entry| entry.start_offset <= offset);
+        self.entries[..begun].last().map(|entry| entry.epoch)
+    }
+
+    /// Returns whether a batch has another leader epoch than the one recorded for its offsets.
+    pub fn contradicts(&self, header: &BatchHeader) -> bool {
+        header.leader_epoch != LeaderEpoch::NONE
+            && self.epoch_of(header.last_offset()).is_some_and(|epoch| epoch != header.leader_epoch)
+    }
+
+    /// Returns the entries with the least change after which `epoch` has written `offsets`.
+    pub(crate) fn with_epoch_at(&self, epoch: LeaderEpoch, offsets: &Range<Offset>) -> Self {
+        let moved = |entry: &EpochEntry| match entry.epoch <= epoch {
+            true => EpochEntry { start_offset: entry.start_offset.min(offsets.start), ..*entry },
+            false => EpochEntry { start_offset: entry.start_offset.max(offsets.end), ..*entry },
+        };
+        let mut entries: Vec<_> = self.entries.iter().map(moved).collect();
+        if let Err(at) = entries.binary_search_by_key(&epoch, |entry| entry.epoch) {
+            entries.insert(at, EpochEntry { epoch, start_offset: offsets.start });
+        }
+        Self { entries }
+    }
+
+    /// Returns the checksum of the entries for `.ottla-checks`.
+    pub(crate) fn checksum(&self) -> u32 {
+        let fields = self.entries.iter().flat_map(|entry| [entry.epoch.0.into(), entry.start_offset.0]);
+        crc32c(&fields.flat_map(i64::to_be_bytes).collect::<Vec<_>>())
     }
 
     /// Returns where `epoch` ends in this log (OffsetForLeaderEpoch): the largest known epoch not above it, and the

@@ -8,13 +8,17 @@ use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 use rustix::io::Errno;
 use thiserror::Error;
 
-/// A failure of the disk, invalid data on it, or a lack of space. Only the last may be retried.
+/// A failure of the disk, invalid data on it, or a lack of space. Only the last, and recorded damage, may be retried.
 #[derive(Debug, Error)]
 pub enum StorageError {
     #[error("cannot {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error("{} is corrupt: {reason}", path.display())]
     Corrupt { path: PathBuf, reason: String },
+    /// Damage that the log has recorded. Unless it `is_lost`, the call may succeed after the repair. Reads can continue
+    /// at the offset `end`.
+    #[error("{} is corrupt: {reason}", path.display())]
+    Damaged { path: PathBuf, reason: String, end: Offset, is_lost: bool },
     /// The disk works, but holds something that no broker would have written. An operator must inspect it before
     /// anything is served.
     #[error("{}: {reason}", path.display())]
@@ -31,7 +35,7 @@ impl StorageError {
     /// Damage has a code of its own, as in Apache Kafka: after a fault of the disk clients wait for another leader.
     pub fn error_code(&self) -> ErrorCode {
         match self {
-            Self::Corrupt { .. } => ErrorCode::CorruptMessage,
+            Self::Corrupt { .. } | Self::Damaged { .. } => ErrorCode::CorruptMessage,
             _ => ErrorCode::KafkaStorageError,
         }
     }
@@ -65,6 +69,16 @@ impl StorageError {
 /// Returns whether the disk is full or the user's disk quota is exhausted.
 pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Returns whether a read has failed because of the bytes that it wanted. File systems with checksums use `EIO` too.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    Errno::from_io_error(error) == Some(Errno::IO)
+}
+
+/// As [`is_unreadable`], or because the file was removed or shortened.
+pub(crate) fn is_missing_or_unreadable(error: &io::Error) -> bool {
+    is_unreadable(error) || matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
 }
 
 /// Adds what was being done, and to what, to an I/O error.
@@ -136,6 +150,11 @@ pub enum ReadError {
 }
 
 impl ReadError {
+    /// Returns whether the read needs damaged data that may yet be repaired.
+    pub fn awaits_repair(&self) -> bool {
+        matches!(self, Self::Storage(StorageError::Damaged { is_lost: false, .. }))
+    }
+
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,

@@ -22,7 +22,9 @@ use rustix::io::Errno;
 pub(crate) use self::append_file::AppendFile;
 use self::open_file::OpenFile;
 use self::unsynced::UnsyncedFiles;
+use crate::damage::Findings;
 use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::error::is_missing_or_unreadable;
 use crate::reserve::{Reserve, ReservingDisk};
 
 /// The limits of a [`FileCache`], and how it waits for the disk.
@@ -55,6 +57,7 @@ pub struct FileCache {
     unsynced: UnsyncedFiles,
     /// How often one of the indexes has begun to need a rebuild.
     pub(crate) rebuilds_requested: AtomicU64,
+    findings: Findings,
 }
 
 #[derive(Debug, Default)]
@@ -80,11 +83,17 @@ impl FileCache {
             clock: Mutex::default(),
             unsynced: UnsyncedFiles::default(),
             rebuilds_requested: 0.into(),
+            findings: Findings::default(),
         })
     }
 
     pub fn disk(&self) -> &dyn Disk {
         &*self.disk
+    }
+
+    /// Returns the damage that has been found in the files.
+    pub fn findings(&self) -> &Findings {
+        &self.findings
     }
 
     pub fn shared_disk(&self) -> Arc<dyn Disk> {
@@ -123,6 +132,7 @@ impl FileCache {
             cache: self.clone(),
             used: AtomicBool::new(false),
             sync_failed: AtomicBool::new(false),
+            is_suspect: AtomicBool::new(false),
             state: Mutex::new(HandleState { path, recent: None, open: Weak::new(), is_removed: false }),
         })
     }
@@ -204,6 +214,8 @@ pub struct FileHandle {
     used: AtomicBool,
     /// Whether a sync has failed. Written data may then be lost, so every later write and sync fails too.
     sync_failed: AtomicBool,
+    /// Whether a read has met something that may be damage, and no inspection of the file has followed.
+    is_suspect: AtomicBool,
     state: Mutex<HandleState>,
 }
 
@@ -234,6 +246,52 @@ impl FileHandle {
         if !flag.swap(true, Ordering::Relaxed) {
             self.cache.rebuilds_requested.fetch_add(1, Ordering::Release);
         }
+    }
+
+    /// Requests an inspection of this segment file, if `error` from a read of it may mean damage.
+    pub fn report_read_error(&self, error: &io::Error) {
+        if is_missing_or_unreadable(error) {
+            self.mark_suspect();
+        }
+    }
+
+    pub(crate) fn mark_suspect(&self) {
+        self.request_rebuild(&self.is_suspect);
+    }
+
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.is_suspect.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn clear_suspicion(&self) {
+        self.is_suspect.store(false, Ordering::Relaxed);
+    }
+
+    /// Opens the file with [`OpenMode::Direct`], outside the cache.
+    pub(crate) fn open_direct(&self) -> io::Result<Arc<dyn DiskFile>> {
+        // The lock keeps the path from being given to another file.
+        match &*self.state.lock() {
+            HandleState { is_removed: true, .. } => Err(io::ErrorKind::NotFound.into()),
+            HandleState { path, .. } => self.cache.disk.open(path, OpenMode::Direct),
+        }
+    }
+
+    /// Returns whether the file's log has removed it.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.state.lock().is_removed
+    }
+
+    pub(crate) fn cache(&self) -> &Arc<FileCache> {
+        &self.cache
+    }
+
+    pub(crate) fn findings(&self) -> &Findings {
+        &self.cache.findings
+    }
+
+    /// Runs `work`, which may take long, without blocking the other tasks of this thread.
+    pub(crate) fn blocking<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.cache.config.blocking(work)
     }
 
     fn get_with(self: &Arc<Self>, mode: OpenMode) -> io::Result<Arc<OpenFile>> {

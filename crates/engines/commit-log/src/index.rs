@@ -11,6 +11,8 @@
 //! .txnindex   i16 version = 0, i64 producer id, i64 first offset, i64 last offset (the marker), i64 last stable offset
 //! ```
 
+pub mod rules;
+
 use std::fmt::Debug;
 use std::io;
 use std::ops::{ControlFlow, Range};
@@ -19,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use ottla_model::{Millis, Offset, ProducerId};
 use ottla_record::BatchHeader;
+use ottla_record::crc::crc32c;
 use parking_lot::RwLock;
 
 use crate::file_cache::FileHandle;
@@ -31,6 +34,8 @@ const BLOCK_BYTES: u64 = 4096;
 /// A fixed-size entry.
 pub trait IndexEntry: Copy + Debug + PartialEq + Send + Sync {
     const BYTES: usize;
+    /// Whether the index keeps a checksum of its file, because no lookup would notice a wrong entry.
+    const HAS_CHECKSUM: bool = false;
     fn write_to(&self, base_offset: Offset, bytes: &mut Vec<u8>);
     /// `bytes` are exactly [`Self::BYTES`].
     fn read_from(base_offset: Offset, bytes: &[u8]) -> Self;
@@ -122,6 +127,7 @@ impl IndexEntry for TimeEntry {
 
 impl IndexEntry for AbortedTxn {
     const BYTES: usize = 34;
+    const HAS_CHECKSUM: bool = true;
 
     fn write_to(&self, _base_offset: Offset, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&0i16.to_be_bytes());
@@ -145,6 +151,32 @@ impl IndexEntry for AbortedTxn {
     }
 }
 
+/// The number of entries in an index file, and the sum of their checksums. The sum is 0 for an index without one.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub(crate) struct Digest {
+    pub entries: usize,
+    pub sum: u32,
+}
+
+impl Digest {
+    pub fn of<E: IndexEntry>(bytes: &[u8]) -> Self {
+        let summed = if E::HAS_CHECKSUM { bytes } else { &[] };
+        Self {
+            entries: bytes.len() / E::BYTES,
+            sum: summed.chunks_exact(E::BYTES).map(crc32c).fold(0, u32::wrapping_add),
+        }
+    }
+}
+
+/// The state of an index at one moment, for a caller that reads the file itself.
+pub(crate) struct IndexSnapshot<E> {
+    pub digest: Digest,
+    /// The entries that are not in the file yet.
+    pub pending: Vec<E>,
+    /// Changes whenever entries are removed.
+    pub rewrites: u64,
+}
+
 /// One index file with its entries in memory that are not written yet.
 #[derive(Debug)]
 pub struct SparseIndex<E> {
@@ -160,6 +192,9 @@ pub struct SparseIndex<E> {
 struct State<E> {
     /// Entries that are in the file.
     flushed: usize,
+    /// The [`Digest::sum`] of those entries.
+    sum: u32,
+    rewrites: u64,
     /// Later entries, which are not yet written.
     pending: Vec<E>,
     /// The last entry in the file, cached on first use.
@@ -170,12 +205,25 @@ struct State<E> {
     truncated: bool,
 }
 
+impl<E> State<E> {
+    fn digest(&self) -> Digest {
+        Digest { entries: self.flushed, sum: self.sum }
+    }
+}
+
 impl<E: IndexEntry> SparseIndex<E> {
     /// An index whose file holds `file_bytes` (0 also if it is not there).
     pub(crate) fn new(base_offset: Offset, file: Arc<FileHandle>, file_bytes: u64) -> Self {
         let flushed = (file_bytes / E::BYTES as u64) as usize;
-        let state =
-            State { flushed, pending: Vec::new(), last_flushed: None, unsynced: false, truncated: false };
+        let state = State {
+            flushed,
+            sum: 0,
+            rewrites: 0,
+            pending: Vec::new(),
+            last_flushed: None,
+            unsynced: false,
+            truncated: false,
+        };
         Self {
             base_offset,
             file,
@@ -238,6 +286,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         let position = (state.flushed * E::BYTES) as u64;
         self.file.get_or_create()?.write_all_at(&bytes, position)?;
         state.flushed += state.pending.len();
+        state.sum = state.sum.wrapping_add(Digest::of::<E>(&bytes).sum);
         state.last_flushed = state.pending.last().copied();
         state.pending.clear();
         state.unsynced = true;
@@ -283,10 +332,15 @@ impl<E: IndexEntry> SparseIndex<E> {
     pub(crate) fn truncate(&self, count: usize) -> io::Result<()> {
         let mut state = self.state.write();
         self.is_damaged.fetch_and(count > 0, Ordering::Relaxed);
+        state.rewrites += 1;
         if count >= state.flushed {
             let pending = count - state.flushed;
             state.pending.truncate(pending);
         } else {
+            // If the removed entries are damaged, the sum stays wrong, and the index is rebuilt.
+            let removed = (E::HAS_CHECKSUM && count > 0)
+                .then(|| self.read_bytes(count, state.flushed - count).unwrap_or_default());
+            state.sum = removed.map_or(0, |removed| state.sum.wrapping_sub(Digest::of::<E>(&removed).sum));
             state.pending.clear();
             state.flushed = count;
             state.last_flushed = None;
@@ -303,6 +357,54 @@ impl<E: IndexEntry> SparseIndex<E> {
             Err(error) if error.kind() == io::ErrorKind::NotFound && state.flushed == 0 => Ok(()),
             Err(error) => Err(error),
         }
+    }
+
+    /// Replaces all entries without writing them. The file is removed, because it may be unreadable or have lost its
+    /// name.
+    pub(crate) fn replace(&self, entries: Vec<E>) -> io::Result<()> {
+        let mut state = self.state.write();
+        match self.file.disk().remove_file(&self.file.path()) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => self.file.close(),
+        }
+        let rewrites = state.rewrites + 1;
+        *state = State {
+            flushed: 0,
+            sum: 0,
+            rewrites,
+            pending: entries,
+            last_flushed: None,
+            unsynced: false,
+            truncated: false,
+        };
+        self.is_damaged.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns what the file should have.
+    pub(crate) fn digest(&self) -> Digest {
+        self.state.read().digest()
+    }
+
+    pub(crate) fn snapshot(&self) -> IndexSnapshot<E> {
+        let state = self.state.read();
+        IndexSnapshot { digest: state.digest(), pending: state.pending.clone(), rewrites: state.rewrites }
+    }
+
+    /// Computes the checksum of a file that was found on disk. Returns whether its first entries have `listed`.
+    pub(crate) fn load_digest(&self, listed: Digest) -> io::Result<bool> {
+        let mut state = self.state.write();
+        let bytes = self.read_bytes(0, state.flushed)?;
+        state.sum = Digest::of::<E>(&bytes).sum;
+        Ok(bytes
+            .get(..listed.entries.saturating_mul(E::BYTES))
+            .is_some_and(|first| Digest::of::<E>(first) == listed))
+    }
+
+    /// Reads the file, and returns whether it has its checksum.
+    pub(crate) fn matches_digest(&self) -> io::Result<bool> {
+        let state = self.state.read();
+        Ok(Digest::of::<E>(&self.read_bytes(0, state.flushed)?) == state.digest())
     }
 
     /// The last entry.
@@ -422,12 +524,16 @@ impl<E: IndexEntry> SparseIndex<E> {
         Ok(entries)
     }
 
-    fn read_entries(&self, first: usize, count: usize) -> io::Result<Vec<E>> {
-        if count == 0 {
-            return Ok(Vec::new());
-        }
+    fn read_bytes(&self, first: usize, count: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; count * E::BYTES];
-        self.file.get()?.read_exact_at(&mut bytes, (first * E::BYTES) as u64)?;
+        if count > 0 {
+            self.file.get()?.read_exact_at(&mut bytes, (first * E::BYTES) as u64)?;
+        }
+        Ok(bytes)
+    }
+
+    fn read_entries(&self, first: usize, count: usize) -> io::Result<Vec<E>> {
+        let bytes = self.read_bytes(first, count)?;
         Ok(bytes.chunks_exact(E::BYTES).map(|entry| E::read_from(self.base_offset, entry)).collect())
     }
 }

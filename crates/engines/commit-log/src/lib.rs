@@ -8,37 +8,49 @@
 //!
 //! In reading order: [`disk`] (system calls), `file_cache`, the formats (`checkpoint`, `names`, `index`,
 //! [`producer_state`], [`epoch_cache`]), `segment`, [`LogView`] (reading), [`Log`] (the owner), [`Journal`],
-//! [`LogDir`].
+//! [`LogDir`]. For damage: `inspection` (the rules), `verified_read`, [`ScrubJob`] and [`Repair`].
 
 mod batch_run;
 mod checked_reader;
+mod checked_scan;
 pub mod checkpoint;
+mod checks_file;
 pub mod claim;
 mod cleaner;
 mod config;
+mod damage;
 mod dir_shared;
 pub mod disk;
 pub mod epoch_cache;
 mod error;
 mod file_cache;
 pub mod index;
+mod inspection;
 mod journal;
+mod known_gaps;
 mod log;
 mod log_dir;
 pub mod names;
 pub mod producer_state;
+mod repair;
 mod reserve;
 mod scan;
+mod scrub;
 mod segment;
+mod segment_writer;
+mod stored_indexes;
 mod tail;
 mod text_file;
+mod verified_read;
 mod view;
 
 pub use batch_run::{AbortedBatches, BatchRun};
 pub use checked_reader::CheckedReader;
 pub use checkpoint::{EpochEntry, MetaProperties, OffsetCheckpoint};
+pub use checks_file::{ScrubPass, ScrubState};
 pub use cleaner::{CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerLimits, Cleaning};
 pub use config::{LogConfig, Tiering};
+pub use damage::{Damage, DamageKind, DamageWatcher, Findings, Flaw, RepairState, RepairStatus};
 pub use dir_shared::LogContext;
 pub use disk::{Disk, DiskFile, OpenMode, RealDisk, SimDisk};
 pub use epoch_cache::EpochCache;
@@ -46,6 +58,7 @@ pub use error::{AppendError, IoContext, ReadError, StorageError};
 pub use file_cache::{FileCache, FileCacheConfig, FileHandle};
 pub use index::AbortedTxn;
 pub use journal::{Journal, JournalConfig, JournalStats, OnDamage, Outbox, ReplayOutcome};
+pub use known_gaps::KnownGaps;
 pub use log::{
     AppendInfo, DeleteJob, ExportJob, ExportedIndexes, ExportedSegment, LoadOptions, LoadReport, LocalStart,
     Log, ReindexJob, ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome,
@@ -53,7 +66,9 @@ pub use log::{
 pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties};
 pub use names::METADATA_TOPIC;
 pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};
+pub use repair::{Holes, Loss, Repair, RewriteJob, Rewritten, SourceBatch};
 pub use reserve::Priority;
+pub use scrub::ScrubJob;
 pub use segment::{Segment, first_record_at};
 pub use tail::TailBudget;
-pub use view::{FirstBatch, LogStatus, LogView, ReadLimit, ReadPart, ReadPlan};
+pub use view::{DamagedSegment, FirstBatch, LogStatus, LogView, ReadLimit, ReadPart, ReadPlan};

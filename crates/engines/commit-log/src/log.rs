@@ -10,13 +10,16 @@
 //! offsets, segments and epochs.
 
 mod append;
+mod clean_end;
 mod epochs;
 mod epochs_file;
 mod export;
 mod full_disk;
 mod gaps;
+mod index_builder;
 mod invariants;
 mod journalling;
+mod listed;
 mod load;
 mod loader;
 mod maintenance;
@@ -26,7 +29,10 @@ mod replay;
 mod retention;
 mod retries;
 mod roll_marker;
+mod snapshot_source;
+mod swap;
 mod sync;
+mod synced_part;
 mod tiering;
 mod topic_id;
 mod truncate;
@@ -58,16 +64,16 @@ use crate::segment::Segment;
 use crate::tail::{Tail, TailBudget};
 use crate::view::{LogStatus, LogView};
 
-pub(crate) use append::read_marker;
 pub use append::{AppendInfo, Staged};
 pub use export::{ExportJob, ExportedIndexes, ExportedSegment};
 use journalling::Journalling;
-pub(crate) use load::next_offset;
 pub use loader::{LoadOptions, LoadReport};
 pub use reindex::{ReindexJob, ReindexOutcome};
+pub(crate) use replay::replay_batch;
 pub use retention::DeleteJob;
 use retries::RetryWindow;
 use roll_marker::RollMarker;
+pub(crate) use snapshot_source::SnapshotSource;
 use sync::NameChanges;
 pub use sync::{SyncJob, SyncKind, SyncOutcome};
 pub use tiering::LocalStart;
@@ -117,6 +123,8 @@ pub struct Log {
     snapshots: Vec<Offset>,
     /// The marker files of rolled segments that may not be durable.
     roll_markers: Vec<RollMarker>,
+    /// The offsets of the `.damaged` files.
+    kept_files: Vec<Offset>,
     /// See [`Self::lost_tail`].
     lost_tail: Option<Offset>,
     /// Whether the epoch checkpoint file is out of date.
@@ -209,6 +217,9 @@ impl Log {
             self.active.roll_jitter_ms =
                 roll_jitter(&config, &self.shared.partition, self.active.segment.base_offset);
         }
+        if config.verify_age_ms != self.config.verify_age_ms {
+            self.set_verify_age(config.verify_age_ms);
+        }
         self.config = config;
         self.apply_tiering();
         self.maintain_by(Millis(i64::MIN));
@@ -255,6 +266,9 @@ impl Log {
     pub fn become_leader(&mut self, epoch: LeaderEpoch) {
         self.leader_epoch = Some(epoch);
         self.accept_gaps();
+        if self.epochs.epoch_of(self.next_offset + -1).is_some_and(|last| last > epoch) {
+            self.note_unordered_epochs(self.next_offset);
+        }
         self.assign_epoch(epoch, self.next_offset);
     }
 
@@ -324,7 +338,7 @@ impl Log {
             self.partition(),
             segment.base_offset,
         );
-        let last_indexed = segment.time_index.last().during("read", || segment.time_index.file().path())?;
+        let last_indexed = segment.last_time_entry()?;
         self.active = Active {
             size: segment.size_bytes(),
             bytes_since_index_entry: 0,
@@ -417,49 +431,9 @@ impl Log {
         self.generation
     }
 
-    /// Puts a cleaned segment in place of its sources. A crash in between is completed or undone by the next start.
-    pub(crate) fn replace_segments(
-        &mut self,
-        sources: Vec<Arc<Segment>>,
-        cleaned: Segment,
-        now: Millis,
-    ) -> Result<(), StorageError> {
-        let is_source = |segment: &Arc<Segment>| sources.iter().any(|source| Arc::ptr_eq(source, segment));
-        assert!(
-            !is_source(&self.active.segment),
-            "{}: compaction includes the active segment",
-            self.partition()
-        );
-        let replaced = self.swap_files(&sources, &cleaned, now);
-        self.or_offline(replaced)?;
-        let cleaned = Arc::new(cleaned);
-        if let Some(at) = self.segments.iter().position(is_source) {
-            self.segments.drain(at..at + sources.len());
-            self.segments.insert(at, cleaned);
-        }
-        self.publish_segments();
-        // Snapshots of segments that were merged away.
-        let remaining: Vec<Offset> = self.segments.iter().map(|segment| segment.base_offset).collect();
-        let merged: Vec<Offset> = sources.iter().map(|segment| segment.base_offset).collect();
-        let dropped = self
-            .drop_snapshots(|offset| merged.contains(&offset) && remaining.binary_search(&offset).is_err());
-        self.or_offline(dropped)
-    }
-
-    fn swap_files(
-        &mut self,
-        sources: &[Arc<Segment>],
-        cleaned: &Segment,
-        now: Millis,
-    ) -> Result<(), StorageError> {
-        self.unmark(|base_offset| sources.iter().any(|source| source.base_offset == base_offset))?;
-        cleaned.change_suffix(names::CLEANED, names::SWAP)?;
-        for source in sources {
-            self.schedule_removal(source.clone(), now)?;
-        }
-        cleaned.change_suffix(names::SWAP, "")?;
-        self.names.changed();
-        Ok(())
+    /// Writes the directory's `.ottla-checks`.
+    pub(crate) fn checkpoint_checks(&self) -> Result<(), StorageError> {
+        self.dir.checkpoint_checks()
     }
 }
 
@@ -500,7 +474,7 @@ fn new_view(
         dirty_bytes: 0.into(),
         maintenance_at: i64::MIN.into(),
         offline: false.into(),
-        corrupt_files: Mutex::default(),
+        integrity: Default::default(),
     };
     LogView { shared: Arc::new(shared) }
 }

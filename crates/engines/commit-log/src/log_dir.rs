@@ -3,6 +3,8 @@
 //! This module owns the files at the top of a log directory and the names of partition directories. The logs belong to
 //! the caller that opened them. Checkpoints read the logs' published state, from any thread.
 
+mod checks;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,11 +17,12 @@ use crate::checkpoint::{
     self, CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, CheckpointError, LOCK, LOG_START_CHECKPOINT, META_PROPERTIES,
     MetaProperties, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
+use crate::checks_file::ListedLog;
 use crate::claim;
 use crate::config::LogConfig;
-use crate::dir_shared::{DirShared, LogContext};
+use crate::dir_shared::{DirShared, LogContext, metadata_partition};
 use crate::disk::{Disk, write_file_atomically};
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::journal::{self, Journal, JournalConfig, OnDamage, ReplayOutcome};
 use crate::log::{LoadOptions, LoadReport, Log, SyncJob};
 use crate::names::{self, METADATA_TOPIC, PartitionDir, suffixed_dir};
@@ -91,6 +94,8 @@ impl LogDir {
                 context,
                 lock: Mutex::new(Some(lock)),
                 logs: Mutex::default(),
+                metadata_log: Mutex::default(),
+                listing: Mutex::default(),
                 recovery_points: Mutex::default(),
                 cleaner_offsets: Mutex::default(),
                 log_starts: Mutex::default(),
@@ -207,6 +212,8 @@ impl LogDir {
         choose: &(dyn Fn(&TopicPartition, Option<Uuid>) -> Disposition + Sync),
         now: Millis,
     ) -> Result<LoadedDir, StorageError> {
+        // The marker shows whether the listing is valid.
+        let listed = self.shared.with_stored_checks(|file| file.logs.clone());
         let (clean, previous_broker_epoch) = self.take_clean_marker()?;
         if let ReplayOutcome::Replayed { writes, bytes } = self.replay_journal(OnDamage::Fail)? {
             tracing::info!(dir = %self.path().display(), writes, bytes, "replayed the journal");
@@ -262,7 +269,7 @@ impl LogDir {
                     now,
                     is_new: false,
                 };
-                let result = self.load_or_stray(partition, path, options, choose);
+                let result = self.load_or_stray(partition, path, options, listed.get(partition), choose);
                 results.lock().push((*is_future, result));
             }
         };
@@ -286,6 +293,17 @@ impl LogDir {
             }
         }
         loaded.logs.sort_unstable_by(|a, b| a.partition().cmp(b.partition()));
+        let was_closed = self.shared.with_stored_checks(|file| {
+            file.logs.retain(|partition, _| *partition == metadata_partition());
+            file.shutdown.take().is_some()
+        });
+        let is_lowered =
+            |log: &Log| log_starts.get(log.partition()).is_some_and(|it| log.log_start_offset() < *it);
+        if loaded.logs.iter().any(is_lowered) {
+            unless_disk_full(self.checkpoint_log_starts())?;
+        } else if was_closed || !self.findings().is_empty() {
+            self.checkpoint_checks()?;
+        }
         Ok(loaded)
     }
 
@@ -294,19 +312,32 @@ impl LogDir {
         partition: &TopicPartition,
         path: &Path,
         options: LoadOptions,
+        listed: Option<&ListedLog>,
         choose: &(dyn Fn(&TopicPartition, Option<Uuid>) -> Disposition + Sync),
     ) -> Result<Option<(Log, LoadReport)>, StorageError> {
-        let topic_id = read_topic_id(self.disk(), path)?;
+        let mut topic_id = read_topic_id(self.disk(), path)?;
         let is_future = path.to_string_lossy().ends_with("-future");
         if topic_id.is_none() && !is_future && !self.has_log_files(path)? {
             // Only the name is a partition's, as with `backup-2024`.
             tracing::warn!(path = %path.display(), "ignoring a directory that holds no log");
             return Ok(None);
         }
+        let mut listed = listed.filter(|_| !is_future);
+        if let Some(other) = listed.take_if(|listed| topic_id.is_some_and(|id| id != listed.topic_id))
+            && self.restore_topic_id((partition, path), other, options.clean, choose)?
+        {
+            (topic_id, listed) = (Some(other.topic_id), Some(other));
+        }
         match choose(partition, topic_id) {
-            Disposition::Load(config) => {
-                Log::load(self.shared.clone(), path.to_owned(), partition.clone(), config, options).map(Some)
-            }
+            Disposition::Load(config) => Log::load(
+                self.shared.clone(),
+                path.to_owned(),
+                partition.clone(),
+                config,
+                options,
+                listed.cloned(),
+            )
+            .map(Some),
             Disposition::Stray => {
                 self.rename_dir(path, partition, "-stray")?;
                 self.sync()?;
@@ -420,8 +451,16 @@ impl LogDir {
 
     /// Opens (or creates) `__cluster_metadata-0`: every batch is checked, as Kafka does.
     pub fn open_metadata_log(&self, config: LogConfig, now: Millis) -> Result<Log, StorageError> {
-        let partition = TopicPartition::new(METADATA_TOPIC, 0);
-        self.open_log(self.path().join(partition.to_string()), &partition, Some(Uuid::ONE), config, now)
+        let partition = metadata_partition();
+        let log =
+            self.open_log(self.path().join(partition.to_string()), &partition, Some(Uuid::ONE), config, now)?;
+        if let Some(scrub) =
+            self.shared.with_stored_checks(|file| file.logs.get(&partition).map(|it| it.scrub.clone()))
+        {
+            log.integrity.state.lock().scrub = scrub;
+        }
+        *self.shared.metadata_log.lock() = Arc::downgrade(&log.shared);
+        Ok(log)
     }
 
     fn open_log(
@@ -436,7 +475,7 @@ impl LogDir {
         self.remove_checkpoint_entries(partition)?;
         self.disk().create_dir(&path).during("create", || path.clone())?;
         let options = LoadOptions { is_new: true, ..LoadOptions::unknown(now) };
-        let (mut log, _) = Log::load(self.shared.clone(), path, partition.clone(), config, options)?;
+        let (mut log, _) = Log::load(self.shared.clone(), path, partition.clone(), config, options, None)?;
         if let Some(topic_id) = topic_id {
             log.set_topic_id(topic_id)?;
         }
@@ -480,6 +519,7 @@ impl LogDir {
         let mut paths = Vec::with_capacity(logs.len());
         for mut log in logs {
             let partition = log.partition().clone();
+            log.set_deleted();
             let to = self.rename_dir(log.path(), &partition, suffix)?;
             log.moved_to(to.clone());
             self.shared.logs.lock().remove(&partition);
@@ -562,6 +602,7 @@ impl LogDir {
         // From before the points are read, so that a checkpoint never overtakes a lowering.
         let mut on_disk = self.shared.recovery_points.lock();
         let offsets = self.shared.published(|log| Some(log.get(&log.recovery_point)));
+        self.checkpoint_checks()?;
         self.shared.write_offsets(RECOVERY_POINT_CHECKPOINT, &offsets)?;
         *on_disk = offsets;
         drop(on_disk);
@@ -576,6 +617,7 @@ impl LogDir {
             Some(log.get(&log.log_start))
                 .filter(|start| *start > first || log.is_tiered() && !log.is_start_assumed())
         });
+        self.shared.write_checks(&starts, None)?;
         self.shared.write_offsets(LOG_START_CHECKPOINT, &starts)?;
         *on_disk = starts;
         Ok(())
@@ -632,6 +674,7 @@ impl LogDir {
     pub fn close_clean(&self, broker_epoch: BrokerEpoch) -> Result<(), StorageError> {
         self.shared.journal.get().map_or(Ok(()), |journal| journal.close())?;
         self.checkpoint_high_watermarks()?;
+        self.shared.write_checks(&self.shared.log_starts.lock(), Some(broker_epoch))?;
         self.checkpoint_recovery_points()?;
         self.checkpoint_log_starts()?;
         claim::remove(self.disk(), self.path())?;
@@ -642,6 +685,7 @@ impl LogDir {
     /// Lets the lock go without a marker: the next start recovers.
     pub fn unlock(&self) -> Result<(), StorageError> {
         self.shared.stop_journal();
+        self.shared.listing.lock().is_closed = true;
         // Remove the file first, so that no other process locks a file that is about to be deleted.
         remove_if_there(self.disk(), &self.path().join(LOCK))?;
         self.shared.lock.lock().take();

@@ -16,6 +16,12 @@ pub const SWAP: &str = ".swap";
 pub const UNSYNCED: &str = ".unsynced";
 /// The [claim](crate::claim) of a running broker. Apache Kafka ignores it.
 pub const RUNNING: &str = ".ottla-running";
+/// The suffix of the damaged bytes whose offsets an operator has given up.
+pub const DAMAGED: &str = ".damaged";
+/// The suffix of the batches that a repair has collected. It makes every broker remove the file when it starts.
+pub const REPAIR_SPOOL: &str = ".repair.deleted";
+/// The list of what a log directory should contain.
+pub const CHECKS: &str = ".ottla-checks";
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// The file that holds a log directory's reserved disk space, and the prefix of the empty files that hold its

@@ -89,6 +89,9 @@ pub struct ProducerState {
     is_partial: bool,
 }
 
+/// The first offset of each producer's open transaction.
+pub(crate) type OpenTransactions = BTreeMap<ProducerId, Offset>;
+
 impl ProducerState {
     fn new(producer_id: ProducerId) -> Self {
         Self {
@@ -393,6 +396,10 @@ impl ProducerStates {
     #[inline]
     fn state_mut(&mut self, producer_id: ProducerId) -> &mut ProducerState {
         self.producers.entry(producer_id).or_insert_with(|| ProducerState::new(producer_id))
+    }
+
+    pub(crate) fn open_transactions(&self) -> OpenTransactions {
+        self.ongoing.iter().map(|(first_offset, producer_id)| (*producer_id, *first_offset)).collect()
     }
 
     /// Returns the first offset that read-committed consumers may not see yet, given that nothing at or after

@@ -2,18 +2,23 @@
 //!
 //! A scan reads ahead in chunks; a header scan skips bodies that extend past the chunk. Bytes that are not a batch are
 //! an error, because a caller that ignored the rest of the segment would lose records. Only loading a log treats them
-//! as the end. Entries of the legacy formats 0 and 1 are treated as batches of one offset.
+//! as the end. Either way the file is marked for an inspection, which records the damage. Entries of the legacy formats
+//! 0 and 1 are treated as batches of one offset.
 
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Millis, Offset};
+use ottla_record::control::{EndTxnMarker, TransactionResult};
 use ottla_record::crc::crc32c;
-use ottla_record::{BatchHeader, HEADER_BYTES};
+use ottla_record::legacy::LegacyEntry;
+use ottla_record::{Batch, BatchHeader, HEADER_BYTES, RecordIter};
 
 use crate::disk::DiskFile;
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, is_unreadable};
 use crate::file_cache::FileHandle;
+use crate::producer_state::TxnMarker;
 
 /// What [`Walk::Headers`] reads at a time: a few index intervals.
 const HEADER_CHUNK_BYTES: usize = 16 << 10;
@@ -54,21 +59,27 @@ impl BatchAt<'_> {
         self.header.size_bytes()
     }
 
-    /// Returns [`StorageError::Corrupt`], naming `log`, unless the checksum matches.
-    pub(crate) fn verify_crc(&self, log: &FileHandle) -> Result<(), StorageError> {
-        if self.crc_matches() {
-            return Ok(());
-        }
-        let reason = format!("the batch at position {} has a wrong checksum", self.position);
-        Err(StorageError::corrupt(log.path(), reason))
+    /// Returns the offset of the first record. The header of a compressed legacy entry has that of the last one.
+    pub(crate) fn first_offset(&self) -> Offset {
+        let legacy = || {
+            let (entry, _) = LegacyEntry::split_first(&Bytes::copy_from_slice(self.bytes)).ok()??;
+            Some(entry.records(Batch::MAX_DECOMPRESSED_BYTES).ok()?.first()?.offset)
+        };
+        (self.magic < 2).then(legacy).flatten().unwrap_or(self.header.base_offset)
+    }
+
+    /// Returns the transaction marker, if the batch is one.
+    pub(crate) fn marker(&self) -> Option<TxnMarker> {
+        let payload = self.bytes.get(HEADER_BYTES..).filter(|_| self.header.is_control())?;
+        read_marker(&self.header, &Bytes::copy_from_slice(payload))
     }
 
     pub(crate) fn crc_matches(&self) -> bool {
         match self.magic {
             2 => self.bytes.get(CRC_START..).is_some_and(|body| crc32c(body) == self.header.crc),
             _ => {
-                let bytes = bytes::Bytes::copy_from_slice(self.bytes);
-                let entry = ottla_record::legacy::LegacyEntry::split_first(&bytes);
+                let bytes = Bytes::copy_from_slice(self.bytes);
+                let entry = LegacyEntry::split_first(&bytes);
                 matches!(entry, Ok(Some((entry, _))) if entry.verify_crc().is_ok())
             }
         }
@@ -89,6 +100,8 @@ pub(crate) struct BatchScan {
     /// Whether the last batch was so large that reading ahead is a waste for [`Walk::Headers`].
     large: bool,
     ends_at_damage: bool,
+    /// Whether the last read has failed with `EIO`.
+    pub is_unreadable: bool,
     bounds: OffsetBounds,
 }
 
@@ -110,6 +123,7 @@ impl BatchScan {
             end,
             large: false,
             ends_at_damage: false,
+            is_unreadable: false,
             bounds: OffsetBounds::default(),
         })
     }
@@ -147,9 +161,8 @@ impl BatchScan {
             return Ok(None);
         }
         let head_bytes = HEADER_BYTES.min(remaining as usize);
-        // If the file ends early, it was truncated after the scan began.
         if !self.fill(head_bytes)? {
-            return Ok(None);
+            return self.unfilled();
         }
         let Some((header, magic)) = parse_any(&self.chunk[self.used..self.filled]) else {
             return self.damage();
@@ -162,7 +175,7 @@ impl BatchScan {
             return self.out_of_bounds(&header);
         }
         if self.walk == Walk::Bodies && !self.fill(size)? {
-            return Ok(None);
+            return self.unfilled();
         }
         self.large = size >= LARGE_BATCH_BYTES;
         let (start, position) = (self.used, self.position());
@@ -177,8 +190,15 @@ impl BatchScan {
         Ok(Some(BatchAt { position, header, magic, bytes: &self.chunk[start..end] }))
     }
 
+    /// Returns the result for bytes that could not be read. A file that ends early was truncated during the scan.
+    #[cold]
+    fn unfilled<T>(&self) -> Result<Option<T>, StorageError> {
+        if self.is_unreadable { self.damage() } else { Ok(None) }
+    }
+
     #[cold]
     fn damage<T>(&self) -> Result<Option<T>, StorageError> {
+        self.log.mark_suspect();
         if self.ends_at_damage {
             return Ok(None);
         }
@@ -190,6 +210,7 @@ impl BatchScan {
 
     #[cold]
     fn out_of_bounds<T>(&self, header: &BatchHeader) -> Result<Option<T>, StorageError> {
+        self.log.mark_suspect();
         if self.ends_at_damage {
             return Ok(None);
         }
@@ -226,7 +247,8 @@ impl BatchScan {
         while self.filled < wanted {
             let position = self.chunk_position + self.filled as u64;
             let read = self.file.read_at(&mut self.chunk[self.filled..wanted], position);
-            match read.during("read", || self.log.path())? {
+            self.is_unreadable = read.as_ref().is_err_and(is_unreadable);
+            match if self.is_unreadable { 0 } else { read.during("read", || self.log.path())? } {
                 0 => break,
                 n => self.filled += n,
             }
@@ -264,4 +286,19 @@ pub(crate) fn parse_any(bytes: &[u8]) -> Option<(BatchHeader, i8)> {
         }
         _ => None,
     }
+}
+
+/// The end-of-transaction marker in a control batch; `None` for other control records.
+pub(crate) fn read_marker(header: &BatchHeader, payload: &Bytes) -> Option<TxnMarker> {
+    let record = RecordIter::new(header, payload.clone()).next()?.ok()?;
+    let marker = EndTxnMarker::parse(record.key.as_deref()?, record.value.as_deref()?)?;
+    Some(TxnMarker {
+        aborted: marker.result == TransactionResult::Abort,
+        coordinator_epoch: marker.coordinator_epoch,
+    })
+}
+
+/// Returns a batch of format 2 with other values in the two fields that its checksum does not cover.
+pub(crate) fn stamp(batch: &[u8], base_offset: Offset, epoch: LeaderEpoch) -> Vec<u8> {
+    [&base_offset.0.to_be_bytes(), &batch[8..12], &epoch.0.to_be_bytes(), &batch[16..]].concat()
 }

@@ -4,7 +4,9 @@
 //! of the active segment ends at `size`, which the owner raises after the bytes are written.
 
 mod checks;
+mod damage;
 mod max_timestamp;
+mod transactions;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,7 +25,10 @@ use crate::names::{self, offset_file};
 use crate::scan::{BatchScan, Walk};
 
 use checks::Checks;
+use damage::Ranges;
 use max_timestamp::MaxTimestamp;
+pub(crate) use transactions::Staleness;
+use transactions::TxnChecks;
 
 /// A segment.
 #[derive(Debug)]
@@ -42,6 +47,16 @@ pub struct Segment {
     /// When its first batch was appended, or else `created`.
     first_append: AtomicI64,
     checks: Checks,
+    ranges: Ranges,
+    txn_checks: TxnChecks,
+}
+
+/// A place between two batches.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Boundary {
+    pub position: u64,
+    /// All earlier batches are below it, and no later one is.
+    pub offset: Offset,
 }
 
 /// The location of one batch.
@@ -51,7 +66,6 @@ pub(crate) struct Located {
     pub size: usize,
     pub base_offset: Offset,
     pub last_offset: Offset,
-    pub max_timestamp: Millis,
     /// The format. Below 2, `base_offset` is that of the last record.
     pub magic: i8,
 }
@@ -88,6 +102,8 @@ impl Segment {
             created,
             first_append: AtomicI64::new(created.0),
             checks: Checks::default(),
+            ranges: Ranges::default(),
+            txn_checks: TxnChecks::default(),
         }
     }
 
@@ -114,6 +130,10 @@ impl Segment {
 
     pub fn base_offset(&self) -> Offset {
         self.base_offset
+    }
+
+    pub(crate) fn start(&self) -> Boundary {
+        Boundary { position: 0, offset: self.base_offset }
     }
 
     /// Bytes that readers may see.
@@ -183,7 +203,12 @@ impl Segment {
 
     pub(crate) fn modified(&self) -> Result<Millis, StorageError> {
         let path = self.log.path();
-        self.log.disk().modified_ms(&path).map(Millis).during("stat", || path)
+        match self.log.disk().modified_ms(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound && self.has_damage() => {
+                Ok(self.created)
+            }
+            modified => modified.map(Millis).during("stat", || path),
+        }
     }
 
     pub(crate) fn scan(&self, position: u64, walk: Walk) -> Result<BatchScan, StorageError> {
@@ -200,12 +225,21 @@ impl Segment {
                     size: batch.size(),
                     base_offset: batch.header.base_offset,
                     last_offset: batch.header.last_offset(),
-                    max_timestamp: batch.header.max_timestamp,
                     magic: batch.magic,
                 }));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the offset after the last batch.
+    pub(crate) fn next_offset(&self) -> Result<Offset, StorageError> {
+        let mut scan = self.scan_from(Offset::MAX, Walk::Headers)?;
+        let mut next = self.base_offset;
+        while let Some(batch) = scan.next()? {
+            next = batch.header.next_offset();
+        }
+        Ok(next)
     }
 
     /// Returns the header of the last batch, or of the last one before any damage near the end.
@@ -218,45 +252,10 @@ impl Segment {
         Ok(last)
     }
 
-    /// Returns the first record at or after `from` whose timestamp is at least `timestamp`.
-    pub(crate) fn locate_timestamp(
-        &self,
-        timestamp: Millis,
-        from: Offset,
-    ) -> Result<Option<(Millis, Offset)>, StorageError> {
-        let start = self.offset_before(timestamp)?.max(from);
-        let mut scan = self.scan_from(start, Walk::Bodies)?;
-        while let Some(batch) = scan.next()? {
-            if batch.header.max_timestamp < timestamp || batch.header.last_offset() < from {
-                continue;
-            }
-            batch.verify_crc(&self.log)?;
-            let found = first_record_at(batch.magic, batch.bytes, timestamp, from);
-            if let Some(found) = found.map_err(|error| self.corrupt(&error))? {
-                return Ok(Some(found));
-            }
-        }
-        Ok(None)
-    }
-
-    /// The batch at exactly this place, with its bytes.
-    pub(crate) fn read_batch(&self, located: Located) -> Result<Batch, StorageError> {
-        let mut bytes = vec![0; located.size];
-        let read = self.file()?.read_exact_at(&mut bytes, located.position);
-        read.during("read", || self.log.path())?;
-        Batch::parse(&Bytes::from(bytes)).map_err(|error| {
-            StorageError::corrupt(self.log.path(), format!("{error} at position {}", located.position))
-        })
-    }
-
-    fn corrupt(&self, error: &BatchError) -> StorageError {
-        StorageError::corrupt(self.log.path(), error.to_string())
-    }
-
     /// Adds the largest timestamp as the last time-index entry, as Kafka does when a segment is done.
     pub(crate) fn close_time_index(&self) -> Result<(), StorageError> {
         let max = self.max_timestamp()?;
-        let last = self.time_index.last().during("read", || self.time_index.file().path())?;
+        let last = self.last_time_entry()?;
         if max.timestamp > last.map_or(Millis::NONE, |last| last.timestamp) {
             self.time_index.push(max).during("write", || self.time_index.file().path())?;
         }
@@ -287,7 +286,7 @@ impl Segment {
 
     /// Returns whether the files of an inactive segment are complete.
     pub(crate) fn is_closed(&self) -> Result<bool, StorageError> {
-        let last = self.time_index.last().during("read", || self.time_index.file().path())?;
+        let last = self.last_time_entry()?;
         let complete = self.max_timestamp()?.timestamp <= last.map_or(Millis::NONE, |last| last.timestamp);
         Ok(complete && self.index.is_flushed() && self.time_index.is_flushed() && self.txn_index.is_flushed())
     }

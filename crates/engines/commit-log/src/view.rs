@@ -4,7 +4,8 @@
 //! offsets (atomics) and the tail. The writer publishes bytes before offsets, so a reader never sees an offset whose
 //! bytes are not written. It knows nothing of how a log is written.
 
-use std::collections::BTreeSet;
+mod integrity;
+
 use std::ops::{ControlFlow, Deref, Range};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,11 +17,14 @@ use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::epoch_cache::EpochCache;
-use crate::error::{IoContext, ReadError, StorageError};
+use crate::error::{IoContext, ReadError, StorageError, is_unreadable};
 use crate::file_cache::FileHandle;
 use crate::index::AbortedTxn;
 use crate::segment::{Segment, holder};
 use crate::tail::Tail;
+
+pub use integrity::DamagedSegment;
+use integrity::Integrity;
 
 /// How far from the log's end bytes count as recent, unless they are old enough to have been synced.
 const RECENT_BYTES: u64 = 8 << 20;
@@ -58,8 +62,7 @@ pub struct LogStatus {
     pub(crate) maintenance_at: AtomicI64,
     /// Set by a storage error, and never cleared.
     pub(crate) offline: AtomicBool,
-    /// The corrupt files that readers have logged. Each is logged once, however often clients retry.
-    pub(crate) corrupt_files: Mutex<BTreeSet<PathBuf>>,
+    pub(crate) integrity: Integrity,
     /// The last written batches of the active segment.
     pub(crate) tail: Mutex<Tail>,
 }
@@ -284,17 +287,12 @@ impl Deref for LogView {
 }
 
 impl LogView {
-    /// Returns `read`. A disk failure on a read takes the log offline, as it does on a write.
+    /// Returns `read`. A failed disk takes the log offline. Unreadable bytes are damage, and do not.
     pub(crate) fn or_offline<T>(&self, read: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(error) = &read
             && error.is_failed_disk()
         {
             self.shared.go_offline(error);
-        }
-        if let Err(error @ StorageError::Corrupt { path, .. }) = &read
-            && self.shared.corrupt_files.lock().insert(path.clone())
-        {
-            tracing::error!(partition = %self.partition(), %error, "cannot read a corrupt batch");
         }
         read
     }
@@ -302,7 +300,8 @@ impl LogView {
     /// Plans a read from the batch that holds `fetch_offset` on, below `upper_bound` (from [`LogStatus::limit`]),
     /// of at most `max_bytes`, within one segment.
     ///
-    /// Errors: [`ReadError::OffsetOutOfRange`] outside of log start to log end, [`ReadError::NotLocal`].
+    /// Errors: [`ReadError::OffsetOutOfRange`] outside of log start to log end, [`ReadError::NotLocal`], and
+    /// [`StorageError::Damaged`] inside a damaged range. A read from an earlier offset ends before that range.
     pub fn read(
         &self,
         fetch_offset: Offset,
@@ -326,7 +325,7 @@ impl LogView {
         let segments = self.shared.segments.load_full();
         self.check_local(&segments, fetch_offset)?;
         let mut at = holder(&segments, fetch_offset);
-        while let Some(segment) = segments.get(at) {
+        while let Some(segment) = segments.get(at).filter(|segment| segment.base_offset < upper_bound) {
             let next_base = segments.get(at + 1).map(|next| next.base_offset);
             if let Some(plan) = self.or_offline(self.read_segment(segment, next_base, &request))? {
                 return Ok(plan);
@@ -346,14 +345,14 @@ impl LogView {
         first_batch: FirstBatch,
     ) -> Result<(ReadPlan, Vec<AbortedTxn>), ReadError> {
         // Taken before the read, because retention may remove the segments together with their transaction indexes.
-        let segments = self.shared.segments.load();
+        let (changes, segments) = (self.changes(), self.shared.segments.load());
         let plan = self.read(fetch_offset, last_stable, max_bytes, first_batch)?;
         if plan.base_offset.is_none() {
             return Ok((plan, Vec::new()));
         }
-        let aborted = self.or_offline(aborted_between(&segments, fetch_offset, plan.upper_bound))?;
-        if self.last_stable_offset() < plan.upper_bound {
-            // A truncation has reopened a transaction, and may have removed its index entry.
+        let aborted = self.aborted_in(&segments, fetch_offset..plan.upper_bound)?;
+        if self.last_stable_offset() < plan.upper_bound || !self.is_unchanged(changes) && !self.is_deleted() {
+            // A truncation may have reopened a transaction and removed its index entry, or a repair added one.
             return Ok((ReadPlan { upper_bound: fetch_offset, ..ReadPlan::default() }, Vec::new()));
         }
         Ok((plan, aborted))
@@ -367,8 +366,14 @@ impl LogView {
         max_bytes: usize,
     ) -> Result<Bytes, ReadError> {
         let plan = self.read(fetch_offset, upper_bound, max_bytes, FirstBatch::Whole)?;
-        let path = || PathBuf::from(self.partition().to_string());
-        Ok(self.or_offline(plan.to_bytes().during("read", path))?)
+        let bytes = match plan.to_bytes() {
+            Err(error) if is_unreadable(&error) => {
+                self.verify(fetch_offset, max_bytes)?;
+                self.read(fetch_offset, upper_bound, max_bytes, FirstBatch::Whole)?.to_bytes()
+            }
+            bytes => bytes,
+        };
+        Ok(self.or_offline(bytes.during("read", || PathBuf::from(self.partition().to_string())))?)
     }
 
     /// Passes the batches of `offsets` to `copy` in two parts, and returns their size. This is the usual read of a
@@ -400,9 +405,12 @@ impl LogView {
         Some(size)
     }
 
-    /// Plans a read near the log end, where the positions of the batches are in memory.
+    /// Plans a read near the log end, where the positions of the batches are in memory, if it needs no verification.
     fn read_tail(&self, request: &ReadRequest) -> Option<ReadPlan> {
         let mut tail = self.shared.tail.lock();
+        if !self.is_fresh(request.fetch_offset) || tail.segment.has_damage() {
+            return None;
+        }
         let (first, end) = (tail.find(request.fetch_offset)?, tail.position_below(request.upper_bound)?);
         let batch = &tail.batches[first];
         let available = end.saturating_sub(batch.position) as usize;
@@ -440,13 +448,14 @@ impl LogView {
         next_base: Option<Offset>,
         request: &ReadRequest,
     ) -> Result<Option<ReadPlan>, StorageError> {
-        let Some(first) = segment.locate(request.fetch_offset)? else { return Ok(None) };
+        let changes = self.changes();
+        let Some(first) = self.locate_intact(segment, request.fetch_offset)? else { return Ok(None) };
         let end = self.end_position(segment, next_base, request.upper_bound)?;
         let available = end.saturating_sub(first.position) as usize;
         if available == 0 {
             return Ok(None);
         }
-        let len = segment.intact_len(first.position, request.size(first.size).min(available))?;
+        let len = self.intact_len(segment, &first, request.size(first.size).min(available), changes)?;
         let end = first.position + len as u64;
         let mut upper_bound = next_base.unwrap_or(request.upper_bound);
         if !segment.txn_index.is_empty() {
@@ -486,8 +495,26 @@ impl LogView {
                 return Ok(position);
             }
         }
-        // If no batch is at or past the bound, the segment was active when its size was read.
-        Ok(segment.locate(upper_bound)?.map_or(size, |located| located.position))
+        match self.locate_intact(segment, upper_bound) {
+            // If no batch is at or past the bound, the segment was active when its size was read.
+            Ok(located) => Ok(located.map_or(size, |located| located.position)),
+            Err(error) => segment
+                .find_damage(|it| it.offsets.contains(&upper_bound))
+                .map(|it| it.bytes.start)
+                .ok_or(error),
+        }
+    }
+
+    /// Returns the aborted transactions of `segments` that overlap `offsets`, for a reader.
+    pub(crate) fn aborted_in(
+        &self,
+        segments: &[Arc<Segment>],
+        offsets: Range<Offset>,
+    ) -> Result<Vec<AbortedTxn>, StorageError> {
+        if !self.remembers_checks() {
+            segments[holder(segments, offsets.start)..].iter().for_each(|it| it.expire_txn_index_check());
+        }
+        self.or_offline(aborted_between(segments, offsets.start, offsets.end))
     }
 
     /// Aborted transactions that overlap `[from, upper_bound)`, for read-committed consumers.
@@ -496,7 +523,7 @@ impl LogView {
         from: Offset,
         upper_bound: Offset,
     ) -> Result<Vec<AbortedTxn>, StorageError> {
-        self.or_offline(aborted_between(&self.shared.segments.load_full(), from, upper_bound))
+        self.aborted_in(&self.shared.segments.load_full(), from..upper_bound)
     }
 
     /// As [`Self::aborted_transactions`], for a range that starts in the tier. Also returns the offset from which the
@@ -506,7 +533,7 @@ impl LogView {
         offsets: Range<Offset>,
     ) -> Result<(Vec<AbortedTxn>, Offset), StorageError> {
         let segments = self.shared.segments.load_full();
-        let aborted = self.or_offline(aborted_between(&segments, offsets.start, offsets.end))?;
+        let aborted = self.aborted_in(&segments, offsets)?;
         Ok((aborted, segments[0].base_offset))
     }
 
@@ -517,11 +544,15 @@ impl LogView {
     }
 
     fn find_timestamp(&self, timestamp: Millis) -> Result<Option<(Millis, Offset)>, StorageError> {
-        let log_start = self.log_start_offset();
-        for segment in self.shared.segments.load_full().iter() {
+        let segments = self.shared.segments.load_full();
+        for (at, segment) in segments.iter().enumerate() {
             if segment.max_timestamp()?.timestamp >= timestamp
-                && let Some(found) = segment.locate_timestamp(timestamp, log_start)?
+                && let Some(found) = self.locate_timestamp(segment, timestamp)?
             {
+                // An earlier record may be in a damaged range or a gap at the end of the previous segment.
+                if at > 0 && found.1 == segment.base_offset && found.1 > self.log_start_offset() {
+                    self.locate_intact(&segments[at - 1], found.1 + -1)?;
+                }
                 return Ok(Some(found));
             }
         }
@@ -543,7 +574,7 @@ impl LogView {
             }
         }
         let Some((timestamp, segment)) = best else { return Ok(None) };
-        segment.locate_timestamp(timestamp, self.log_start_offset())
+        self.locate_timestamp(segment, timestamp)
     }
 }
 
@@ -566,19 +597,19 @@ pub(crate) fn aborted_between(
     let mut aborted = Vec::new();
     let mut done = false;
     for segment in segments.iter().skip(holder(segments, from)) {
+        segment.check_txn_index()?;
         if segment.txn_index.is_empty() {
             continue;
         }
-        let context = || segment.txn_index.file().path();
         let first = segment.txn_index.partition_point(|txn| txn.last_offset < from);
-        let visited = segment.txn_index.visit(first.during("search", context)?, |txn| {
+        let visited = segment.txn_index.visit(segment.in_txn_index(first)?, |txn| {
             if txn.first_offset < upper_bound && txn.last_offset >= from {
                 aborted.push(txn);
             }
             done = txn.last_stable_offset >= upper_bound;
             if done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        visited.during("search", context)?;
+        segment.in_txn_index(visited)?;
         if done {
             break;
         }
@@ -612,7 +643,9 @@ impl ReadPlan {
             Some(ReadPart::Memory(bytes)) => Ok(bytes.clone()),
             Some(ReadPart::File { file, position, len }) => {
                 let mut bytes = vec![0; *len];
-                file.get()?.read_exact_at(&mut bytes, *position)?;
+                file.get()?
+                    .read_exact_at(&mut bytes, *position)
+                    .inspect_err(|it| file.report_read_error(it))?;
                 Ok(bytes.into())
             }
         }

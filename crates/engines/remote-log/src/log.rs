@@ -129,6 +129,27 @@ impl RemoteLog {
         }))
     }
 
+    /// Reads complete batches from the one that holds `offset`, even if the local log should have them. If the tier
+    /// has no such batch, the result is [`RemoteRead::Local`] with the start of its next segment, or [`Offset::MAX`].
+    ///
+    /// Errors: [`ReadError::Remote`].
+    pub fn read_copy(&self, offset: Offset, max_bytes: usize) -> Result<RemoteRead<Bytes>, ReadError> {
+        let segment_at = |offset| {
+            let tier = self.tier().ok_or(Miss::Pending)?;
+            match tier.find(offset).cloned() {
+                Some(segment) => Ok((tier, segment)),
+                None => {
+                    (self.refresh)();
+                    Err(Miss::Local(tier.segments_from(offset).first().map_or(Offset::MAX, |it| it.start)))
+                }
+            }
+        };
+        let plan = self
+            .find_in(offset, segment_at)
+            .map(|it| self.take(&it, Offset::MAX, max_bytes, FirstBatch::Whole).0);
+        self.outcome(plan.map(|plan| plan.to_bytes().expect("the plan is in memory")))
+    }
+
     /// As [`LogView::read_run`].
     pub fn read_run(
         &self,
@@ -239,9 +260,17 @@ impl RemoteLog {
         Err(Miss::Hole(format!("no remote segment of {partition} has the offsets up to {last}").into()))
     }
 
-    fn find(&self, mut offset: Offset) -> Result<Found, Miss> {
+    fn find(&self, offset: Offset) -> Result<Found, Miss> {
+        self.find_in(offset, |offset| self.segment_at(offset))
+    }
+
+    fn find_in(
+        &self,
+        mut offset: Offset,
+        segment_at: impl Fn(Offset) -> Result<(Arc<Tier>, Arc<RemoteSegment>), Miss>,
+    ) -> Result<Found, Miss> {
         loop {
-            let (tier, segment) = self.segment_at(offset)?;
+            let (tier, segment) = segment_at(offset)?;
             if segment.size_bytes > 0 {
                 let layout = self.loads.layout(&segment, Need::Now).ready()?;
                 let mut position = layout.position_of(offset);

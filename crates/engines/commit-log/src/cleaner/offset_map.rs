@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ottla_model::Offset;
 
 use super::Cleanable;
-use super::source::{SourceScan, legacy_records, parse};
+use super::source::{Source, legacy_records, parse};
 use super::transactions::CleanedTransactions;
 use crate::error::StorageError;
 use crate::index::AbortedTxn;
@@ -90,6 +90,7 @@ impl OffsetMap {
     /// Reads the dirty segments until the map is full.
     pub(super) fn build(
         &mut self,
+        source: &Source,
         segments: &[Arc<Segment>],
         cleanable: &Cleanable,
         aborted: Vec<AbortedTxn>,
@@ -103,7 +104,14 @@ impl OffsetMap {
         let dirty = segments.partition_point(|segment| segment.base_offset < cleanable.first_uncleanable);
         for (at, segment) in segments[..dirty].iter().enumerate().skip(first) {
             let next_base = segments.get(at + 1).map_or(cleanable.first_uncleanable, |next| next.base_offset);
-            if !self.add_segment(segment, cleanable.first_dirty, &mut transactions, batch_bytes_max, pace)? {
+            if !self.add_segment(
+                source,
+                segment,
+                cleanable.first_dirty,
+                &mut transactions,
+                batch_bytes_max,
+                pace,
+            )? {
                 return Ok(());
             }
             // Offsets may be missing at the end of a segment.
@@ -115,14 +123,15 @@ impl OffsetMap {
     /// Whether there was room for everything.
     fn add_segment(
         &mut self,
-        segment: &Segment,
+        source: &Source,
+        segment: &Arc<Segment>,
         start: Offset,
         transactions: &mut CleanedTransactions,
         batch_bytes_max: usize,
         pace: &mut dyn FnMut(u64),
     ) -> Result<bool, StorageError> {
         let path = || segment.log.path();
-        let mut scan = SourceScan::new(segment)?;
+        let mut scan = source.scan(segment)?;
         while let Some(at) = scan.next()? {
             let header = at.header;
             pace(at.size() as u64);

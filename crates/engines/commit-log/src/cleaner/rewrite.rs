@@ -4,24 +4,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_model::{Millis, Offset};
 use ottla_record::legacy::LegacyEntry;
 use ottla_record::{Batch, BatchBuilder, BatchHeader, Codec, Compression, Record, RecordIter};
 
 use super::offset_map::OffsetMap;
-use super::source::{SourceScan, legacy_records, parse};
+use super::source::{Source, legacy_records, parse};
 use super::transactions::CleanedTransactions;
 use super::{Meter, Rules};
-use crate::error::{IoContext, StorageError};
-use crate::file_cache::FileCache;
-use crate::index::{OffsetEntry, TimeEntry};
-use crate::names;
+use crate::error::StorageError;
 use crate::scan::BatchAt;
-use crate::segment::{Segment, SegmentSizes};
+use crate::segment::Segment;
+use crate::segment_writer::SegmentWriter;
 use crate::view::aborted_between;
-
-/// How much collects in memory before it is written.
-const WRITE_BYTES: usize = 1 << 20;
 
 /// What to do with a batch as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,32 +28,23 @@ enum Retention {
     RetainEmpty,
 }
 
-/// Writes the retained records of `group` to `.cleaned` files and syncs them. `all` are the log's segments. The files
-/// go into the group's current directory, because its original path may now belong to a new log of the same name.
+/// Writes the retained records of `group` to `.cleaned` files and syncs them. `all` are the log's segments.
 pub(super) fn rewrite_group(
-    files: &Arc<FileCache>,
+    source: &Source,
     all: &[Arc<Segment>],
     group: &[Arc<Segment>],
     map: &OffsetMap,
     rules: &Rules,
     transactions: &mut CleanedTransactions,
     meter: &mut Meter<'_>,
-) -> Result<Segment, StorageError> {
+) -> Result<Arc<Segment>, StorageError> {
     let created = group.last().map_or(rules.now, |last| last.created);
-    let source = group[0].log.path();
-    let dir = source.parent().unwrap_or(&source);
-    let new =
-        || Segment::new(files, dir, group[0].base_offset, names::CLEANED, SegmentSizes::default(), created);
-    let mut pass = Pass { map, rules, transactions, meter };
-    let cleaned = pass.group(all, group, new());
-    if cleaned.is_err() {
-        // The disk may be full. Report the first error, not one from the cleanup.
-        let _ = new().remove_files();
-    }
-    cleaned
+    let output = SegmentWriter::beside(&group[0], group[0].base_offset, created, rules.index_interval_bytes)?;
+    Pass { source, map, rules, transactions, meter }.group(all, group, output)
 }
 
 struct Pass<'a, 'm> {
+    source: &'a Source,
     map: &'a OffsetMap,
     rules: &'a Rules,
     transactions: &'a mut CleanedTransactions,
@@ -71,30 +56,23 @@ impl Pass<'_, '_> {
         &mut self,
         all: &[Arc<Segment>],
         group: &[Arc<Segment>],
-        cleaned: Segment,
-    ) -> Result<Segment, StorageError> {
-        // An interrupted attempt may have left something.
-        cleaned.remove_files()?;
-        cleaned.create_files()?;
-        let mut output = Output::new(cleaned, self.rules.index_interval_bytes);
-        for (at, segment) in group.iter().enumerate() {
-            let next = match group.get(at + 1) {
-                Some(next) => next.base_offset,
-                None => crate::log::next_offset(segment)?,
-            };
+        mut output: SegmentWriter,
+    ) -> Result<Arc<Segment>, StorageError> {
+        for segment in group {
+            let next = all[all.partition_point(|it| it.base_offset <= segment.base_offset)].base_offset;
             // The marker, and therefore its index entry, may be in a later segment.
             self.transactions.add(aborted_between(all, segment.base_offset, next)?);
             self.segment(segment, &mut output)?;
         }
-        self.meter.wrote(output.size);
+        self.meter.wrote(output.size_bytes());
         let modified = group.last().map(|last| last.modified()).transpose()?.unwrap_or(self.rules.now);
         output.finish(modified)
     }
 
-    fn segment(&mut self, segment: &Segment, output: &mut Output) -> Result<(), StorageError> {
+    fn segment(&mut self, segment: &Arc<Segment>, output: &mut SegmentWriter) -> Result<(), StorageError> {
         let path = || segment.log.path();
         let keep_legacy_deletes = segment.modified()? > self.rules.legacy_horizon;
-        let mut scan = SourceScan::new(segment)?;
+        let mut scan = self.source.scan(segment)?;
         while let Some(at) = scan.next()? {
             self.meter.stats.bytes_read += at.size() as u64;
             (self.meter.pace)(at.size() as u64);
@@ -110,12 +88,12 @@ impl Pass<'_, '_> {
     fn batch(
         &mut self,
         at: &BatchAt<'_>,
-        output: &mut Output,
+        output: &mut SegmentWriter,
         path: impl Fn() -> PathBuf + Copy,
     ) -> Result<(), StorageError> {
         let header = &at.header;
         let can_discard = if header.is_control() {
-            self.transactions.on_control_batch(at, Some(&output.segment.txn_index))
+            self.transactions.on_control_batch(at, Some(&output.segment().txn_index))
         } else {
             self.transactions.on_data_batch(header)
         };
@@ -148,13 +126,13 @@ impl Pass<'_, '_> {
             if retention == Retention::RetainEmpty {
                 let mut emptied = *header;
                 emptied.attributes = header.attributes.with_codec(Codec::None).with_delete_horizon(false);
-                output.add(BatchBuilder::like(&emptied).build())?;
+                add_built(output, &BatchBuilder::like(&emptied).build())?;
             }
             return Ok(());
         }
         let needs_horizon = (has_tombstone || marker_of_nothing) && header.delete_horizon().is_none();
         if kept == header.record_count as u64 && !needs_horizon {
-            return output.add(batch.bytes);
+            return output.add(at.bytes, header);
         }
         let mut builder = BatchBuilder::like(header);
         if needs_horizon {
@@ -162,7 +140,7 @@ impl Pass<'_, '_> {
         }
         let kept = records.into_iter().flatten().flatten().filter(|record| self.stays(header, record));
         kept.for_each(|record| builder.append_record(&record));
-        output.add(builder.build())
+        add_built(output, &builder.build())
     }
 
     fn retention(&self, header: &BatchHeader, discard: bool) -> Retention {
@@ -199,7 +177,7 @@ impl Pass<'_, '_> {
         &mut self,
         at: &BatchAt<'_>,
         keep_deletes: bool,
-        output: &mut Output,
+        output: &mut SegmentWriter,
         path: impl Fn() -> PathBuf + Copy,
     ) -> Result<(), StorageError> {
         let records = legacy_records(at, self.rules.batch_bytes_max, path)?;
@@ -215,7 +193,7 @@ impl Pass<'_, '_> {
         self.meter.stats.records_kept += kept.len() as u64;
         let Some(first) = kept.first() else { return Ok(()) };
         if kept.len() == count {
-            return output.add_legacy(at);
+            return output.add(at.bytes, &at.header);
         }
         let attributes = at.bytes.get(17).copied().unwrap_or_default();
         let codec = Codec::from_id(attributes & 7).unwrap_or(Codec::None);
@@ -224,95 +202,12 @@ impl Pass<'_, '_> {
             builder = builder.log_append_time(first.timestamp);
         }
         kept.iter().for_each(|record| builder.append_record(record));
-        output.add(builder.build())
+        add_built(output, &builder.build())
     }
 }
 
-/// The new segment while it is written.
-struct Output {
-    segment: Segment,
-    buffer: Vec<u8>,
-    /// Bytes of the segment, the buffer included.
-    size: u64,
-    since_entry: u64,
-    max: TimeEntry,
-    last_indexed: Millis,
-    index_interval_bytes: u64,
-}
-
-impl Output {
-    fn new(segment: Segment, index_interval_bytes: u32) -> Self {
-        let max = TimeEntry { timestamp: Millis::NONE, offset: segment.base_offset };
-        Self {
-            segment,
-            buffer: Vec::new(),
-            size: 0,
-            since_entry: 0,
-            max,
-            last_indexed: Millis::NONE,
-            index_interval_bytes: u64::from(index_interval_bytes),
-        }
-    }
-
-    fn add(&mut self, bytes: Bytes) -> Result<(), StorageError> {
-        let batch = Batch::parse(&bytes)
-            .map_err(|error| StorageError::corrupt(self.segment.log.path(), error.to_string()))?;
-        self.add_bytes(&bytes, batch.header.last_offset(), batch.header.max_timestamp)
-    }
-
-    fn add_legacy(&mut self, at: &BatchAt<'_>) -> Result<(), StorageError> {
-        self.add_bytes(at.bytes, at.header.last_offset(), at.header.max_timestamp)
-    }
-
-    fn add_bytes(
-        &mut self,
-        bytes: &[u8],
-        last_offset: Offset,
-        max_timestamp: Millis,
-    ) -> Result<(), StorageError> {
-        let path = || self.segment.log.path();
-        if max_timestamp > self.max.timestamp {
-            self.max = TimeEntry { timestamp: max_timestamp, offset: last_offset };
-        }
-        if self.since_entry > self.index_interval_bytes {
-            let entry = OffsetEntry { offset: last_offset, position: self.size as u32 };
-            self.segment.index.push(entry).during("write", path)?;
-            if self.max.timestamp > self.last_indexed {
-                self.last_indexed = self.max.timestamp;
-                self.segment.time_index.push(self.max).during("write", path)?;
-            }
-            self.since_entry = 0;
-        }
-        self.since_entry += bytes.len() as u64;
-        self.size += bytes.len() as u64;
-        self.buffer.extend_from_slice(bytes);
-        if self.buffer.len() >= WRITE_BYTES { self.write() } else { Ok(()) }
-    }
-
-    fn write(&mut self) -> Result<(), StorageError> {
-        if self.buffer.is_empty() {
-            return Ok(());
-        }
-        let position = self.size - self.buffer.len() as u64;
-        self.segment
-            .file()?
-            .write_all_at(&self.buffer, position)
-            .during("write", || self.segment.log.path())?;
-        self.buffer.clear();
-        Ok(())
-    }
-
-    /// Makes the segment durable; its modification time is that of the last source.
-    fn finish(mut self, modified: Millis) -> Result<Segment, StorageError> {
-        self.write()?;
-        let segment = self.segment;
-        segment.set_size(self.size);
-        segment.set_max_timestamp(self.max);
-        segment.become_inactive()?;
-        segment.file()?.sync().during("sync", || segment.log.path())?;
-        segment.sync_indexes()?;
-        let path = segment.log.path();
-        segment.log.disk().set_modified_ms(&path, modified.0).during("stat", || path)?;
-        Ok(segment)
-    }
+fn add_built(output: &mut SegmentWriter, bytes: &Bytes) -> Result<(), StorageError> {
+    let batch = Batch::parse(bytes)
+        .map_err(|error| StorageError::corrupt(output.segment().log.path(), error.to_string()))?;
+    output.add(bytes, &batch.header)
 }

@@ -1,43 +1,52 @@
 //! Reads the batches of a segment for both passes of a cleaning.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use ottla_model::Offset;
 use ottla_record::legacy::LegacyEntry;
 use ottla_record::{Batch, Record};
 
+use crate::checked_scan::{CheckedScan, Origin};
 use crate::error::StorageError;
-use crate::scan::{BatchAt, BatchScan, Walk};
+use crate::inspection::window::Reads;
+use crate::scan::BatchAt;
 use crate::segment::Segment;
+use crate::view::LogView;
 
-/// A scan that fails at a damaged batch. A rewrite would hide a wrong checksum behind a new one. A wrong base offset,
-/// which no checksum covers, would let an old record replace newer ones, or extend the cleaning to the active segment.
-pub(super) struct SourceScan<'a> {
-    segment: &'a Segment,
-    scan: BatchScan,
-    /// The offset after the previous batch.
-    next_offset: Offset,
+/// The log that a cleaning reads. A repair of it waits until this is dropped.
+#[derive(Debug)]
+pub(super) struct Source {
+    pub view: LogView,
+    changes: u64,
+    _claim: Arc<()>,
 }
 
-impl<'a> SourceScan<'a> {
-    pub fn new(segment: &'a Segment) -> Result<Self, StorageError> {
-        Ok(Self { segment, scan: segment.scan(0, Walk::Bodies)?, next_offset: Offset::ZERO })
+/// A scan that fails at damage. A rewrite would hide a wrong checksum behind a new one, and turn a missing segment into
+/// a compacted range. A wrong base offset would let an old record replace newer ones.
+pub(super) struct SourceScan(CheckedScan);
+
+impl Source {
+    pub fn new(view: LogView) -> Self {
+        view.integrity.stops_cleaning.store(false, Ordering::Relaxed);
+        Self { changes: view.changes(), _claim: view.integrity.cleanings.clone(), view }
     }
 
+    pub fn scan(&self, segment: &Arc<Segment>) -> Result<SourceScan, StorageError> {
+        Origin::as_of(&self.view, segment, self.changes).scan(Reads::LONG).map(SourceScan)
+    }
+}
+
+impl SourceScan {
     /// Returns the next batch, or `None` at the end of the segment.
     pub fn next(&mut self) -> Result<Option<BatchAt<'_>>, StorageError> {
-        let Some(at) = self.scan.next()? else { return Ok(None) };
-        at.verify_crc(&self.segment.log)?;
-        if at.header.base_offset < self.next_offset || !self.segment.may_hold(at.header.last_offset()) {
-            let reason = format!(
-                "the batch at position {} has base offset {}, which overlaps the previous batch or another segment",
-                at.position, at.header.base_offset,
-            );
-            return Err(StorageError::corrupt(self.segment.log.path(), reason));
+        let Origin { view, segment, .. } = &self.0.origin;
+        if view.integrity.stops_cleaning.load(Ordering::Relaxed) {
+            let (path, reason) = (view.partition().to_string().into(), "it is being repaired".to_owned());
+            return Err(StorageError::Damaged { path, reason, end: segment.base_offset, is_lost: false });
         }
-        self.next_offset = at.header.next_offset();
-        Ok(Some(at))
+        self.0.next_batch()
     }
 }
 

@@ -4,10 +4,9 @@ use std::collections::VecDeque;
 
 use hashbrown::{HashMap, HashSet};
 use ottla_model::{Offset, ProducerId};
-use ottla_record::{BatchHeader, HEADER_BYTES};
+use ottla_record::BatchHeader;
 
 use crate::index::{AbortedTxn, SparseIndex};
-use crate::log::read_marker;
 use crate::scan::BatchAt;
 
 /// Transactions seen so far in offset order.
@@ -72,8 +71,7 @@ impl CleanedTransactions {
         if header.record_count == 0 {
             return true;
         }
-        let payload = bytes::Bytes::copy_from_slice(batch.bytes.get(HEADER_BYTES..).unwrap_or_default());
-        match read_marker(header, &payload) {
+        match batch.marker() {
             None => false,
             Some(marker) if marker.aborted => match self.ongoing_aborted.remove(&header.producer_id) {
                 Some(ongoing) if ongoing.saw_data => {

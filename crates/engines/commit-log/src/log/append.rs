@@ -3,17 +3,16 @@
 use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Millis, Offset};
-use ottla_record::control::EndTxnMarker;
-use ottla_record::control::TransactionResult;
-use ottla_record::{Batch, BatchHeader, RecordIter, StampedBatch, TimestampType, ValidBatch};
+use ottla_record::{Batch, BatchHeader, StampedBatch, TimestampType, ValidBatch};
 
 use super::Log;
 use crate::disk::DiskFile;
 use crate::error::{AppendError, IoContext, StorageError};
 use crate::index::{OffsetEntry, TimeEntry};
+use crate::known_gaps::lacks_records;
 use crate::producer_state::{AppendOrigin, TxnMarker};
+use crate::scan::read_marker;
 
 /// How many slices one vectored write takes (two per batch).
 const SLICES_PER_WRITE: usize = 128;
@@ -121,6 +120,9 @@ impl Log {
         if header.base_offset < self.next_offset {
             self.truncate_fully_and_start_at(header.base_offset, now)?;
         }
+        if header.base_offset > self.next_offset || lacks_records(&header) {
+            self.note_copied_gaps(&header);
+        }
         let stamped = StampedBatch::from(batch);
         let marker = self.check_producer(&stamped, AppendOrigin::Replication)?;
         self.push(stamped, marker, now)?;
@@ -130,6 +132,11 @@ impl Log {
             log_append_time: Millis::NONE,
             duplicate: false,
         })
+    }
+
+    #[cold]
+    fn note_copied_gaps(&self, header: &BatchHeader) {
+        self.integrity.state.lock().gaps.add_copied(self.next_offset, header, self.config.cleanup_compact);
     }
 
     /// Calls [`Self::stage_verbatim`] for each batch, then [`Self::write_staged`]. If any batch is rejected, none is
@@ -221,9 +228,13 @@ impl Log {
         }
         active.bytes_since_index_entry += size;
         active.size += size;
-        if self.epochs.latest().is_none_or(|latest| latest.epoch < header.leader_epoch) {
-            self.staged.epochs_before.get_or_insert_with(|| self.epochs.clone());
-            self.assign_epoch(header.leader_epoch, header.base_offset);
+        match self.epochs.latest().map(|latest| latest.epoch) {
+            Some(latest) if latest == header.leader_epoch => {}
+            Some(latest) if latest > header.leader_epoch => self.note_unordered_epochs(header.next_offset()),
+            _ => {
+                self.staged.epochs_before.get_or_insert_with(|| self.epochs.clone());
+                self.assign_epoch(header.leader_epoch, header.base_offset);
+            }
         }
         if header.has_producer_id() {
             if let Some(marker) = marker {
@@ -382,14 +393,4 @@ fn write_at<const SLICES: usize>(
         position += batches.iter().map(|batch| batch.size_bytes() as u64).sum::<u64>();
     }
     Ok(position)
-}
-
-/// The end-of-transaction marker in a control batch; `None` for other control records.
-pub(crate) fn read_marker(header: &BatchHeader, payload: &Bytes) -> Option<TxnMarker> {
-    let record = RecordIter::new(header, payload.clone()).next()?.ok()?;
-    let marker = EndTxnMarker::parse(record.key.as_deref()?, record.value.as_deref()?)?;
-    Some(TxnMarker {
-        aborted: marker.result == TransactionResult::Abort,
-        coordinator_epoch: marker.coordinator_epoch,
-    })
 }

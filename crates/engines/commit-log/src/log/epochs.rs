@@ -1,10 +1,14 @@
 //! Loads the leader epochs of a log, and rebuilds them from the batches if their file is missing or wrong.
 
-use ottla_model::Offset;
+use std::ops::Range;
+
+use ottla_model::{LeaderEpoch, Offset};
 use ottla_record::BatchHeader;
 
+use super::Log;
 use super::loader::Loader;
 use crate::checkpoint;
+use crate::damage::DamageKind;
 use crate::epoch_cache::EpochCache;
 use crate::error::StorageError;
 use crate::names::LEADER_EPOCH_CHECKPOINT;
@@ -38,15 +42,30 @@ impl Loader {
     /// start, and the first one if the file had no entries. Checking every entry would slow down each start.
     pub(super) fn check_epochs(&mut self, log_start: Offset, end: Offset) -> Result<(), StorageError> {
         let has_entries = self.epochs_on_disk.as_ref().is_some_and(|epochs| epochs.latest().is_some());
+        let checksum = self.epochs_on_disk.as_ref().map(EpochCache::checksum);
+        let listed = self.listed.as_ref().filter(|listed| Some(listed.epochs_checksum) == checksum);
+        if listed.is_none() && self.exactly_listed().is_some_and(|it| it.synced_end == end) && log_start < end
+        {
+            let what = "the leader epochs differ from those that were stored";
+            self.findings().add_rebuilt(
+                DamageKind::Checkpoint,
+                &self.path.join(LEADER_EPOCH_CHECKPOINT),
+                what,
+            );
+            return self.rebuild_epochs(log_start);
+        }
+        // Where the file has its checksum, a batch with another epoch is the one that is damaged.
+        let trusted_end = listed.filter(|_| has_entries).map_or(Offset::ZERO, |listed| listed.synced_end);
         let earliest = self.epochs.earliest().filter(|_| has_entries);
         let first = earliest.map_or(log_start, |earliest| earliest.start_offset);
         let latest = self.epochs.latest().map_or(first, |latest| latest.start_offset);
         let mut samples = vec![end + -1, latest, Offset(latest.0.saturating_sub(1))];
         samples.extend(earliest.is_none().then_some(log_start));
-        samples.retain(|offset| (first..end).contains(offset));
+        samples.retain(|offset| (first.max(trusted_end)..end).contains(offset));
         samples.dedup();
         for offset in samples {
-            let header = self.segments[holder(&self.segments, offset)].header_at(offset)?;
+            let segment = &self.segments[holder(&self.segments, offset)];
+            let header = segment.header_at(offset)?.filter(|_| segment.check_undamaged(offset).is_ok());
             let differs = |header: BatchHeader| {
                 header.leader_epoch.is_some()
                     && self.epochs.epoch_of(header.last_offset()) != Some(header.leader_epoch)
@@ -79,6 +98,49 @@ impl Loader {
         }
         epochs.truncate_from_start(log_start);
         self.epochs = epochs;
+        Ok(())
+    }
+}
+
+impl Log {
+    /// Records that the log cannot know the leader epochs of all batches below `end`.
+    #[cold]
+    pub(super) fn note_unordered_epochs(&self, end: Offset) {
+        let known = &mut self.integrity.state.lock().gaps.unordered_epochs_end;
+        *known = end.max(*known);
+    }
+
+    /// Records that `epoch` has written `offsets`, on which several batches or replicas agree.
+    pub(crate) fn correct_epoch(
+        &mut self,
+        epoch: LeaderEpoch,
+        offsets: Range<Offset>,
+    ) -> Result<(), StorageError> {
+        let corrected = self.epochs.with_epoch_at(epoch, &offsets);
+        // An entry may move only if no batch confirms it. Otherwise the epochs of the batches are out of order.
+        let mut is_in_order = epoch.is_some()
+            && corrected.latest().map(|it| it.epoch) == self.epochs.latest().map(|it| it.epoch);
+        for moved in self.epochs.entries().iter().filter(|entry| !corrected.entries().contains(entry)) {
+            let header =
+                self.segments[holder(&self.segments, moved.start_offset)].header_at(moved.start_offset)?;
+            is_in_order &=
+                header.is_some_and(|it| it.leader_epoch != moved.epoch || !corrected.contradicts(&it));
+        }
+        if !is_in_order {
+            self.note_unordered_epochs(offsets.end);
+        } else if corrected != self.epochs {
+            let what = format_args!(
+                "leader epoch {epoch} has written offset {}; correcting the file",
+                offsets.start
+            );
+            self.files().findings().add_rebuilt(
+                DamageKind::Checkpoint,
+                &self.path.join(LEADER_EPOCH_CHECKPOINT),
+                what,
+            );
+            self.epochs = corrected;
+            self.publish_epochs();
+        }
         Ok(())
     }
 }

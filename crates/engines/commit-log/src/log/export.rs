@@ -3,9 +3,7 @@
 //! The copy will replace the segment on every replica, so each batch is verified in the buffer that is sent. The same
 //! pass builds the offset and time indexes, whose files have no checksum.
 
-use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,16 +11,14 @@ use ottla_model::{Millis, Offset};
 use parking_lot::Mutex;
 
 use super::Log;
-use super::reindex::IndexBuilder;
-use super::replay::replay;
+use super::index_builder::IndexBuilder;
+use super::snapshot_source::SnapshotSource;
 use super::verify::Verifier;
+use crate::checked_scan::Origin;
 use crate::checkpoint::EpochEntry;
-use crate::disk::read_file;
-use crate::error::{IoContext, StorageError};
-use crate::file_cache::FileCache;
-use crate::index::IndexEntry;
-use crate::names::{self, offset_file};
-use crate::producer_state::{ProducerStates, decode_snapshot, encode_snapshot};
+use crate::error::{IoContext, StorageError, is_unreadable};
+use crate::index::{AbortedTxn, IndexEntry};
+use crate::inspection::window::Reads;
 use crate::segment::{Segment, holder};
 
 /// A closed segment to export. Its methods block, and can run on any thread.
@@ -30,6 +26,7 @@ use crate::segment::{Segment, holder};
 #[must_use]
 pub struct ExportJob {
     segment: Arc<Segment>,
+    origin: Origin,
     end: Offset,
     later_bytes: u64,
     index_interval_bytes: u32,
@@ -41,7 +38,9 @@ pub struct ExportJob {
 #[derive(Debug)]
 pub struct ExportedSegment {
     segment: Arc<Segment>,
+    origin: Origin,
     verifier: Mutex<Verifier>,
+    aborted: Vec<AbortedTxn>,
     /// From the base offset to that of the next segment.
     pub offsets: Range<Offset>,
     pub size_bytes: u64,
@@ -68,6 +67,7 @@ impl Log {
         let end = self.segments.get(at + 1)?.base_offset;
         (offset < end && end <= self.last_stable_offset() && !self.is_offline()).then(|| ExportJob {
             segment: self.segments[at].clone(),
+            origin: Origin::new(&self.view, &self.segments[at]),
             end,
             later_bytes: self.segments[at + 1..].iter().map(|it| it.size_bytes()).sum(),
             index_interval_bytes: self.config.index_interval_bytes,
@@ -94,12 +94,17 @@ impl ExportJob {
 
     /// Reads everything except the batches.
     pub fn run(self) -> Result<ExportedSegment, StorageError> {
-        let Self { segment, end, epochs, .. } = self;
+        let Self { segment, origin, end, epochs, .. } = self;
         let (base, size_bytes) = (segment.base_offset, segment.size_bytes());
-        let aborted = segment.txn_index.entries().during("read", || segment.txn_index.file().path())?;
+        if let Some(damage) = segment.damage().first() {
+            return Err(segment.damage_error(damage));
+        }
+        segment.expire_txn_index_check();
+        segment.check_txn_index()?;
+        let aborted = segment.in_txn_index(segment.txn_index.entries())?;
         let builder = IndexBuilder::new(&segment, self.index_interval_bytes);
         Ok(ExportedSegment {
-            verifier: Mutex::new(Verifier::new(builder, end, size_bytes)),
+            verifier: Mutex::new(Verifier::new(builder, end, size_bytes, origin.view.epochs())),
             offsets: base..end,
             size_bytes,
             max_timestamp: match segment.max_timestamp()?.timestamp {
@@ -110,6 +115,8 @@ impl ExportJob {
             producer_snapshot: self.snapshot.read()?,
             epochs,
             segment,
+            origin,
+            aborted,
         })
     }
 }
@@ -117,11 +124,15 @@ impl ExportJob {
 impl ExportedSegment {
     /// Fills `buffer` with the next bytes of the segment file, and verifies the batches that end in them. Blocks.
     ///
-    /// Errors: [`StorageError::Corrupt`] for a batch that is incomplete, out of order, or has a wrong checksum.
+    /// Errors: [`StorageError::Damaged`].
     pub fn read_next(&self, buffer: &mut [u8]) -> Result<(), StorageError> {
         let mut verifier = self.verifier.lock();
         let read = self.segment.file()?.read_exact_at(buffer, verifier.position());
-        read.during("read", || self.segment.log.path())?;
+        if read.as_ref().is_err_and(is_unreadable) {
+            return Err(self.damage(&verifier));
+        }
+        read.inspect_err(|error| self.segment.log.report_read_error(error))
+            .during("read", || self.segment.log.path())?;
         verifier.add(buffer).ok_or_else(|| self.damage(&verifier))
     }
 
@@ -133,6 +144,13 @@ impl ExportedSegment {
         if built.position < self.size_bytes {
             return Err(self.damage(&verifier));
         }
+        if verifier.is_irregular || built.next_offset < self.offsets.end {
+            self.inspect()?;
+        }
+        if !verifier.aborts.are_aborts_indexed(&self.aborted) {
+            self.origin.record(|segment| segment.reject_txn_index("does not match its segment"));
+        }
+        self.segment.check_txn_index()?;
         let known = self.segment.max_timestamp()?.timestamp;
         if built.max_timestamp.timestamp.max(Millis::NONE) != known.max(Millis::NONE)
             || known >= Millis(0) && known != self.max_timestamp
@@ -147,9 +165,16 @@ impl ExportedSegment {
         Ok(Some(ExportedIndexes { offset_index: encode(&built.offsets, base), time_index }))
     }
 
+    /// Reads the segment again with all checks, and records its first damage.
+    fn inspect(&self) -> Result<(), StorageError> {
+        let mut scan = self.origin.scan(Reads::LONG)?;
+        while scan.next_batch()?.is_some() {}
+        Ok(())
+    }
+
     fn damage(&self, verifier: &Verifier) -> StorageError {
         let reason = format!("the batch at position {} is damaged", verifier.indexes.position);
-        StorageError::corrupt(self.segment.log.path(), reason)
+        self.inspect().err().unwrap_or_else(|| StorageError::corrupt(self.segment.log.path(), reason))
     }
 }
 
@@ -157,52 +182,4 @@ fn encode<E: IndexEntry>(entries: &[E], base_offset: Offset) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(entries.len() * E::BYTES);
     entries.iter().for_each(|entry| entry.write_to(base_offset, &mut bytes));
     bytes
-}
-
-/// What is needed to read the producer snapshot at the base of a segment, or to rebuild it.
-#[derive(Debug)]
-pub(super) struct SnapshotSource {
-    offset: Offset,
-    files: Arc<FileCache>,
-    dir: PathBuf,
-    /// The snapshots at or below `offset`, ascending.
-    snapshots: Vec<Offset>,
-    segments: Vec<Arc<Segment>>,
-    now: Millis,
-    expiration_ms: i64,
-}
-
-impl SnapshotSource {
-    pub(super) fn of(log: &Log, offset: Offset, now: Millis) -> Self {
-        Self {
-            offset,
-            files: log.files().clone(),
-            dir: log.path.clone(),
-            snapshots: log.snapshots.iter().copied().take_while(|it| *it <= offset).collect(),
-            segments: log.segments[..=holder(&log.segments, offset)].to_vec(),
-            now,
-            expiration_ms: log.config.producer_id_expiration_ms,
-        }
-    }
-
-    /// Returns the contents of the snapshot. One that is missing or damaged is rebuilt from an earlier one.
-    pub(super) fn read(&self) -> Result<Bytes, StorageError> {
-        let (mut producers, mut from) = (ProducerStates::default(), Offset::ZERO);
-        for &offset in self.snapshots.iter().rev() {
-            let path = self.dir.join(offset_file(offset, names::SNAPSHOT));
-            let bytes = match read_file(self.files.disk(), &path) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                read => read.during("read", || path)?,
-            };
-            let Ok(entries) = decode_snapshot(&bytes) else { continue };
-            if offset == self.offset {
-                return Ok(bytes.into());
-            }
-            (producers, from) =
-                (ProducerStates::from_snapshot(&entries, self.now, self.expiration_ms), offset);
-            break;
-        }
-        replay(&self.segments, from, self.offset, &mut producers)?;
-        Ok(encode_snapshot(&producers.to_snapshot()).into())
-    }
 }

@@ -3,7 +3,7 @@
 //! After a clean shutdown nothing is scanned. After a crash every batch from the recovery point on is checked. Earlier
 //! batches were synced together with their indexes, whose entries are checked only when they are used. The index of the
 //! segment that holds the recovery point is checked first, and rebuilt from the whole segment if it is not plausible.
-//! Missing indexes, leader epochs and topic ids are rebuilt, and so are damaged ones.
+//! Missing indexes, leader epochs and topic ids are rebuilt, and so are damaged ones. `listed` finds missing files.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +19,9 @@ use super::retries::RetryWindow;
 use super::roll_marker::RollMarker;
 use super::sync::NameChanges;
 use super::{Active, Log, StagedBatches, new_view};
+use crate::checks_file::{ListedLog, ScrubState};
 use crate::config::LogConfig;
+use crate::damage::DamageKind;
 use crate::dir_shared::DirShared;
 use crate::disk::DirEntry;
 use crate::epoch_cache::EpochCache;
@@ -27,7 +29,6 @@ use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::{AbortedTxn, IndexEntry, TimeEntry};
 use crate::names::{self, offset_file, parse_offset_file};
 use crate::producer_state::ProducerStates;
-use crate::scan::Walk;
 use crate::segment::{Segment, SegmentSizes, remove_if_there};
 use crate::text_file::read_topic_id;
 
@@ -41,8 +42,15 @@ impl Log {
         partition: TopicPartition,
         config: LogConfig,
         options: LoadOptions,
+        listed: Option<ListedLog>,
     ) -> Result<(Self, LoadReport), StorageError> {
+        let mut gaps = listed.as_ref().map(|listed| listed.gaps.clone()).unwrap_or_default();
+        gaps.raise_compacted_end(dir.cleaner_offset(&partition).unwrap_or(Offset::ZERO));
         let loader = Loader {
+            listed,
+            gaps,
+            end: None,
+            kept_files: Vec::new(),
             dir,
             path,
             config,
@@ -111,9 +119,9 @@ impl Log {
         let end = self.log_end_offset();
         let expiration_ms = self.config.producer_id_expiration_ms;
         let (states, from) = load_snapshot(disk, &self.path, &mut self.snapshots, end, now, expiration_ms)?;
-        self.producers = states;
         let from = from.max(self.segments.first().map_or(end, |first| first.base_offset));
-        replay(&self.segments, from, end, &mut self.producers)
+        self.producers = replay(&self.segments, from..end, states)?.adopt();
+        Ok(())
     }
 }
 
@@ -131,29 +139,20 @@ impl Loader {
         if self.restore_snapshots(&entries)? {
             entries = self.list()?;
         }
-        let entries = self.finish_swaps(entries)?;
+        entries = self.finish_swaps(entries)?;
+        self.check_log_start();
+        if self.replace_missing_start(&entries)? {
+            entries = self.list()?;
+        }
         self.read_epochs()?;
         let without_index = self.open_segments(&entries)?;
-        self.recover(&without_index)?;
-        // A log that is damaged after a clean shutdown is not opened, because the broker has registered as having all
-        // its data. The next start recovers it as after a crash.
-        let mut end = match self.segments.last() {
-            // No checksum covers a batch's base offset, so damage can put it below its segment. A segment that holds
-            // any batch has used its own base offset.
-            Some(last) => {
-                let used = i64::from(last.size_bytes() > 0);
-                next_offset(last)?.max(Offset(last.base_offset.0.saturating_add(used)))
-            }
-            None => self.options.log_start,
-        };
-        if let Some(last) = self.segments.last()
-            && self.options.clean
-            && end != self.options.recovery_point
-            && contiguous_end(last)? == self.options.recovery_point
-        {
-            // The base offset of the last batch is damaged, and must not move the log end.
-            end = self.options.recovery_point;
+        self.check_txn_indexes()?;
+        if self.options.clean {
+            self.end = self.find_clean_end()?;
         }
+        self.recover(&without_index)?;
+        let mut end = self.end.unwrap_or(self.options.log_start);
+        self.check_end(&partition, end)?;
         if end < self.options.log_start && self.options.clean && self.options.recovery_point == end {
             // The log ends where the clean shutdown left it, so the checkpoint is wrong.
             tracing::warn!(%partition, log_end = %end, log_start = %self.options.log_start,
@@ -190,13 +189,30 @@ impl Loader {
         }
         self.check_epochs(log_start, end)?;
         let gaps = self.find_gaps(&partition, log_start)?;
-        if end < self.options.recovery_point || gaps.lost_tail.is_some() {
+        if gaps.lost_tail.is_some() {
             self.report.logs_shortened = 1;
         }
         // A snapshot after a lost tail would report the lost batches as duplicates.
         let intact_end = gaps.lost_tail.unwrap_or(end);
         self.remove_snapshots(|offset| offset > intact_end)?;
         self.into_log(partition, log_start, end, gaps)
+    }
+
+    /// Reports a log that ends before the batches that were synced. Only another replica can still have those.
+    fn check_end(&mut self, partition: &TopicPartition, end: Offset) -> Result<(), StorageError> {
+        let synced_end =
+            self.exactly_listed().map_or(self.options.recovery_point, |listed| listed.synced_end);
+        if !self.gaps.covers(&(end..synced_end)) {
+            let what =
+                format_args!("the log ends at offset {end}, but it was synced up to offset {synced_end}");
+            self.findings().add(DamageKind::Gap, &self.path, what);
+            self.report.logs_shortened = 1;
+        }
+        // After another crash, a torn write below the old recovery point would pass for damage.
+        match end < self.options.recovery_point {
+            true => unless_disk_full(self.dir.lower_recovery_point(partition, end)),
+            false => Ok(()),
+        }
     }
 
     fn into_log(
@@ -250,6 +266,7 @@ impl Loader {
             loaded_at: options.now,
             snapshots: self.snapshots,
             roll_markers: self.roll_markers,
+            kept_files: self.kept_files,
             lost_tail: None,
             names: NameChanges::new(!self.options.clean),
             own_name: NameChanges::new(options.is_new),
@@ -268,6 +285,16 @@ impl Loader {
         log.shared.dirty_bytes.store(report.bytes_scanned, Ordering::Relaxed);
         log.shared.epochs.store(Arc::new(log.epochs.clone()));
         log.set_gaps(gaps);
+        log.set_verify_age(log.config.verify_age_ms);
+        self.gaps.restrict_to(log_start..end);
+        let scrub = self.listed.as_ref().map(|listed| listed.scrub.clone());
+        let mut state = log.integrity.state.lock();
+        (state.topic_id, state.gaps) = (topic_id, self.gaps);
+        state.scrub = scrub.unwrap_or(ScrubState { known_since: options.now, ..ScrubState::default() });
+        drop(state);
+        if let Some(listed) = &self.listed {
+            log.find_listed_damage(listed, options.clean)?;
+        }
         match producers {
             Some(producers) => log.producers = producers,
             // A clean shutdown leaves a snapshot unless there never was a producer. If the indexes were deleted, the
@@ -285,7 +312,10 @@ impl Loader {
         if log.active.segment.needs_rebuild()
             && let Some(job) = log.reindex_job()
         {
-            log.complete_reindex(job.run())?;
+            match log.complete_reindex(job.run()) {
+                Err(StorageError::Damaged { .. }) => {}
+                completed => completed?,
+            }
         }
         Ok((log, report))
     }
@@ -311,9 +341,6 @@ impl Loader {
         }
         // Output of a split that was not finished: its inputs are still there.
         let first_cleaned = ends_with(names::CLEANED).filter_map(|entry| base_of(&entry.name)).min();
-        for entry in ends_with(names::CLEANED) {
-            remove_if_there(self.disk(), &self.path.join(&entry.name))?;
-        }
         let mut swaps = Vec::new();
         for entry in ends_with(names::SWAP) {
             match (base_of(&entry.name), first_cleaned) {
@@ -324,6 +351,10 @@ impl Loader {
                 (None, _) => {}
             }
         }
+        // These go last, because they are the evidence that the swap is incomplete.
+        for entry in ends_with(names::CLEANED) {
+            remove_if_there(self.disk(), &self.path.join(&entry.name))?;
+        }
         let mut replaced: Option<(Offset, Offset)> = None;
         for (base, entry) in &swaps {
             if !entry.name.ends_with(".log.swap") {
@@ -332,7 +363,7 @@ impl Loader {
             let sizes = SegmentSizes { log: entry.len, ..SegmentSizes::default() };
             let files = &self.dir.context.files;
             let segment = Segment::new(files, &self.path, *base, names::SWAP, sizes, self.options.now);
-            let end = next_offset(&segment)?;
+            let end = segment.next_offset()?;
             segment.log.close();
             let (first, last) = replaced.unwrap_or((*base, end));
             replaced = Some((first.min(*base), last.max(end)));
@@ -364,6 +395,7 @@ impl Loader {
                 self.snapshots.push(offset);
             }
             self.roll_markers.extend(RollMarker::parse(&entry.name));
+            self.kept_files.extend(parse_offset_file(&entry.name, names::DAMAGED));
             for kind in &SEGMENT_KINDS[1..] {
                 let base = parse_offset_file(&entry.name, kind);
                 if base.is_some_and(|base| size_of(&offset_file(base, names::LOG)).is_none()) {
@@ -417,27 +449,4 @@ impl Log {
         }
         Ok(())
     }
-}
-
-/// Returns the offset after a segment's last batch.
-pub(crate) fn next_offset(segment: &Segment) -> Result<Offset, StorageError> {
-    let mut scan = segment.scan_from(Offset::MAX, Walk::Headers)?;
-    let mut next = segment.base_offset;
-    while let Some(batch) = scan.next()? {
-        next = batch.header.next_offset();
-    }
-    Ok(next)
-}
-
-/// Returns the offset at which a segment would end if its last batch directly followed the one before.
-fn contiguous_end(segment: &Segment) -> Result<Offset, StorageError> {
-    let last_entry = segment.index.last().during("read", || segment.index.file().path())?;
-    let before_last = last_entry.map_or(segment.base_offset, |entry| entry.offset + -1);
-    let mut scan = segment.scan_from(before_last, Walk::Headers)?.until_damage();
-    let (mut next, mut end) = (segment.base_offset, segment.base_offset);
-    while let Some(batch) = scan.next()? {
-        end = Offset(next.0.saturating_add(i64::from(batch.header.last_offset_delta) + 1));
-        next = batch.header.next_offset();
-    }
-    Ok(end)
 }

@@ -6,11 +6,15 @@ use std::sync::Arc;
 use ottla_model::{Millis, Offset};
 
 use super::roll_marker::RollMarker;
+use crate::checks_file::ListedLog;
 use crate::config::LogConfig;
+use crate::damage::Findings;
 use crate::dir_shared::DirShared;
 use crate::disk::Disk;
 use crate::epoch_cache::EpochCache;
 use crate::error::StorageError;
+use crate::inspection::Expected;
+use crate::known_gaps::KnownGaps;
 use crate::producer_state::ProducerStates;
 use crate::segment::Segment;
 
@@ -20,6 +24,12 @@ pub(super) struct Loader {
     pub(super) path: PathBuf,
     pub(super) config: LogConfig,
     pub(super) options: LoadOptions,
+    /// The log's entry in `.ottla-checks`.
+    pub(super) listed: Option<ListedLog>,
+    pub(super) gaps: KnownGaps,
+    /// The log end offset, once it is known. `None` for a log without segments.
+    pub(super) end: Option<Offset>,
+    pub(super) kept_files: Vec<Offset>,
     pub(super) report: LoadReport,
     pub(super) segments: Vec<Arc<Segment>>,
     pub(super) snapshots: Vec<Offset>,
@@ -34,6 +44,27 @@ pub(super) struct Loader {
 impl Loader {
     pub(super) fn disk(&self) -> &dyn Disk {
         self.dir.context.files.disk()
+    }
+
+    pub(super) fn findings(&self) -> &Findings {
+        self.dir.context.files.findings()
+    }
+
+    /// Returns the expectations for a segment whose batches are below `end`.
+    pub(super) fn expected(&self, segment: &Segment, end: Offset) -> Expected {
+        Expected {
+            batch_end: self.options.recovery_point,
+            gaps: self.gaps.clone(),
+            ..Expected::of(segment, end)
+        }
+    }
+
+    /// Logs and counts the truncation of `segment` at `position`, which the caller carries out.
+    pub(super) fn count_truncation(&mut self, segment: &Segment, position: u64) {
+        let bytes = segment.size_bytes() - position;
+        tracing::warn!(path = %segment.log.path().display(), from = position, bytes,
+            "truncating segment at an incomplete or corrupt batch");
+        self.report.bytes_truncated += bytes;
     }
 
     pub(super) fn remove_segments_from(&mut self, first: usize) -> Result<(), StorageError> {

@@ -2,8 +2,7 @@
 //! indexes from there.
 //!
 //! Data below the recovery point is trusted if its segment's index is plausible; otherwise the whole segment is
-//! checked. Earlier segments, and all segments after a clean shutdown, are never truncated: readers detect damage
-//! there.
+//! checked. Damage below the recovery point is recorded for a repair, and is never truncated.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -11,14 +10,19 @@ use std::sync::Arc;
 use ottla_model::{Millis, Offset};
 use ottla_record::HEADER_BYTES;
 
+use super::index_builder::IndexBuilder;
 use super::loader::Loader;
-use super::reindex::IndexBuilder;
-use super::replay::{load_snapshot, replay, replay_batch};
-use crate::error::{IoContext, StorageError, unless_disk_full};
+use super::replay::{Replayed, load_snapshot, replay, replay_batch};
+use super::synced_part::SyncedPart;
+use crate::damage::DamageKind;
+use crate::error::{IoContext, StorageError, is_missing_or_unreadable, unless_disk_full};
 use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
+use crate::inspection::window::Reads;
+use crate::inspection::{Expected, Inspection, Step};
+use crate::known_gaps::lacks_records;
 use crate::producer_state::ProducerStates;
-use crate::scan::{BatchAt, Walk};
-use crate::segment::{Segment, holder, remove_if_there};
+use crate::scan::Walk;
+use crate::segment::{Segment, holder};
 
 /// Larger batches only cause a segment to be checked in full when its index has few entries.
 const PLAUSIBLE_BATCH_BYTES: u64 = 1 << 20;
@@ -37,8 +41,13 @@ impl Loader {
         let mut known = None;
         for at in 0..first {
             let end = self.segments.get(at + 1).map_or(Offset::MAX, |next| next.base_offset);
-            if without_index.binary_search(&at).is_err() && self.segments[at].is_txn_index_plausible(end)? {
+            let segment = &self.segments[at];
+            if !segment.is_txn_index_plausible(end)? {
+                segment.txn_index.mark_damaged();
+            } else if without_index.binary_search(&at).is_err() {
                 continue;
+            } else if self.exactly_listed().is_some_and(|it| it.segment(segment.base_offset).is_some()) {
+                self.findings().add_rebuilt(DamageKind::Index, &segment.log.path(), "an index is missing");
             }
             let base_offset = self.segments[at].base_offset;
             let mut producers = match known.take() {
@@ -51,15 +60,19 @@ impl Loader {
         let Some(segment) = self.segments.get(first).cloned() else { return Ok(()) };
         let trusted = match without_index.contains(&first) {
             true => None,
-            false => trusted_end(&segment, recovery_point, self.config.index_interval_bytes)?,
+            false => {
+                trusted_end(&segment, self.expected(&segment, Offset::MAX), self.config.index_interval_bytes)?
+            }
         };
-        let (start_offset, mut kept) = trusted.unwrap_or((segment.base_offset, Kept::default()));
-        let mut producers = self.producers_at(first, start_offset)?;
+        let mut kept = trusted.map_or_else(|| self.rebuild_synced(first), Ok)?;
+        let mut producers =
+            self.producers_at(first, kept.next_offset.unwrap_or(segment.base_offset))?.adopt();
         for at in first..self.segments.len() {
-            let segment = self.segments[at].clone();
+            let (segment, ends_in_damage) = (self.segments[at].clone(), kept.ends_in_damage);
             let IndexBuilder { position: sound_bytes, next_offset: end, .. } =
                 self.recover_segment(&segment, std::mem::take(&mut kept), &mut producers)?;
-            let complete = sound_bytes == segment.size_bytes();
+            self.end = Some(end);
+            let complete = sound_bytes == segment.size_bytes() && !ends_in_damage;
             let next_base = self.segments.get(at + 1).map(|next| next.base_offset);
             // A gap is no damage (see `gaps`), but an overlap is: a power failure has undone a truncation.
             let overlaps = next_base.is_some_and(|next_base| next_base < end);
@@ -70,7 +83,10 @@ impl Loader {
             if !complete || overlaps {
                 let last = segment.scan(sound_bytes, Walk::Headers)?.peek()?;
                 let last_bytes = last.map_or(HEADER_BYTES, |(header, _)| header.size_bytes());
-                if next_base.is_some() || segment.size_bytes() - sound_bytes >= last_bytes as u64 {
+                if next_base.is_some()
+                    || ends_in_damage
+                    || segment.size_bytes() - sound_bytes >= last_bytes as u64
+                {
                     self.report.logs_shortened = 1;
                 }
                 // Remove the later segments first, so that an interrupted recovery finds the damage again.
@@ -91,32 +107,48 @@ impl Loader {
         Ok(())
     }
 
+    /// Rebuilds the indexes of the segment `at` up to the recovery point.
+    fn rebuild_synced(&mut self, at: usize) -> Result<Kept, StorageError> {
+        let (segment, recovery_point) = (self.segments[at].clone(), self.options.recovery_point);
+        if recovery_point <= segment.base_offset {
+            return Ok(Kept::default());
+        }
+        let mut replayed = self.producers_at(at, segment.base_offset)?;
+        let SyncedPart { builder, ends_in_damage } = self.index_synced(at, recovery_point, &mut replayed)?;
+        segment.index.extend(builder.offsets);
+        Ok(Kept {
+            position: builder.position,
+            next_offset: Some(builder.next_offset),
+            index: segment.index.len(),
+            time_index: segment.time_index.len(),
+            txn_index: segment.txn_index.len(),
+            max_timestamp: Some(builder.max_timestamp),
+            bytes_since_entry: builder.bytes_since_entry,
+            ends_in_damage,
+        })
+    }
+
     /// The producers as they were at `offset`, up to which segment `at` is indexed.
-    fn producers_at(&mut self, at: usize, offset: Offset) -> Result<ProducerStates, StorageError> {
+    fn producers_at(&mut self, at: usize, offset: Offset) -> Result<Replayed, StorageError> {
         let disk = self.dir.context.files.disk();
         let (now, expiration_ms) = (self.options.now, self.config.producer_id_expiration_ms);
-        let (mut producers, from) =
+        let (producers, from) =
             load_snapshot(disk, &self.path, &mut self.snapshots, offset, now, expiration_ms)?;
         let from = from.max(self.segments[0].base_offset);
-        replay(&self.segments[..=at], from, offset, &mut producers)?;
-        Ok(producers)
+        replay(&self.segments[..=at], from..offset, producers)
     }
 
     /// Rebuilds the indexes of a segment whose batches are trusted.
-    fn rebuild_indexes(&mut self, at: usize, producers: &mut ProducerStates) -> Result<(), StorageError> {
+    fn rebuild_indexes(&mut self, at: usize, producers: &mut Replayed) -> Result<(), StorageError> {
         let segment = self.segments[at].clone();
         tracing::warn!(path = %segment.log.path().display(), "rebuilding a missing or damaged index of the segment");
-        let path = segment.index.file().path();
         // The offset index stays missing until the others are durable, so that a crash in between repeats the rebuild.
-        remove_if_there(self.disk(), &path)?;
+        // Its entries help to find the end of a damaged range.
+        let (index, path) = (&segment.index, segment.index.file().path());
+        index.replace(index.entries().unwrap_or_default()).during("remove", || path)?;
         self.disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
-        let interval = self.config.index_interval_bytes;
-        let indexed = index_batches(&segment, Kept::default(), interval, producers, |_| true)?;
+        let indexed = self.index_synced(at, Offset::MAX, producers)?.builder;
         self.report.segments_recovered += 1;
-        self.report.bytes_scanned += segment.size_bytes();
-        if indexed.position < segment.size_bytes() {
-            segment.set_corrupt();
-        }
         let others = create_index(&segment.time_index).and_then(|()| segment.become_inactive());
         let others = others.and_then(|()| segment.sync_indexes());
         segment.index.extend(indexed.offsets);
@@ -134,14 +166,31 @@ impl Loader {
         kept: Kept,
         producers: &mut ProducerStates,
     ) -> Result<IndexBuilder, StorageError> {
-        let interval = self.config.index_interval_bytes;
-        let mut indexed = index_batches(segment, kept, interval, producers, |batch| {
-            let is_good = batch.crc_matches();
-            if is_good {
-                self.epochs.observe(batch.header.leader_epoch, batch.header.base_offset);
+        let mut indexed = kept.reset(segment, self.config.index_interval_bytes)?;
+        let (mut scan, mut aborted) = (segment.scan(kept.position, Walk::Bodies)?.until_damage(), Vec::new());
+        while !kept.ends_in_damage
+            && let Some(batch) =
+                scan.next()?.filter(|batch| indexed.is_in_order(batch) && batch.crc_matches())
+        {
+            let header = &batch.header;
+            if batch.magic == 2 && (header.base_offset > indexed.next_offset || lacks_records(header)) {
+                self.gaps.add_copied(indexed.next_offset, header, self.config.cleanup_compact);
             }
-            is_good
-        })?;
+            self.epochs.observe(header.leader_epoch, header.base_offset);
+            aborted.extend(replay_batch(&batch, producers));
+            indexed.add(&batch);
+        }
+        if scan.is_unreadable {
+            // The error may be transient, and proves no torn write.
+            return Err(rustix::io::Errno::IO.into()).during("read", || segment.log.path());
+        }
+        segment.log.clear_suspicion();
+        segment.txn_index.extend(aborted);
+        segment.time_index.extend(std::mem::take(&mut indexed.times));
+        match kept.position {
+            0 => segment.set_confirmed_max_timestamp(indexed.max_timestamp),
+            _ => segment.set_max_timestamp(indexed.max_timestamp),
+        }
         segment.index.extend(std::mem::take(&mut indexed.offsets));
         let created = create_index(&segment.time_index).and_then(|()| create_index(&segment.index));
         unless_disk_full(created.and_then(|()| segment.flush_indexes()))?;
@@ -154,52 +203,12 @@ impl Loader {
     }
 
     fn truncate_segment(&mut self, segment: &Segment, end: u64) -> Result<(), StorageError> {
-        let bytes = segment.size_bytes() - end;
-        tracing::warn!(path = %segment.log.path().display(), from = end, bytes,
-            "truncating segment at an incomplete or corrupt batch");
-        self.report.bytes_truncated += bytes;
+        if end < segment.size_bytes() {
+            self.count_truncation(segment, end);
+        }
         segment.set_size(end);
         segment.file()?.set_len(end).during("truncate", || segment.log.path())
     }
-}
-
-/// Rebuilds the indexes of a segment in memory, after the `kept` part and up to the first batch that is not `sound`.
-/// The caller adds the entries of the offset index, once that file may exist.
-fn index_batches(
-    segment: &Segment,
-    kept: Kept,
-    interval_bytes: u32,
-    producers: &mut ProducerStates,
-    mut sound: impl FnMut(&BatchAt<'_>) -> bool,
-) -> Result<IndexBuilder, StorageError> {
-    let context = || segment.log.path();
-    let reset = || {
-        segment.index.truncate(kept.index)?;
-        segment.time_index.truncate(kept.time_index)?;
-        segment.txn_index.truncate(kept.txn_index)
-    };
-    reset().during("reset indexes of", context)?;
-    let last_indexed = segment.time_index.last().during("read", context)?;
-    let mut builder = IndexBuilder::new(segment, interval_bytes);
-    builder.position = kept.position;
-    builder.next_offset = kept.next_offset.unwrap_or(segment.base_offset);
-    builder.max_timestamp = kept.max_timestamp.unwrap_or(segment.no_timestamp());
-    builder.last_indexed = last_indexed.map_or(Millis::NONE, |entry| entry.timestamp);
-    let mut aborted = Vec::new();
-    builder.scan(segment, Walk::Bodies, |batch| {
-        let is_sound = sound(batch);
-        if is_sound {
-            aborted.extend(replay_batch(batch, producers));
-        }
-        is_sound
-    })?;
-    segment.txn_index.extend(aborted);
-    segment.time_index.extend(std::mem::take(&mut builder.times));
-    match kept.position {
-        0 => segment.set_confirmed_max_timestamp(builder.max_timestamp),
-        _ => segment.set_max_timestamp(builder.max_timestamp),
-    }
-    Ok(builder)
 }
 
 fn create_index<E: IndexEntry>(index: &SparseIndex<E>) -> Result<(), StorageError> {
@@ -221,16 +230,41 @@ struct Kept {
     time_index: usize,
     txn_index: usize,
     max_timestamp: Option<TimeEntry>,
+    bytes_since_entry: u64,
+    /// Whether the part ends with a damaged range that may reach past the recovery point.
+    ends_in_damage: bool,
 }
 
-/// The batch boundary at the recovery point and the index entries below it, if the segment holds it and its index is
-/// plausible.
+impl Kept {
+    /// Truncates the indexes of `segment` to this part, and returns a builder that continues after it.
+    fn reset(&self, segment: &Segment, interval_bytes: u32) -> Result<IndexBuilder, StorageError> {
+        let stays_damaged = self.position > 0 && segment.txn_index.is_damaged();
+        let reset = || {
+            segment.index.truncate(self.index)?;
+            segment.time_index.truncate(self.time_index)?;
+            segment.txn_index.truncate(self.txn_index)
+        };
+        reset().during("reset indexes of", || segment.log.path())?;
+        if stays_damaged {
+            segment.txn_index.mark_damaged();
+        }
+        let mut builder = IndexBuilder::new(segment, interval_bytes);
+        (builder.position, builder.bytes_since_entry) = (self.position, self.bytes_since_entry);
+        builder.next_offset = self.next_offset.unwrap_or(segment.base_offset);
+        builder.max_timestamp = self.max_timestamp.unwrap_or(segment.no_timestamp());
+        builder.last_indexed = segment.last_time_entry()?.map_or(Millis::NONE, |entry| entry.timestamp);
+        Ok(builder)
+    }
+}
+
+/// The batch boundary at the recovery point and the index entries below it, if the segment holds it, its index is
+/// plausible, and the batches after the last entry are good.
 fn trusted_end(
-    segment: &Segment,
-    recovery_point: Offset,
+    segment: &Arc<Segment>,
+    expected: Expected,
     index_interval_bytes: u32,
-) -> Result<Option<(Offset, Kept)>, StorageError> {
-    let size = segment.size_bytes();
+) -> Result<Option<Kept>, StorageError> {
+    let (size, recovery_point) = (segment.size_bytes(), expected.batch_end);
     let context = || segment.log.path();
     if recovery_point <= segment.base_offset || size == 0 || !segment.is_txn_index_plausible(Offset::MAX)? {
         return Ok(None);
@@ -275,14 +309,20 @@ fn trusted_end(
     // Walk from the last entry to the recovery point; the entry must name the batch that is there. (A time entry comes
     // with every offset entry unless it would say nothing new, so the last one covers all up to here.)
     let start = last.map_or(0, |entry| u64::from(entry.position));
-    let mut scan = segment.scan(start, Walk::Headers)?.until_damage();
-    let mut position = scan.position();
-    let walked_from = position;
+    let at = segment.boundary_before(Offset::MAX)?;
+    if at.position != start {
+        return Ok(None);
+    }
+    let mut inspection = Inspection::new(segment, at, expected, Reads::SHORT)?;
+    let (mut position, walked_from) = (start, start);
     let gap_max = unindexed_bytes_max(index_interval_bytes);
     let mut max = last_time.unwrap_or(segment.no_timestamp());
     let mut next_offset = None;
     let mut check = last;
-    while let Some(batch) = scan.next()? {
+    while next_offset != Some(recovery_point)
+        && let Some(step) = inspection.next()?
+    {
+        let Step::Batch(batch) = step else { return Ok(None) };
         if check.take().is_some_and(|entry| entry.offset != batch.header.last_offset()) {
             return Ok(None);
         }
@@ -307,8 +347,15 @@ fn trusted_end(
     if lacks_entries {
         return Ok(None);
     }
-    let kept = Kept { position, next_offset, index, time_index, txn_index, max_timestamp: Some(max) };
-    Ok(next_offset.map(|next_offset| (next_offset.max(recovery_point), kept)))
+    Ok(Some(Kept {
+        position,
+        next_offset,
+        index,
+        time_index,
+        txn_index,
+        max_timestamp: Some(max),
+        ..Kept::default()
+    }))
 }
 
 fn count_while<E: IndexEntry>(
@@ -316,13 +363,17 @@ fn count_while<E: IndexEntry>(
     mut good: impl FnMut(E) -> bool,
 ) -> std::io::Result<usize> {
     let mut count = 0;
-    index.visit(0, |entry| {
+    let visited = index.visit(0, |entry| {
         if good(entry) {
             count += 1;
             ControlFlow::Continue(())
         } else {
             ControlFlow::Break(())
         }
-    })?;
-    Ok(count)
+    });
+    match visited {
+        // Missing entries are noticed, and rebuilt.
+        Err(error) if is_missing_or_unreadable(&error) && !E::HAS_CHECKSUM => Ok(0),
+        visited => visited.map(|()| count),
+    }
 }

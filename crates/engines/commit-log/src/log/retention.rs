@@ -35,7 +35,7 @@ impl Log {
     /// many. Files are renamed now and removed by [`Log::delete_job`] after `file.delete.delay.ms`.
     pub fn apply_retention(&mut self, now: Millis) -> Result<usize, StorageError> {
         self.check_online()?;
-        let result = self.retain_segments(now);
+        let result = self.retain_segments(now).and_then(|count| self.remove_kept_files().map(|()| count));
         self.or_offline(result)
     }
 
@@ -137,7 +137,7 @@ impl Log {
         // On a full disk, a snapshot may exist for an earlier segment although none can be written.
         for count in (1..=count.min(tiered)).rev() {
             match self.keep_snapshot(self.segments[count].base_offset, now) {
-                Err(error) if error.is_full() => {}
+                Err(error) if error.is_full() || matches!(error, StorageError::Damaged { .. }) => {}
                 kept => return kept.and_then(|()| self.delete_prefix(count, now)),
             }
         }

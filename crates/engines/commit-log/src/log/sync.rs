@@ -446,6 +446,7 @@ impl Log {
             return self.or_offline(removed);
         }
         self.synced_offset = self.synced_offset.max(outcome.up_to);
+        self.integrity.synced.store(self.synced_offset.0, Ordering::Release);
         self.raise_durable_offset();
         if outcome.kind == SyncKind::Checkpoint {
             if outcome.snapshot && self.snapshots.last().is_none_or(|last| *last < outcome.up_to) {

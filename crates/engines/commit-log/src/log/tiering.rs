@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use ottla_model::{Millis, Offset};
 
-use super::export::SnapshotSource;
+use super::snapshot_source::SnapshotSource;
 use super::{Active, Log};
 use crate::checkpoint::EpochEntry;
 use crate::config::Tiering;

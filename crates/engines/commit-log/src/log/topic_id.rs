@@ -34,8 +34,13 @@ impl Log {
             written = unless_disk_full(written);
         }
         self.or_offline(written)?;
-        self.topic_id = Some(topic_id);
+        self.publish_topic_id(topic_id);
         Ok(())
+    }
+
+    fn publish_topic_id(&mut self, topic_id: Uuid) {
+        self.topic_id = Some(topic_id);
+        self.integrity.state.lock().topic_id = Some(topic_id);
     }
 
     pub(super) fn write_topic_id(&mut self, topic_id: Uuid) -> Result<(), StorageError> {
@@ -63,7 +68,7 @@ impl Log {
         }
         disk.sync_all(dir)?;
         for (log, topic_id) in &mut new {
-            log.topic_id = Some(*topic_id);
+            log.publish_topic_id(*topic_id);
         }
         Ok(())
     }

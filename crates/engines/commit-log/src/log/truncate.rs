@@ -6,11 +6,14 @@ use std::sync::atomic::Ordering;
 use ottla_model::{Millis, Offset};
 
 use super::{Log, StagedBatches};
-use crate::error::{IoContext, StorageError, unless_disk_full};
+use crate::checked_scan::Origin;
+use crate::error::{IoContext, StorageError, is_missing_or_unreadable, unless_disk_full};
+use crate::index::{IndexEntry, SparseIndex};
+use crate::inspection::Step;
+use crate::inspection::window::Reads;
 use crate::names;
 use crate::producer_state::ProducerStates;
-use crate::scan::Walk;
-use crate::segment::{Segment, remove_if_there};
+use crate::segment::{Boundary, Segment, remove_if_there};
 
 impl Log {
     /// Removes the batch that holds `offset` and all later ones, so that the log ends at `offset`. Removes nothing if
@@ -20,8 +23,7 @@ impl Log {
     /// When it returns the recovery point on the disk is not above `offset`, so that nothing appended later is
     /// believed to be durable.
     ///
-    /// Errors: [`StorageError::Corrupt`] if damage before `offset` hides the truncation point; the log is then
-    /// unchanged. After any other error the log is offline.
+    /// A damaged range that holds `offset` stays, and then ends there. After an error the log is offline.
     pub fn truncate_to(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.write_staged()?;
         if offset >= self.log_end_offset() {
@@ -34,11 +36,8 @@ impl Log {
         let Some(segment) = self.segments[..keep].last().cloned() else {
             return self.truncate_fully_and_start_at(offset.min(self.log_start_offset()), now);
         };
-        let Some(position) = self.or_offline(truncation_position(&segment, offset))? else {
-            let reason = format!("cannot truncate to offset {offset}: an earlier batch is damaged");
-            return Err(StorageError::corrupt(segment.log.path(), reason));
-        };
-        let result = self.truncate_within(offset, segment, position, now);
+        let kept = self.or_offline(self.truncation_point(&segment, offset))?;
+        let result = self.truncate_within(offset, segment, kept, now);
         self.or_offline(result)
     }
 
@@ -53,12 +52,27 @@ impl Log {
         self.or_offline(result)
     }
 
-    /// Truncates `segment` at `position` and removes all later segments.
+    /// Returns the end of the batches and of the damaged ranges of `segment` that are below `offset`.
+    fn truncation_point(&self, segment: &Arc<Segment>, offset: Offset) -> Result<Boundary, StorageError> {
+        let mut scan = Origin::new(&self.view, segment).scan_from(offset + -1, Reads::SHORT)?;
+        let mut kept = scan.at();
+        while kept.offset < offset
+            && let Some(step) = scan.next()?
+        {
+            if matches!(step, Step::Batch(batch) if batch.header.last_offset() >= offset) {
+                break;
+            }
+            kept = scan.at();
+        }
+        Ok(kept)
+    }
+
+    /// Truncates `segment` after `kept` and removes all later segments.
     fn truncate_within(
         &mut self,
         offset: Offset,
         segment: Arc<Segment>,
-        position: u64,
+        kept: Boundary,
         now: Millis,
     ) -> Result<(), StorageError> {
         self.leader_epoch = None;
@@ -76,7 +90,8 @@ impl Log {
         if is_durable {
             self.files().disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
         }
-        truncate_segment(&segment, offset, position)?;
+        truncate_segment(&segment, offset, kept.position)?;
+        self.integrity.state.lock().gaps.confirm(kept.offset..offset);
         if is_durable {
             segment.file()?.sync().during("sync", || segment.log.path())?;
         }
@@ -90,6 +105,7 @@ impl Log {
         self.shared.log_start.fetch_min(offset.0, Ordering::AcqRel);
         self.set_high_watermark(self.high_watermark().min(offset));
         self.update_last_stable_offset();
+        self.end_change();
         self.forget_truncated_gaps()
     }
 
@@ -131,6 +147,7 @@ impl Log {
         self.shared.recovery_point.store(offset.0, Ordering::Release);
         self.synced_offset = offset;
         self.update_last_stable_offset();
+        self.end_change();
         self.forget_truncated_gaps()?;
         let path = self.path.clone();
         self.dir.context.files.disk().sync_dir(&path).during("sync", || path)
@@ -139,6 +156,7 @@ impl Log {
     /// Cancels the journal's entries and lowers the recovery point on disk, before any bytes are removed.
     fn prepare_truncation(&mut self, offset: Offset) -> Result<(), StorageError> {
         self.void_journal_entries()?;
+        self.begin_change();
         self.generation += 1;
         self.retry_window.truncate_to(offset);
         (self.tiered_offset, self.closed_synced_offset) = (Offset::ZERO, Offset::ZERO);
@@ -165,40 +183,38 @@ impl Log {
     }
 }
 
-/// Returns the position of the batch that holds or would hold `offset`; that batch may be incomplete. Returns `None` if
-/// the segment is damaged before that position.
-fn truncation_position(segment: &Segment, offset: Offset) -> Result<Option<u64>, StorageError> {
-    let mut scan = segment.scan_from(offset + -1, Walk::Headers)?.until_damage();
-    let mut next_offset = segment.base_offset;
-    while let Some(batch) = scan.next()? {
-        if batch.header.last_offset() >= offset {
-            return Ok(Some(batch.position));
-        }
-        next_offset = batch.header.next_offset();
-    }
-    let position = scan.position();
-    Ok((next_offset >= offset || position == segment.size_bytes()).then_some(position))
-}
-
 /// Truncates the files of one segment at `position`, so that they hold only batches below `offset`.
-fn truncate_segment(segment: &Segment, offset: Offset, position: u64) -> Result<(), StorageError> {
+pub(super) fn truncate_segment(segment: &Segment, offset: Offset, position: u64) -> Result<(), StorageError> {
     let file = segment.file()?;
+    segment.expire_txn_index_check();
+    // This marks a wrong index, which would be truncated at the wrong entry.
+    let _ = segment.check_txn_index();
     segment.set_size(position);
-    let index = segment.index.partition_point(|entry| entry.offset < offset);
-    let time_index = segment.time_index.partition_point(|entry| entry.offset < offset);
-    let txn_index = segment.txn_index.partition_point(|txn| txn.last_offset < offset);
-    let searched = |result: std::io::Result<usize>| result.during("search", || segment.log.path());
-    let (index, time_index, txn_index) = (searched(index)?, searched(time_index)?, searched(txn_index)?);
+    segment.truncate_ranges(Boundary { position, offset });
     let truncate = || {
-        segment.index.truncate(index)?;
-        segment.time_index.truncate(time_index)?;
-        segment.txn_index.truncate(txn_index)?;
+        truncate_index(&segment.index, |entry| entry.offset < offset)?;
+        truncate_index(&segment.time_index, |entry| entry.offset < offset)?;
+        truncate_index(&segment.txn_index, |txn| txn.last_offset < offset)?;
         file.set_len(position)
     };
     truncate().during("truncate", || segment.log.path())?;
     segment.set_max_timestamp(segment.scan_max_timestamp()?);
     if position == 0 {
         segment.set_first_timestamp(Millis::NONE);
+    }
+    Ok(())
+}
+
+/// Keeps the entries that are `before` a truncation. An index that is damaged stays marked for its rebuild.
+fn truncate_index<E: IndexEntry>(index: &SparseIndex<E>, before: impl Fn(&E) -> bool) -> std::io::Result<()> {
+    let count = match index.partition_point(before) {
+        Err(error) if is_missing_or_unreadable(&error) => None,
+        count => Some(count?),
+    };
+    let is_damaged = index.is_damaged() || count.is_none();
+    index.truncate(count.unwrap_or(0))?;
+    if is_damaged {
+        index.mark_damaged();
     }
     Ok(())
 }

@@ -1,8 +1,12 @@
 //! Verifies the batches of a closed segment whose bytes arrive in parts of any size.
 
+use std::sync::Arc;
+
 use ottla_model::Offset;
 
-use super::reindex::IndexBuilder;
+use super::index_builder::IndexBuilder;
+use crate::epoch_cache::EpochCache;
+use crate::index::rules::IndexCheck;
 use crate::scan::{BatchAt, parse_any};
 
 /// The base offset and the length, with which a batch of any format begins.
@@ -13,6 +17,10 @@ const PREFIX_BYTES: usize = 12;
 pub(super) struct Verifier {
     /// Has the verified batches.
     pub indexes: IndexBuilder,
+    pub aborts: IndexCheck,
+    /// Whether a batch contradicts `epochs`, which need not be damage.
+    pub is_irregular: bool,
+    epochs: Arc<EpochCache>,
     /// The base offset of the next segment.
     end: Offset,
     size_bytes: u64,
@@ -21,8 +29,16 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    pub fn new(indexes: IndexBuilder, end: Offset, size_bytes: u64) -> Self {
-        Self { indexes, end, size_bytes, partial: Vec::new() }
+    pub fn new(indexes: IndexBuilder, end: Offset, size_bytes: u64, epochs: Arc<EpochCache>) -> Self {
+        Self {
+            indexes,
+            aborts: IndexCheck::default(),
+            is_irregular: false,
+            epochs,
+            end,
+            size_bytes,
+            partial: Vec::new(),
+        }
     }
 
     /// Returns the file position of the next part.
@@ -67,6 +83,10 @@ impl Verifier {
         let batch = BatchAt { position: self.indexes.position, header, magic, bytes };
         let is_valid =
             self.indexes.is_in_order(&batch) && header.last_offset() < self.end && batch.crc_matches();
-        is_valid.then(|| self.indexes.add(&batch))
+        is_valid.then(|| {
+            self.is_irregular |= self.epochs.contradicts(&header);
+            self.aborts.add(batch.position, &header, batch.marker().is_some_and(|marker| marker.aborted));
+            self.indexes.add(&batch);
+        })
     }
 }

@@ -50,7 +50,7 @@ impl Priority {
             }
             _ => Self::Records,
         };
-        if name.ends_with(names::CLEANED) {
+        if [names::CLEANED, names::REPAIR_SPOOL, names::DAMAGED].iter().any(|suffix| name.ends_with(suffix)) {
             Self::Optional
         } else if name.ends_with(names::LOG) || records == Self::Essential && !name.contains(".checkpoint") {
             records

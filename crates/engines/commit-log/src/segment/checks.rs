@@ -4,15 +4,13 @@
 //! index is marked for a rebuild (`log::reindex`). A batch whose offsets are outside its segment is corrupt.
 
 use std::io;
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use ottla_model::{Millis, Offset};
 use ottla_record::BatchHeader;
-use parking_lot::Mutex;
 
-use super::Segment;
-use crate::error::{IoContext, StorageError};
+use super::{Boundary, Segment};
+use crate::error::{IoContext, StorageError, is_missing_or_unreadable};
 use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::scan::{BatchScan, OffsetBounds, Walk};
 
@@ -22,8 +20,6 @@ const WRONG_ENTRIES_MAX: usize = 8;
 const SPOT_CHECK_BYTES_MAX: u64 = 1 << 20;
 /// How much of a segment the log's writer scans to confirm the largest timestamp. A rebuild does longer scans.
 const CONFIRM_BYTES_MAX: u64 = 8 << 20;
-/// How many separate checked ranges of a segment are remembered.
-const CHECKED_RANGES_MAX: usize = 64;
 
 /// What is known about the integrity of a segment.
 #[derive(Debug, Default)]
@@ -31,17 +27,13 @@ pub(super) struct Checks {
     /// The size of the part that was written before the log was loaded, and the offset at which it ends.
     loaded_bytes: AtomicU64,
     loaded_end: AtomicI64,
-    /// The ranges of that part whose batch headers have been checked. Each ends at a batch boundary.
-    checked: Mutex<Vec<Range<u64>>>,
-    /// The base offset of the next segment, from the start of a cleaning until the segment is active again.
-    sealed_end: Mutex<Option<Offset>>,
     /// Whether this process may append to the segment. Index entries then become visible before their batches do.
     is_written: AtomicBool,
     /// Whether the largest timestamp comes from the batches, and not only from the time index.
     is_max_confirmed: AtomicBool,
     /// Whether a rebuild was requested although no index is known to be wrong.
     wants_rebuild: AtomicBool,
-    /// Whether damage in the log file hides batches from a scan, so that no index can be rebuilt.
+    /// Whether damage in the log file has hidden batches from a search for the largest timestamp.
     is_corrupt: AtomicBool,
 }
 
@@ -54,19 +46,8 @@ impl Segment {
 
     /// Records that the segment is the active one, possibly after a truncation.
     pub(crate) fn set_active(&self) {
-        *self.checks.sealed_end.lock() = None;
         self.checks.is_written.store(true, Ordering::Relaxed);
         self.checks.loaded_bytes.fetch_min(self.size_bytes(), Ordering::AcqRel);
-    }
-
-    /// Records that the next segment begins at `end`.
-    pub(crate) fn seal(&self, end: Offset) {
-        *self.checks.sealed_end.lock() = Some(end);
-    }
-
-    /// Returns whether `offset` is within the segment, whose end is known only after [`Self::seal`].
-    pub(crate) fn may_hold(&self, offset: Offset) -> bool {
-        (self.base_offset..self.checks.sealed_end.lock().unwrap_or(Offset::MAX)).contains(&offset)
     }
 
     pub(super) fn bounds(&self) -> OffsetBounds {
@@ -77,67 +58,74 @@ impl Segment {
         }
     }
 
-    /// Returns how many of the `len` bytes from the batch at `position` on precede the first corrupt batch header.
-    ///
-    /// Only batches that were found on disk are checked, and each only once.
-    pub(crate) fn intact_len(&self, position: u64, len: usize) -> Result<usize, StorageError> {
-        let end = (position + len as u64).min(self.checks.loaded_bytes.load(Ordering::Acquire));
-        if position >= end {
-            return Ok(len);
-        }
-        let checked = self.checks.checked.lock().iter().find(|range| range.contains(&position)).cloned();
-        let from = checked.map_or(position, |range| range.end);
-        if from >= end {
-            return Ok(len);
-        }
-        let mut scan = self.scan(from, Walk::Headers)?.until_damage();
-        while scan.position() < end && scan.next()?.is_some() {}
-        let mut merged = position..scan.position();
-        let mut checked = self.checks.checked.lock();
-        checked.retain(|range| {
-            let is_apart = range.end < merged.start || merged.end < range.start;
-            if !is_apart {
-                merged = merged.start.min(range.start)..merged.end.max(range.end);
+    /// Returns a boundary shortly before the batch that holds `offset`, on which the index and the log file agree.
+    pub(crate) fn boundary_before(&self, offset: Offset) -> Result<Boundary, StorageError> {
+        let known = self.boundary_after_damage(offset);
+        let mut floor = self.index.floor(|entry| entry.offset <= offset);
+        while let Some(entry) =
+            found_in(&self.index, floor)?.filter(|it| u64::from(it.position) > known.position)
+        {
+            let position = u64::from(entry.position);
+            // The caller's own read reports a file that cannot be opened.
+            let Ok(mut scan) = self.scan(position, Walk::Headers) else { break };
+            let found = scan
+                .peek()?
+                .filter(|(it, _)| it.base_offset >= known.offset && it.last_offset() <= entry.offset);
+            if let Some((header, magic)) =
+                found.filter(|_| self.find_damage(|it| it.bytes.contains(&position)).is_none())
+            {
+                let is_confirmed = match magic {
+                    // Followers of older Apache Kafka versions index several batches at once.
+                    2 if header.last_offset() < entry.offset => {
+                        let next = self.scan(position + header.size_bytes() as u64, Walk::Headers)?.peek()?;
+                        next.is_some_and(|(next, _)| next.base_offset == header.next_offset())
+                    }
+                    2 => true,
+                    _ => header.last_offset() == entry.offset && self.has_valid_crc(position, &header)?,
+                };
+                if is_confirmed {
+                    return Ok(Boundary { position, offset: header.base_offset });
+                }
             }
-            is_apart
-        });
-        if checked.len() == CHECKED_RANGES_MAX {
-            checked.remove(0);
+            floor = self.index.floor(|earlier| earlier.offset < entry.offset);
         }
-        checked.push(merged);
-        Ok(if scan.position() < end { (scan.position() - position) as usize } else { len })
+        Ok(known)
     }
 
-    /// Returns a scan that starts shortly before the batch that holds `offset`.
+    /// Returns a scan that starts shortly before the batch that holds `offset`, and after any damage before that.
     pub(crate) fn scan_from(&self, offset: Offset, walk: Walk) -> Result<BatchScan, StorageError> {
         // The last entry is cached, which spares a search when it is the one that is wanted.
         let floor = match offset {
             Offset::MAX => self.index.last(),
             _ => self.index.floor(|entry| entry.offset <= offset),
         };
-        self.scan_from_entry(floor, walk)
+        self.scan_from_entry(floor, self.boundary_after_damage(offset).position, walk)
     }
 
     /// Returns a scan of headers that starts shortly before the batch that holds `offset`, and before `position`.
     pub(crate) fn scan_near(&self, offset: Offset, position: u64) -> Result<BatchScan, StorageError> {
         let floor = self.index.floor(|entry| entry.offset <= offset && u64::from(entry.position) < position);
-        self.scan_from_entry(floor, Walk::Headers)
+        self.scan_from_entry(floor, 0, Walk::Headers)
     }
 
-    /// Returns a scan from the index entry `floor`, or from an earlier one if that is wrong.
+    /// Returns a scan from the index entry `floor`, or from an earlier one if that is wrong, but not before `start`.
     fn scan_from_entry(
         &self,
         mut floor: io::Result<Option<OffsetEntry>>,
+        start: u64,
         walk: Walk,
     ) -> Result<BatchScan, StorageError> {
         for _ in 0..WRONG_ENTRIES_MAX {
-            let Some(entry) = found_in(&self.index, floor)? else { break };
+            let Some(entry) = found_in(&self.index, floor)?.filter(|it| u64::from(it.position) >= start)
+            else {
+                break;
+            };
             if let Some(scan) = self.scan_at(entry, walk)? {
                 return Ok(scan);
             }
             floor = self.index.floor(|earlier| earlier.offset < entry.offset);
         }
-        self.scan(0, walk)
+        self.scan(start, walk)
     }
 
     /// Returns a scan from the position of `entry`, or `None` if the entry does not match the batch there.
@@ -202,8 +190,12 @@ impl Segment {
         Ok(matches)
     }
 
+    pub(crate) fn last_time_entry(&self) -> Result<Option<TimeEntry>, StorageError> {
+        found_in(&self.time_index, self.time_index.last())
+    }
+
     /// Returns an offset up to which every record is older than `timestamp`.
-    pub(super) fn offset_before(&self, timestamp: Millis) -> Result<Offset, StorageError> {
+    pub(crate) fn offset_before(&self, timestamp: Millis) -> Result<Offset, StorageError> {
         match found_in(&self.time_index, self.time_index.floor(|entry| entry.timestamp < timestamp))? {
             Some(entry) if self.has_batch_of(entry)? => Ok(entry.offset),
             _ => Ok(self.base_offset),
@@ -262,7 +254,7 @@ impl Segment {
             max = max.max_with(&batch.header);
         }
         if scan.position() < size {
-            self.set_corrupt();
+            self.checks.is_corrupt.store(true, Ordering::Relaxed);
         }
         Ok(max)
     }
@@ -278,6 +270,10 @@ impl Segment {
             return Ok(true);
         }
         let max = self.max_timestamp()?;
+        // Only a checksum can tell whether the index or the batch has the wrong timestamp.
+        if self.time_index.is_damaged() {
+            return Ok(false);
+        }
         let scan = self.scan_from(max.offset, Walk::Headers)?;
         if self.size_bytes().saturating_sub(scan.position()) > CONFIRM_BYTES_MAX {
             self.request_rebuild();
@@ -296,10 +292,14 @@ impl Segment {
         self.set_max_timestamp(max);
         self.checks.is_max_confirmed.store(true, Ordering::Relaxed);
         self.checks.wants_rebuild.store(false, Ordering::Relaxed);
+        self.checks.is_corrupt.store(false, Ordering::Relaxed);
     }
 
     /// Returns whether the entries of the transaction index are in order, and their markers below `end`.
     pub(crate) fn is_txn_index_plausible(&self, end: Offset) -> Result<bool, StorageError> {
+        if self.txn_index.is_damaged() {
+            return Ok(false);
+        }
         let entries = self.txn_index.entries().during("read", || self.txn_index.file().path())?;
         let is_plausible = |txn: &AbortedTxn| {
             txn.producer_id.0 >= 0
@@ -314,32 +314,25 @@ impl Segment {
         self.time_index.file().request_rebuild(&self.checks.wants_rebuild);
     }
 
-    /// Returns whether the offset and time indexes should be rebuilt.
+    /// Returns whether the segment should be inspected, and its indexes rebuilt. A repair does that for a damaged one.
     pub(crate) fn needs_rebuild(&self) -> bool {
-        let is_requested = self.checks.wants_rebuild.load(Ordering::Relaxed);
-        (is_requested || self.index.is_damaged() || self.time_index.is_damaged()) && !self.is_corrupt()
+        let is_requested = self.checks.wants_rebuild.load(Ordering::Relaxed) || self.log.is_suspect();
+        (is_requested || self.index.is_damaged() || self.time_index.is_damaged() || self.needs_replay())
+            && !self.has_damage()
     }
 
     pub(super) fn is_corrupt(&self) -> bool {
-        self.checks.is_corrupt.load(Ordering::Relaxed)
-    }
-
-    /// Records that a scan has ended at damage in the log file.
-    pub(crate) fn set_corrupt(&self) {
-        if !self.checks.is_corrupt.swap(true, Ordering::Relaxed) {
-            tracing::error!(path = %self.log.path().display(),
-                "the segment has a corrupt batch; its indexes cannot be checked or rebuilt");
-        }
+        self.checks.is_corrupt.load(Ordering::Relaxed) || self.has_damage()
     }
 }
 
-/// Returns the result of a lookup in `index`. A file that was removed or shortened has no entries and needs a rebuild.
+/// Returns the result of a lookup in `index`. A file that has lost entries counts as empty, and needs a rebuild.
 fn found_in<E: IndexEntry>(
     index: &SparseIndex<E>,
     found: io::Result<Option<E>>,
 ) -> Result<Option<E>, StorageError> {
     match found {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {
+        Err(error) if is_missing_or_unreadable(&error) => {
             index.mark_damaged();
             Ok(None)
         }

@@ -1,0 +1,113 @@
+//! Replaces closed segments with compacted or repaired ones, by the renames that Apache Kafka uses.
+//!
+//! The new files go from `.cleaned` to `.swap`, the last segment first. Then the old segments are deleted, and the new
+//! ones get their final names. The next start undoes a swap that has a `.cleaned` file left, and completes any other.
+
+use std::sync::Arc;
+
+use ottla_model::{Millis, Offset};
+
+use super::Log;
+use crate::error::{IoContext, StorageError};
+use crate::names::{self, offset_file, parse_offset_file};
+use crate::segment::{Segment, remove_if_there};
+
+impl Log {
+    /// Returns the first base offset of a segment at or after `offset`, and rolls the active segment if there is none.
+    /// The result is lower if `offset` is past the log end.
+    pub fn close_segments_below(&mut self, offset: Offset, now: Millis) -> Result<Offset, StorageError> {
+        self.check_online()?;
+        if self.active.segment.base_offset < offset.min(self.next_offset) {
+            if !self.may_create_files() {
+                return Err(StorageError::Full(self.dir.path.clone()));
+            }
+            self.write_staged()?;
+            let rolled = self.roll(now);
+            self.or_discard(rolled)?;
+        }
+        let bases = || self.segments.iter().map(|segment| segment.base_offset);
+        Ok(bases().find(|base| *base >= offset).unwrap_or(self.active.segment.base_offset))
+    }
+
+    /// Puts `new` segments, under `.cleaned` names, in place of their consecutive sources.
+    pub(crate) fn replace_segments(
+        &mut self,
+        sources: Vec<Arc<Segment>>,
+        new: Vec<Arc<Segment>>,
+        now: Millis,
+    ) -> Result<(), StorageError> {
+        let is_source = |segment: &Arc<Segment>| sources.iter().any(|source| Arc::ptr_eq(source, segment));
+        assert!(!is_source(&self.active.segment), "{}: a swap includes the active segment", self.partition());
+        let replaced = self.swap_files(&sources, &new, now);
+        self.or_offline(replaced)?;
+        if let Some(at) = self.segments.iter().position(is_source) {
+            self.segments.splice(at..at + sources.len(), new);
+        }
+        self.publish_segments();
+        // Snapshots of segments that were merged away.
+        let merged: Vec<Offset> = sources[1..].iter().map(|segment| segment.base_offset).collect();
+        let dropped = self.drop_snapshots(|offset| merged.contains(&offset));
+        self.or_offline(dropped)
+    }
+
+    fn swap_files(
+        &mut self,
+        sources: &[Arc<Segment>],
+        new: &[Arc<Segment>],
+        now: Millis,
+    ) -> Result<(), StorageError> {
+        self.unmark(|base_offset| sources.iter().any(|source| source.base_offset == base_offset))?;
+        new.iter().rev().try_for_each(|segment| segment.change_suffix(names::CLEANED, names::SWAP))?;
+        for source in sources {
+            self.schedule_removal(source.clone(), now)?;
+        }
+        new.iter().try_for_each(|segment| segment.change_suffix(names::SWAP, ""))?;
+        self.names.changed();
+        Ok(())
+    }
+
+    /// As [`Self::replace_segments`], but durably, for segments below `end` that may have live journal entries. No
+    /// finding counts until `record` has updated the log's other state.
+    pub(crate) fn swap_repaired(
+        &mut self,
+        sources: Vec<Arc<Segment>>,
+        new: Vec<Arc<Segment>>,
+        end: Offset,
+        now: Millis,
+        record: impl FnOnce(&mut Self) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        // Replay writes by position, into the file that has the name.
+        if self.first_journalled_segment().is_some_and(|first| first < end) {
+            let voided = self.void_journal_entries();
+            self.or_offline(voided)?;
+        }
+        self.begin_change();
+        self.replace_segments(sources, new, now)?;
+        let recorded = record(self);
+        self.end_change();
+        let disk = self.files().disk();
+        self.or_offline(disk.sync_dir(&self.path).during("sync", || self.path.clone()))?;
+        let files = disk.list(&self.path).during("list", || self.path.clone())?;
+        self.kept_files =
+            files.iter().filter_map(|file| parse_offset_file(&file.name, names::DAMAGED)).collect();
+        recorded.and_then(|()| self.dir.checkpoint_checks())
+    }
+
+    /// Makes the next cleaning begin at the log start. The listing keeps the evidence that the log is compacted.
+    pub(crate) fn reset_cleaner_offset(&self) -> Result<(), StorageError> {
+        self.dir.checkpoint_checks()?;
+        self.dir.lower_cleaner_offset(self.partition(), self.log_start_offset())
+    }
+
+    /// Removes the files with damaged bytes that the log start offset has passed.
+    pub(super) fn remove_kept_files(&mut self) -> Result<(), StorageError> {
+        let log_start = self.log_start_offset();
+        for offset in self.kept_files.extract_if(.., |offset| *offset < log_start) {
+            remove_if_there(
+                self.dir.context.files.disk(),
+                &self.path.join(offset_file(offset, names::DAMAGED)),
+            )?;
+        }
+        Ok(())
+    }
+}

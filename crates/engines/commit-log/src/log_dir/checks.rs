@@ -1,0 +1,78 @@
+//! A log directory's part in the search for damage: its `.ottla-checks`, and the logs to scrub.
+
+use std::path::Path;
+
+use ottla_model::{Offset, TopicPartition, Uuid};
+
+use super::{Disposition, LogDir};
+use crate::checkpoint;
+use crate::checks_file::ListedLog;
+use crate::damage::{DamageKind, Findings};
+use crate::dir_shared::metadata_partition;
+use crate::disk::write_file_atomically;
+use crate::error::{IoContext, StorageError};
+use crate::names::{self, offset_file};
+use crate::view::LogView;
+
+impl LogDir {
+    /// Returns the findings in all log directories of the process.
+    pub fn findings(&self) -> &Findings {
+        self.shared.context.files.findings()
+    }
+
+    /// Returns the logs that are in service, with the metadata log if it is stored here.
+    pub fn views(&self) -> Vec<LogView> {
+        let metadata_log = self.shared.metadata_log.lock().upgrade();
+        let logs = self.shared.logs.lock();
+        logs.values()
+            .cloned()
+            .chain(metadata_log)
+            .filter(|log| !log.is_offline())
+            .map(|shared| LogView { shared })
+            .collect()
+    }
+
+    /// Writes `.ottla-checks`. The checkpoints of recovery points and of log start offsets do that too.
+    pub fn checkpoint_checks(&self) -> Result<(), StorageError> {
+        self.shared.checkpoint_checks()
+    }
+
+    /// Returns an offset below which the metadata log has been synced and committed, if one is recorded.
+    pub fn listed_metadata_end(&self) -> Option<Offset> {
+        self.shared.with_stored_checks(|file| file.logs.get(&metadata_partition()).map(|log| log.synced_end))
+    }
+
+    /// Durably lowers [`Self::listed_metadata_end`], for a closed metadata log that is to be shortened on purpose.
+    pub fn lower_listed_metadata_end(&self, end: Offset) -> Result<(), StorageError> {
+        let lowered = self.shared.with_stored_checks(|file| {
+            let listed = file.logs.get_mut(&metadata_partition()).filter(|log| log.synced_end > end);
+            listed.map(|log| log.synced_end = end)
+        });
+        lowered.map_or(Ok(()), |()| self.checkpoint_checks())
+    }
+
+    /// Rewrites a `partition.metadata` with an unknown topic id, if the listed id is that of the cluster metadata and
+    /// the directory has the listed files. Returns whether it has.
+    pub(super) fn restore_topic_id(
+        &self,
+        (partition, path): (&TopicPartition, &Path),
+        listed: &ListedLog,
+        is_exact: bool,
+        choose: &dyn Fn(&TopicPartition, Option<Uuid>) -> Disposition,
+    ) -> Result<bool, StorageError> {
+        let files = self.disk().list(path).during("list", || path.to_owned())?;
+        let has_last_segment = listed.segments.last().is_some_and(|last| {
+            let file = files.iter().find(|file| file.name == offset_file(last.base_offset, names::LOG));
+            file.is_some_and(|file| file.len == last.size || file.len > last.size && !is_exact)
+        });
+        if !has_last_segment || choose(partition, Some(listed.topic_id)) == Disposition::Stray {
+            return Ok(false);
+        }
+        let path = path.join(names::PARTITION_METADATA);
+        let what =
+            format_args!("the topic id was {} when it was stored; rewriting the file", listed.topic_id);
+        self.findings().add_rebuilt(DamageKind::Checkpoint, &path, what);
+        let text = checkpoint::format_partition_metadata(listed.topic_id);
+        write_file_atomically(self.disk(), &path, text.as_bytes()).during("write", || path).map(|()| true)
+    }
+}

@@ -1,0 +1,201 @@
+//! The repair of a segment: it collects batches for the damaged ranges, and rewrites the segment with them.
+//!
+//! The caller chooses the sources. Nothing in the log changes before [`crate::Log::put_repaired`], and the rewrite
+//! fails if an offset would disappear that the caller has not accounted for with [`Holes`].
+
+mod install;
+mod loss;
+mod output;
+mod rewrite;
+mod source_batch;
+mod spool;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use ottla_model::Offset;
+
+use crate::checked_scan::Origin;
+use crate::damage::{Damage, Flaw};
+use crate::error::StorageError;
+use crate::inspection::window::{Reads, Window};
+use crate::inspection::{Inspection, Step};
+use crate::scan::stamp;
+use crate::segment::{Boundary, holder};
+use crate::view::LogView;
+
+pub use loss::Loss;
+pub use rewrite::{RewriteJob, Rewritten};
+pub use source_batch::SourceBatch;
+use spool::Spool;
+
+/// One attempt to repair a segment. No cleaning starts while it exists. Its methods block.
+///
+/// For each range, the caller [adds](Self::add) batches, and then either [uses](Self::patch) or
+/// [discards](Self::discard) them.
+#[derive(Debug)]
+pub struct Repair {
+    origin: Origin,
+    spool: Spool,
+    patches: Vec<Patch>,
+    /// Set if the spool replaces all segments below this offset.
+    prefix_end: Option<Offset>,
+    _claim: Arc<()>,
+}
+
+/// The replacement of one damaged range.
+#[derive(Debug)]
+struct Patch {
+    damage: Damage,
+    /// The positions of its batches in the spool.
+    batches: Range<u64>,
+    holes: Holes,
+}
+
+/// The reason why the batches for a range may lack some of its offsets.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Holes {
+    /// They may not, apart from confirmed gaps and offsets below the log start.
+    None,
+    /// They are the batches that were stored there, and have the size of the range.
+    AsStored,
+    /// The range is a gap, and no source has the rest of it.
+    Confirmed,
+    /// An operator has given up these offsets. Empty batches cover them.
+    Lost(Vec<Range<Offset>>),
+}
+
+impl LogView {
+    /// Begins to repair the segment at `base_offset`, if it is damaged, and makes a running cleaning stop.
+    pub fn repair(&self, base_offset: Offset) -> Option<Repair> {
+        let segments = self.shared.segments.load();
+        let segment = Some(&segments[holder(&segments, base_offset)]).filter(|it| it.has_damage())?;
+        self.integrity.stops_cleaning.store(true, Ordering::Relaxed);
+        Some(Repair {
+            origin: Origin::new(self, segment),
+            spool: Spool::beside(segment),
+            patches: Vec::new(),
+            prefix_end: None,
+            _claim: self.integrity.repairs.clone(),
+        })
+    }
+}
+
+impl Repair {
+    /// Returns whether a cleaning of the log has yet to stop.
+    pub fn awaits_cleaner(&self) -> bool {
+        Arc::strong_count(&self.origin.view.integrity.cleanings) > 1
+    }
+
+    /// Returns all damaged ranges of the segment. It reads the whole segment, unless an earlier attempt has.
+    pub fn survey(&self) -> Result<Vec<Damage>, StorageError> {
+        if !self.origin.segment.is_surveyed() {
+            let mut scan = self.origin.scan(Reads::LONG)?;
+            scan.finish()?;
+            scan.record_compaction();
+            self.origin.record(|segment| segment.set_surveyed());
+        }
+        Ok(self.origin.segment.damage())
+    }
+
+    /// Returns whether compaction may have removed records from the range, or after it.
+    pub fn is_compacted(&self, damage: &Damage) -> bool {
+        damage.offsets.start < self.origin.view.known_gaps().compacted_end
+    }
+
+    /// Patches a range with its own bytes, if a read through the page cache finds them intact.
+    pub fn patch_from_cache(&mut self, damage: &Damage) -> Result<bool, StorageError> {
+        let mut inspection = self.reread(damage)?;
+        while inspection.at.position < damage.bytes.end
+            && let Some(Step::Batch(batch)) = inspection.next()?
+        {
+            self.spool.append(batch.bytes)?;
+        }
+        Ok(self.patch_as_stored(damage))
+    }
+
+    /// Patches a batch whose only flaw is its leader epoch, with the epoch that the log has recorded.
+    pub fn patch_epoch(&mut self, damage: &Damage) -> Result<bool, StorageError> {
+        let mut inspection = self.reread(damage)?;
+        let epochs = std::mem::take(&mut inspection.expected.epochs);
+        if damage.flaw == Flaw::Epoch
+            && let Some(Step::Batch(batch)) = inspection.next()?
+            && let Some(epoch) = epochs.epoch_of(batch.header.last_offset())
+        {
+            self.spool.append(&stamp(batch.bytes, batch.header.base_offset, epoch))?;
+        }
+        Ok(self.patch_as_stored(damage))
+    }
+
+    fn reread(&self, damage: &Damage) -> Result<Inspection, StorageError> {
+        let start = Boundary { position: damage.bytes.start, offset: damage.offsets.start };
+        let mut inspection = self.origin.scan_at(start, Reads::SHORT)?.inspection.ignoring_known();
+        (inspection.expected.size, inspection.expected.end) = (damage.bytes.end, damage.offsets.end);
+        Ok(inspection)
+    }
+
+    /// Returns whether `batch` is the one that was stored in the range after the added ones. Its checksum must be that
+    /// of the damaged bytes, or the one in their header.
+    pub fn is_stored_next(&self, damage: &Damage, batch: &SourceBatch) -> Result<bool, StorageError> {
+        let (position, len) = (damage.bytes.start + self.added().end - self.added().start, batch.bytes.len());
+        let mut window = Window::open(&self.origin.segment.log, damage.bytes.end, Reads::Cached(0))?;
+        let Ok(stored) = window.get(position, len)? else { return Ok(false) };
+        let checksum = batch.checksum_field();
+        let is_equal = |field: Range<usize>| stored[field.clone()] == batch.bytes[field];
+        Ok(is_equal(checksum.end..len) || is_equal(0..8) && is_equal(checksum))
+    }
+
+    /// Adds the next batch for the current range.
+    pub fn add(&mut self, batch: &SourceBatch) -> Result<(), StorageError> {
+        self.spool.append(&batch.bytes)
+    }
+
+    fn added(&self) -> Range<u64> {
+        self.patches.last().map_or(0, |last| last.batches.end)..self.spool.len()
+    }
+
+    /// Forgets the batches for the current range.
+    pub fn discard(&mut self) {
+        self.spool.truncate(self.added().start);
+    }
+
+    /// Replaces a range with the added batches. A confirmed gap without any needs no rewrite, and ends at once.
+    pub fn patch(&mut self, damage: &Damage, holes: Holes) {
+        if damage.flaw != Flaw::Gap || !self.added().is_empty() || holes != Holes::Confirmed {
+            return self.patches.push(Patch { damage: damage.clone(), batches: self.added(), holes });
+        }
+        let Origin { view, segment, .. } = &self.origin;
+        let mut state = view.integrity.state.lock();
+        if self.origin.is_current() {
+            state.gaps.confirm(damage.offsets.clone());
+            segment.update_damage(|ranges| ranges.retain(|it| it.bytes != damage.bytes));
+            if segment.needs_rebuild() {
+                segment.request_rebuild();
+            }
+        }
+    }
+
+    /// Patches a range with the added batches if they have its size, and otherwise discards them.
+    pub fn patch_as_stored(&mut self, damage: &Damage) -> bool {
+        let len = |bytes: &Range<u64>| bytes.end - bytes.start;
+        let is_complete = !damage.bytes.is_empty() && len(&self.added()) == len(&damage.bytes);
+        if is_complete {
+            self.patch(damage, Holes::AsStored)
+        } else {
+            self.discard()
+        }
+        is_complete
+    }
+
+    /// Replaces the log below `end`, a segment's base offset, with the added batches. They must be all that one
+    /// replica had at one time. Any patches are then ignored.
+    pub fn replace_prefix(&mut self, end: Offset) {
+        self.prefix_end = Some(end);
+    }
+
+    /// Returns whether there is anything to rewrite.
+    pub fn has_patches(&self) -> bool {
+        !self.patches.is_empty() || self.prefix_end.is_some()
+    }
+}
