@@ -23,6 +23,7 @@ mod producer;
 mod producer_ids;
 pub mod reconcile;
 pub mod remote_replication;
+pub mod repair;
 mod replication;
 pub mod schemas;
 pub(crate) mod session;

@@ -14,6 +14,7 @@ mod quorum;
 mod recent;
 mod remote_replication;
 mod requests;
+mod scrub;
 mod telemetry;
 mod tiering;
 mod transactions;
@@ -111,6 +112,7 @@ impl Sources {
         if roles.controller {
             quorum::write_controller(page, &image, self.node.controller().active_epoch().is_some(), status);
         }
+        scrub::write(page, broker, self.logs.files.findings());
         if !roles.broker {
             return;
         }

@@ -38,7 +38,7 @@ use crate::authorizer::AclLoad;
 use crate::broker::Broker;
 use crate::broker::context::BrokerContext;
 use crate::broker::lifecycle::{self, BrokerRole, Registration};
-use crate::broker::log_dirs::BrokerDir;
+use crate::broker::log_dirs::{BrokerDir, RunningScrubs};
 use crate::broker::mirror::MirrorAccess;
 use crate::broker::schemas::SchemaValidator;
 use crate::broker::tiering::StoreAccess;
@@ -100,6 +100,7 @@ pub struct RunningNode {
     /// Set if the node has the broker role.
     broker: Option<BrokerRole>,
     services: RunningServices,
+    scrubs: RunningScrubs,
     /// Keeps the metrics available to the private API.
     _metrics: Arc<dyn MetricsSource>,
     /// Samples a broker's load. Dropping it stops the task.
@@ -185,6 +186,7 @@ impl RunningNode {
             threads,
             (tier, schemas, mirror_access),
         );
+        context.files.findings().watch(broker.repairs.signals().watcher());
         let node = Node::new(
             broker,
             running.metadata.clone(),
@@ -224,12 +226,18 @@ impl RunningNode {
         let (mut broker_role, mut history) = (None, JoinSet::new());
         let publisher = ConfigPublisher::new(&node.broker().context, &network, &security);
         let cluster = ClusterWatch::new(node.broker(), publisher.cluster_changes());
+        let start_scrubs = || {
+            let data_dirs = node.broker().log_dirs.online().map(|it| it.dir.clone()).collect();
+            node.broker().scrubs.start(data_dirs, directories.metadata.log_dir.clone())
+        };
+        let scrubs;
         if config.roles.broker {
             let mut listeners = DynamicListeners::new(&node.broker().context, &network, &security, machine);
             let changed = Arc::clone(&publisher.changed);
             let (role, clients) =
                 start_broker(&node, registration, publisher, &mut listeners, clients, &mut fault).await?;
             broker_role = Some(role);
+            scrubs = start_scrubs();
             let open: Vec<_> =
                 clients.iter().map(|port| (port.endpoint.listener.clone(), port.address)).collect();
             addresses.retain(|known| config.is_controller_listener(&known.0) || open.contains(known));
@@ -243,6 +251,7 @@ impl RunningNode {
         } else {
             // If the quorum thread has exited, `failed` reports why.
             let _ = node.controller().add_publisher(publisher).await;
+            scrubs = start_scrubs();
         }
         let roles = match (config.roles.broker, config.roles.controller) {
             (true, true) => "broker and controller",
@@ -278,6 +287,7 @@ impl RunningNode {
             fault,
             broker: broker_role,
             services,
+            scrubs,
             _metrics: metrics,
             _history: history,
         })
@@ -318,6 +328,7 @@ impl RunningNode {
         if let Some(broker) = &mut self.broker {
             broker.stop_background().await;
         }
+        self.scrubs.stop().await;
         self.node.controller().stop().await;
         if let Some(broker) = self.broker {
             broker.close().await;

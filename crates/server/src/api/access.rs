@@ -83,6 +83,14 @@ impl<'a> Access<'a> {
         self.allows(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
+    /// Returns whether the sender is another broker's [`PeerClient`](crate::broker::peers::PeerClient) for `purpose`.
+    pub fn is_broker_client(self, purpose: &str) -> bool {
+        let named =
+            self.context.client_id.as_deref().and_then(|id| id.strip_prefix("broker-")?.split_once('-'));
+        named.is_some_and(|(_, named)| named == purpose)
+            && self.quiet().allows_cluster(Operation::ClusterAction)
+    }
+
     /// Checks an operation on a topic that a request identifies by id.
     ///
     /// Errors: TOPIC_AUTHORIZATION_FAILED, or UNKNOWN_TOPIC_ID if the id cannot be authorized because it has no name.

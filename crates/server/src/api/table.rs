@@ -331,6 +331,7 @@ api_table! {
     Mirrors: [Describe Cluster], offloaded(250_000, 32 * MIB), local(mirrors::handle), none;
     Diagnose: [Describe Cluster], offloaded(250_000, 32 * MIB), local(diagnose::handle), local(diagnose::handle);
     DescribeTiering: filtered, offloaded(250_000, 32 * MIB), local(describe_tiering::handle), none;
+    Scrub: [Describe Cluster], offloaded(250_000, 32 * MIB), local(scrub::handle), local(scrub::handle);
     RebuildTier: [Alter Cluster], offloaded(1_000, MIB), local(rebuild_tier::handle), none;
     AdoptStore: [Alter Cluster], offloaded(1_000, MIB), local(adopt_store::handle), none;
     DescribeBackup: [Describe Cluster], offloaded(1_000, MIB), local(describe_backup::handle), none;

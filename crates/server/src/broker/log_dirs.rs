@@ -5,12 +5,14 @@ mod cleaner;
 mod maintenance;
 mod moves;
 mod removal;
+mod scrub;
 mod states;
 mod withdrawals;
 
 pub use cleaner::Cleaner;
-pub use maintenance::{Maintenance, TICK, watch};
+pub use maintenance::{Maintenance, TICK, checkpoint, checkpoint_all, watch};
 pub use moves::{LogDirMoves, LogReplacer, Move, sync};
 pub use removal::{remove, remove_later};
+pub use scrub::{RunningScrubs, Scrubs};
 pub use states::{BrokerDir, LogDirs};
 pub use withdrawals::Withdrawals;

@@ -5,6 +5,7 @@
 
 mod append;
 mod committer;
+mod damage;
 mod follower;
 mod follower_task;
 mod leadership;

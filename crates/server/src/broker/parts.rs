@@ -17,12 +17,13 @@ use super::fetch_session::{FetchSessions, SessionIds};
 use super::groups::{self, GroupCoordinators};
 use super::lag::NextRecords;
 use super::leadership::LeadershipListeners;
-use super::log_dirs::{BrokerDir, LogDirMoves, LogDirs};
+use super::log_dirs::{BrokerDir, LogDirMoves, LogDirs, Scrubs};
 use super::mirror::{MirrorAccess, Mirrors};
 use super::partition::{PartitionHandle, Partitions, ReadBudget};
 use super::producer_ids::ProducerIds;
 use super::reconcile::Reconciler;
 use super::remote_replication::{MissingStore, RemoteReplication};
+use super::repair::{RepairSignals, Repairs};
 use super::replication::Replication;
 use super::schemas::SchemaValidator;
 use super::session::Session;
@@ -44,6 +45,9 @@ pub struct Broker {
     pub mirrors: Arc<Mirrors>,
     pub log_dirs: Arc<LogDirs>,
     pub log_dir_moves: Arc<LogDirMoves>,
+    /// The scrubs of the log directories, and of the metadata log on any node.
+    pub scrubs: Arc<Scrubs>,
+    pub repairs: Arc<Repairs>,
     /// The coordinators of the partitions of `__transaction_state` that this broker leads.
     pub(crate) transactions: Arc<Transactions>,
     /// The coordinators of the partitions of `__consumer_offsets` that this broker leads.
@@ -113,7 +117,8 @@ impl Broker {
             Arc::new(ShareLeader::new(context.clone(), &network, partitions.clone(), share_state.clone()));
         let lag = NextRecords::new(&context, network.clone(), partitions.clone());
         let caller_proofs = CallerProofs::new(context.clone(), network.clone());
-        let verifier = Verifier::new(context.clone(), network, transactions.clone());
+        let verifier = Verifier::new(context.clone(), network.clone(), transactions.clone());
+        let (scrubs, repair_signals) = (Scrubs::new(context.clone()), Arc::<RepairSignals>::default());
         let mut listeners = LeadershipListeners(vec![
             replication.fetchers.clone(),
             mirrors.clone(),
@@ -121,6 +126,8 @@ impl Broker {
             transactions.coordinators.clone(),
             share_state.coordinators.clone(),
             share_leader.clone(),
+            scrubs.clone(),
+            repair_signals.clone(),
         ]);
         // A follower's first fetch may need the tier.
         listeners.0.splice(..0, tiering.iter().map(|it| it.clone() as _));
@@ -131,6 +138,8 @@ impl Broker {
         let log_dirs =
             LogDirs::new(context.clone(), partitions.clone(), listeners.clone(), dirs, unopened_dirs);
         let log_dir_moves = LogDirMoves::new(context.clone(), partitions.clone(), log_dirs.clone());
+        let repairs =
+            Repairs::new(context.clone(), network, partitions.clone(), log_dirs.clone(), repair_signals);
         let reconciler = Reconciler::new(
             context.clone(),
             partitions.clone(),
@@ -148,6 +157,8 @@ impl Broker {
             mirrors,
             log_dirs,
             log_dir_moves,
+            scrubs,
+            repairs,
             transactions,
             groups,
             lag,

@@ -22,6 +22,8 @@ use super::context::BrokerContext;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The purpose of the client that writes dead letters. Leaders recognize it in the client id.
 pub const DEAD_LETTERS: &str = "dead-letters";
+/// The purpose of the client that fetches the batches for a repair.
+pub const REPAIR: &str = "repair";
 
 /// A client for the inter-broker listeners.
 pub struct PeerClient {

@@ -60,6 +60,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "replication",
             "mirror",
             "log_dirs",
+            "repair",
             "coordinator_runtime",
             "groups",
             "share_state",

@@ -16,5 +16,6 @@ pub mod mirrors;
 pub mod quorum;
 pub mod rebuild_tier;
 pub mod report_logs;
+pub mod scrub;
 pub mod telemetry;
 pub mod watch_broker;

@@ -190,15 +190,22 @@ impl<M: StateMachine> Host<M> {
         M::empty(&self.shared.machine_config, random::u64())
     }
 
-    /// Returns the state at offset `end`, or `None` if the log cannot be read.
+    /// Returns the state at offset `end`, or `None` if the log cannot be read. It waits for the repair of any damage.
     async fn load_up_to(self: &Arc<Self>, end: Offset) -> Option<M> {
-        // The semaphore is never closed.
-        let _permit = self.shared.loads.acquire().await;
-        let host = Arc::clone(self);
-        match loops::run_long(move || host.replay(end)).await {
-            Ok(Ok(machine)) => return Some(machine),
-            Ok(Err(reason)) => self.fail(&reason),
-            Err(panicked) => self.fail(&panicked),
+        while self.is_loading() {
+            // The semaphore is never closed.
+            let permit = self.shared.loads.acquire().await;
+            let host = Arc::clone(self);
+            match loops::run_long(move || host.replay(end)).await {
+                Ok(Ok(machine)) => return Some(machine),
+                Ok(Err(LoadError::Damaged(reason))) if !self.partition.view().is_offline() => {
+                    error!(partition = %self.partition.name, "cannot load the {}: {reason}; waiting for the repair", M::NAME);
+                    drop(permit);
+                    self.partition.await_repair(|| self.is_loading()).await;
+                }
+                Ok(Err(reason)) => self.fail(&reason),
+                Err(panicked) => self.fail(&panicked),
+            }
         }
         None
     }
@@ -291,6 +298,9 @@ impl<M: StateMachine> Host<M> {
                     let reply = stale.machine.step(now, event).replies.pop();
                     let _ = sender.send(reply.ok_or(ErrorCode::CoordinatorLoadInProgress)?.1);
                     return Ok(response);
+                }
+                State::Loading { .. } if self.partition.has_lost_range() => {
+                    return Err(ErrorCode::NotCoordinator);
                 }
                 State::Loading { .. } => return Err(ErrorCode::CoordinatorLoadInProgress),
                 State::Failed | State::Closed => return Err(ErrorCode::NotCoordinator),

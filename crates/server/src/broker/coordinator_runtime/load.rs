@@ -1,4 +1,4 @@
-//! Replays the log of an internal topic into a state machine. A corrupt batch fails the load, because skipping it
+//! Replays the log of an internal topic into a state machine. Damage fails the load, because skipping it
 //! would serve older offsets as if they were current.
 
 use bytes::Bytes;
@@ -18,11 +18,9 @@ use crate::broker::partition::PartitionHandle;
 pub enum LoadError {
     #[error("cannot read the log: {0}")]
     Read(StorageError),
-    #[error(
-        "{0}. Move the partition's leadership to another replica; if there is none, stop the broker and restore or \
-         truncate the file"
-    )]
-    Corrupt(StorageError),
+    /// The load can succeed after the repair.
+    #[error(transparent)]
+    Damaged(StorageError),
     #[error("invalid record batch: {0}")]
     Batch(#[from] BatchError),
     #[error("invalid record at offset {offset}: {source}")]
@@ -32,7 +30,7 @@ pub enum LoadError {
 impl From<StorageError> for LoadError {
     fn from(error: StorageError) -> Self {
         match error {
-            StorageError::Corrupt { .. } => Self::Corrupt(error),
+            StorageError::Damaged { .. } => Self::Damaged(error),
             _ => Self::Read(error),
         }
     }

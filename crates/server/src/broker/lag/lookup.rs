@@ -95,7 +95,7 @@ fn find(
         let mut budget = ReadBudget::new(0, READ_BYTES);
         let read = handle.read(offset, ReadLimit::HighWatermark, READ_BYTES, &mut budget);
         let read = read.map_err(|error| error.error_code())?;
-        if budget.awaits_tier {
+        if budget.awaits_records {
             return Err(LOADING);
         }
         let batches = read.records.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?;

@@ -5,6 +5,7 @@ use std::sync::mpsc::RecvTimeoutError;
 
 use ottla_runtime::loops::{self, Loop};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::broker::log_dirs::{self, Cleaner, Maintenance, TICK, Withdrawals};
@@ -17,6 +18,7 @@ pub struct Background {
     stops: Vec<mpsc::UnboundedSender<()>>,
     /// The threads that must have ended before the logs are closed.
     joined: Vec<Loop>,
+    repairs: JoinSet<()>,
     tiering: Option<TieringTasks>,
     remote_replication: Option<RemoteReplicationTasks>,
 }
@@ -47,11 +49,19 @@ impl Background {
         );
         let remote_replication =
             broker.remote_replication.as_ref().map(|remote| remote.start(broker.tiering.clone()));
-        Self { stops, joined, tiering: broker.tiering.as_ref().map(Tiering::start), remote_replication }
+        let repairs = JoinSet::from_iter([broker.repairs.clone().run()]);
+        Self {
+            stops,
+            joined,
+            repairs,
+            tiering: broker.tiering.as_ref().map(Tiering::start),
+            remote_replication,
+        }
     }
 
-    pub async fn stop(self) {
+    pub async fn stop(mut self) {
         drop(self.stops);
+        self.repairs.shutdown().await;
         if let Some(tiering) = self.tiering {
             tiering.stop().await;
         }

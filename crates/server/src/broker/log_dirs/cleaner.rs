@@ -1,8 +1,8 @@
 //! The log cleaner. It compacts logs, dirtiest first, on `log.cleaner.threads` threads.
 //!
 //! A cleaning job is planned inside the log's shard, runs on a cleaner thread, and is applied inside the shard. A
-//! corrupt log is skipped until the node restarts. After any other error, such as a full disk, the log is retried in
-//! the next pass. The configs are re-read before each log.
+//! damaged log waits for its repair. One with records that cannot be decoded is skipped until the node restarts. After
+//! any other error, such as a full disk, the log is retried in the next pass. The configs are re-read before each log.
 
 use std::collections::HashSet;
 use std::sync::Arc;

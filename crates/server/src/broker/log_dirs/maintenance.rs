@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-use ottla_commit_log::SyncKind;
+use ottla_commit_log::{ReindexJob, SyncKind};
 use ottla_model::Uuid;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -29,6 +29,8 @@ pub const TICK: Duration = Duration::from_secs(1);
 const SYNC_AFTER: Duration = Duration::from_secs(30);
 /// The syncs in flight per directory. A file system combines concurrent syncs into one journal commit.
 const SYNCS_MAX: usize = 8;
+/// The segments of one log whose indexes are rebuilt in one tick, if that takes less than the tick.
+const REBUILDS_MAX: usize = 64;
 
 /// The periodic tasks of one log directory.
 pub struct Maintenance {
@@ -104,18 +106,19 @@ impl Maintenance {
         let dirty = self.dirty.is_due(now) || dirty_bytes > self.dirty_bytes_max;
         let rebuilds = dir.dir.rebuilds_requested();
         let visits_all = std::mem::replace(&mut self.rebuilds_seen, rebuilds) != rebuilds || is_full;
-        let (wall, mut unsynced) = (clock::now(), Vec::new());
+        let (wall, steady, mut unsynced) = (clock::now(), clock::steady(), Vec::new());
         for handle in table.partitions().filter(|handle| handle.dir_id == dir.id) {
             if retention || is_full {
                 apply_retention(handle);
             }
             let view = handle.view();
+            view.expire_checks(steady);
             let is_flush_due = (visits_all || retention || view.is_maintenance_due(wall)) && maintain(handle);
             if (dirty || is_flush_due) && view.recovery_point() != view.log_end_offset() {
                 unsynced.push(handle);
             }
         }
-        loops::for_each_concurrently(&unsynced, SYNCS_MAX, |handle| sync(handle));
+        checkpoint_all(&unsynced);
         if is_full {
             removal::remove(&dir.dir, &dir.dir.deleted_dirs());
             if let Err(error) = dir.dir.check_space() {
@@ -177,19 +180,24 @@ fn apply_retention(handle: &Arc<PartitionHandle>) {
     });
 }
 
-/// Syncs dirty data, so that recovery after a crash has little to scan.
-fn sync(handle: &Arc<PartitionHandle>) {
+/// Calls [`checkpoint`] for several logs at a time.
+pub fn checkpoint_all(handles: &[&Arc<PartitionHandle>]) {
+    loops::for_each_concurrently(handles, SYNCS_MAX, |handle| checkpoint(handle));
+}
+
+/// Syncs dirty data and advances the recovery point, so that recovery after a crash has little to scan. Blocks.
+pub fn checkpoint(handle: &Arc<PartitionHandle>) {
     let _turn = handle.checkpoint_turn.lock();
     let job = handle.run_blocking(|partition| partition.log.sync_job(SyncKind::Checkpoint));
     let Some(outcome) = job.flatten().map(|job| job.run()) else { return };
-    handle.submit(move |partition| {
+    handle.run_blocking(move |partition| {
         if let Err(error) = partition.log.complete_sync(outcome) {
             warn!(partition = %partition.handle.name, %error, "cannot sync the log");
         }
     });
 }
 
-/// Expires state that the log no longer needs, deletes files whose delay has passed, and rebuilds a damaged index.
+/// Expires state that the log no longer needs, deletes files whose delay has passed, and rebuilds damaged indexes.
 /// Returns whether `flush.ms` or `flush.messages` requires a sync.
 fn maintain(handle: &Arc<PartitionHandle>) -> bool {
     let jobs = handle.run_blocking(|partition| {
@@ -199,13 +207,24 @@ fn maintain(handle: &Arc<PartitionHandle>) -> bool {
         (delete, partition.log.is_flush_due(now), partition.log.reindex_job())
     });
     let Some((delete, is_flush_due, reindex)) = jobs else { return false };
-    if let Some(outcome) = reindex.map(|job| job.run())
-        && let Some(Err(error)) = handle.run_blocking(|partition| partition.log.complete_reindex(outcome))
-    {
-        warn!(partition = %handle.name, %error, "cannot rebuild an index");
-    }
+    reindex.into_iter().for_each(|job| rebuild_indexes(handle, job));
     if let Some(Err(error)) = delete.map(|job| job.run()) {
         warn!(partition = %handle.name, %error, "cannot remove deleted segments");
     }
     is_flush_due
+}
+
+/// Runs `first` and the log's further jobs. Readers may be waiting for a transaction index.
+fn rebuild_indexes(handle: &PartitionHandle, first: ReindexJob) {
+    let (mut job, began) = (first, Instant::now());
+    for _ in 0..REBUILDS_MAX {
+        let outcome = job.run();
+        let next = handle.run_blocking(|it| it.log.complete_reindex(outcome).map(|()| it.log.reindex_job()));
+        handle.wake_readers();
+        match next {
+            Some(Ok(Some(next))) if began.elapsed() < TICK => job = next,
+            Some(Err(error)) => return warn!(partition = %handle.name, %error, "cannot rebuild an index"),
+            _ => return,
+        }
+    }
 }

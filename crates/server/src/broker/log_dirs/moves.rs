@@ -98,6 +98,10 @@ struct Task {
     /// Created before any copying, so that the move survives a shutdown or a crash.
     future: Option<Log>,
     unsynced: usize,
+    /// The log's [`LogStatus::recompactions`] when the copy began.
+    recompactions: u64,
+    /// Whether the last step has met damage. The move then occupies no thread until that is repaired.
+    awaits_repair: bool,
 }
 
 /// Why a move ends before it completes.
@@ -200,22 +204,36 @@ impl LogDirMoves {
             end_wanted: OnceLock::new(),
         });
         self.running.send_modify(|running| running.push(Arc::clone(&moving)));
+        self.enqueue(
+            Task {
+                moving,
+                handle: Arc::clone(handle),
+                future: begun,
+                unsynced: 0,
+                recompactions: handle.view().recompactions(),
+                awaits_repair: false,
+            },
+            replacer,
+        );
+    }
+
+    fn enqueue(self: &Arc<Self>, task: Task, replacer: Arc<dyn LogReplacer>) {
         let threads = self.broker.layers().get(broker_key!("num.replica.alter.log.dirs.threads"));
         let threads = threads.map_or(self.log_dirs.opened().len(), |count| count.max(1) as usize);
         let mut queue = self.queue.lock();
-        queue.waiting.push_back(Task { moving, handle: Arc::clone(handle), future: begun, unsynced: 0 });
+        queue.waiting.push_back(task);
         if queue.threads < threads {
             queue.threads += 1;
             let moves = Arc::clone(self);
-            let work = async move { moves.work(&*replacer) };
+            let work = async move { moves.work(&replacer) };
             loops::spawn("ottla-move", work).expect("start a log directory move thread");
         }
     }
 
     /// Runs moves until the queue is empty.
-    fn work(&self, replacer: &dyn LogReplacer) {
+    fn work(self: &Arc<Self>, replacer: &Arc<dyn LogReplacer>) {
         while let Some(mut task) = self.next() {
-            task.future = self.step(replacer, &mut task).unwrap_or_else(|error| {
+            task.future = self.step(&**replacer, &mut task).unwrap_or_else(|error| {
                 let (moving, handle) = (&task.moving, &task.handle);
                 warn!(partition = %handle.name, %error, "cannot move the partition to another log directory");
                 if let MoveError::Storage(error) | MoveError::Append(AppendError::Storage(error)) = error
@@ -225,7 +243,16 @@ impl LogDirMoves {
                 }
                 None
             });
-            if task.future.is_some() {
+            if std::mem::take(&mut task.awaits_repair) {
+                let (moves, replacer) = (Arc::clone(self), Arc::clone(replacer));
+                tokio::spawn(async move {
+                    let Task { handle, moving, .. } = &task;
+                    let is_current =
+                        || moves.partitions.by_id(handle.topic_id, handle.name.partition).is_ok();
+                    handle.await_repair(|| moving.end_wanted.get().is_none() && is_current()).await;
+                    moves.enqueue(task, replacer);
+                });
+            } else if task.future.is_some() {
                 self.queue.lock().waiting.push_front(task);
             } else {
                 self.running.send_modify(|running| running.retain(|known| !Arc::ptr_eq(known, &task.moving)));
@@ -299,7 +326,22 @@ impl LogDirMoves {
             dir.remove_dir(&path)?;
             return Ok(None);
         };
-        let copied = copy(&handle, &mut future)?;
+        let copied = match copy(&handle, &mut future) {
+            Err(
+                MoveError::Read(ReadError::Storage(error @ StorageError::Damaged { .. }))
+                | MoveError::Storage(error @ StorageError::Damaged { .. }),
+            ) => {
+                warn!(partition = %handle.name, %error, "the log directory move waits for a repair");
+                (task.handle, task.awaits_repair) = (handle, true);
+                return Ok(Some(future));
+            }
+            copied => copied?,
+        };
+        let recompactions = handle.view().recompactions();
+        if std::mem::replace(&mut task.recompactions, recompactions) != recompactions {
+            future.truncate_fully_and_start_at(handle.log_start_offset(), clock::now())?;
+            return Ok(Some(future));
+        }
         self.copied.record(copied as u64, clock::steady());
         task.unsynced += copied;
         if task.unsynced >= UNSYNCED_BYTES_MAX {
@@ -351,17 +393,16 @@ fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveError> 
             future.restart_after_tier(&start?, now)?;
         }
         let from = future.log_end_offset();
-        let read = handle.read_bytes(from, CHUNK_BYTES);
+        let read = handle.read_checked(from..Offset::MAX).read(CHUNK_BYTES).map_err(ReadError::from);
         // A read that overlaps a truncation may return a mix of old and new data.
         if generation() == known && from >= view.local_start_offset() {
-            break (from, read?);
+            break (from, read?.unwrap_or_default());
         }
     };
     let mut batches = Vec::new();
     let mut copied = 0;
     for batch in Batches::new(bytes) {
         let batch = batch?;
-        batch.verify_crc()?;
         if batch.header.base_offset >= from || future.size_bytes() == 0 {
             copied += batch.bytes.len();
             batches.push(batch);

@@ -33,7 +33,7 @@ pub fn read(
     // Damage must not be taken for a divergence, which would delete records.
     let checked = Batches::new(bytes).map(|batch| batch.and_then(|it| it.verify_crc().map(|()| it)));
     let batches = checked.collect::<Result<_, _>>().map_err(|error| unreadable(&error))?;
-    Ok((!budget.awaits_tier).then_some(batches))
+    Ok((!budget.awaits_records).then_some(batches))
 }
 
 /// The configs of a compacted topic that limit how long it may be behind.

@@ -100,6 +100,7 @@ impl Partition {
             self.log.truncate_fully_and_start_at(replicated.log_start, now)?;
             return Ok(self.follower_log());
         }
+        self.replicated_in = replicated.epoch;
         let has_batches = !replicated.batches.is_empty();
         // A withdrawn replica leaves the reserve to those that are still needed.
         let mut is_full = has_batches && self.handle.is_withdrawn() && self.log.is_disk_full();

@@ -43,8 +43,9 @@ pub struct ReadBudget {
     pub is_urgent: bool,
     /// Whether a read has reached a size limit.
     pub is_cut: bool,
-    /// Whether records are being loaded from the tier. Their partition's subscribers are notified when that ends.
-    pub awaits_tier: bool,
+    /// Whether records are being loaded from the tier, or repaired.
+    /// Their partition's subscribers are notified when that ends.
+    pub awaits_records: bool,
 }
 
 impl ReadBudget {
@@ -55,13 +56,13 @@ impl ReadBudget {
             found_bytes: 0,
             is_urgent: false,
             is_cut: false,
-            awaits_tier: false,
+            awaits_records: false,
         }
     }
 
     /// Returns whether the response can be sent without waiting for more records.
     pub fn is_ready(&self) -> bool {
-        self.is_urgent || self.found_bytes >= self.min_bytes.max(self.awaits_tier.into())
+        self.is_urgent || self.found_bytes >= self.min_bytes.max(self.awaits_records.into())
     }
 
     /// Returns the bytes that are left.
@@ -78,11 +79,29 @@ impl ReadBudget {
 impl PartitionHandle {
     /// Reads at most `max_bytes` of one segment, from the batch that holds `offset`, and charges them to `budget`.
     ///
-    /// Records that are only in the tier come from its cache. If they are not there yet, the result has none.
+    /// Records that are only in the tier come from its cache. If they are not there yet, the result has none. Nor
+    /// has it any while they are being repaired.
     ///
-    /// Errors: [`ReadError::OffsetOutOfRange`] outside of the log, [`ReadError::Remote`], and for
-    /// [`ReadLimit::LogEnd`] [`ReadError::NotLocal`].
+    /// Errors: [`ReadError::OffsetOutOfRange`] outside of the log, [`ReadError::Remote`], [`StorageError::Damaged`] for
+    /// records that are lost, and for [`ReadLimit::LogEnd`] [`ReadError::NotLocal`].
+    #[inline]
     pub fn read(
+        &self,
+        offset: Offset,
+        limit: ReadLimit,
+        max_bytes: usize,
+        budget: &mut ReadBudget,
+    ) -> Result<Read, ReadError> {
+        let read = self.read_or_fail(offset, limit, max_bytes, budget);
+        if read.as_ref().is_err_and(ReadError::awaits_repair) {
+            budget.awaits_records = true;
+            return Ok(self.read_offsets(limit));
+        }
+        read
+    }
+
+    /// As [`Self::read`], but any damage is an error.
+    pub fn read_or_fail(
         &self,
         offset: Offset,
         limit: ReadLimit,
@@ -174,6 +193,7 @@ impl PartitionHandle {
     ) -> Result<Option<BatchRun>, ReadError> {
         let run = match self.view.read_run(wanted.clone(), limit, budget.room()) {
             Err(ReadError::NotLocal { .. }) => self.read_tier_run(wanted, limit, budget)?,
+            Err(error) if error.awaits_repair() => None,
             run => run?,
         };
         Ok(run

@@ -61,7 +61,7 @@ impl PartitionHandle {
                 budget.is_urgent |= !budget.is_ready();
                 (read.records, read.aborted) = (records, read.aborted.map(|_| aborted));
             }
-            RemoteRead::Pending => budget.awaits_tier = true,
+            RemoteRead::Pending => budget.awaits_records = true,
             RemoteRead::Local(offset) => return self.read(offset, limit, max_bytes, budget),
         }
         Ok(read)

@@ -60,6 +60,9 @@ impl PartitionHandle {
     ) -> Result<Read, ReadError> {
         let offsets = self.read_offsets(ReadLimit::LogEnd);
         let read = |end| self.view.read(offset, end, budget.room().min(max_bytes), budget.first_batch());
+        let read = |end| {
+            read(end).or_else(|error| if error.awaits_repair() { Ok(Default::default()) } else { Err(error) })
+        };
         let mut records = read(end)?;
         if records.base_offset.is_none() && offset < end {
             records = read(Offset::MAX)?;

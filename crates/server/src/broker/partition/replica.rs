@@ -130,6 +130,8 @@ pub struct Partition {
     pub(super) read_only: Option<MirrorState>,
     /// Whether this is an eligible leader replica.
     pub(super) is_eligible: bool,
+    /// The last epoch in which a leader has accepted this follower's log as a prefix of its own.
+    pub(super) replicated_in: LeaderEpoch,
     /// The replicas that the metadata has as offline because their disks are full. They may not join the ISR.
     withdrawn: Vec<NodeId>,
     /// The batches of each producer whose transaction is being verified, in order of arrival.
@@ -189,6 +191,7 @@ impl Partition {
             is_withdrawn: AtomicBool::default(),
             is_starved: AtomicBool::default(),
             view: log.view(),
+            sent_offsets: Mutex::default(),
             awaits_tier: AtomicBool::default(),
             has_followed: AtomicBool::default(),
             tier: OnceLock::new(),
@@ -203,6 +206,7 @@ impl Partition {
             awaited: None,
             read_only: None,
             is_eligible: false,
+            replicated_in: LeaderEpoch::NONE,
             withdrawn: Vec::new(),
             unverified: BTreeMap::new(),
             staged: Vec::new(),

@@ -116,6 +116,7 @@ impl TopicSettings {
             max_message_bytes: configs.get(topic_key!("max.message.bytes")) as u32,
             preallocate: configs.get(topic_key!("preallocate")),
             producer_id_expiration_ms: layers.get(broker_key!("producer.id.expiration.ms")).into(),
+            verify_age_ms: layers.get(broker_key!("log.fetch.verify.age.ms")),
             transaction_verification: layers.get(broker_key!("transaction.partition.verification.enable")),
             tiering,
         };

@@ -240,7 +240,7 @@ impl Originals<'_> {
         if self.batch.as_ref().is_none_or(|(end, _)| offset >= *end) {
             let mut budget = ReadBudget::new(0, 1);
             let bytes = match self.source.read(offset, ReadLimit::HighWatermark, 1, &mut budget) {
-                Ok(_) if budget.awaits_tier => return Err(ErrorCode::ReplicaNotAvailable),
+                Ok(_) if budget.awaits_records => return Err(ErrorCode::ReplicaNotAvailable),
                 Ok(read) => read.records.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?,
                 Err(ReadError::Storage(error)) if error.error_code() == ErrorCode::KafkaStorageError => {
                     return Err(ErrorCode::KafkaStorageError);

@@ -355,8 +355,12 @@ impl MetadataTopic {
             });
         }
         loops::run_long_here(|| {
-            let read =
-                handle.read(offset, ReadLimit::HighWatermark, max_bytes, &mut ReadBudget::new(0, READ_BYTES));
+            let read = handle.read_or_fail(
+                offset,
+                ReadLimit::HighWatermark,
+                max_bytes,
+                &mut ReadBudget::new(0, READ_BYTES),
+            );
             let read = read.map_err(|error| error.error_code())?;
             let records = read.records.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?;
             Ok(Fetched {

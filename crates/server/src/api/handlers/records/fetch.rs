@@ -6,6 +6,7 @@
 mod consumer;
 mod follower;
 mod passes;
+mod repair;
 mod response_builder;
 mod responses;
 
@@ -56,6 +57,9 @@ async fn serve(
     };
     let follower = follower_of(&request);
     let fetched = match follower {
+        None if repair::is_repair(broker, context, &request) => {
+            repair::fetch(broker, context, &request, isolation)
+        }
         None => consumer::fetch(broker, context, request, isolation).await,
         Some(_) if !Access::new(broker, context).allows_cluster(Operation::ClusterAction) => {
             return EncodedResponse::new(context, responses::denied_to_follower(request));

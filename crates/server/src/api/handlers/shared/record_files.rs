@@ -34,16 +34,28 @@ struct LogFile {
     is_recent: bool,
 }
 
+impl LogFile {
+    /// Returns the result of a read, and has the file inspected if it is unreadable or shorter than its log knows.
+    fn reported(&self, read: io::Result<usize>) -> io::Result<usize> {
+        match &read {
+            Ok(0) => self.file.report_read_error(&io::ErrorKind::UnexpectedEof.into()),
+            Ok(_) => {}
+            Err(error) => self.file.report_read_error(error),
+        }
+        read
+    }
+}
+
 impl FileSource for LogFile {
     fn with_fd(&self, send: &mut SendFromFd<'_>) -> Option<io::Result<usize>> {
         match self.file.get() {
-            Ok(file) => file.as_fd().map(send),
-            Err(error) => Some(Err(error)),
+            Ok(file) => file.as_fd().map(|fd| self.reported(send(fd))),
+            Err(error) => Some(self.reported(Err(error))),
         }
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.file.get()?.read_at(buf, position)
+        self.reported(self.file.get().and_then(|file| file.read_at(buf, position)))
     }
 
     fn is_cached(&self) -> bool {
@@ -51,6 +63,6 @@ impl FileSource for LogFile {
     }
 
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.file.get()?.read_cached_at(buf, position)
+        self.reported(self.file.get().and_then(|file| file.read_cached_at(buf, position)))
     }
 }

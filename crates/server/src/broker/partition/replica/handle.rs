@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_commit_log::{LogStatus, LogView, SyncKind};
 use ottla_metadata::mirrors::TopicMirror;
-use ottla_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition, Uuid};
 use ottla_record::validate::ProduceRules;
 use ottla_remote_log::RemoteLog;
 use ottla_replication::{FollowerProgress, Releases};
@@ -63,6 +63,8 @@ pub struct PartitionHandle {
     pub(super) is_withdrawn: AtomicBool,
     pub(in crate::broker::partition) is_starved: AtomicBool,
     pub(in crate::broker::partition) view: LogView,
+    /// For each follower, the offset from which it was last sent records that were not copied from the tail.
+    pub(in crate::broker::partition) sent_offsets: Mutex<Vec<(NodeId, Offset)>>,
     /// See [`Self::awaited_epoch`].
     pub(super) awaits_tier: AtomicBool,
     /// See [`Self::has_followed`].

@@ -68,6 +68,7 @@ impl Partition {
         self.is_eligible = elr.contains(&self.context.node_id);
         self.read_only = mirror.as_ref().map(|it| it.state).filter(|state| state.is_read_only());
         if mirror.is_some() || self.handle.mirror.load().is_some() {
+            self.log.set_mirror(self.read_only.is_some());
             self.handle.mirror.store(mirror);
         }
     }

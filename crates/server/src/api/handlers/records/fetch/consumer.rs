@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_auth::acl::{Operation, ResourceType};
-use ottla_commit_log::{ReadError, ReadLimit};
+use ottla_commit_log::{ReadError, ReadLimit, StorageError};
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData};
@@ -187,7 +187,7 @@ impl Reader for Consumer<'_> {
             return Ok((report, Reread::InNextPass));
         }
         let report = found
-            .read(partition, handle, self.isolation)
+            .read(partition, handle, self.isolation, None)
             .map_err(|error| read_error_code(&error, || self.broker.session.is_alive(Instant::now())))?;
         // The consumer may discard the records, and a size limit or an open transaction may hold some back.
         Ok((report, if offset < report.high_watermark { Reread::InNextPass } else { Reread::Never }))
@@ -241,7 +241,8 @@ fn read_error_code(error: &ReadError, is_alive: impl FnOnce() -> bool) -> ErrorC
         ReadError::OffsetOutOfRange { offset, log_end, .. } if offset > log_end && !is_alive() => {
             ErrorCode::NotLeaderOrFollower
         }
-        ReadError::Storage(error) => {
+        // Recorded damage has been logged once.
+        ReadError::Storage(error) if !matches!(error, StorageError::Damaged { .. }) => {
             tracing::warn!(%error, "cannot read the log for a consumer fetch");
             error.error_code()
         }

@@ -190,7 +190,9 @@ impl Reader for Follower<'_> {
             && throttle.is_some_and(|it| it.is_exceeded(&self.broker.context, Side::Leader, clock::steady()));
         let report = match is_held_back {
             true => found.add(resolved, handle.read_offsets(ReadLimit::LogEnd)),
-            false => found.read(resolved, handle, ReadLimit::LogEnd).map_err(|error| error.error_code())?,
+            false => found
+                .read(resolved, handle, ReadLimit::LogEnd, Some(self.id))
+                .map_err(|error| error.error_code())?,
         };
         if let Some(quotas) = throttle.filter(|_| !is_held_back) {
             quotas.record(Side::Leader, report.records_bytes as u64, clock::steady());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_commit_log::{ReadError, ReadLimit};
 use ottla_metadata::broker_key;
-use ottla_model::{ErrorCode, LeaderEpoch, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::FetchedRecords;
 use ottla_protocol::api::fetch::{EpochEndOffset, FetchPartition};
 use tokio::time::Instant;
@@ -105,7 +105,7 @@ impl<'a, R: Reader> Passes<'a, R> {
     pub async fn complete(&mut self) -> Result<(), ErrorCode> {
         let requested = (self.wait.now(), self.wait.deadline);
         while !self.found.budget.is_ready() {
-            if self.found.budget.awaits_tier {
+            if self.found.budget.awaits_records {
                 self.wait_for_tier(requested, self.found.budget.found_bytes);
             }
             if !self.wait.for_change(&self.session.waiter).await {
@@ -137,6 +137,7 @@ impl Found<'_> {
         partition: &SessionPartition,
         handle: &PartitionHandle,
         limit: ReadLimit,
+        follower: Option<NodeId>,
     ) -> Result<Report, ReadError> {
         let SessionPartition { topic, request, .. } = partition;
         let (offset, max_bytes) = (Offset(request.fetch_offset), request.partition_max_bytes.max(0) as usize);
@@ -151,10 +152,12 @@ impl Found<'_> {
             };
             self.response.add_records(topic, fetched);
         };
-        match handle.copy_tail(offset, limit, max_bytes, &mut self.budget, copy) {
-            Some((offsets, bytes)) => Ok(Report::included(offsets, bytes)),
-            None => handle.read(offset, limit, max_bytes, &mut self.budget).map(|it| self.add(partition, it)),
-        }
+        let read = match (handle.copy_tail(offset, limit, max_bytes, &mut self.budget, copy), follower) {
+            (Some((offsets, bytes)), _) => return Ok(Report::included(offsets, bytes)),
+            (None, Some(follower)) => handle.read_for_follower(follower, offset, max_bytes, &mut self.budget),
+            (None, None) => handle.read(offset, limit, max_bytes, &mut self.budget),
+        };
+        read.map(|read| self.add(partition, read))
     }
 
     /// Adds a read to the response, unless it has no records and the client knows its offsets.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use ottla_auth::acl::Operation;
 use ottla_model::{ErrorCode, Millis, TopicPartition};
 use ottla_record::{Batch, InvalidBatch, ProduceRules, ValidBatch};
 use tokio::time::timeout;
@@ -18,9 +17,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns whether another broker sends dead letters. They are not validated, because a rejected one would be lost.
 pub fn is_dead_letter(broker: &Broker, context: &RequestContext) -> bool {
-    let purpose = context.client_id.as_deref().and_then(|id| id.strip_prefix("broker-")?.split_once('-'));
-    purpose.is_some_and(|(_, purpose)| purpose == DEAD_LETTERS)
-        && Access::new(broker, context).quiet().allows_cluster(Operation::ClusterAction)
+    Access::new(broker, context).is_broker_client(DEAD_LETTERS)
 }
 
 #[inline(never)]

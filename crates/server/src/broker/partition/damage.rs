@@ -1,0 +1,95 @@
+//! A partition's part in finding and repairing damage.
+
+use std::time::Duration;
+
+use ottla_commit_log::{Loss, ReadError, ReadLimit, Repair, RepairState, Rewritten, StorageError};
+use ottla_model::{LeaderEpoch, NodeId, Offset};
+use ottla_runtime::clock;
+
+use super::read::{Read, ReadBudget};
+use super::replica::{Partition, PartitionHandle};
+use super::shard::ShardedPartition;
+use super::waiters::Change;
+
+/// How often a task that waits for a repair checks the log.
+const REPAIR_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+impl PartitionHandle {
+    /// As [`Self::read`] up to the log end. A follower that repeats the offset at which it was last sent records may
+    /// have rejected them, so they are verified whatever their age.
+    pub fn read_for_follower(
+        &self,
+        follower: NodeId,
+        offset: Offset,
+        max_bytes: usize,
+        budget: &mut ReadBudget,
+    ) -> Result<Read, ReadError> {
+        if offset < self.view.log_end_offset() && self.sent_offsets.lock().contains(&(follower, offset)) {
+            self.verify(offset, budget.room().min(max_bytes))?;
+        }
+        let read = self.read(offset, ReadLimit::LogEnd, max_bytes, budget)?;
+        if read.records.size_bytes > 0 {
+            let mut sent = self.sent_offsets.lock();
+            sent.retain(|(known, _)| *known != follower);
+            sent.push((follower, offset));
+        }
+        Ok(read)
+    }
+
+    /// Verifies about `max_bytes` of local batches from `offset` on, whatever their age. Later reads end before the
+    /// damage that this finds.
+    #[cold]
+    pub fn verify(&self, offset: Offset, max_bytes: usize) -> Result<(), StorageError> {
+        let is_local = (self.view.local_start_offset()..self.view.log_end_offset()).contains(&offset);
+        match is_local.then(|| self.view.verify(offset, max_bytes)) {
+            None | Some(Err(StorageError::Damaged { .. })) => Ok(()),
+            Some(verified) => verified,
+        }
+    }
+
+    /// Begins to repair the segment at `base_offset`, if it is damaged.
+    pub fn repair(&self, base_offset: Offset) -> Option<Repair> {
+        self.view.repair(base_offset)
+    }
+
+    /// Returns whether no source has some of the log's offsets.
+    pub fn has_lost_range(&self) -> bool {
+        self.view
+            .damage()
+            .iter()
+            .flat_map(|segment| &segment.ranges)
+            .any(|it| it.repair.state == RepairState::Lost)
+    }
+
+    /// Waits until the log has been repaired or is offline, or until the caller no longer `is_waiting`.
+    pub async fn await_repair(&self, is_waiting: impl Fn() -> bool) {
+        loop {
+            tokio::time::sleep(REPAIR_CHECK_INTERVAL).await;
+            if !self.view.needs_repair() || self.view.is_offline() || !is_waiting() {
+                return;
+            }
+        }
+    }
+
+    /// Makes the waiting fetches read again, after the state of a damaged range or index has changed.
+    pub fn wake_readers(&self) {
+        self.consumers.notify(Change::Visible);
+        self.followers.notify(Change::Urgent);
+    }
+}
+
+impl Partition {
+    /// Returns the current leader epoch if this replica leads, or has completed its truncation in that epoch.
+    pub fn matched_epoch(&self) -> Option<LeaderEpoch> {
+        let leadership = self.handle.leadership();
+        Some(leadership.epoch)
+            .filter(|epoch| epoch.is_some() && (leadership.leads || *epoch == self.replicated_in))
+    }
+
+    /// Calls [`ottla_commit_log::Log::put_repaired`], and acknowledges what that has made durable.
+    pub fn put_repaired(&mut self, rewritten: Rewritten) -> Result<Option<Vec<Loss>>, StorageError> {
+        let result = self.log.put_repaired(rewritten, clock::now());
+        self.committed(clock::steady());
+        result
+    }
+}

@@ -1,0 +1,457 @@
+//! One attempt at one segment. It carries out the choices for each damaged range, and records the result in the log.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_commit_log::{
+    Damage, DamageKind, DamagedSegment, Flaw, Holes, LogDir, Repair, RepairState, RepairStatus, SourceBatch,
+    StorageError,
+};
+use ottla_model::{LeaderEpoch, NodeId, Offset};
+use ottla_replication::repair::{
+    Choice, Consent, DamagedRange, Fill, FillOutcome, Offered, RangeKind, RangeRepair, Reply, Rule, Source,
+};
+use ottla_runtime::loops::run_long_here;
+use tokio::time::{Instant, sleep};
+use tracing::{error, info, warn};
+
+use super::rewrite::{close_segments_below, rewrite};
+use super::sources::{Batches, POLL_INTERVAL, Sources};
+use super::{Blockers, LossOutcome, Repairs};
+use crate::broker::partition::PartitionHandle;
+
+/// How long a first attempt waits for a follower's truncation, for a source's high watermark, and for the cleaner.
+const GRACE: Duration = Duration::from_secs(2);
+/// How often an attempt starts again because the log has changed.
+const ROUNDS_MAX: usize = 4;
+
+pub(super) struct Attempt<'a> {
+    repairs: &'a Repairs,
+    handle: &'a Arc<PartitionHandle>,
+    dir: &'a LogDir,
+    consent: Option<&'a Consent>,
+    blockers: &'a mut Blockers,
+    sources: Sources<'a>,
+}
+
+/// What has become of a range, or will with the rewrite.
+enum RangeOutcome {
+    /// It has batches from these sources, or else local ones.
+    Patched(Vec<Source>),
+    /// The log's prefix has been copied, which covers all ranges.
+    Replaced(Source),
+    /// No source has these offsets of a gap. Any others are from the sources.
+    Confirmed(Vec<Source>, Vec<Range<Offset>>),
+    GivenUp {
+        is_compacted: bool,
+    },
+    Unrepaired(RepairStatus),
+}
+
+/// What a fill does with the batches that it accepts.
+enum Target<'t> {
+    /// Adds them to the repair of this range.
+    Repair(&'t mut Repair, &'t Damage),
+    Nothing,
+}
+
+impl<'a> Attempt<'a> {
+    pub fn new(
+        repairs: &'a Repairs,
+        handle: &'a Arc<PartitionHandle>,
+        dir: &'a LogDir,
+        consent: Option<&'a Consent>,
+        blockers: &'a mut Blockers,
+    ) -> Self {
+        Self { repairs, handle, dir, consent, blockers, sources: Sources::new(repairs, handle) }
+    }
+
+    pub async fn run(mut self, base_offset: Offset, outcome: &mut LossOutcome) {
+        let mut cause =
+            "the log has changed during the repair, or its cleaning has not stopped yet".to_owned();
+        for _ in 0..ROUNDS_MAX {
+            let Some(segment) = self.segment(base_offset) else { return };
+            match self.round(segment, outcome).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => {
+                    if error.is_failed_disk() {
+                        self.repairs.log_dirs.fail(self.handle.dir_id, &error);
+                    }
+                    cause = error.to_string();
+                    break;
+                }
+            }
+        }
+        if let Some(segment) = self.segment(base_offset) {
+            segment
+                .ranges
+                .iter()
+                .for_each(|damage| self.set_status(&segment, damage, waiting(&cause, Vec::new())));
+        }
+    }
+
+    fn segment(&self, base_offset: Offset) -> Option<DamagedSegment> {
+        self.handle.view().damage().into_iter().find(|segment| segment.base_offset == base_offset)
+    }
+
+    /// Returns false if the attempt should start again.
+    async fn round(
+        &mut self,
+        mut segment: DamagedSegment,
+        losses: &mut LossOutcome,
+    ) -> Result<bool, StorageError> {
+        let Some(mut repair) = self.handle.repair(segment.base_offset) else { return Ok(true) };
+        segment.ranges = run_long_here(|| repair.survey())?;
+        if self.consent.is_some() || segment.ranges.iter().any(Damage::is_due) {
+            self.sources.grace_end = Instant::now() + GRACE;
+        }
+        let (epoch, sources) = match self.list_sources(&repair).await {
+            Ok(listed) => listed,
+            Err(status) => {
+                segment.ranges.iter().for_each(|damage| self.set_status(&segment, damage, status.clone()));
+                return Ok(true);
+            }
+        };
+        let mut outcomes = Vec::new();
+        for damage in &segment.ranges {
+            match self.repair_range(&mut repair, damage, &sources).await? {
+                RangeOutcome::Replaced(source) => {
+                    outcomes = segment.ranges.iter().map(|_| RangeOutcome::Replaced(source)).collect();
+                    break;
+                }
+                outcome => outcomes.push(outcome),
+            }
+        }
+        // In another epoch, the sources may no longer be in sync, or this log may have diverged.
+        let is_complete = !outcomes.iter().any(|it| matches!(it, RangeOutcome::Unrepaired(_)));
+        if is_complete && repair.has_patches() {
+            if self.handle.leadership().epoch != epoch {
+                return Ok(false);
+            } else if self.dir.is_full() {
+                return Err(StorageError::Full(self.dir.path().to_owned()));
+            }
+            let Some(lost) = run_long_here(|| rewrite(self.handle, self.dir, segment.base_offset, repair))?
+            else {
+                return Ok(false);
+            };
+            for loss in &lost {
+                let (partition, offsets, kept_file) =
+                    (&self.handle.name, show(&loss.offsets), loss.kept_file.display());
+                error!(%partition, %offsets, %kept_file, "gave up lost records at an operator's request");
+            }
+            losses.losses.extend(lost);
+        }
+        let left = self.segment(segment.base_offset).map(|it| it.ranges).unwrap_or_default();
+        for (damage, outcome) in segment.ranges.iter().zip(outcomes) {
+            match outcome {
+                RangeOutcome::Unrepaired(status) => self.set_status(&segment, damage, status),
+                _ if is_complete && left.contains(damage) => return Ok(false),
+                _ if left.iter().any(|it| it.bytes == damage.bytes) => {
+                    self.set_status(
+                        &segment,
+                        damage,
+                        waiting("another range of the segment is not repaired", Vec::new()),
+                    );
+                }
+                RangeOutcome::GivenUp { is_compacted } => losses.keys_can_return |= is_compacted,
+                outcome => self.report(&segment, damage, outcome),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the leader epoch and the sources, once this replica's log is known not to diverge from the leader's.
+    async fn list_sources(&self, repair: &Repair) -> Result<(LeaderEpoch, Vec<Source>), RepairStatus> {
+        let matched = loop {
+            let matched = self.handle.run(|partition| Ok(partition.matched_epoch())).await.ok().flatten();
+            if matched.is_some() && !repair.awaits_cleaner() || Instant::now() >= self.sources.grace_end {
+                break matched;
+            }
+            sleep(POLL_INTERVAL).await;
+        };
+        if matched.is_none() && !self.consent.is_some_and(|consent| consent.is_forced) {
+            let image = self.repairs.broker.image();
+            let known = image
+                .topics
+                .by_id(self.handle.topic_id)
+                .and_then(|it| it.partitions.get(&self.handle.name.partition));
+            let leader = known.map(|known| known.leader).filter(|leader| leader.is_some());
+            return Err(waiting(
+                "the replica has yet to compare its log with a leader's",
+                Vec::from_iter(leader),
+            ));
+        }
+        let replicas = self.handle.replicas.load();
+        let others = replicas.all.iter().filter(|id| **id != self.repairs.broker.node_id);
+        let source = |id: &NodeId| match matched.is_some() && replicas.in_sync.contains(id) {
+            true => Source::InSync(*id),
+            false => Source::OutOfSync(*id),
+        };
+        let sources = others.map(source).chain(self.handle.view().is_tiered().then_some(Source::Tier));
+        Ok((matched.unwrap_or(self.handle.leadership().epoch), sources.collect()))
+    }
+
+    async fn repair_range(
+        &mut self,
+        repair: &mut Repair,
+        damage: &Damage,
+        sources: &[Source],
+    ) -> Result<RangeOutcome, StorageError> {
+        if run_long_here(|| repair.patch_from_cache(damage))? {
+            return Ok(RangeOutcome::Patched(Vec::new()));
+        } else if damage.offsets.start.max(self.handle.log_start_offset()) >= damage.offsets.end {
+            repair.patch(damage, Holes::None);
+            return Ok(RangeOutcome::Patched(Vec::new()));
+        } else if self.is_still_missing(damage, sources).await? {
+            return Ok(RangeOutcome::Unrepaired(damage.repair.clone()));
+        }
+        let kind = match damage.flaw {
+            Flaw::Epoch => RangeKind::Epoch,
+            _ if damage.kind() == DamageKind::Gap => RangeKind::Gap,
+            _ => RangeKind::Batches,
+        };
+        let (is_compacted, is_compacted_topic) =
+            (repair.is_compacted(damage), self.handle.rules.load().compacted);
+        let range = DamagedRange { offsets: damage.offsets.clone(), kind, is_compacted, is_compacted_topic };
+        let (mut choices, mut choice) = RangeRepair::new(range, sources, self.consent.cloned());
+        let mut last = None;
+        loop {
+            let outcome = match choice {
+                Choice::Fill(rule) => {
+                    let (outcome, _) = self
+                        .fill(rule, damage.offsets.clone(), sources, Target::Repair(repair, damage))
+                        .await?;
+                    if rule == Rule::Same && repair.patch_as_stored(damage) {
+                        return Ok(RangeOutcome::Patched(outcome.used));
+                    }
+                    outcome
+                }
+                Choice::CopyPrefix(source) => match self.copy_prefix(repair, damage, source).await? {
+                    Ok(()) => return Ok(RangeOutcome::Replaced(source)),
+                    Err(outcome) => outcome,
+                },
+                choice => {
+                    let last = last.expect("invariant: the first choice is a fill");
+                    return self.conclude(repair, damage, choice, last, choices.is_compacted());
+                }
+            };
+            choice = choices.filled(last.insert(outcome));
+        }
+    }
+
+    /// Carries out a choice that needs no source. `last` is the outcome of the last fill.
+    fn conclude(
+        &self,
+        repair: &mut Repair,
+        damage: &Damage,
+        choice: Choice,
+        last: FillOutcome,
+        is_compacted: bool,
+    ) -> Result<RangeOutcome, StorageError> {
+        let (holes, outcome) = match choice {
+            Choice::Splice => (Holes::None, RangeOutcome::Patched(last.used)),
+            Choice::ConfirmGap => (Holes::Confirmed, RangeOutcome::Confirmed(last.used, last.missing)),
+            Choice::GiveUp(offsets) => (Holes::Lost(offsets), RangeOutcome::GivenUp { is_compacted }),
+            choice => {
+                repair.discard();
+                if choice == Choice::RestoreEpoch && run_long_here(|| repair.patch_epoch(damage))? {
+                    return Ok(RangeOutcome::Patched(Vec::new()));
+                }
+                return Ok(RangeOutcome::Unrepaired(self.status_of(choice, is_compacted)));
+            }
+        };
+        repair.patch(damage, holes);
+        Ok(outcome)
+    }
+
+    fn status_of(&self, choice: Choice, is_compacted: bool) -> RepairStatus {
+        let (state, missing, sources) = match choice {
+            Choice::Lost(missing) => (RepairState::Lost, missing, Vec::new()),
+            Choice::Wait { missing, sources } => (RepairState::Waiting, missing, sources),
+            _ => return waiting("the batch has changed since it was read", Vec::new()),
+        };
+        let cause_of = |it: &Source| {
+            format!("{it} {}", self.sources.causes.get(it).map_or("is not in sync", String::as_str))
+        };
+        let cause = match &sources[..] {
+            [] if is_compacted => {
+                "the range is compacted, and no in-sync replica has an intact copy of the log".to_owned()
+            }
+            [] => "no other copy has these offsets".to_owned(),
+            sources => sources.iter().map(cause_of).collect::<Vec<_>>().join("; "),
+        };
+        let waiting_for = sources.iter().filter_map(|source| source.replica()).collect();
+        RepairStatus { state, missing, waiting_for, cause: Some(cause), is_compacted, is_requested: false }
+    }
+
+    /// Returns whether a retry would end as the last attempt did. This reads only the offsets that were missing.
+    async fn is_still_missing(&mut self, damage: &Damage, sources: &[Source]) -> Result<bool, StorageError> {
+        let status = &damage.repair;
+        let mut is_same = self.consent.is_none() && !status.is_compacted && !status.missing.is_empty();
+        for offsets in status.missing.iter().filter(|it| **it != damage.offsets) {
+            if is_same {
+                let (outcome, _) = self.fill(Rule::Splice, offsets.clone(), sources, Target::Nothing).await?;
+                is_same = outcome.missing == [offsets.clone()]
+                    && outcome.silent.is_empty() == (status.state == RepairState::Lost)
+                    && outcome
+                        .silent
+                        .iter()
+                        .filter_map(|it| it.replica())
+                        .eq(status.waiting_for.iter().copied());
+            }
+        }
+        Ok(is_same && status.missing != [damage.offsets.clone()])
+    }
+
+    /// Copies the log from its start to the first segment after both the damage and the compacted part.
+    async fn copy_prefix(
+        &mut self,
+        repair: &mut Repair,
+        damage: &Damage,
+        source: Source,
+    ) -> Result<Result<(), FillOutcome>, StorageError> {
+        let (view, key) = (self.handle.view(), (self.handle.topic_id, self.handle.name.partition, source));
+        if let Some(offset) = self.blockers.get(&key).copied().filter(|it| *it >= view.log_start_offset())
+            && let Err(reply) = self.sources.read(source, (offset, offset + 1), Rule::Copy).await
+        {
+            let mut fill = Fill::new(Rule::Copy, offset..offset + 1, &[source], offset, Vec::new());
+            fill.apply(reply);
+            return Ok(Err(fill.finish()));
+        }
+        let end = run_long_here(|| {
+            close_segments_below(self.handle, view.known_gaps().compacted_end.max(damage.offsets.end))
+        })?;
+        let (offsets, began) = (view.segment_sizes()[0].0..end, Instant::now());
+        let (mut outcome, hash) =
+            self.fill(Rule::Copy, offsets.clone(), &[source], Target::Repair(repair, damage)).await?;
+        // Within that time, the source cannot drop the tombstone of a record that has been copied. A slower copy is
+        // right if the source has not changed.
+        let limit_ms = self.handle.run(|it| Ok(it.log.config().delete_retention_ms)).await.unwrap_or(0);
+        if outcome.is_intact(source) && began.elapsed().as_millis() as i64 >= limit_ms / 2 {
+            let (again, second_hash) = self.fill(Rule::Copy, offsets, &[source], Target::Nothing).await?;
+            outcome = again;
+            if second_hash != hash && outcome.is_intact(source) {
+                self.sources.causes.insert(source, "has compacted its log during the copy".to_owned());
+                outcome.silent.push(source);
+            }
+        }
+        self.blockers.extend(outcome.incomplete.iter().map(|(_, offset)| (key, *offset)));
+        Ok(outcome.is_intact(source).then(|| repair.replace_prefix(end)).ok_or(outcome))
+    }
+
+    /// Reads `offsets` from the sources. Also returns a hash of the accepted batches.
+    async fn fill(
+        &mut self,
+        rule: Rule,
+        offsets: Range<Offset>,
+        sources: &[Source],
+        mut target: Target<'_>,
+    ) -> Result<(FillOutcome, u64), StorageError> {
+        let (view, end) = (self.handle.view(), offsets.end);
+        let mut fill =
+            Fill::new(rule, offsets, sources, view.log_start_offset(), view.known_gaps().confirmed);
+        let (epochs, mut hasher, mut unread) =
+            (view.epochs(), DefaultHasher::new(), BTreeMap::<Source, Batches>::new());
+        if let Target::Repair(repair, _) = &mut target {
+            repair.discard();
+        }
+        while let Some((source, offset)) = fill.next_read() {
+            match self.sources.read(source, (offset, end), rule).await {
+                Ok(batches) => _ = unread.insert(source, batches),
+                Err(reply) => _ = fill.apply(reply),
+            }
+            run_long_here(|| {
+                while let Some((source, offset)) = fill.next_read()
+                    && let Some(batches) = unread.get_mut(&source)
+                {
+                    batches.drain(..batches.partition_point(|(batch, _)| batch.offsets.end <= offset));
+                    let Some((batch, content)) = batches.front() else { break };
+                    let local_epoch =
+                        epochs.epoch_of(batch.header.last_offset()).unwrap_or(LeaderEpoch::NONE);
+                    let offered = Offered {
+                        offsets: batch.offsets.clone(),
+                        content: *content,
+                        has_local_epoch: batch.header.leader_epoch == local_epoch,
+                        is_stored_next: rule == Rule::Same && target.is_stored_next(batch)?,
+                    };
+                    if fill.apply(Reply::Batch(offered)) {
+                        (batch.offsets.start.0, batch.header.crc).hash(&mut hasher);
+                        target.add(batch)?;
+                    }
+                }
+                Ok::<_, StorageError>(())
+            })?;
+        }
+        Ok((fill.finish(), hasher.finish()))
+    }
+
+    /// Logs and counts a range that is no longer damaged.
+    fn report(&self, segment: &DamagedSegment, damage: &Damage, outcome: RangeOutcome) {
+        let (path, offsets, counts) = (segment.path.display(), show(&damage.offsets), &self.repairs.counts);
+        let (sources, what) = match outcome {
+            RangeOutcome::Replaced(source) => {
+                (vec![source], "repaired a compacted range by copying the log's prefix")
+            }
+            RangeOutcome::Confirmed(sources, missing) => {
+                let offsets = missing.iter().map(show).collect::<Vec<_>>().join(", ");
+                warn!(%path, %offsets, "no other copy has the missing offsets; serving the log with a gap");
+                if sources.is_empty() {
+                    return;
+                }
+                (sources, "repaired a part of a gap")
+            }
+            RangeOutcome::Patched(sources) => (sources, "repaired a damaged range"),
+            RangeOutcome::GivenUp { .. } | RangeOutcome::Unrepaired(_) => return,
+        };
+        let (count, source) = match sources.iter().map(Source::to_string).collect::<Vec<_>>().join(", ") {
+            _ if sources.is_empty() => (&counts.local, "this broker".to_owned()),
+            names if sources[0] == Source::Tier => (&counts.tier, names),
+            names => (&counts.replica, names),
+        };
+        count.fetch_add(1, Ordering::Relaxed);
+        info!(%path, %offsets, %source, "{what}");
+    }
+
+    /// Records why a range is not repaired, and logs that if it is new.
+    fn set_status(&self, segment: &DamagedSegment, damage: &Damage, status: RepairStatus) {
+        let (name, path, cause) =
+            (&self.handle.name, segment.path.display(), status.cause.as_deref().unwrap_or_default());
+        if (status.state, &status.cause) == (damage.repair.state, &damage.repair.cause) {
+            // Nothing has changed since the last attempt.
+        } else if status.state == RepairState::Lost {
+            let offsets = status.missing.iter().map(show).collect::<Vec<_>>().join(", ");
+            error!(%path, %offsets, "records are lost: {cause}. Restore the file, or let consumers pass with `ottla scrub accept-loss {}:{}`", name.topic, name.partition);
+        } else {
+            warn!(%path, offsets = %show(&damage.offsets), "cannot repair a damaged range yet: {cause}");
+        }
+        self.handle.view().set_repair_status(segment.base_offset, damage, status);
+    }
+}
+
+impl Target<'_> {
+    fn is_stored_next(&self, batch: &SourceBatch) -> Result<bool, StorageError> {
+        if let Self::Repair(repair, damage) = self { repair.is_stored_next(damage, batch) } else { Ok(false) }
+    }
+
+    fn add(&mut self, batch: &SourceBatch) -> Result<(), StorageError> {
+        if let Self::Repair(repair, _) = self { repair.add(batch) } else { Ok(()) }
+    }
+}
+
+fn waiting(cause: &str, waiting_for: Vec<NodeId>) -> RepairStatus {
+    RepairStatus {
+        state: RepairState::Waiting,
+        waiting_for,
+        cause: Some(cause.to_owned()),
+        ..Default::default()
+    }
+}
+
+fn show(offsets: &Range<Offset>) -> String {
+    format!("{}-{}", offsets.start, offsets.end + -1)
+}

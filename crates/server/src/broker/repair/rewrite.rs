@@ -1,0 +1,35 @@
+//! Carries out a repair whose ranges are all filled: closes the segment, writes its replacement, and swaps them.
+
+use std::sync::Arc;
+
+use ottla_commit_log::{LogDir, Loss, Repair, StorageError};
+use ottla_model::Offset;
+use ottla_runtime::clock;
+
+use crate::broker::log_dirs::checkpoint;
+use crate::broker::partition::PartitionHandle;
+
+/// Replaces the segment at `base_offset`. Returns `None` if the repair must start again. Blocks.
+pub(super) fn rewrite(
+    handle: &Arc<PartitionHandle>,
+    dir: &LogDir,
+    base_offset: Offset,
+    repair: Repair,
+) -> Result<Option<Vec<Loss>>, StorageError> {
+    close_segments_below(handle, base_offset + 1)?;
+    // Recovery would truncate at a gap or at damage past the recovery point.
+    checkpoint(handle);
+    dir.checkpoint_recovery_points()?;
+    let Some(job) = handle.run_blocking(|it| it.log.rewrite_job(repair, clock::now())).flatten() else {
+        return Ok(None);
+    };
+    let Some(rewritten) = job.run()? else { return Ok(None) };
+    handle.run_blocking(|partition| partition.put_repaired(rewritten)).unwrap_or(Ok(None))
+}
+
+/// Calls [`ottla_commit_log::Log::close_segments_below`]. Blocks.
+pub(super) fn close_segments_below(handle: &PartitionHandle, offset: Offset) -> Result<Offset, StorageError> {
+    handle
+        .run_blocking(move |it| it.log.close_segments_below(offset, clock::now()))
+        .unwrap_or(Err(StorageError::Offline))
+}
