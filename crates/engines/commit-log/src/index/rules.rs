@@ -68,8 +68,11 @@ impl IndexCheck {
             *indexed = Some(offset);
         }
         let largest = *self.largest.insert(self.largest.map_or(timestamp, |it| it.max(timestamp)));
-        for (_, indexed) in self.timestamps.range_mut(self.next_offset.min(offset)..=offset) {
-            *indexed = Some((TimeEntry { timestamp, offset }, largest));
+        for (key, indexed) in self.timestamps.range_mut(self.next_offset.min(offset)..=offset) {
+            // A batch with a damaged base offset must not hide the one that really ends there.
+            if indexed.is_none() || *key == offset {
+                *indexed = Some((TimeEntry { timestamp, offset }, largest));
+            }
         }
         self.next_offset = header.next_offset();
         if header.is_control() {
