@@ -161,7 +161,9 @@ impl<'a> Directories<'a> {
             let is_temporary =
                 |name: &str| matches!(name.strip_suffix(".tmp"), Some(META_PROPERTIES | BACKUP));
             remove(disk, path, |name| {
-                name == METADATA_LOG || name.starts_with(names::RESERVE) || is_temporary(name)
+                [METADATA_LOG, names::CHECKS, names::RUNNING].contains(&name)
+                    || name.starts_with(names::RESERVE)
+                    || is_temporary(name)
             })?;
             remove(disk, path, |name| name == BACKUP)?;
         }

@@ -150,7 +150,7 @@ fn verify_counts_what_it_checked_and_names_what_it_skipped() {
         ("leaderEpochCheckpoints", ending("epoch-checkpoint").count()),
         ("partitionMetadataFiles", 6),
         ("offsetCheckpoints", ending("offset-checkpoint").count()),
-        ("bytes", STOPPED.values().map(Vec::len).sum()),
+        ("bytes", STOPPED.values().map(Vec::len).sum::<usize>() - STOPPED[Path::new(".ottla-checks")].len()),
         ("skipped", 3),
         ("warnings", 0),
         ("faults", 0),
@@ -261,10 +261,28 @@ fn node_with_a_corrupt_metadata_log_does_not_start_and_changes_nothing() {
 }
 
 #[test]
+fn controller_with_a_shortened_metadata_log_starts_only_after_its_listing_is_deleted() {
+    let home = with_files(&STOPPED);
+    edit(&home, METADATA_SEGMENT, |bytes| {
+        let end = batch_positions(bytes).into_iter().find(|position| *position > find(bytes, b"first"));
+        bytes.truncate(end.unwrap());
+    });
+    for _ in 0..2 {
+        let error = home.startup_error(&OVERRIDES);
+        assert!(
+            error.contains("but it was synced up to offset") && error.contains(".ottla-checks"),
+            "{error}"
+        );
+    }
+    fs::remove_file(home.data().join(".ottla-checks")).unwrap();
+    run(&home.start(&OVERRIDES), "topics describe first");
+}
+
+#[test]
 fn coordinator_reports_a_corrupt_commit_and_does_not_serve_it() {
     let home = with_flipped_commit();
     let mut node = home.start(&OVERRIDES);
-    let report = format!("{OFFSETS_SEGMENT} is corrupt: the batch at position 0 has a wrong checksum");
+    let report = format!("{OFFSETS_SEGMENT} is corrupt: a batch has a wrong checksum at position 0");
     if !node.log.contains(&report) {
         node.wait_for(&report);
     }

@@ -159,7 +159,7 @@ impl Findings {
     }
 
     /// Logs and counts a finding.
-    pub(crate) fn add(&self, kind: DamageKind, path: &Path, what: impl Display) {
+    pub fn add(&self, kind: DamageKind, path: &Path, what: impl Display) {
         tracing::warn!(path = %path.display(), kind = kind.name(), "found damage: {what}");
         self.counts[kind as usize].fetch_add(1, Ordering::Release);
     }

@@ -63,7 +63,7 @@ pub use log::{
     AppendInfo, DeleteJob, ExportJob, ExportedIndexes, ExportedSegment, LoadOptions, LoadReport, LocalStart,
     Log, ReindexJob, ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome,
 };
-pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties};
+pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties, unlist_metadata_log};
 pub use names::METADATA_TOPIC;
 pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};
 pub use repair::{Holes, Loss, Repair, RewriteJob, Rewritten, SourceBatch};

@@ -51,6 +51,7 @@ use parking_lot::Mutex;
 
 use crate::checkpoint::EpochEntry;
 use crate::config::LogConfig;
+use crate::damage::Findings;
 use crate::dir_shared::DirShared;
 use crate::epoch_cache::EpochCache;
 use crate::error::{AppendError, IoContext, StorageError};
@@ -420,6 +421,11 @@ impl Log {
 
     fn is_base_offset(&self, offset: Offset) -> bool {
         self.segments.binary_search_by_key(&offset, |segment| segment.base_offset).is_ok()
+    }
+
+    /// Returns the findings in all logs of the process.
+    pub fn findings(&self) -> &Findings {
+        self.files().findings()
     }
 
     pub(crate) fn files(&self) -> &Arc<FileCache> {

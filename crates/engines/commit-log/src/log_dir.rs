@@ -30,6 +30,8 @@ use crate::reserve::Priority;
 use crate::segment::remove_if_there;
 use crate::text_file::{read_lossy, read_text, read_topic_id};
 
+pub use checks::unlist_metadata_log;
+
 /// Left by tiered storage; not a partition.
 const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_commit_log::disk::{read_file, write_file_atomically};
 use ottla_commit_log::{
-    AppendError, Disk, DiskFile, IoContext, Log, LogView, OpenMode, ReadError, StorageError, SyncJob,
-    SyncKind, SyncOutcome,
+    AppendError, DamageKind, Disk, DiskFile, IoContext, Log, LogView, OpenMode, ReadError, StorageError,
+    SyncJob, SyncKind, SyncOutcome,
 };
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 use ottla_protocol::{EncodeError, Records};
@@ -113,6 +113,8 @@ pub struct Driver<R: LogRecord> {
     requests: Vec<Outgoing>,
     /// Whether damage that a fetch ran into has been logged.
     is_damage_reported: bool,
+    /// The last snapshot that was not sent because it is damaged.
+    pub(crate) damaged_snapshot: Option<SnapshotId>,
     next_space_check: Millis,
 }
 
@@ -180,6 +182,7 @@ impl<R: LogRecord> Driver<R> {
             replies: Vec::new(),
             requests: Vec::new(),
             is_damage_reported: false,
+            damaged_snapshot: None,
             next_space_check: now,
         };
         Ok((driver, recovered))
@@ -631,8 +634,9 @@ impl<R: LogRecord> Driver<R> {
         Ok(ErrorCode::CorruptMessage)
     }
 
-    fn read_piece(&self, piece: &mut FetchedSnapshot) -> Result<Result<Bytes, ErrorCode>, QuorumError> {
-        let path = self.directory.join(id_of(piece.snapshot).file_name());
+    fn read_piece(&mut self, piece: &mut FetchedSnapshot) -> Result<Result<Bytes, ErrorCode>, QuorumError> {
+        let id = id_of(piece.snapshot);
+        let path = self.directory.join(id.file_name());
         let file = match self.disk.open(&path, OpenMode::Read) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -640,6 +644,20 @@ impl<R: LogRecord> Driver<R> {
             }
             Err(error) => Err(error).during("open", || path.clone())?,
         };
+        if piece.position == 0
+            && self.damaged_snapshot != Some(id)
+            && let Err(error) = snapshot::verify(&*self.disk, &path)
+        {
+            self.log.findings().add(
+                DamageKind::Checkpoint,
+                &path,
+                format_args!("{error}; writing a new snapshot"),
+            );
+            self.damaged_snapshot = Some(id);
+        }
+        if self.damaged_snapshot == Some(id) {
+            return Ok(Err(ErrorCode::SnapshotNotFound));
+        }
         let len = file.len().during("read", || path.clone())?;
         let position = match u64::try_from(piece.position) {
             Ok(position) if position < len => position,

@@ -21,6 +21,7 @@ use ottla_raft::{Part, RaftConfig};
 use ottla_record::{BatchHeader, Batches};
 
 use super::batches::BATCH_BYTES_MAX;
+use super::snapshot::SnapshotId;
 use super::state_file;
 pub(super) use scan::LogFiles;
 use scan::{Flaw, ValidEnd, check_follows};
@@ -42,9 +43,12 @@ pub fn open_log(
     let (disk, directory) = (log_dir.shared_disk(), log_dir.path().join(format!("{METADATA_TOPIC}-0")));
     let files = LogFiles::list(&*disk, &directory)?;
     let (end, flaw) = files.scan()?;
+    let (synced_end, listing) = (synced_end(log_dir, &files)?, log_dir.path().join(names::CHECKS));
+    let is_short = end.offset < synced_end;
     if let Some(flaw) = &flaw {
         let (path, damage) = (files.segment_path(end.segment), describe(end, flaw));
-        match (why_not_torn(&files, end, flaw, raft.me.key.id)?, raft.part) {
+        let evidence = why_not_torn(&files, end, flaw, raft.me.key.id)?;
+        match (evidence.or(is_short.then_some("the node synced the log after writing it")), raft.part) {
             (None, _) => {
                 tracing::warn!(path = %path.display(), "truncating an incomplete write from the quorum's log {damage}");
             }
@@ -54,21 +58,46 @@ pub fn open_log(
             ),
             (Some(evidence), Part::Controller) => {
                 let ValidEnd { position, offset, .. } = end;
+                let listing = if is_short { format!(" and {}", listing.display()) } else { String::new() };
                 let reason = format!(
                     "{damage}. This is not an incomplete write, because {evidence}. The log has not been changed. If \
                      the quorum has other voters, replace this node like one that lost its disk. If it is the \
                      only voter, restore the directory from a backup; or truncate the file to {position} bytes and \
-                     delete the later segments, which loses the changes from offset {offset} on that are in no snapshot"
+                     delete the later segments{listing}, which loses the changes from offset {offset} on that are in \
+                     no snapshot"
                 );
                 return Err(StorageError::Corrupt { path, reason });
             }
         }
+    } else if is_short && raft.part == Part::Controller {
+        let reason = format!(
+            "the log ends at offset {}, but it was synced up to offset {synced_end}. It has not been changed. If the \
+             quorum has other voters, replace this node like one that lost its disk. If it is the only voter, \
+             restore the missing segments; or delete {}, which accepts the loss of those changes",
+            end.offset,
+            listing.display(),
+        );
+        return Err(StorageError::Corrupt { path: directory, reason });
     }
+    log_dir.lower_listed_metadata_end(end.offset)?;
     remove_producer_snapshots_after(&files, end.offset)?;
     if flaw.is_some() {
         truncate(&files, end)?;
     }
     log_dir.open_metadata_log(config, now)
+}
+
+/// Returns the offset that the log must reach. A snapshot may have replaced it, and an operator the whole directory.
+fn synced_end(log_dir: &LogDir, files: &LogFiles<'_>) -> Result<Offset, StorageError> {
+    let Some(listed) = log_dir.listed_metadata_end() else { return Ok(Offset::ZERO) };
+    let entries = match files.disk.list(files.directory) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        entries => entries.during("list", || files.directory.into())?,
+    };
+    let has_run = entries.iter().any(|entry| entry.name == state_file::FILE);
+    let is_covered =
+        entries.iter().filter_map(|entry| SnapshotId::parse(&entry.name)).any(|id| id.end >= listed);
+    Ok(if has_run && !is_covered { listed } else { Offset::ZERO })
 }
 
 pub(super) fn describe(end: ValidEnd, flaw: &Flaw) -> String {

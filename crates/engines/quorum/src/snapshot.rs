@@ -153,6 +153,21 @@ pub fn read_timestamp(disk: &dyn Disk, path: &Path) -> Result<Millis, SnapshotEr
     Err(reader.corrupt("the header is missing"))
 }
 
+/// Checks the checksum of every batch and the presence of the footer, without decoding the records.
+pub(crate) fn verify(disk: &dyn Disk, path: &Path) -> Result<(), SnapshotError> {
+    let file = disk.open(path, OpenMode::Read).during("open", || path.into())?;
+    let (mut reader, mut control_batches, mut ends_with_control) =
+        (Reader { path, file, position: 0 }, 0, false);
+    while let Some(is_control) = reader.next_with(|batch| Ok(batch.header.is_control()))? {
+        (control_batches, ends_with_control) = (control_batches + usize::from(is_control), is_control);
+    }
+    if ends_with_control && control_batches > 1 {
+        Ok(())
+    } else {
+        Err(reader.corrupt("the footer is missing"))
+    }
+}
+
 struct Reader<'a> {
     path: &'a Path,
     file: Arc<dyn DiskFile>,
@@ -161,6 +176,14 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn next<R: LogRecord>(&mut self) -> Result<Option<BatchData<R>>, SnapshotError> {
+        self.next_with(batches::read_batch_of)
+    }
+
+    /// Verifies the next batch, and returns what `decode` makes of it.
+    fn next_with<T>(
+        &mut self,
+        decode: impl Fn(&Batch) -> Result<T, BatchDataError>,
+    ) -> Result<Option<T>, SnapshotError> {
         let len = self.file.len().during("read", || self.path.into())?;
         let left = len.saturating_sub(self.position);
         if left == 0 {
@@ -174,10 +197,10 @@ impl Reader<'_> {
             .filter(|&size| size > 0 && size as usize <= BATCH_BYTES_MAX && size as u64 <= left)
             .ok_or_else(|| self.corrupt("the file is truncated, or a batch has an invalid size"))?;
         let bytes = self.bytes(size as usize)?;
-        let read = |bytes: &Bytes| -> Result<BatchData<R>, BatchDataError> {
+        let read = |bytes: &Bytes| -> Result<T, BatchDataError> {
             let batch = Batch::parse(bytes)?;
             batch.verify_crc()?;
-            batches::read_batch_of(&batch)
+            decode(&batch)
         };
         let data = read(&bytes).map_err(|error| self.corrupt(&error.to_string()))?;
         self.position += size as u64;

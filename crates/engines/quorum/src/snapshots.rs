@@ -94,8 +94,13 @@ impl Snapshots {
     ) -> Option<SnapshotJob> {
         let by_bytes = self.bytes_since as i64 >= self.limits.after_bytes;
         let by_time = self.limits.after_ms > 0 && now - self.last_at >= self.limits.after_ms;
+        let by_damage = self.last.is_some() && self.last == driver.damaged_snapshot;
         let id = SnapshotId { end, epoch };
-        if self.running || self.bytes_since == 0 || !(by_bytes || by_time) || self.last == Some(id) {
+        if self.running
+            || self.bytes_since == 0
+            || !(by_bytes || by_time || by_damage)
+            || self.last == Some(id)
+        {
             return None;
         }
         self.running = true;

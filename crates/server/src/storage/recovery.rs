@@ -221,6 +221,7 @@ impl<'a> Recovery<'a> {
             rename(&live, &archive)?;
             recovered = Recovered { epoch, archive: Some(archive) };
         }
+        ottla_commit_log::unlist_metadata_log(disk, home)?;
         rename(&staged, &live)?;
         Ok(recovered)
     }

@@ -133,7 +133,7 @@ impl Log {
                 "leader epoch {epoch} has written offset {}; correcting the file",
                 offsets.start
             );
-            self.files().findings().add_rebuilt(
+            self.findings().add_rebuilt(
                 DamageKind::Checkpoint,
                 &self.path.join(LEADER_EPOCH_CHECKPOINT),
                 what,

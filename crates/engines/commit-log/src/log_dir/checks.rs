@@ -6,12 +6,13 @@ use ottla_model::{Offset, TopicPartition, Uuid};
 
 use super::{Disposition, LogDir};
 use crate::checkpoint;
-use crate::checks_file::ListedLog;
+use crate::checks_file::{ChecksFile, ListedLog};
 use crate::damage::{DamageKind, Findings};
 use crate::dir_shared::metadata_partition;
-use crate::disk::write_file_atomically;
+use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError};
 use crate::names::{self, offset_file};
+use crate::text_file::read_lossy;
 use crate::view::LogView;
 
 impl LogDir {
@@ -75,4 +76,15 @@ impl LogDir {
         let text = checkpoint::format_partition_metadata(listed.topic_id);
         write_file_atomically(self.disk(), &path, text.as_bytes()).during("write", || path).map(|()| true)
     }
+}
+
+/// Removes the metadata log's entry from the `.ottla-checks` of a directory that is not open, before that log is
+/// replaced.
+pub fn unlist_metadata_log(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+    let path = dir.join(names::CHECKS);
+    let Some(mut file) = read_lossy(disk, &path)?.as_deref().and_then(ChecksFile::parse) else {
+        return Ok(());
+    };
+    file.logs.remove(&metadata_partition());
+    write_file_atomically(disk, &path, file.format().as_bytes()).during("write", || path)
 }
