@@ -197,13 +197,16 @@ impl Inspection {
         let (mut distance, mut offset) = (first.size_bytes(), first.next_offset());
         for _ in 0..LOOKAHEAD_BATCHES {
             let position = self.at.position + distance as u64;
-            if position == self.expected.size || offset == self.expected.batch_end {
+            if position == self.expected.size {
                 break;
             } else if let Some(known) = self.known.last().filter(|known| known.bytes.start == position) {
                 return Ok(offset <= known.offsets.start);
             }
             match self.header_after(distance)?.filter(|next| self.fits(next)) {
-                None => return Ok(is_explained),
+                // A torn write may follow the recovery point.
+                None => {
+                    return Ok(is_explained || offset == self.expected.batch_end && offset < self.expected.end);
+                }
                 Some(next) if next.base_offset < offset => return Ok(false),
                 Some(next) if next.base_offset == offset || is_explained => break,
                 Some(next) => (distance, offset) = (distance + next.size_bytes(), next.next_offset()),

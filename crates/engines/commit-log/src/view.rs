@@ -14,12 +14,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition};
+use ottla_record::{BatchHeader, HEADER_BYTES};
 use parking_lot::Mutex;
 
 use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, ReadError, StorageError, is_unreadable};
 use crate::file_cache::FileHandle;
 use crate::index::AbortedTxn;
+use crate::known_gaps::covers_loss;
 use crate::segment::{Segment, holder};
 use crate::tail::Tail;
 
@@ -28,6 +30,8 @@ use integrity::Integrity;
 
 /// How far from the log's end bytes count as recent, unless they are old enough to have been synced.
 const RECENT_BYTES: u64 = 8 << 20;
+/// The most consecutive empty batches, one for each leader epoch, that [`ReadPlan::end_of_loss`] recognises.
+const LOSS_BATCHES_MAX: usize = 64;
 
 /// The published state of one log. It shows offsets and sizes; a [`LogView`] also reads records.
 ///
@@ -636,6 +640,17 @@ impl ReadRequest {
 }
 
 impl ReadPlan {
+    /// Returns the offset after the part, if it has only the empty batches for offsets that have been given up.
+    #[inline]
+    pub fn end_of_loss(&self) -> Option<Offset> {
+        let may_be_empty = self.size_bytes <= LOSS_BATCHES_MAX * HEADER_BYTES
+            && self.size_bytes.is_multiple_of(HEADER_BYTES);
+        let bytes = self.part.as_ref().filter(|_| may_be_empty).and_then(|_| self.to_bytes().ok())?;
+        let mut headers =
+            bytes.chunks(HEADER_BYTES).map(|bytes| BatchHeader::parse(bytes).ok().filter(covers_loss));
+        headers.try_fold(Offset::NONE, |_, header| Some(header?.next_offset()))
+    }
+
     /// Returns the bytes, and reads them if they are in a file.
     pub fn to_bytes(&self) -> Result<Bytes, std::io::Error> {
         match &self.part {

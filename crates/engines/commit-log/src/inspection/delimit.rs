@@ -147,8 +147,8 @@ impl Inspection {
             true => Some(limit.offset),
             false => self.header_at(end)?.ok().map(|(next, _)| next.base_offset),
         };
-        if next == Some(offset) || offset == self.expected.batch_end || is_indexed(entries, position, header)
-        {
+        let is_last_synced = offset == self.expected.batch_end && next.is_none_or(|next| next > offset);
+        if next == Some(offset) || is_last_synced || is_indexed(entries, position, header) {
             return Ok(true);
         }
         // If two intact batches overlap and both have gaps around them, either may be the wrong one.

@@ -168,8 +168,10 @@ impl ExportedSegment {
     /// Reads the segment again with all checks, and records its first damage.
     fn inspect(&self) -> Result<(), StorageError> {
         let mut scan = self.origin.scan(Reads::LONG)?;
-        while scan.next_batch()?.is_some() {}
-        Ok(())
+        self.segment.log.blocking(|| {
+            while scan.next_batch()?.is_some() {}
+            Ok(())
+        })
     }
 
     fn damage(&self, verifier: &Verifier) -> StorageError {

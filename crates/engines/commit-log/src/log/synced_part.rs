@@ -9,7 +9,7 @@ use super::index_builder::IndexBuilder;
 use super::loader::Loader;
 use super::replay::{Replayed, replay_batch};
 use crate::damage::{DamageKind, Flaw};
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::AbortedTxn;
 use crate::inspection::window::Reads;
 use crate::inspection::{Inspection, Step};
@@ -112,8 +112,18 @@ impl Loader {
             rebuilt.sort_by_key(|txn| txn.last_offset);
             rebuilt.dedup_by_key(|txn| txn.last_offset);
         }
-        index.truncate(0).during("reset", || index.file().path())?;
-        index.extend(rebuilt);
+        // The entries below the recovery point must stay durable, because the next recovery may trust them.
+        let in_file = index.entries().unwrap_or_default();
+        let same = in_file.iter().zip(&rebuilt).take_while(|(old, new)| old == new && !was_damaged).count();
+        index.truncate(same).during("reset", || index.file().path())?;
+        if same < rebuilt.len() {
+            index.extend(rebuilt.split_off(same));
+            unless_disk_full(index.flush().during("write", || index.file().path()))?;
+            index
+                .sync()
+                .and_then(|()| self.disk().sync_dir(&self.path))
+                .during("sync", || index.file().path())?;
+        }
         if was_damaged && !is_complete {
             index.mark_damaged();
         }

@@ -184,8 +184,9 @@ impl LogStatus {
         }
     }
 
+    /// Returns a number that changes with each truncation and each repair.
     #[inline]
-    pub(crate) fn changes(&self) -> u64 {
+    pub fn changes(&self) -> u64 {
         self.integrity.changes.load(Ordering::Acquire)
     }
 

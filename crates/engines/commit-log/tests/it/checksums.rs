@@ -49,7 +49,7 @@ fn read_checked(log: &Log, start: i64, end: i64, bytes_max: usize) -> Result<Vec
 #[track_caller]
 fn assert_corrupt<T>(result: Result<T, StorageError>, expected: &Path, context: usize) {
     match result {
-        Err(StorageError::Corrupt { path, reason }) if reason.contains("at position") => {
+        Err(StorageError::Damaged { path, reason, .. }) if reason.contains("at position") => {
             assert_eq!(path, expected, "{context}");
         }
         other => panic!("{context}: {:?}", other.map(drop)),
@@ -68,32 +68,34 @@ fn checked_reader_returns_the_requested_range_in_chunks_of_any_size() {
 }
 
 #[test]
-fn checked_reader_reports_every_flipped_bit_outside_the_leader_epoch() {
-    let disk = SimDisk::new();
-    let log = three_segments(&disk);
+fn checked_reader_reports_every_flipped_bit() {
     for base_offset in [8, 16] {
-        for bit in
-            (0..8 * PER_SEGMENT * batch_bytes()).filter(|bit| !(12..16).contains(&(bit / 8 % batch_bytes())))
-        {
+        for bit in 0..8 * PER_SEGMENT * batch_bytes() {
+            let disk = SimDisk::new();
+            let log = three_segments(&disk);
             let path = flip(&disk, &log, base_offset, bit);
             assert_corrupt(read_checked(&log, 0, 24, 1), &path, bit);
-            flip(&disk, &log, base_offset, bit);
         }
     }
 }
 
 #[test]
 fn cleaner_and_timestamp_lookup_report_a_flipped_bit_in_a_record() {
-    let disk = SimDisk::new();
-    let log = three_segments(&disk);
-    let in_last_value = 8 * (PER_SEGMENT * batch_bytes() - 3);
-    let path = flip(&disk, &log, 0, in_last_value);
+    let damaged = || {
+        let disk = SimDisk::new();
+        let log = three_segments(&disk);
+        let in_last_value = 8 * (PER_SEGMENT * batch_bytes() - 3);
+        (flip(&disk, &log, 0, in_last_value), log)
+    };
+    let (path, log) = damaged();
     assert_corrupt(log.offset_for_timestamp(Millis(3)), &path, 0);
     // The damaged segment is first in the dirty part of the log, and then in the clean part.
     for first_dirty in [0, 8] {
+        let (path, log) = damaged();
         let cleanable = log.cleanable(Some(Offset(first_dirty)), NOW).unwrap().unwrap();
         let cleaning = log.clean_job(cleanable, CleanerLimits::default(), NOW).start(&mut |_| ());
         let cleaned = cleaning.and_then(|mut cleaning| cleaning.next_group(&mut |_| ()));
         assert_corrupt(cleaned, &path, first_dirty as usize);
+        assert!(log.needs_repair());
     }
 }

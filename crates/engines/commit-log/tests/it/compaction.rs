@@ -33,7 +33,7 @@ fn keyed(key: &str, value: Option<&str>, codec: Codec) -> Batch {
     Batch::parse(&builder.build()).unwrap()
 }
 
-fn clean(
+pub fn clean(
     dir: &LogDir,
     log: &mut Log,
     limits: CleanerLimits,
@@ -411,17 +411,15 @@ fn damage_is_not_taken_for_the_end_of_a_segment() {
     let file = disk
         .open("/data/t-0/00000000000000000000.log".as_ref(), ottla_commit_log::OpenMode::ReadWrite)
         .unwrap();
+    let [all, dirty] =
+        [None, dir.cleaner_offset(log.partition())].map(|from| log.cleanable(from, NOW).unwrap().unwrap());
     file.write_all_at(&[9], 16).unwrap();
     let read = log.view().read(Offset(0), log.log_end_offset(), 1, ottla_commit_log::FirstBatch::Whole);
     assert_eq!(read.unwrap_err().error_code(), ErrorCode::CorruptMessage);
     // Both passes of the cleaner fail instead of skipping them.
-    let job = |from| {
-        let cleanable = log.cleanable(from, NOW).unwrap().unwrap();
-        log.clean_job(cleanable, CleanerLimits::default(), NOW).start(&mut |_| ())
-    };
-    assert!(matches!(job(None), Err(StorageError::Corrupt { .. })));
-    let mut cleaning = job(dir.cleaner_offset(log.partition())).unwrap();
-    assert!(matches!(cleaning.next_group(&mut |_| ()), Err(StorageError::Corrupt { .. })));
+    let job = |cleanable| log.clean_job(cleanable, CleanerLimits::default(), NOW).start(&mut |_| ());
+    assert!(matches!(job(all), Err(StorageError::Damaged { .. })));
+    assert!(matches!(job(dirty).unwrap().next_group(&mut |_| ()), Err(StorageError::Damaged { .. })));
 }
 
 #[test]
@@ -576,8 +574,8 @@ fn compaction_fails_without_losing_records_when_a_base_offset_is_damaged() {
             file.write_all_at(&damaged.to_be_bytes(), 0).unwrap();
 
             let cleaned = clean(&dir, &mut log, CleanerLimits::default(), NOW);
-            assert!(matches!(cleaned, Err(StorageError::Corrupt { .. })), "{damaged}: {cleaned:?}");
-            file.write_all_at(&0_i64.to_be_bytes(), 0).unwrap();
+            assert!(matches!(cleaned, Err(StorageError::Damaged { .. })), "{damaged}: {cleaned:?}");
+            crate::damage::repair_from(&dir, &mut log, &before).unwrap();
             assert_eq!(keys(&read_all(&log.view(), Offset(0), 1000)), keys(&before));
         }
     }

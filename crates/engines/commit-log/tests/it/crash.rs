@@ -171,6 +171,7 @@ fn check(disk: SimDisk, ledger: &Ledger, what: &str) {
         let timestamp = view.offset_for_timestamp(batch.header.max_timestamp).unwrap();
         assert!(timestamp.is_some_and(|(found, _)| found >= batch.header.max_timestamp), "{what}");
     }
+    crate::damage::assert_undamaged(&dir, &mut log, what);
     // The log accepts appends, and a clean shutdown preserves all of it.
     let end = log.log_end_offset();
     append(&mut log, crate::support::batch(1, 10, 0));

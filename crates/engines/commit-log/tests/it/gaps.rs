@@ -36,7 +36,7 @@ fn base_offsets(log: &Log) -> Vec<i64> {
 }
 
 #[test]
-fn segments_after_a_removed_or_emptied_segment_are_served() {
+fn segments_after_a_removed_or_emptied_segment_are_served_once_the_gap_is_confirmed() {
     for is_removed in [true, false] {
         let (disk, _dir, mut log) = four_segments();
         // The recovery point is not written.
@@ -45,10 +45,12 @@ fn segments_after_a_removed_or_emptied_segment_are_served() {
             true => disk.remove_file(&path_of(SECOND_SEGMENT)).unwrap(),
             false => write(&disk, SECOND_SEGMENT, &[]),
         }
-        let mut log = restart(&disk, &ten_per_segment()).2;
+        let (_, dir, mut log) = restart(&disk, &ten_per_segment());
         assert_eq!((log.unconfirmed_gap(), log.lost_tail()), (Some(Offset(10)), None));
         log.become_leader(LeaderEpoch(0));
         assert_eq!(log.unconfirmed_gap(), None);
+        assert!(log.read_bytes(Offset(10), Offset::MAX, 1).unwrap_err().awaits_repair());
+        crate::damage::confirm_gaps(&dir, &mut log);
         assert_eq!(base_offsets(&log), (0..10).chain(20..40).collect::<Vec<_>>());
         assert_eq!(append(&mut log, batch(1, 1, 0)).base_offset, Offset(40));
     }

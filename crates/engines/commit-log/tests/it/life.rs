@@ -57,7 +57,7 @@ fn batches_are_read_back_from_every_segment() {
 
 /// Other replicas may have the records, but clients do not turn to them while this log appears healthy.
 #[test]
-fn a_disk_that_cannot_be_read_takes_the_log_offline() {
+fn file_that_cannot_be_opened_takes_the_log_offline() {
     let disk = SimDisk::new();
     let dir = open_dir(disk.clone(), DIR);
     let mut log = create(&dir, &small());
@@ -65,6 +65,7 @@ fn a_disk_that_cannot_be_read_takes_the_log_offline() {
         append(&mut log, batch(1, 50, n));
     }
     let view = log.view();
+    log.close().unwrap();
     disk.fail_dir(DIR.as_ref());
     assert!(!view.is_offline());
     assert!(view.read(Offset(0), view.log_end_offset(), 1 << 20, FirstBatch::Whole).is_err());
@@ -184,7 +185,7 @@ fn truncation_forgets_batches_epochs_and_producers() {
 
 /// Damage before the truncation point is left for readers to report. Damage after it is removed anyway.
 #[test]
-fn truncation_of_a_damaged_log_requires_intact_earlier_batches() {
+fn truncation_passes_earlier_damage_and_forgets_what_it_removes() {
     let disk = SimDisk::new();
     let dir = open_dir(disk.clone(), DIR);
     let mut log = create(&dir, &config());
@@ -192,8 +193,11 @@ fn truncation_of_a_damaged_log_requires_intact_earlier_batches() {
     let fifth = log.size_bytes() / 2;
     let path = "/data/t-0/00000000000000000000.log";
     disk.open(path.as_ref(), OpenMode::ReadWrite).unwrap().write_all_at(&[9], fifth + 16).unwrap();
-    assert_eq!(log.truncate_to(Offset(7), NOW).unwrap_err().error_code().code(), 2);
-    assert_eq!((log.is_offline(), log.log_end_offset()), (false, Offset(10)));
+    log.truncate_to(Offset(7), NOW).unwrap();
+    assert_eq!(
+        (log.damage()[0].ranges[0].offsets.clone(), log.log_end_offset()),
+        (Offset(5)..Offset(6), Offset(7))
+    );
     log.truncate_to(Offset(5), NOW).unwrap();
     assert_eq!(append(&mut log, batch(1, 100, 0)).base_offset, Offset(5));
     assert_eq!(read_all(&log.view(), Offset(0), 1).len(), 6);
@@ -379,6 +383,10 @@ fn a_lookup_by_time_reports_a_damaged_batch() {
     append(&mut log, Batch::parse(&damaged.into()).unwrap());
     append(&mut log, batch(1, 10, 2000));
     assert!(log.view().offset_for_timestamp(Millis(900)).is_err());
+    // The timestamp in the damaged header proves nothing.
+    assert!(log.view().offset_for_timestamp(Millis(1500)).is_err());
+    log.set_high_watermark(Offset(1));
+    log.delete_records(Offset(1)).unwrap();
     assert_eq!(log.view().offset_for_timestamp(Millis(1500)).unwrap(), Some((Millis(2000), Offset(1))));
 }
 
@@ -618,10 +626,13 @@ fn damage_at_the_end_is_found_after_a_clean_stop() {
     dir.close_clean(BrokerEpoch(1)).unwrap();
     let path = "/data/t-0/00000000000000000000.log";
     disk.open(path.as_ref(), OpenMode::ReadWrite).unwrap().write_all_at(&[9], second + 16).unwrap();
-    let dir = open_dir(disk.clone(), DIR);
-    dir.load_all(1, &|_, _| Disposition::Load(config()), NOW).unwrap_err();
-    let dir = open_dir(disk.crash(CrashImage::ProcessKilled), DIR);
-    assert_eq!(load_dir(&dir, &config()).logs[0].log_end_offset(), Offset(1));
+    let (disk, _dir, after_stop) = restart(&disk, &config());
+    for log in [after_stop, restart(&disk, &config()).2] {
+        assert_eq!(
+            (log.log_end_offset(), log.damage()[0].ranges[0].offsets.clone()),
+            (Offset(2), Offset(1)..Offset(2))
+        );
+    }
 }
 
 /// A deleted index is rebuilt. That puts no record in doubt, however the node stopped.
@@ -638,7 +649,8 @@ fn without_its_index_a_segment_keeps_what_follows_damage() {
             log.write_staged().unwrap();
         }
         let (end, size) = (log.log_end_offset(), log.size_bytes());
-        let aborted = log.view().aborted_transactions(Offset(0), end).unwrap();
+        let (aborted, batches) =
+            (log.aborted_transactions(Offset(0), end).unwrap(), read_all(&log, Offset(0), 1000));
         dir.close_logs(vec![log]).unwrap();
         if clean { dir.close_clean(BrokerEpoch(1)) } else { dir.checkpoint_recovery_points() }.unwrap();
         let files = disk.list("/data/t-0".as_ref()).unwrap();
@@ -654,8 +666,11 @@ fn without_its_index_a_segment_keeps_what_follows_damage() {
         snapshots.skip(snapshots_kept).for_each(|snapshot| disk.remove_file(&path(&snapshot.name)).unwrap());
         let after = disk.crash(CrashImage::ProcessKilled);
         let dir = open_dir(after.clone(), DIR);
-        let log = load_dir(&dir, &small()).logs.remove(0);
+        let mut log = load_dir(&dir, &small()).logs.remove(0);
         assert_eq!((log.log_end_offset(), log.size_bytes()), (end, size));
+        // The damaged batch may be a marker.
+        assert!(log.aborted_transactions(Offset(0), end).is_err());
+        crate::damage::repair_from(&dir, &mut log, &batches).unwrap();
         assert_eq!(log.view().aborted_transactions(Offset(0), end).unwrap(), aborted);
         assert_eq!(log.active_producers().count(), 1);
         dir.close_logs(vec![log]).unwrap();

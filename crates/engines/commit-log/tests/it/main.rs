@@ -5,6 +5,7 @@ mod checksums;
 mod claim;
 mod compaction;
 mod crash;
+mod damage;
 mod deleted_logs;
 mod derived_files;
 mod full_disk;

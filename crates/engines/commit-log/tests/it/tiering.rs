@@ -178,7 +178,6 @@ fn export_verifies_each_batch_in_the_parts_that_it_returns_wherever_they_are_spl
     // The checksum, and the low and the high byte of a batch's length.
     let places = [intact.len() - 1, intact.len() / 10 * 9 + 11, 8];
     for part_bytes in 1..=intact.len() / 4 {
-        write(&disk, name, &intact);
         let exported = export();
         assert_eq!(read_in_parts(&exported, part_bytes).unwrap(), intact);
         assert_eq!(
@@ -188,9 +187,10 @@ fn export_verifies_each_batch_in_the_parts_that_it_returns_wherever_they_are_spl
         for at in places {
             let mut bytes = intact.clone();
             bytes[at] ^= 1;
+            let (disk, _dir, log) = filled(&tiered(-1, 1));
             write(&disk, name, &bytes);
-            let read = read_in_parts(&export(), part_bytes);
-            assert!(matches!(read, Err(StorageError::Corrupt { .. })), "byte {at} in parts of {part_bytes}");
+            let read = read_in_parts(&log.export_job(Offset(0), NOW).unwrap().run().unwrap(), part_bytes);
+            assert!(matches!(read, Err(StorageError::Damaged { .. })), "byte {at} in parts of {part_bytes}");
         }
     }
 }

@@ -1,0 +1,68 @@
+//! Offsets of which no copy is left.
+
+use ottla_commit_log::disk::read_file;
+
+use super::*;
+
+#[test]
+fn any_lost_batches_leave_the_other_records_and_their_outcomes_unchanged() {
+    let intact = transactional_log(&settings()).2;
+    let (original, expected) = (all(&intact), committed(&intact));
+    for lost in (1..4).flat_map(|count| original.windows(count)) {
+        let (disk, dir, mut log) = transactional_log(&settings());
+        let lost_offsets: Vec<_> = lost.iter().map(|it| it.header.base_offset.0).collect();
+        flip_records(&disk, &log, &lost_offsets);
+        scrub(&log);
+        let losses = give_up(&dir, &mut log).unwrap();
+        let span = losses[0].offsets.start..losses[losses.len() - 1].offsets.end;
+        assert_eq!(span, lost[0].header.base_offset..lost[lost.len() - 1].header.next_offset());
+        let kept: usize = losses.iter().map(|it| read_file(&disk, &it.kept_file).unwrap().len()).sum();
+        assert_eq!(kept, lost.iter().map(|it| it.bytes.len()).sum::<usize>());
+        let left: Vec<_> = expected.iter().filter(|it| !lost.contains(it)).cloned().collect();
+        assert_eq!(offsets(&committed(&log)), offsets(&left), "{span:?}");
+
+        // A new follower derives the transactions and the epochs from the batches alone.
+        let (_, follower_dir, mut follower) = new_log(&settings());
+        follower.append_as_follower(all(&log), NOW).unwrap();
+        settle(&follower_dir, &mut follower);
+        assert_eq!(offsets(&committed(&follower)), offsets(&left), "{span:?}");
+        assert_eq!(
+            (follower.last_stable_offset(), follower.epochs()),
+            (intact.log_end_offset(), intact.epochs())
+        );
+        assert_undamaged(&follower_dir, &mut follower, "follower");
+        let (_, dir, mut log) = restart(&disk, &settings());
+        assert_undamaged(&dir, &mut log, &format!("{span:?}"));
+    }
+}
+
+#[test]
+fn rewrite_fails_if_it_would_drop_offsets_that_were_not_given_up() {
+    for holes in [Holes::None, Holes::Confirmed, Holes::Lost(vec![Offset(2)..Offset(3)])] {
+        let (disk, dir, mut log) = transactional_log(&settings());
+        flip_records(&disk, &log, &[2, 3]);
+        scrub(&log);
+        let files = file_names(&disk);
+        let patch = |repair: &mut Repair, damage: &Damage| {
+            repair.patch(damage, holes.clone());
+            Ok(())
+        };
+        let error = repair_with(&dir, &mut log, patch).unwrap_err();
+        assert!(error.to_string().contains("the repair lacks the offsets 2 to 3"), "{error}");
+        assert_eq!((file_names(&disk), ranges(&log).len()), (files, 1));
+    }
+}
+
+#[test]
+fn kept_file_is_removed_when_the_log_start_passes_it() {
+    let (disk, dir, mut log) = transactional_log(&settings());
+    flip_records(&disk, &log, &[9]);
+    scrub(&log);
+    give_up(&dir, &mut log).unwrap();
+    let (disk, _dir, mut log) = restart(&disk, &settings());
+    for (log_start, is_kept) in [(9, true), (10, false)] {
+        log.delete_records(Offset(log_start)).unwrap();
+        log.apply_retention(NOW).unwrap();
+        assert_eq!(file_names(&disk).contains(&"00000000000000000009.damaged".to_owned()), is_kept);
+    }
+}

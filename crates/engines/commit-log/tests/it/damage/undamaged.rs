@@ -1,0 +1,113 @@
+//! An undamaged log yields no finding, whatever happens to it during a pass.
+
+use ottla_commit_log::disk::CrashImage;
+use ottla_commit_log::{CheckedReader, CleanerLimits, ScrubJob};
+use ottla_model::ProducerId;
+use ottla_model::random::Random;
+
+use super::*;
+
+fn append_any(log: &mut Log, random: &mut Random, epoch: i32) {
+    let producer = 1 + random.below(2) as i64;
+    let sequence = log.producers().get(ProducerId(producer)).map_or(0, |state| state.last_sequence() + 1);
+    let (batch, origin) = match random.below(6) {
+        0 => (marker(producer, 0, TransactionResult::Abort), MARKER),
+        1 => (marker(producer, 0, TransactionResult::Commit), MARKER),
+        2 | 3 => (producer_batch(producer, 0, sequence, 1 + random.below(2) as i32, true), CLIENT),
+        _ => (batch(1 + random.below(3) as i32, 5, NOW.0 + random.below(1000) as i64), CLIENT),
+    };
+    stage(log, batch, epoch, origin);
+    log.write_staged().unwrap();
+    log.set_high_watermark(log.log_end_offset());
+}
+
+/// Cleans up to `groups_max` groups, as a cleaning that is interrupted does.
+fn clean_some(dir: &LogDir, log: &mut Log, groups_max: u64, step: i64) {
+    let Some(cleanable) =
+        log.cleanable(dir.cleaner_offset(&tp()), NOW).unwrap().filter(|it| it.is_due(log.config()))
+    else {
+        return;
+    };
+    let mut cleaning =
+        log.clean_job(cleanable, CleanerLimits::default(), NOW + step).start(&mut |_| ()).unwrap();
+    for _ in 0..groups_max {
+        match cleaning.next_group(&mut |_| ()).unwrap() {
+            Some(group) => assert!(log.put_cleaned(group, NOW).unwrap()),
+            None => return dir.set_cleaner_offset(&tp(), log.complete_clean(cleaning).unwrap().0).unwrap(),
+        }
+    }
+}
+
+/// Copies the log as a move between directories does, and replaces it with the copy.
+fn move_log(dir: &LogDir, log: Log) -> Log {
+    let mut future =
+        dir.create_future_log(&tp(), log.topic_id().unwrap(), log.config().clone(), NOW).unwrap();
+    future.truncate_fully_and_start_at(log.log_start_offset(), NOW).unwrap();
+    let bytes = CheckedReader::new(log.view(), log.log_start_offset(), Offset::MAX).read(usize::MAX).unwrap();
+    future
+        .append_as_follower(
+            Batches::new(bytes.unwrap_or_default()).map(Result::unwrap).collect::<Vec<_>>(),
+            NOW,
+        )
+        .unwrap();
+    dir.remove_dir(&dir.delete_log(log).unwrap()).unwrap();
+    dir.promote_future_log(&mut future).unwrap();
+    settle(dir, &mut future);
+    future
+}
+
+#[test]
+fn compaction_truncation_retention_moves_and_crashes_yield_no_finding() {
+    for seed in 0..std::env::var("DAMAGE_SEEDS").map_or(60, |count| count.parse().unwrap()) {
+        let config = LogConfig {
+            cleanup_compact: seed % 2 == 0,
+            min_cleanable_dirty_ratio: 0.0,
+            delete_retention_ms: 10,
+            retention_bytes: 3000,
+            file_delete_delay_ms: 0,
+            ..settings()
+        };
+        let ((mut disk, mut dir, mut log), mut random, mut epoch) = (new_log(&config), Random::new(seed), 0);
+        settle(&dir, &mut log);
+        let mut job: Option<ScrubJob> = None;
+        for step in 0..150 {
+            let span = log.log_end_offset() - log.log_start_offset();
+            let (action, offset) =
+                (random.below(16), log.log_end_offset() + -(random.below(span.min(12) as u64 + 1) as i64));
+            match action {
+                0 => {
+                    // A follower truncates where a batch of its leader ends.
+                    let end = read_all(&log, offset, 1).first().map_or(offset, |it| it.header.next_offset());
+                    log.truncate_to(end, NOW).unwrap();
+                    epoch += 1;
+                }
+                1 | 2 => clean_some(&dir, &mut log, 1 + random.below(8), step),
+                3 => _ = log.apply_retention(NOW).unwrap(),
+                4 => log.delete_job(NOW).map_or((), |job| job.run().unwrap()),
+                5 => {
+                    log.sync_job(SyncKind::Checkpoint).map_or((), |job| log.complete_sync(job.run()).unwrap())
+                }
+                6 => dir.checkpoint_recovery_points().unwrap(),
+                7 if step % 3 == 0 => log = move_log(&dir, log),
+                8 => {
+                    let image = [CrashImage::ProcessKilled, CrashImage::Torn(seed), CrashImage::LoseUnsynced]
+                        [step as usize % 3];
+                    if step % 4 == 0 {
+                        stop(&dir, log);
+                    }
+                    (disk, dir, log) = restart(&disk.crash(image), &config);
+                    log.unconfirmed_gap().into_iter().for_each(|gap| log.truncate_to(gap, NOW).unwrap());
+                    (job, epoch) = (None, epoch + 1);
+                }
+                _ => (0..3).for_each(|_| append_any(&mut log, &mut random, epoch)),
+            }
+            if job.as_mut().is_none_or(|job| job.step().unwrap().is_none()) {
+                job = log.scrub_job(NOW).unwrap();
+            }
+            let what = format!("seed {seed}, step {step}, action {action}");
+            if step % 5 == 0 || !dir.findings().is_empty() {
+                assert_undamaged(&dir, &mut log, &what);
+            }
+        }
+    }
+}
