@@ -87,17 +87,26 @@ impl PartitionHandle {
     #[inline]
     pub fn read(
         &self,
-        offset: Offset,
+        mut offset: Offset,
         limit: ReadLimit,
         max_bytes: usize,
         budget: &mut ReadBudget,
     ) -> Result<Read, ReadError> {
-        let read = self.read_or_fail(offset, limit, max_bytes, budget);
-        if read.as_ref().is_err_and(ReadError::awaits_repair) {
-            budget.awaits_records = true;
-            return Ok(self.read_offsets(limit));
+        let before = *budget;
+        loop {
+            let read = match self.read_or_fail(offset, limit, max_bytes, budget) {
+                Err(error) if error.awaits_repair() => {
+                    budget.awaits_records = true;
+                    return Ok(self.read_offsets(limit));
+                }
+                read => read?,
+            };
+            // KafkaJS does not advance after a response that has only empty batches.
+            match (limit != ReadLimit::LogEnd).then(|| read.records.end_of_loss()).flatten() {
+                Some(end) if end < self.read_end(read.offsets, limit) => (offset, *budget) = (end, before),
+                _ => return Ok(read),
+            }
         }
-        read
     }
 
     /// As [`Self::read`], but any damage is an error.

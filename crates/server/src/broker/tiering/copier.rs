@@ -91,6 +91,7 @@ impl Copier {
         shared.ownership.confirm().await?;
         // A crash must not take records from the leader that the tier has.
         make_durable(handle, job.offsets().end)?;
+        let changes = handle.view().changes();
         let local = loops::run_long_here(|| job.run())?;
         let is_same = |it: &RemoteSegment| {
             (it.start..it.end) == local.offsets
@@ -123,7 +124,9 @@ impl Copier {
             }
             Err(UploadError::Store(error)) => return Err(error.into()),
             Err(UploadError::Local(cause)) if segment.end > handle.log_start_offset() => {
-                attempt.damage = Some((cause.clone(), Instant::now()));
+                // Damage that the log has recorded fails the next export at once, until it is repaired.
+                let is_recorded = handle.view().needs_repair() || handle.view().changes() != changes;
+                attempt.damage = (!is_recorded).then(|| (cause.clone(), Instant::now()));
                 return Err(TierError::Damaged(cause));
             }
             Err(UploadError::Local(_) | UploadError::Misdescribed) => false,
