@@ -8,7 +8,7 @@ use super::Reconciler;
 
 impl Reconciler {
     /// Warns of each partition that restarts empty, and counts the missing logs that another replica will supply.
-    /// Returns the number of missing logs that the controller takes for complete.
+    /// Returns the number of missing logs that the controller could prefer to another replica.
     pub(super) fn report_missing_logs(&self, image: &MetadataImage) -> usize {
         let (mut replicated, mut eligible) = (0, 0);
         for topic in image.topics.iter() {
@@ -20,7 +20,8 @@ impl Reconciler {
                 // The controller itself removes a replica from the ELR if its directory has gone.
                 let assigned = known.directory(self.broker.node_id);
                 let has_dir = self.log_dirs.online().any(|dir| dir.is_assigned(assigned));
-                eligible += usize::from(has_dir && known.elr.contains(&self.broker.node_id));
+                let is_eligible = has_dir && known.elr.contains(&self.broker.node_id);
+                eligible += usize::from(is_eligible && known.replicas.len() > 1);
                 let mut electable = known.isr.iter().chain(&known.elr).chain(&known.last_known_elr);
                 if electable.any(|id| *id != self.broker.node_id) {
                     replicated += 1;
