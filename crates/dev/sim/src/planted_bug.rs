@@ -6,7 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_commit_log::disk::{DirEntry, FileIdentity};
-use ottla_commit_log::{Disk, DiskFile, OpenMode, SimDisk, names};
+use ottla_commit_log::{
+    Disk, DiskFile, FileCache, LogContext, LogDir, OnDamage, OpenMode, SimDisk, TailBudget, names,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum PlantedBug {
@@ -192,6 +194,16 @@ pub fn disk(disk: &SimDisk, planted_bug: Option<PlantedBug>) -> Arc<dyn Disk> {
             Arc::new(LyingDisk { disk: disk.clone(), planted_bug })
         }
         _ => Arc::new(disk.clone()),
+    }
+}
+
+/// Does what `ottla journal replay --discard` does. A journal whose syncs were forgotten would otherwise keep its node
+/// from starting, and end the run before the checks could find lost records.
+pub fn discard_damaged_journal(disk: &Arc<dyn Disk>, dir: &Path) {
+    let context = LogContext { files: FileCache::new(Arc::clone(disk), 100), tails: TailBudget::new(0) };
+    // The node's start reports any error.
+    if let Ok(dir) = LogDir::open(context, dir) {
+        let _ = dir.replay_journal(OnDamage::Discard);
     }
 }
 

@@ -65,7 +65,7 @@ fn find(planted_bug: PlantedBug) {
     // --planted-bug`. Without the bug, that seed must pass or fail with a different symptom.
     let (seed, symptoms): (u64, &[&str]) = match planted_bug {
         PlantedBug::ForgetSync => (2, &["cannot start"]),
-        PlantedBug::ForgetRecords => (0, LOST),
+        PlantedBug::ForgetRecords => (1, LOST),
         PlantedBug::AnswerEarly => (5, LOST),
         PlantedBug::ForgetVote => (3, &["already leads", "two leaders", "out of range"]),
         PlantedBug::SkipDivergence => (16, &["differ on hosts", "found number", "at offset"]),
@@ -73,7 +73,7 @@ fn find(planted_bug: PlantedBug) {
         PlantedBug::SkipBrokerEpoch => (0, &["takes a heartbeat"]),
         PlantedBug::TakeCrashForStop => (9, LOST),
         PlantedBug::AssumeInSync => (38, LOST),
-        PlantedBug::LetAllIn => (20, &["is in sync and ends at"]),
+        PlantedBug::LetAllIn => (0, &["is in sync and ends at"]),
         PlantedBug::ForgetCommits => (0, &["was committed"]),
         PlantedBug::AnswerWhileLoading => (10, &["is at -1"]),
         PlantedBug::SkipGeneration => (0, &["was committed"]),

@@ -260,6 +260,9 @@ impl Host {
             // A directory has no checkpoint before its first retention.
             self.config.log_dirs.iter().for_each(|dir| _ = checkpoint_local_starts(&self.disk, dir));
         }
+        if self.planted_bug == Some(PlantedBug::ForgetRecords) {
+            self.config.log_dirs.iter().for_each(|dir| planted_bug::discard_damaged_journal(&disk, dir));
+        }
         let hook = self.planted_bug.map(|planted_bug| -> Arc<dyn RequestHook> {
             if PlantedBug::OF_TRANSACTIONS.contains(&planted_bug) {
                 Arc::new(TransactionTamper::new(planted_bug, Arc::clone(&self.life)))
