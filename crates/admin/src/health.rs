@@ -1,14 +1,16 @@
 //! The health of a cluster: its metadata quorum, the nodes that respond, partitions that lack a leader or replicas,
-//! tiered storage and certificates.
+//! damaged replicas, tiered storage and certificates.
 //!
 //! Brokers keep serving their last metadata when the quorum is lost, so that metadata alone looks healthy. The check
 //! therefore contacts every node and the active controller. It sends each request once, and ends within its timeout.
+
+mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3, join4};
+use futures_util::future::{join_all, join4, join5};
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Client, Error, Lane, Peers, Result, Target};
@@ -24,6 +26,7 @@ use crate::certificates::ExpiringCertificate;
 use crate::internal_topics::TIER_METADATA;
 use crate::load::diagnose;
 use crate::quorum::{self, QuorumView};
+use crate::scrub::{self, Reports, State};
 use crate::tiering::{self, Tiers};
 use crate::units::plural;
 use crate::utc::Timestamp;
@@ -56,6 +59,10 @@ pub struct Health {
     pub tiers: Tiers,
     /// The certificates of `nodes` with less than 30 days left, by node.
     pub certificates: Vec<ExpiringCertificate>,
+    /// The scrub and the damage of the nodes that respond.
+    pub scrub: Reports,
+    /// Those of `offline` whose ISR and ELR are both empty.
+    recovering: Vec<TopicPartition>,
     /// The brokers without tiered storage, each with a tiered topic of which it has a replica.
     untiering: BTreeMap<NodeId, String>,
     /// The number of brokers that tier and have not reported on that.
@@ -181,6 +188,8 @@ impl Health {
             under_min_isr,
             tiers: Tiers::default(),
             certificates: Vec::new(),
+            scrub: Reports::new(peers),
+            recovering: Vec::new(),
             untiering: BTreeMap::new(),
             tiers_pending: 0,
             is_metadata_old: true,
@@ -263,6 +272,10 @@ impl Health {
                 problems.push((status, format!("{count} {subject} {condition}: {}{more}", named.join(", "))));
             }
         }
+        let blocking = recovery::problems(self).into_iter().chain(self.scrub.describe(State::Lost));
+        problems.extend(blocking.map(|line| (Status::Unavailable, line)));
+        let waiting = self.scrub.describe(State::Waiting).into_iter().chain(self.scrub.describe_hidden());
+        problems.extend(waiting.map(|line| (Status::Degraded, line)));
         problems.extend(self.tier_problems());
         let expired = self.certificates.iter().filter(|certificate| certificate.has_expired);
         problems.extend(expired.map(|certificate| (Status::Degraded, certificate.to_string())));
@@ -270,6 +283,7 @@ impl Health {
             (self.is_metadata_old, "current metadata"),
             (self.lacks_fenced, "list of fenced brokers"),
             (self.tiers_pending > 0, "state of tiered storage"),
+            (!self.scrub.failures.values().all(scrub::is_denied), "list of damaged replicas"),
         ] {
             // Any other problem is the likely cause.
             if is_unknown && problems.is_empty() {
@@ -356,9 +370,13 @@ impl Probe<'_> {
     /// Checks that a node responds. The first to do so are asked about the rest of the cluster.
     async fn contact(&self, id: NodeId) {
         let response = self.call(id, Lane::Main, crate::survey::api_versions_request()).await;
-        let [has_tiering, has_backup, has_diagnose] =
-            [PrivateKey::DescribeTiering, PrivateKey::DescribeBackup, PrivateKey::Diagnose]
-                .map(|key| response.as_ref().is_ok_and(|it| key.is_listed_in(&it.api_keys)));
+        let [has_tiering, has_backup, has_diagnose, has_scrub] = [
+            PrivateKey::DescribeTiering,
+            PrivateKey::DescribeBackup,
+            PrivateKey::Diagnose,
+            PrivateKey::Scrub,
+        ]
+        .map(|key| response.as_ref().is_ok_and(|it| key.is_listed_in(&it.api_keys)));
         let state = match response {
             Ok(_) => NodeState::Up,
             Err(Error::Disconnected { reason, .. }) => NodeState::Unreachable(reason.to_string()),
@@ -375,7 +393,7 @@ impl Probe<'_> {
                 // Only the active controller describes the quorum.
                 Peers::Controllers if is_up => self.quorum(id).await,
                 Peers::Brokers if is_up && rank == 1 => {
-                    join3(self.quorum(id), self.fenced(id), self.min_isr(id)).await;
+                    join4(self.quorum(id), self.fenced(id), self.min_isr(id), self.recovering(id)).await;
                 }
                 Peers::Brokers if is_up && rank <= WITNESSES_MAX => self.quorum(id).await,
                 _ => {}
@@ -398,7 +416,27 @@ impl Probe<'_> {
                 self.backup(id).await;
             }
         };
-        join4(tiering, backup, certificates, cluster).await;
+        let scrub = async {
+            if has_scrub {
+                self.scrub(id).await;
+            } else if is_up {
+                self.health().scrub.unsupported.insert(id);
+            }
+        };
+        join5(tiering, backup, certificates, cluster, scrub).await;
+    }
+
+    async fn scrub(&self, node: NodeId) {
+        let pending = Error::TimedOut { what: "Scrub".into(), after: self.timeout, last: None };
+        self.health().scrub.add(node, Err(pending));
+        let result = scrub::status(self.client, node).await;
+        self.health().scrub.add(node, result);
+    }
+
+    async fn recovering(&self, node: NodeId) {
+        let topics = recovery::candidates(&self.health());
+        let recovering = recovery::fetch(self.client, node, topics).await;
+        self.health().recovering = recovering;
     }
 
     /// Without DESCRIBE on the cluster the backup is not checked, as the store is not.
@@ -526,6 +564,7 @@ fn address(host: &str, port: i32) -> String {
 mod tests {
     use ottla_client::admin::QuorumDescription;
     use ottla_protocol::api::describe_tiering::TieringStore;
+    use ottla_protocol::api::scrub::{ScrubDamage, ScrubResponse};
 
     use super::*;
     use crate::quorum::ReplicaState;
@@ -552,6 +591,29 @@ mod tests {
         };
         let problem = |id| (Status::Degraded, format!("broker {id} does not replicate the metadata log"));
         assert_eq!(health.problems(), [3, 4].map(problem));
+    }
+
+    #[test]
+    fn status_follows_the_state_of_a_repair_and_a_missing_report_is_a_problem() {
+        let status = |result| {
+            let mut health = Health::of(Arc::default(), Peers::Controllers, Duration::ZERO);
+            (health.quorum, health.is_metadata_old) = (Quorum::Unknown(""), false);
+            health.scrub.add(NodeId(1), result);
+            health.status().name()
+        };
+        let damaged = |state: &str| {
+            let damage = vec![ScrubDamage { state: state.into(), ..Default::default() }];
+            status(Ok(ScrubResponse { damage, ..Default::default() }))
+        };
+        assert_eq!(
+            ["repairing", "waiting", "lost", "other"].map(damaged),
+            ["healthy", "degraded", "unavailable", "degraded"]
+        );
+        assert_eq!(
+            status(Ok(ScrubResponse { hidden_damaged_replicas: 1, ..Default::default() })),
+            "degraded"
+        );
+        assert_eq!(status(Err(ErrorCode::RequestTimedOut.into())), "degraded");
     }
 
     #[test]

@@ -20,6 +20,7 @@ use crate::health::{Health, NodeState, QUORUM_LANE, Quorum};
 use crate::quorum::parse_endpoint;
 use crate::reassign::log_dirs::{are_cordoned, is_nearly_full};
 use crate::reassign::throttle::RATES;
+use crate::scrub::{self, State};
 use crate::survey::Storage;
 use crate::units::{self, plural};
 
@@ -33,6 +34,8 @@ pub async fn collect(admin: &Admin, health: &Health, timeout: Duration) -> Vec<S
     let expiring = health.certificates.iter().filter(|certificate| !certificate.has_expired);
     let mut notes: Vec<_> = expiring.map(|certificate| format!("{certificate}; replace it")).collect();
     notes.extend(partial_backup(health));
+    notes.extend(health.scrub.describe(State::Repairing));
+    notes.extend(health.scrub.describe_overdue());
     notes.extend(of_cluster(admin, health, timeout).await);
     notes
 }
@@ -60,8 +63,11 @@ async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<St
                 Peers::Brokers => "the brokers, and the topics that this principal may describe",
                 Peers::Controllers => "whether the controllers respond",
             };
-            let unchecked =
+            let mut unchecked =
                 format!("the quorum was not checked, so the status covers only {scope}: {reason}");
+            if health.scrub.failures.values().any(scrub::is_denied) {
+                unchecked += ", as does the check for damaged replicas";
+            }
             displaced_leaders(health).into_iter().chain([unchecked]).collect()
         }
         Quorum::Active(view) if health.peers == Peers::Controllers => {

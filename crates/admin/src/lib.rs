@@ -31,6 +31,7 @@ pub mod quorum;
 pub mod reach;
 pub mod reassign;
 pub mod reset;
+pub mod scrub;
 pub mod selection;
 pub mod start;
 pub mod streams;

@@ -5,6 +5,9 @@
 //!
 //! A broker in maintenance may be stopped at any moment, so it counts as down. The exception is one whose maintenance
 //! began after that of the checked node: it waits for this node, and the two must not wait for each other.
+//!
+//! A damaged replica stays in the ISR, but is no full copy. The node must stay while it may be the only source for the
+//! repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +16,7 @@ use std::time::Duration;
 use ottla_client::Admin;
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::metadata::{PartitionMetadata, TopicMetadata};
-use ottla_model::{ErrorCode, NodeId};
+use ottla_model::{ErrorCode, NodeId, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::requests::{self, is_transient};
@@ -22,6 +25,7 @@ use super::snapshot;
 use crate::error::list;
 use crate::health::{Health, NodeState, Quorum};
 use crate::quorum::{self, QuorumView, ReplicaState};
+use crate::scrub::{self, Reports, State};
 use crate::selection;
 use crate::units::plural;
 use crate::{Error, Result};
@@ -101,6 +105,7 @@ enum Effect {
     NeedsUnregistered(NodeId),
     LosesLeader,
     FallsBelowMinimum,
+    LosesIntactCopy,
     DeniedMinimum,
     UnknownMinimum,
     OnlyReplica,
@@ -121,6 +126,9 @@ impl Effect {
             ),
             Self::LosesLeader => "would have no leader",
             Self::FallsBelowMinimum => "would have fewer in-sync replicas than min.insync.replicas",
+            Self::LosesIntactCopy => {
+                "would have no in-sync replica that `ottla scrub status` reports as intact"
+            }
             Self::DeniedMinimum | Self::UnknownMinimum => {
                 "cannot be checked, because min.insync.replicas cannot be read"
             }
@@ -207,10 +215,13 @@ pub(super) async fn check_against(
     let unregistered = unregistered(admin, health, &topics, timeout).await;
     let staying: Vec<_> = up.into_iter().filter(|id| !earlier.contains(id)).collect();
     let mut effects = BTreeMap::<Effect, (Vec<&TopicMetadata>, BTreeSet<NodeId>)>::new();
+    let suspects = Suspects::of(&health.scrub);
     for topic in topics {
         let minimum = minimums.get(&*topic.name).copied();
-        for partition in &topic.partitions {
-            let Some(mut effect) = effect(partition, minimum, node, &staying) else { continue };
+        for (of, partition) in selection::partitions_of(topic).zip(&topic.partitions) {
+            let both =
+                [effect(partition, minimum, node, &staying), suspects.effect(&of, partition, node, &staying)];
+            let Some(mut effect) = both.into_iter().flatten().min() else { continue };
             if effect == Effect::UnknownMinimum && denied.contains(&*topic.name) {
                 effect = Effect::DeniedMinimum;
             } else if effect.is_obstacle()
@@ -220,7 +231,7 @@ pub(super) async fn check_against(
             }
             let (partitions, in_maintenance) = effects.entry(effect).or_default();
             partitions.push(topic);
-            if matches!(effect, Effect::LosesLeader | Effect::FallsBelowMinimum) {
+            if matches!(effect, Effect::LosesLeader | Effect::FallsBelowMinimum | Effect::LosesIntactCopy) {
                 in_maintenance.extend(earlier.iter().filter(|id| partition.replicas.contains(id)));
             }
         }
@@ -228,6 +239,12 @@ pub(super) async fn check_against(
     for (effect, (partitions, in_maintenance)) in effects {
         let findings = if effect.is_obstacle() { &mut verdict.obstacles } else { &mut verdict.warnings };
         findings.extend(effect.finding(&partitions).map(|finding| finding.counting(&in_maintenance)));
+    }
+    if health.scrub.damage().iter().any(|it| it.node == node && it.is_in_metadata_log()) {
+        let text = format!(
+            "the metadata log of node {node} is damaged, and may need a repair before the next start"
+        );
+        verdict.warnings.push(Finding::new(text));
     }
     if verdict.obstacles.is_empty() {
         verdict.warnings.extend(earlier.iter().map(|id| Finding::new(counts_as_down(*id))));
@@ -291,6 +308,37 @@ fn effect(
         // Waiting helps as long as another replica can still catch up.
         Some(_) if left < others => Some(Effect::FallsBelowMinimum),
         Some(_) => Some(Effect::NoSpareReplica),
+    }
+}
+
+/// The replicas that may need another one for a repair. Lost offsets do not count, because no replica has them.
+struct Suspects {
+    damaged: BTreeSet<(TopicPartition, NodeId)>,
+    /// The brokers that have not reported their damage. A denial is already an obstacle of the quorum's check.
+    unknown: BTreeSet<NodeId>,
+}
+
+impl Suspects {
+    fn of(reports: &Reports) -> Self {
+        let damaged = reports.damage().into_iter().filter(|it| it.state != State::Lost);
+        let unknown = reports.failures.iter().filter(|(_, error)| !scrub::is_denied(error));
+        Self {
+            damaged: damaged.map(|it| (it.partition, it.node)).collect(),
+            unknown: unknown.map(|(id, _)| *id).collect(),
+        }
+    }
+
+    fn effect(
+        &self,
+        of: &TopicPartition,
+        partition: &PartitionMetadata,
+        node: NodeId,
+        up: &[NodeId],
+    ) -> Option<Effect> {
+        let mut left = partition.isr.iter().filter(|id| **id != node && up.contains(id)).peekable();
+        let is_suspect = |id: &NodeId| self.unknown.contains(id) || self.damaged.contains(&(of.clone(), *id));
+        let is_source = partition.replicas.contains(&node) && up.contains(&node);
+        (is_source && left.peek().is_some() && left.all(is_suspect)).then_some(Effect::LosesIntactCopy)
     }
 }
 
@@ -405,6 +453,16 @@ fn responding(health: &Health) -> Vec<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn broker_must_stay_while_all_other_in_sync_replicas_are_damaged_or_unknown() {
+        let (of, all) = (TopicPartition::new("t", 0), [1, 2, 3].map(NodeId));
+        let partition = PartitionMetadata { replicas: all.into(), isr: all.into(), ..Default::default() };
+        let suspects = Suspects { damaged: [(of.clone(), NodeId(2))].into(), unknown: [NodeId(3)].into() };
+        let effects = all.map(|node| suspects.effect(&of, &partition, node, &all));
+        assert_eq!(effects, [Some(Effect::LosesIntactCopy), None, None]);
+        assert!(Effect::LosesIntactCopy.is_obstacle());
+    }
 
     #[test]
     fn partition_is_an_obstacle_only_while_waiting_can_help() {

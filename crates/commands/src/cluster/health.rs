@@ -10,6 +10,7 @@ use anyhow::Result;
 use ottla_admin::health::{Health, NodeState, Quorum, Status};
 use ottla_admin::health_notes;
 use ottla_admin::quantity::period;
+use ottla_admin::units::plural;
 use ottla_client::{Admin, Peers};
 use ottla_model::TopicPartition;
 use serde_json::{Value, json};
@@ -139,6 +140,9 @@ impl Report {
                 if is_stale { " (as of the last metadata update)" } else { "" }
             )?;
         }
+        if let Some(count @ 1..) = health.scrub.damaged_replicas() {
+            writeln!(out, "damaged      {}", plural(count, "replica"))?;
+        }
         let mut stores = BTreeMap::<&str, (usize, usize)>::new();
         for store in health.tiers.stores.values() {
             let (available, all) = stores.entry(store.location.as_str()).or_default();
@@ -217,6 +221,7 @@ impl Report {
             "notes": self.notes,
             "stores": Value::from_iter(stores),
             "certificates": Value::from_iter(certificates),
+            "damaged_replicas": health.scrub.damaged_replicas(),
         })
     }
 }

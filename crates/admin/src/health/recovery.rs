@@ -1,0 +1,116 @@
+//! Partitions without an in-sync or eligible replica, whose election waits for the brokers to report their logs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::metadata::PartitionMetadata;
+use ottla_client::{Client, Target};
+use ottla_model::{NodeId, TopicPartition};
+use ottla_protocol::api::describe_topic_partitions::{
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsRequestCursor, TopicRequest,
+};
+
+use super::{Health, NAMED_MAX};
+use crate::error::list;
+
+/// Returns the topics that may have such a partition. The metadata does not show the eligible leader replicas.
+pub(super) fn candidates(health: &Health) -> BTreeSet<String> {
+    let lacks_isr = |it: &PartitionMetadata| it.isr.is_empty() && it.replicas.len() > 1;
+    let offline = health.offline.iter();
+    let offline =
+        offline.filter(|of| health.metadata.partition(&of.topic, of.partition).is_some_and(lacks_isr));
+    offline.map(|of| of.topic.to_string()).collect()
+}
+
+/// Returns the partitions of these topics whose ISR and ELR are both empty, as far as `broker` responds.
+pub(super) async fn fetch(
+    client: &Client,
+    broker: NodeId,
+    mut names: BTreeSet<String>,
+) -> Vec<TopicPartition> {
+    let (mut found, mut cursor) = (Vec::new(), None);
+    while !names.is_empty() {
+        let topics = names.iter().map(|name| TopicRequest { name: name.as_str().into() }).collect();
+        let request = DescribeTopicPartitionsRequest { topics, cursor, ..Default::default() };
+        let Ok(response) = client.call(Target::Node(broker), request).await else { break };
+        for topic in &response.topics {
+            let name = topic.name.as_deref().unwrap_or_default();
+            let recovering = topic.partitions.iter().filter(|it| {
+                it.isr_nodes.is_empty() && it.eligible_leader_replicas.as_ref().is_none_or(Vec::is_empty)
+            });
+            found.extend(recovering.map(|it| TopicPartition::new(name, it.partition_index)));
+        }
+        let Some(next) = response.next_cursor else { break };
+        names.retain(|name| name.as_str() >= next.topic_name.as_str());
+        let (topic_name, partition_index) = (next.topic_name, next.partition_index);
+        cursor = Some(DescribeTopicPartitionsRequestCursor { topic_name, partition_index });
+    }
+    found
+}
+
+/// Returns one line for each set of brokers that partitions wait for.
+pub(super) fn problems(health: &Health) -> Vec<String> {
+    // The brokers that scrub are those that report their logs. Without any, no election waits for reports.
+    if health.scrub.responses.is_empty() && health.scrub.failures.is_empty() {
+        return Vec::new();
+    }
+    let mut waits = BTreeMap::<BTreeSet<NodeId>, Vec<String>>::new();
+    for of in &health.recovering {
+        let Some(partition) = health.metadata.partition(&of.topic, of.partition) else { continue };
+        let is_silent = |id: &NodeId| {
+            health.metadata.broker(*id).is_none()
+                || partition.offline.contains(id)
+                || health.scrub.unsupported.contains(id)
+        };
+        let silent: BTreeSet<_> = partition.replicas.iter().copied().filter(is_silent).collect();
+        if !silent.is_empty() {
+            waits.entry(silent).or_default().push(of.to_string());
+        }
+    }
+    let lines = waits.into_iter().take(NAMED_MAX).map(|(brokers, mut names)| {
+        let more = names.split_off(names.len().min(NAMED_MAX)).len();
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let noun = if brokers.len() == 1 { "broker" } else { "brokers" };
+        format!(
+            "the election of the best log for {}{more} waits for {noun} {}; it ends after \
+             unclean.recovery.timeout.ms if the last known leader is running, or at once with `ottla elect unclean`, \
+             which can lose records",
+            names.join(", "),
+            list(&Vec::from_iter(brokers))
+        )
+    });
+    lines.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use ottla_client::Peers;
+    use ottla_client::metadata::{Broker, Metadata, TopicMetadata};
+    use ottla_model::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn election_waits_for_the_replicas_that_are_fenced_or_not_ottla() {
+        let mut metadata = Metadata::default();
+        for id in [1, 2].map(NodeId) {
+            metadata.brokers.insert(id, Broker { id, host: "h".into(), port: 1, rack: None });
+        }
+        let partitions =
+            vec![PartitionMetadata { replicas: [3, 1, 2].map(NodeId).into(), ..Default::default() }];
+        let topic =
+            TopicMetadata { name: "t".into(), id: Uuid::ZERO, is_internal: false, error: None, partitions };
+        metadata.topics.insert("t".into(), Arc::new(topic));
+        let mut health = Health::of(Arc::new(metadata), Peers::Brokers, Duration::ZERO);
+        assert_eq!(Vec::from_iter(candidates(&health)), ["t"]);
+        health.recovering = health.offline.clone();
+        health.scrub.unsupported.insert(NodeId(2));
+        assert!(problems(&health).is_empty());
+        health.scrub.add(NodeId(1), Ok(Default::default()));
+        assert!(
+            problems(&health)[0].starts_with("the election of the best log for t-0 waits for brokers 2,3;")
+        );
+    }
+}
