@@ -30,8 +30,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use ottla_commands::{
     acls, cluster, completion, configs, consume, dump, elect, exit, features, groups, habits, help, journal,
-    load, log_dirs, man, offsets, perf, produce, quotas, reassign, records, schemas, tier, tokens, topics,
-    transactions, users, zk,
+    load, log_dirs, man, offsets, perf, produce, quotas, reassign, records, schemas, scrub, tier, tokens,
+    topics, transactions, users, zk,
 };
 
 #[global_allocator]
@@ -100,6 +100,8 @@ enum Command {
     Tier(tier::Args),
     /// Describe the log directories of brokers
     LogDirs(log_dirs::Args),
+    /// Verify stored replicas, show their damage, and give up offsets of which no copy is left
+    Scrub(scrub::Args),
     /// Balance replicas, leaders and disk use over the brokers
     Balancer(ottla_commands::balancer::Args),
     /// Copy topics from another Kafka cluster at the same offsets, and switch over to the copies
@@ -181,6 +183,7 @@ fn main() -> ExitCode {
         Command::Records(args) => records::run(args),
         Command::Tier(args) => tier::run(args),
         Command::LogDirs(args) => log_dirs::run(args),
+        Command::Scrub(args) => scrub::run(args),
         Command::Balancer(args) => ottla_commands::balancer::run(args),
         Command::Mirrors(args) => ottla_commands::mirrors::run(args),
         Command::Reassign(args) => reassign::run(args),

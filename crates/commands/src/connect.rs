@@ -31,7 +31,7 @@ pub struct Options {
     #[arg(aliases = ["bootstrap-server", "bootstrap-servers", "broker-list"])]
     pub bootstrap: Option<String>,
     /// Bootstrap controllers as host:port, separated by commas; replaces --bootstrap for quorum, features, configs,
-    /// acls, cluster id, cluster health, cluster events and cluster report
+    /// acls, cluster id, cluster health, cluster events, cluster report, scrub status and scrub run --all
     #[arg(long, global = true, value_name = "SERVERS", help_heading = "Connection")]
     pub bootstrap_controller: Option<String>,
     /// The bootstrap brokers to use if neither an option nor a config names any.

@@ -60,8 +60,8 @@ fn hide_controller_option(path: &[&str], command: Command) -> Command {
     let Some(option) = command.get_arguments().find(|arg| is_option(arg)).cloned() else { return command };
     match path {
         // A subcommand's own option replaces the global one.
-        ["cluster"] => command.mut_subcommands(|child| match child.get_name() {
-            "brokers" | "history" | "list" | "can-stop" | "maintenance" | "retire" => {
+        ["cluster" | "scrub"] => command.mut_subcommands(|child| match child.get_name() {
+            "brokers" | "history" | "list" | "can-stop" | "maintenance" | "retire" | "accept-loss" => {
                 child.arg(option.clone().hide(true))
             }
             _ => child,

@@ -30,6 +30,7 @@ pub mod reassign;
 pub mod records;
 pub mod schemas;
 pub mod scripts;
+pub mod scrub;
 pub mod tier;
 pub mod tokens;
 pub mod topics;
