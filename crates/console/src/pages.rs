@@ -22,6 +22,7 @@ pub mod reassignments;
 pub mod record_deletion;
 mod remote_replication;
 pub mod schemas;
+pub mod scrub;
 mod selection;
 pub mod spread;
 pub mod topic;

@@ -14,8 +14,8 @@ use crate::guard::Access::{self, Change, Public, View};
 use crate::guard::{self, Handler};
 use crate::pages::{
     acls, balancer, broker_changes, brokers, clients, elections, events, group, group_changes, groups,
-    mirrors, overview, quotas, reassignments, record_deletion, schemas, spread, topic, topic_changes, topics,
-    transactions, users,
+    mirrors, overview, quotas, reassignments, record_deletion, schemas, scrub, spread, topic, topic_changes,
+    topics, transactions, users,
 };
 use crate::records::{browse, produce, tail, transfer};
 use crate::{assets, login};
@@ -37,6 +37,8 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/brokers/{broker}/start-maintenance", Change, |visit| Box::pin(broker_changes::start_maintenance(visit))),
     ("/brokers/{broker}/end-maintenance", Change, |visit| Box::pin(broker_changes::end_maintenance(visit))),
     ("/brokers/elect", Change, |visit| Box::pin(elections::elect(visit))),
+    ("/brokers/scrub", View, |visit| Box::pin(scrub::page(visit))),
+    ("/brokers/scrub/run", Change, |visit| Box::pin(scrub::run(visit))),
     ("/balancer", View, |visit| Box::pin(balancer::status(visit))),
     ("/balancer/plan", View, |visit| Box::pin(balancer::plan(visit))),
     ("/mirrors", View, |visit| Box::pin(mirrors::list(visit))),

@@ -11,7 +11,7 @@ use crate::ui::cell::Tone;
 /// The most failed brokers that a notice lists.
 const FAILURES_MAX: usize = 5;
 
-/// Returns the failure of a Diagnose request. A denial names the missing permission.
+/// Returns the failure of a request that needs DESCRIBE on the cluster. A denial names the missing permission.
 pub fn failure(error: Error) -> Failure {
     let is_denied = is_denied(&error);
     let failure = Failure::from(error);

@@ -14,6 +14,7 @@ use ottla_admin::utc::Timestamp;
 
 use super::brokers::{self, Marks};
 use super::busiest::Busiest;
+use super::scrub;
 use crate::history::{Point, Subject, sampling};
 use crate::session::Session;
 use crate::ui::blocks::{Figures, Notes, Notice};
@@ -97,11 +98,8 @@ fn figures(health: &Health, internal: &InternalTopics) -> Figures {
         )
         .with("Topics", count(health.metadata.topics.len(), topics))
         .with("Partitions", count(health.partitions(), partitions));
-    health::with_alarms(
-        figures,
-        &Reach::of(health),
-        health.metadata.topics.values().flat_map(|topic| &topic.partitions),
-    )
+    let partitions = health.metadata.topics.values().flat_map(|topic| &topic.partitions);
+    scrub::with_figure(health::with_alarms(figures, &Reach::of(health), partitions), health)
 }
 
 /// Returns the charts from `since_ms` on. The brokers' history precedes the session's own samples.

@@ -9,5 +9,6 @@ mod load;
 mod operations;
 mod records;
 mod schemas;
+mod scrub;
 mod security;
 mod topics;

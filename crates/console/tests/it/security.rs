@@ -11,7 +11,7 @@ use ottla_testing::{ApiKey, ErrorCode, Fault, TestBroker};
 use crate::browser::{Browser, Page, World};
 
 /// Every path that changes the cluster.
-const CHANGES: [&str; 28] = [
+const CHANGES: [&str; 29] = [
     "/new-topic",
     "/topics/t/copy",
     "/topics/t/produce",
@@ -35,6 +35,7 @@ const CHANGES: [&str; 28] = [
     "/topics/t/replication",
     "/topics/t/delete-records",
     "/brokers/elect",
+    "/brokers/scrub/run",
     "/brokers/1/configure",
     "/brokers/1/retire",
     "/brokers/1/cancel-retirement",
@@ -139,6 +140,7 @@ async fn read_only_console_rejects_every_change_and_offers_none() {
             "/clients/connections",
             "/brokers",
             "/brokers/1",
+            "/brokers/scrub",
             "/balancer",
             "/reassignments",
         ] {
@@ -298,10 +300,12 @@ async fn user_without_rights_sees_nothing_until_an_acl_allows_it() {
         "/users",
         "/quotas",
         "/brokers/1",
+        "/brokers/scrub",
         "/group?id=g",
     ] {
         eve.get(path).await.shows(403, "Not permitted");
     }
+    eve.fill("/brokers/scrub/run", &[]).await.shows(403, "Not permitted");
     eve.confirm("/new-topic", &[("name", "mine")]).await.shows(403, "Not permitted");
 
     let acl = |operation| {
