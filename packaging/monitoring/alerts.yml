@@ -55,6 +55,25 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} offline log directories."
+      - alert: OttlaOffsetsLost
+        expr: ottla_scrub_damaged_ranges{state="lost"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} damaged ranges of which no copy is left. `ottla scrub status` names them."
+      - alert: OttlaRepairWaiting
+        expr: ottla_scrub_damaged_ranges{state="waiting"} > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot repair {{ $value }} damaged ranges. `ottla scrub status` names the cause."
+      - alert: OttlaDamageFound
+        # A counter that is above zero at its first scrape, as after a finding at startup, has no increase.
+        expr: >
+          increase(ottla_scrub_damage_found_total[1h]) > 0
+          or (ottla_scrub_damage_found_total > 0 unless ottla_scrub_damage_found_total offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damage of the kind {{ $labels.kind }}. Its log names the file; replace that disk."
       - alert: OttlaDiskAlmostFull
         expr: ottla_log_dir_usable_bytes / ottla_log_dir_size_bytes < 0.1
         for: 5m

@@ -106,6 +106,7 @@ fn scrapes_and_alerts() -> Result<()> {
             "lag-alerts.yml",
             "mirror-alerts.yml",
             "remote-replication-alerts.yml",
+            "scrub-alerts.yml",
         ]
         .map(|name| testdata.join(name)),
     );
