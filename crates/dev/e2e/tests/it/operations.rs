@@ -32,6 +32,7 @@ pub const TESTS: &[Named] = &[
         follow(Implementation::Ottla, &[CLUSTER, START_LOAD, "operations/lost-quorum", CHECK_LOAD])
     }),
     ("balancer", || follow(Implementation::Ottla, &[CLUSTER, "operations/balancer"])),
+    ("scrub", || follow(Implementation::Ottla, &[CLUSTER, "operations/scrub"])),
     ("security", || follow(Implementation::under_test(), &["operations/security"])),
     ("securing_running_cluster", || {
         follow(Implementation::Ottla, &[CLUSTER, "operations/securing-running-cluster"])
