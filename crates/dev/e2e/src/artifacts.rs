@@ -246,6 +246,11 @@ pub fn go_registry_client() -> Result<PathBuf> {
     go_program("go-registry", "./registry")
 }
 
+/// Returns the program that prints a topic's records with franz-go, compiled.
+pub fn go_reader() -> Result<PathBuf> {
+    go_program("go-reader", "./reader")
+}
+
 fn go_program(name: &str, package: &str) -> Result<PathBuf> {
     let source = crate_dir().join("clients/go");
     let mut inputs = sorted(&source.join(package), "go")?;
@@ -263,7 +268,7 @@ fn go_program(name: &str, package: &str) -> Result<PathBuf> {
 /// Returns a directory with the KafkaJS client and its packages.
 pub fn kafkajs_client() -> Result<PathBuf> {
     // Without install scripts, npm does not compile the librdkafka of the other client in that project.
-    node_project("kafkajs", "clients/node", &["client.js"], &["--ignore-scripts"])
+    node_project("kafkajs", "clients/node", &["client.js", "reader.js"], &["--ignore-scripts"])
 }
 
 /// Returns a directory with the node-rdkafka client and its packages.

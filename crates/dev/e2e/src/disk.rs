@@ -60,6 +60,11 @@ impl Mount {
         run(&format!("mount -o loop {} {}", self.image.display(), self.dir.display()))
     }
 
+    /// Returns the file behind a loop device. A write to it changes the disk, but not the cached pages of its files.
+    pub fn image(&self) -> &Path {
+        &self.image
+    }
+
     /// Fills the disk completely with one file next to the logs.
     pub fn fill(&self) -> Result<()> {
         let mut file =

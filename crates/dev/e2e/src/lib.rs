@@ -30,6 +30,7 @@ pub mod registry;
 pub mod relay;
 pub mod scenario;
 pub mod scripts;
+pub mod scrub;
 pub mod security;
 pub mod tier;
 pub mod tools;

@@ -18,7 +18,7 @@ use crate::disk::{Disk, Mount};
 use crate::security::{self, ADMIN, Installation, Security};
 use crate::tier::{self, Need};
 use crate::wire::{Access, Connection, api_versions_request};
-use crate::{artifacts, process, tools};
+use crate::{artifacts, process, scrub, tools};
 
 /// Whose program serves the directory.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -103,6 +103,8 @@ pub struct Launcher {
     pub environment: Vec<(String, String)>,
     /// A binary of Ottla that replaces the one under test.
     pub binary: Option<PathBuf>,
+    /// Whether the test damages the node's files, which exempts the node from [`scrub`].
+    pub expects_damage: bool,
 }
 
 /// One node with its directory; killed and removed on drop.
@@ -376,6 +378,11 @@ impl Node {
                 if let Ok(threads) = std::env::var("E2E_THREADS") {
                     words.extend(["--override".into(), format!("num.request.threads={threads}")]);
                 }
+                if self.is_scrubbed() {
+                    words.extend(
+                        scrub::CONFIGS.into_iter().flat_map(|it| ["--override", it]).map(String::from),
+                    );
+                }
                 if std::env::var_os("E2E_MOVE").is_some() {
                     words.extend(["--override".into(), "test.move.connections=true".into()]);
                 }
@@ -388,6 +395,10 @@ impl Node {
         command.stdout(log.try_clone().context("share the node's log")?).stderr(log);
         self.child = Some(process::spawn(command)?);
         Ok(())
+    }
+
+    fn is_scrubbed(&self) -> bool {
+        scrub::is_enabled() && !self.launcher.expects_damage
     }
 
     fn await_ready(&mut self) -> Result<()> {
@@ -624,8 +635,9 @@ impl Drop for Node {
             let _ = child.kill();
             let _ = child.wait();
         }
+        let has_finding = self.is_scrubbed() && scrub::record(&self.log_file());
         // E2E_KEEP=1 keeps the directory for debugging.
-        if std::env::var_os("E2E_KEEP").is_some() {
+        if has_finding || std::env::var_os("E2E_KEEP").is_some() {
             self.keep();
         }
         drop(self.mount.take());

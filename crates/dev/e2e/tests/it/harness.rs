@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::scenario::{Scenario, Tools};
-use ottla_e2e::{artifacts, world};
+use ottla_e2e::{artifacts, scrub, world};
 
 use crate::{Named, needs};
 
@@ -14,6 +14,7 @@ pub const TESTS: &[Named] = &[
     ("step_fails_for_api_that_only_kafka_offers", step_fails_for_api_that_only_kafka_offers),
     ("step_fails_for_api_that_only_ottla_offers", step_fails_for_api_that_only_ottla_offers),
     ("recording_is_rejected_after_its_scenario_changed", recording_is_rejected_after_its_scenario_changed),
+    ("logged_damage_fails_its_test", logged_damage_fails_its_test),
     ("every_declared_need_matches_a_test", every_declared_need_matches_a_test),
 ];
 
@@ -61,6 +62,13 @@ fn recording_is_rejected_after_its_scenario_changed() -> Result<()> {
     let scenario = Scenario::parse("harness", "kafka-topics --list", Duration::ZERO)?;
     scenario.expect("$ kafka-topics --list\nexit 0\n")?;
     fails_with(scenario.expect("$ kafka-topics --describe\nexit 0\n").map(drop), "out of date")
+}
+
+fn logged_damage_fails_its_test() -> Result<()> {
+    let log = tempfile::NamedTempFile::new()?;
+    std::fs::write(&log, "INFO started\nWARN found damage in t-0\n")?;
+    ensure!(scrub::record(log.path()), "the finding was not recorded");
+    fails_with(scrub::check_test(), "WARN found damage in t-0")
 }
 
 fn every_declared_need_matches_a_test() -> Result<()> {

@@ -23,8 +23,9 @@ const STALE_BROKER_EPOCH: i16 = 77;
 fn three_nodes() -> Result<()> {
     let mut shape = Shape::of(&[Implementation::under_test(); 3]);
     shape.extra = "metadata.log.max.record.bytes.between.snapshots=4096\n".into();
-    let mut cluster = Cluster::start(&shape)?;
-    let outcome = refuse_all(&mut cluster);
+    let mut cluster = Cluster::formatted(&shape)?;
+    (1..=3).for_each(|id| cluster.node_mut(id).launcher.expects_damage = true);
+    let outcome = cluster.launch(&[1, 2, 3]).and_then(|()| refuse_all(&mut cluster));
     cluster.explained(outcome)
 }
 
@@ -165,7 +166,7 @@ fn another_directory(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
 }
 
 /// A byte of the leader's log is flipped before a follower has fetched it. The follower must accept nothing from there
-/// on, and resume once the byte is restored.
+/// on, and resume once the byte is restored. Ottla's leader restores it from the third replica.
 fn corrupt_fetch(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     // Of a partition that another node leads.
     cluster.kill(&[3])?;
@@ -187,6 +188,11 @@ fn corrupt_fetch(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     file.read_exact_at(&mut byte, position).context("read a byte")?;
     file.write_all_at(&[!byte[0]], position).context("flip a byte")?;
     cluster.launch(&[3])?;
+    if cluster.node(leader).implementation() == Implementation::Ottla {
+        await_logged(cluster, leader, &[ottla_e2e::scrub::FINDING])?;
+        cluster.await_in_sync()?;
+        return cluster.compare_logs(&format!("{TOPIC}-0"), &[1, 2, 3]).map(drop);
+    }
     await_logged(cluster, 3, &["corrupt", "Corrupt", "CRC", "crc", "checksum", "invalid messages"])?;
     let (_, after) = cluster.compare_logs(&format!("{TOPIC}-0"), &[3])?;
     ensure!(before == after, "the follower took a corrupt batch: it ended at {before:?}, now at {after:?}");

@@ -34,6 +34,7 @@ mod packages;
 mod readme;
 mod registry_clients;
 mod remote_replication;
+mod repair;
 mod rollback;
 mod scripts;
 mod sections;
@@ -58,7 +59,7 @@ use std::thread;
 use std::time::Instant;
 
 use libtest_mimic::{Arguments, Trial};
-use ottla_e2e::{artifacts, recording, tier, world};
+use ottla_e2e::{artifacts, recording, scrub, tier, world};
 
 type Test = fn() -> anyhow::Result<()>;
 
@@ -96,6 +97,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("disks", disks::TESTS),
     ("failures", failures::TESTS),
     ("journal", journal::TESTS),
+    ("repair", repair::TESTS),
     ("lost_quorum", lost_quorum::TESTS),
     ("balancer", balancer::TESTS),
     ("mixed", mixed::TESTS),
@@ -182,6 +184,10 @@ fn main() -> ExitCode {
     }
     let conclusion = libtest_mimic::run(&arguments, trials);
     world::close();
+    if let Err(error) = scrub::check_run() {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
+    }
     if !left_out.is_empty() {
         eprintln!("{} tests are left to `cargo xtask e2e --full`:\n{}", left_out.len(), left_out.join("\n"));
     }
@@ -223,7 +229,7 @@ fn start_in_background(tests: Vec<(String, Test)>) -> Vec<Trial> {
 
 fn timed(name: &str, test: Test) -> Result<(), String> {
     let started = Instant::now();
-    let outcome = test().map_err(|error| format!("{error:#}"));
+    let outcome = test().and(scrub::check_test()).map_err(|error| format!("{error:#}"));
     eprintln!("e2e: {name} took {:.1} s", started.elapsed().as_secs_f64());
     if let Err(error) = &outcome {
         // Printed at once, so that the log of a long run shows the failure where it happened.

@@ -5,8 +5,18 @@ use ottla_e2e::tier::Need;
 use crate::needs;
 
 /// The suites that inject faults or send hostile input.
-const FAULT_SUITES: [&str; 9] =
-    ["crashes", "faults", "disks", "failures", "soak", "disk_changes", "intruders", "hostile", "tiering"];
+const FAULT_SUITES: [&str; 10] = [
+    "crashes",
+    "faults",
+    "disks",
+    "failures",
+    "soak",
+    "disk_changes",
+    "intruders",
+    "hostile",
+    "tiering",
+    "repair",
+];
 
 /// Returns the section of the test with this name.
 pub fn of(test: &str) -> &'static str {

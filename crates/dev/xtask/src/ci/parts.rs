@@ -75,9 +75,12 @@ pub const PARTS: &[Part] = &[
     part("rustdoc", Both(Packages), &[], rustdoc),
     Part { is_background: true, ..part("simulator", Both(Faults), &[], sim::run_fresh_seeds) },
     part("black-box", Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
-    part("black-box-faults", Full(Faults), &[CLIENTS, CLUSTERS, OBJECT_STORES], || {
-        run(&mut black_box("faults")?)
-    }),
+    part(
+        "black-box-faults",
+        Full(Faults),
+        &[CLIENTS, CLUSTERS, OBJECT_STORES, &[Program("strace"), Program("fincore")]],
+        || run(&mut black_box("faults")?),
+    ),
     part("black-box-kafka", Full(Kafka), &[CLIENTS, CLUSTERS, OBJECT_STORES], || {
         run(&mut black_box("kafka")?)
     }),
@@ -87,8 +90,10 @@ pub const PARTS: &[Part] = &[
         &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, PROMETHEUS, CHROMIUM],
         black_box_packages,
     ),
-    part("eight-threads", Full(Faults), &[CLIENTS, CLUSTERS], || suites_with("E2E_THREADS", "8")),
-    part("moving-connections", Full(Faults), &[CLIENTS, CLUSTERS], || suites_with("E2E_MOVE", "1")),
+    part("eight-threads", Full(Faults), &[CLIENTS, CLUSTERS], || {
+        suites_with(&[("E2E_THREADS", "8"), ("E2E_SCRUB", "1")])
+    }),
+    part("moving-connections", Full(Faults), &[CLIENTS, CLUSTERS], || suites_with(&[("E2E_MOVE", "1")])),
     part("schemas", Full(Kafka), &[&[Program("mvn"), Program("unzip")]], || {
         schemas::run(schemas::Args { kafka_version: schemas::KAFKA_VERSION.into() })
     }),
@@ -152,16 +157,16 @@ fn black_box_packages() -> Result<()> {
     run(black_box("packages")?.env("OTTLA_GSSAPI_BIN", gssapi))
 }
 
-/// Runs the crash, fault and client suites with a variable that changes the threads of the nodes.
-fn suites_with(variable: &str, value: &str) -> Result<()> {
+/// Runs the crash, fault and client suites with variables that change how the nodes are started.
+fn suites_with(variables: &[(&str, &str)]) -> Result<()> {
     let mut failed = Vec::new();
     for suite in ["crashes::", "faults::", "failures::", "clients::", "clients_suite::"] {
         let arguments = [suite, "--skip", "_apache"].map(String::from).into();
-        if run(e2e::prepare(&e2e::Args { full: true, arguments })?.env(variable, value)).is_err() {
+        if run(e2e::prepare(&e2e::Args { full: true, arguments })?.envs(variables.iter().copied())).is_err() {
             failed.push(suite);
         }
     }
-    ensure!(failed.is_empty(), "these suites failed with {variable}={value}: {}", failed.join(", "));
+    ensure!(failed.is_empty(), "these suites failed with {variables:?}: {}", failed.join(", "));
     Ok(())
 }
 
@@ -186,7 +191,8 @@ fn ruff() -> Result<()> {
 
 fn go_vet() -> Result<()> {
     // gofmt succeeds even if it prints a difference.
-    let script = "go vet ./login ./member ./registry && ! gofmt -d login member registry | grep .";
+    let script =
+        "go vet ./login ./member ./reader ./registry && ! gofmt -d login member reader registry | grep .";
     run(Command::new("sh")
         .args(["-c", script])
         .current_dir(command::root().join("crates/dev/e2e/clients/go")))
