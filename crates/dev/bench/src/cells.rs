@@ -48,6 +48,7 @@ fn timed() -> Vec<Cell> {
         // On nodes with other configs.
         vec![compaction::cell(), topic_changes::cell()],
         crate::tiering::cells(),
+        crate::scrub::cells(),
         crate::schemas::cells(),
         metrics::cells(),
         groups::cells(),

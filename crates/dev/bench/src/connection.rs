@@ -6,12 +6,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use ottla_model::{ErrorCode, Uuid};
+use ottla_model::{ConfigResourceType, ErrorCode, Uuid};
 use ottla_protocol::api::api_versions::{ApiVersion, ApiVersionsRequest};
 use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::api::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponsePartition};
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -279,6 +282,27 @@ impl Connection {
             ..MetadataRequest::default()
         };
         Ok(self.call_up_to(&request, 12)?.topics.pop().map(|topic| topic.partitions).unwrap_or_default())
+    }
+
+    pub fn set_configs(
+        &mut self,
+        kind: ConfigResourceType,
+        name: &str,
+        configs: &[(&str, &str)],
+    ) -> Result<()> {
+        let set = |&(name, value): &(&str, &str)| AlterableConfig {
+            name: name.into(),
+            value: Some(value.into()),
+            ..Default::default()
+        };
+        let configs = configs.iter().map(set).collect();
+        let resource =
+            AlterConfigsResource { resource_type: kind as i8, resource_name: name.into(), configs };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let errors: Vec<i16> =
+            self.call(&request, 1)?.responses.iter().map(|result| result.error_code).collect();
+        ensure!(errors == [0], "alter {name}: errors {errors:?}");
+        Ok(())
     }
 
     pub fn delete_topic(&mut self, topic: &Topic) -> Result<()> {

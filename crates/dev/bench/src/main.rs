@@ -42,6 +42,7 @@ mod repeat;
 mod report;
 mod scale;
 mod schemas;
+mod scrub;
 mod security;
 mod startup;
 mod steal;

@@ -6,10 +6,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use ottla_model::ConfigResourceType;
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
-use ottla_protocol::api::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
 
 use crate::bench::Bench;
 use crate::cell::{Cell, OTTLA};
@@ -25,8 +23,6 @@ const ROUNDS: usize = 8;
 /// The number of topics in one request while the node is being filled.
 const FILL_BATCH: usize = 500;
 const RATIO_MAX: f64 = 3.0;
-const TOPIC_RESOURCE: i8 = 2;
-const SET: i8 = 0;
 
 pub fn cell() -> Cell {
     Cell::alone("topic-changes", OTTLA, run)
@@ -100,19 +96,6 @@ fn measure(subject: &Subject, connection: &mut Connection, label: &str, rounds: 
 
 /// Changes one config that only the broker uses, and one that the controller also acts on.
 fn alter(connection: &mut Connection, topic: &Topic) -> Result<()> {
-    let set = |(name, value): (&str, &str)| AlterableConfig {
-        name: name.into(),
-        config_operation: SET,
-        value: Some(value.into()),
-    };
-    let resource = AlterConfigsResource {
-        resource_type: TOPIC_RESOURCE,
-        resource_name: topic.name.as_str().into(),
-        configs: [("retention.ms", "86400000"), ("min.insync.replicas", "2")].map(set).into(),
-    };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let errors: Vec<i16> =
-        connection.call(&request, 1)?.responses.iter().map(|result| result.error_code).collect();
-    ensure!(errors == [0], "alter {}: errors {errors:?}", topic.name);
-    Ok(())
+    let configs = [("retention.ms", "86400000"), ("min.insync.replicas", "2")];
+    connection.set_configs(ConfigResourceType::Topic, &topic.name, &configs)
 }
