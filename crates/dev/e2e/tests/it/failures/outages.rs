@@ -110,6 +110,7 @@ pub fn deleted_partition() -> Result<()> {
 
 /// Broker 3 returns first. It must not lead, because the others would truncate their logs.
 fn expect_withdrawal(cluster: &mut Cluster) -> Result<()> {
+    cluster.node_mut(3).launcher.expects_damage = true;
     cluster.launch(&[3])?;
     stays_leaderless(cluster)?;
     ensure!(cluster.node(3).logged().contains("registering again"), "broker 3 has withdrawn no claim");

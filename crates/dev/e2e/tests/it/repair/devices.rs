@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::cluster::Shape;
@@ -82,7 +83,11 @@ fn with_read_errors(node: &Node, files: &[PathBuf], work: impl FnOnce() -> Resul
     });
     let outcome = attached.and_then(|()| work());
     process::signal(strace.id(), Signal::TERM)?;
-    strace.wait()?;
+    // strace can hang while it detaches from a process that is exiting.
+    if process::wait(&mut strace, Duration::from_secs(5))?.is_none() {
+        strace.kill()?;
+        strace.wait()?;
+    }
     outcome
 }
 
