@@ -379,13 +379,10 @@ async fn wiped_controller_recovers_from_a_complete_snapshot() {
     let file = std::fs::OpenOptions::new().write(true).open(of_active.join(newest.file_name())).unwrap();
     file.set_len(file.metadata().unwrap().len() - 5).unwrap();
 
-    let start = tokio::spawn(RunningNode::start(cluster.config(wiped)));
-    while newest_snapshot(&of_active) == newest.end {
-        cluster.create_topic(other, &format!("topic-{topics}")).await;
-        topics += 1;
-    }
-    cluster.nodes[wiped - 1] = Some(within(start).await.unwrap().unwrap());
-    cluster.await_topic(wiped, &format!("topic-{}", topics - 1)).await;
+    // The leader finds the damage, and writes a new snapshot before it is due.
+    cluster.launch(wiped).await;
+    cluster.create_topic(other, "later").await;
+    cluster.await_topic(wiped, "later").await;
     assert!(newest_snapshot(&of_wiped) > newest.end, "the truncated snapshot must be rejected");
     let described = cluster.describe_quorum(wiped).await;
     assert_eq!(described.observers.iter().map(|o| o.replica_id).collect::<Vec<_>>(), [wiped as i32]);

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_commit_log::disk::{CrashImage, read_file};
+use ottla_commit_log::disk::{CrashImage, SimDamage, read_file};
 use ottla_commit_log::{Disk, METADATA_TOPIC, MetaProperties, SimDisk, names};
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Records;
@@ -13,12 +13,16 @@ use ottla_protocol::api::create_topics::{
 };
 use ottla_protocol::api::fetch::{FetchResponse, FetchableTopicResponse, PartitionData};
 use ottla_protocol::api::produce::PartitionProduceData;
+use ottla_protocol::api::scrub::{
+    ACTION_ACCEPT_LOSS, ACTION_RUN, ACTION_STATUS, STATE_LOST, ScrubOffsets, ScrubRequest, ScrubTopic,
+};
 use ottla_server::environment::Environment;
 use tokio::net::TcpListener;
 
 use crate::cluster::within;
 use crate::node::{Client, TestNode};
 use crate::replication::{FakeLeader, PEER, Peer, Received, produce, stamped};
+use crate::tiering_state::send;
 
 const PARTITIONS: i32 = 12;
 const REQUESTS: u64 = 200;
@@ -211,4 +215,36 @@ async fn failed_journal_rejects_its_appends_and_takes_the_directory_offline() {
         left.contains(&names::journal_file(0)) && !left.contains(&".kafka_cleanshutdown".into()),
         "{left:?}"
     );
+}
+
+/// Replay writes by position, and an accepted loss moves the later batches of its segment.
+#[tokio::test(flavor = "multi_thread")]
+async fn replay_leaves_a_swapped_segment_unchanged() {
+    let mut fixture = Fixture::start("", FSYNC, None).await;
+    within(fixture.warm_up()).await;
+    let path = fixture.node.data_dir().join("t-0/00000000000000000000.log");
+    fixture.disk.damage(&path, SimDamage::Flip { position: 100, mask: 1 }).unwrap();
+    let request = |action| ScrubRequest {
+        action,
+        topics: Some(vec![ScrubTopic { name: "t".into(), partitions: Some(vec![0]) }]),
+        force: false,
+        confirmed: vec![ScrubOffsets { first_offset: 0, last_offset: 0 }],
+    };
+    let mut state = send(&mut fixture.client, &request(ACTION_RUN)).await;
+    within(async {
+        while state.damage.iter().all(|it| *it.state != *STATE_LOST) {
+            state = send(&mut fixture.client, &request(ACTION_STATUS)).await;
+        }
+    })
+    .await;
+    fixture.produce(5).await;
+    assert_eq!(send(&mut fixture.client, &request(ACTION_ACCEPT_LOSS)).await.losses.len(), 1);
+    fixture.produce(5).await;
+    let before = (log_ends(&fixture.node), read_file(&fixture.disk, &path).unwrap());
+
+    let disk = fixture.disk.crash(CrashImage::LoseUnsynced);
+    let node = fixture.node.restart_with_in(environment(&disk), "").await;
+    assert_eq!((log_ends(&node), read_file(&disk, &path).unwrap()), before);
+    assert!(node.running.node.broker().log_dirs.opened()[0].dir.findings().is_empty());
+    node.running.stop().await;
 }

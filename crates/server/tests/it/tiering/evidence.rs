@@ -110,7 +110,7 @@ async fn damaged_segment_is_not_copied_and_goes_with_the_total_retention() {
     let file = std::fs::File::options().write(true).open(path).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&file, &[0xff], 500).unwrap();
     write(&mut client, 0, 41..50).await;
-    until(async || problem(&node).is_some_and(|it| it.contains("the batch at position 0 is damaged"))).await;
+    until(async || problem(&node).is_some_and(|it| it.contains("at position 0 (offsets 40 to 40)"))).await;
     assert_eq!(segments(&store).len(), 10);
     configure(&mut client, &[("retention.bytes", "6000")]).await;
     until(async || list(&mut client, LATEST_TIERED).await == Ok(47) && problem(&node).is_none()).await;
