@@ -205,7 +205,9 @@ impl Inspection {
             match self.header_after(distance)?.filter(|next| self.fits(next)) {
                 // A torn write may follow the recovery point.
                 None => {
-                    return Ok(is_explained || offset == self.expected.batch_end && offset < self.expected.end);
+                    return Ok(
+                        is_explained || offset == self.expected.batch_end && offset < self.expected.end
+                    );
                 }
                 Some(next) if next.base_offset < offset => return Ok(false),
                 Some(next) if next.base_offset == offset || is_explained => break,

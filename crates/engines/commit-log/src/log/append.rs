@@ -200,7 +200,7 @@ impl Log {
         let size = batch.size_bytes() as u64;
         if self.is_roll_due(&header, size, now) && self.may_roll(&header, size)? {
             self.write_staged()?;
-            let rolled = self.roll_at(header.base_offset, now);
+            let rolled = self.roll_for(&header, now);
             self.or_discard(rolled)?;
         }
         let active = &mut self.active;
@@ -295,10 +295,11 @@ impl Log {
             )
     }
 
-    /// Rolls to a segment that begins at the next batch, which may be past the log end in a compacted log.
-    fn roll_at(&mut self, base_offset: Offset, now: Millis) -> Result<(), StorageError> {
-        if base_offset > self.next_offset {
-            self.next_offset = base_offset;
+    /// Rolls to a segment for the next batch, which may be past the log end. In a compacted log the new segment
+    /// includes that gap if it can, because recovery must take a gap between segments for a lost tail.
+    fn roll_for(&mut self, next: &BatchHeader, now: Millis) -> Result<(), StorageError> {
+        if !self.config.cleanup_compact || next.last_offset() - self.next_offset > i64::from(i32::MAX) {
+            self.next_offset = self.next_offset.max(next.base_offset);
         }
         self.roll(now)
     }
