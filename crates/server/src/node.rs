@@ -187,6 +187,10 @@ impl RunningNode {
             (tier, schemas, mirror_access),
         );
         context.files.findings().watch(broker.repairs.signals().watcher());
+        #[cfg(feature = "planted-bugs")]
+        if let Some(bug) = hook.as_ref().and_then(|hook| hook.repair_bug()) {
+            broker.repairs.planted_bug.get_or_init(|| bug);
+        }
         let node = Node::new(
             broker,
             running.metadata.clone(),

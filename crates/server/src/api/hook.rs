@@ -34,4 +34,10 @@ pub trait RequestHook: Debug + Send + Sync {
     fn keeps_mirrored_producer_ids(&self) -> bool {
         false
     }
+
+    /// Returns the planted bug of the node's repairs.
+    #[cfg(feature = "planted-bugs")]
+    fn repair_bug(&self) -> Option<crate::broker::repair::RepairBug> {
+        None
+    }
 }

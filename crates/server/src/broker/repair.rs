@@ -45,6 +45,19 @@ pub struct Repairs {
     /// Held during an attempt.
     turn: Mutex<Blockers>,
     pub counts: RepairCounts,
+    /// Set only by the simulator.
+    #[cfg(feature = "planted-bugs")]
+    pub planted_bug: std::sync::OnceLock<RepairBug>,
+}
+
+/// A planted bug of the simulator.
+#[cfg(feature = "planted-bugs")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RepairBug {
+    /// A compacted range gets the batches that one source has for its offsets.
+    SpliceCompacted,
+    /// The leader epochs of a replica outside the ISR are not compared.
+    AcceptDiverged,
 }
 
 /// For each partition and source, the offset at which the last copy of a prefix failed. The next one checks it first.
@@ -56,6 +69,27 @@ pub struct RepairCounts {
     pub local: AtomicU64,
     pub replica: AtomicU64,
     pub tier: AtomicU64,
+    /// The same ranges, indexed by [`RepairMethod`].
+    pub by_method: [AtomicU64; RepairMethod::ALL.len()],
+}
+
+/// How a range has been repaired.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum RepairMethod {
+    PageCache,
+    /// It needed no batch, or only the leader epoch that the log has recorded.
+    Rewrite,
+    Splice,
+    /// A splice of offsets for which the log had no bytes.
+    GapFill,
+    /// It is compacted, and the sources had the very batches.
+    SameBatches,
+    PrefixCopy,
+}
+
+impl RepairMethod {
+    pub const ALL: [Self; 6] =
+        [Self::PageCache, Self::Rewrite, Self::Splice, Self::GapFill, Self::SameBatches, Self::PrefixCopy];
 }
 
 /// The events that start attempts.
@@ -120,6 +154,8 @@ impl Repairs {
             signals,
             turn: Mutex::default(),
             counts: RepairCounts::default(),
+            #[cfg(feature = "planted-bugs")]
+            planted_bug: Default::default(),
         })
     }
 

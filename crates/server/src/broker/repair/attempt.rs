@@ -21,7 +21,7 @@ use tracing::{error, info, warn};
 
 use super::rewrite::{close_segments_below, rewrite};
 use super::sources::{Batches, POLL_INTERVAL, Sources};
-use super::{Blockers, LossOutcome, Repairs};
+use super::{Blockers, LossOutcome, RepairMethod, Repairs};
 use crate::broker::partition::PartitionHandle;
 
 /// How long a first attempt waits for a follower's truncation, for a source's high watermark, and for the cleaner.
@@ -41,7 +41,7 @@ pub(super) struct Attempt<'a> {
 /// What has become of a range, or will with the rewrite.
 enum RangeOutcome {
     /// It has batches from these sources, or else local ones.
-    Patched(Vec<Source>),
+    Patched(RepairMethod, Vec<Source>),
     /// The log's prefix has been copied, which covers all ranges.
     Replaced(Source),
     /// No source has these offsets of a gap. Any others are from the sources.
@@ -93,6 +93,11 @@ impl<'a> Attempt<'a> {
                 .iter()
                 .for_each(|damage| self.set_status(&segment, damage, waiting(&cause, Vec::new())));
         }
+    }
+
+    #[cfg(feature = "planted-bugs")]
+    fn has_bug(&self, bug: super::RepairBug) -> bool {
+        self.repairs.planted_bug.get() == Some(&bug)
     }
 
     fn segment(&self, base_offset: Offset) -> Option<DamagedSegment> {
@@ -203,10 +208,10 @@ impl<'a> Attempt<'a> {
         sources: &[Source],
     ) -> Result<RangeOutcome, StorageError> {
         if run_long_here(|| repair.patch_from_cache(damage))? {
-            return Ok(RangeOutcome::Patched(Vec::new()));
+            return Ok(RangeOutcome::Patched(RepairMethod::PageCache, Vec::new()));
         } else if damage.offsets.start.max(self.handle.log_start_offset()) >= damage.offsets.end {
             repair.patch(damage, Holes::None);
-            return Ok(RangeOutcome::Patched(Vec::new()));
+            return Ok(RangeOutcome::Patched(RepairMethod::Rewrite, Vec::new()));
         } else if self.is_still_missing(damage, sources).await? {
             return Ok(RangeOutcome::Unrepaired(damage.repair.clone()));
         }
@@ -227,9 +232,16 @@ impl<'a> Attempt<'a> {
                         .fill(rule, damage.offsets.clone(), sources, Target::Repair(repair, damage))
                         .await?;
                     if rule == Rule::Same && repair.patch_as_stored(damage) {
-                        return Ok(RangeOutcome::Patched(outcome.used));
+                        return Ok(RangeOutcome::Patched(RepairMethod::SameBatches, outcome.used));
                     }
                     outcome
+                }
+                #[cfg(feature = "planted-bugs")]
+                Choice::CopyPrefix(source) if self.has_bug(super::RepairBug::SpliceCompacted) => {
+                    self.fill(Rule::Copy, damage.offsets.clone(), &[source], Target::Repair(repair, damage))
+                        .await?;
+                    repair.patch(damage, Holes::AsStored);
+                    return Ok(RangeOutcome::Patched(RepairMethod::Splice, vec![source]));
                 }
                 Choice::CopyPrefix(source) => match self.copy_prefix(repair, damage, source).await? {
                     Ok(()) => return Ok(RangeOutcome::Replaced(source)),
@@ -254,13 +266,16 @@ impl<'a> Attempt<'a> {
         is_compacted: bool,
     ) -> Result<RangeOutcome, StorageError> {
         let (holes, outcome) = match choice {
-            Choice::Splice => (Holes::None, RangeOutcome::Patched(last.used)),
+            Choice::Splice if damage.kind() == DamageKind::Gap => {
+                (Holes::None, RangeOutcome::Patched(RepairMethod::GapFill, last.used))
+            }
+            Choice::Splice => (Holes::None, RangeOutcome::Patched(RepairMethod::Splice, last.used)),
             Choice::ConfirmGap => (Holes::Confirmed, RangeOutcome::Confirmed(last.used, last.missing)),
             Choice::GiveUp(offsets) => (Holes::Lost(offsets), RangeOutcome::GivenUp { is_compacted }),
             choice => {
                 repair.discard();
                 if choice == Choice::RestoreEpoch && run_long_here(|| repair.patch_epoch(damage))? {
-                    return Ok(RangeOutcome::Patched(Vec::new()));
+                    return Ok(RangeOutcome::Patched(RepairMethod::Rewrite, Vec::new()));
                 }
                 return Ok(RangeOutcome::Unrepaired(self.status_of(choice, is_compacted)));
             }
@@ -373,6 +388,11 @@ impl<'a> Attempt<'a> {
                     let Some((batch, content)) = batches.front() else { break };
                     let local_epoch =
                         epochs.epoch_of(batch.header.last_offset()).unwrap_or(LeaderEpoch::NONE);
+                    #[cfg(feature = "planted-bugs")]
+                    let local_epoch = match self.has_bug(super::RepairBug::AcceptDiverged) {
+                        true => batch.header.leader_epoch,
+                        false => local_epoch,
+                    };
                     let offered = Offered {
                         offsets: batch.offsets.clone(),
                         content: *content,
@@ -393,19 +413,21 @@ impl<'a> Attempt<'a> {
     /// Logs and counts a range that is no longer damaged.
     fn report(&self, segment: &DamagedSegment, damage: &Damage, outcome: RangeOutcome) {
         let (path, offsets, counts) = (segment.path.display(), show(&damage.offsets), &self.repairs.counts);
-        let (sources, what) = match outcome {
-            RangeOutcome::Replaced(source) => {
-                (vec![source], "repaired a compacted range by copying the log's prefix")
-            }
+        let (method, sources, what) = match outcome {
+            RangeOutcome::Replaced(source) => (
+                RepairMethod::PrefixCopy,
+                vec![source],
+                "repaired a compacted range by copying the log's prefix",
+            ),
             RangeOutcome::Confirmed(sources, missing) => {
                 let offsets = missing.iter().map(show).collect::<Vec<_>>().join(", ");
                 warn!(%path, %offsets, "no other copy has the missing offsets; serving the log with a gap");
                 if sources.is_empty() {
                     return;
                 }
-                (sources, "repaired a part of a gap")
+                (RepairMethod::GapFill, sources, "repaired a part of a gap")
             }
-            RangeOutcome::Patched(sources) => (sources, "repaired a damaged range"),
+            RangeOutcome::Patched(method, sources) => (method, sources, "repaired a damaged range"),
             RangeOutcome::GivenUp { .. } | RangeOutcome::Unrepaired(_) => return,
         };
         let (count, source) = match sources.iter().map(Source::to_string).collect::<Vec<_>>().join(", ") {
@@ -414,7 +436,8 @@ impl<'a> Attempt<'a> {
             names => (&counts.replica, names),
         };
         count.fetch_add(1, Ordering::Relaxed);
-        info!(%path, %offsets, %source, "{what}");
+        counts.by_method[method as usize].fetch_add(1, Ordering::Relaxed);
+        info!(%path, %offsets, %source, ?method, "{what}");
     }
 
     /// Records why a range is not repaired, and logs that if it is new.
