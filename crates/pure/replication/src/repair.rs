@@ -139,11 +139,8 @@ impl RangeRepair {
         let have_all_responded = self.waiting_for.is_empty();
         let consent =
             self.consent.as_ref().filter(|it| it.is_forced || have_all_responded && *kind != RangeKind::Gap);
-        let is_given_up = consent.is_some_and(|consent| {
-            missing
-                .iter()
-                .all(|hole| consent.offsets.iter().any(|it| it.start <= hole.start && hole.end <= it.end))
-        });
+        let is_given_up =
+            consent.is_some_and(|consent| missing.iter().all(|hole| fill::includes(&consent.offsets, hole)));
         // In a compacted range, another replica's gap says nothing about a tombstone that a third one may have.
         let is_gap_confirmed = match is_compacted {
             true => have_all_responded && outcome.used.is_empty(),

@@ -34,6 +34,8 @@ pub enum Reply {
     Batch(Offered),
     /// Its own copy is damaged up to this offset.
     Damaged { until: Offset },
+    /// It has an unconfirmed gap up to this offset.
+    Gap { until: Offset },
     /// The offsets up to this one are outside its log.
     Outside { until: Offset },
     /// It has not responded, or its high watermark is too low.
@@ -73,6 +75,8 @@ pub struct Fill {
     log_start: Offset,
     /// The offsets that the local log is known to lack.
     confirmed: Vec<Range<Offset>>,
+    /// The gaps that the logs of other replicas have shown.
+    replica_gaps: Vec<Range<Offset>>,
     outcome: FillOutcome,
 }
 
@@ -87,7 +91,7 @@ pub struct FillOutcome {
     pub silent: Vec<Source>,
     /// The sources that lack a part of the range for another reason than compaction, with its first offset.
     pub incomplete: Vec<(Source, Offset)>,
-    /// Whether a replica's log includes the range, and has a gap or damage in it too.
+    /// Whether each missing range is a gap in another replica too. Damaged batches are none: they had records.
     pub is_lacked_by_replica: bool,
     pub saw_gap: bool,
     pub saw_compacted_batch: bool,
@@ -131,7 +135,7 @@ impl Fill {
             saw_gap: false,
             saw_compacted_batch: false,
         };
-        Self { sources, unfilled: offsets, log_start, confirmed, outcome }
+        Self { sources, unfilled: offsets, log_start, confirmed, replica_gaps: Vec::new(), outcome }
     }
 
     /// Returns the source and the offset of the next read, or `None` at the end. [`Self::apply`] must follow.
@@ -146,7 +150,7 @@ impl Fill {
         let resumes_at = match reply {
             Reply::Batch(batch) if batch.offsets.start > offset => {
                 self.outcome.saw_gap = true;
-                self.outcome.is_lacked_by_replica |= source.replica().is_some();
+                self.replica_gaps.extend(source.replica().map(|_| offset..batch.offsets.start));
                 batch.offsets.start
             }
             Reply::Batch(batch) if !self.belongs(source, &batch) => {
@@ -164,11 +168,11 @@ impl Fill {
                 self.outcome.saw_compacted_batch |= batch.content == Content::Compacted;
                 batch.offsets.end
             }
-            Reply::Damaged { until } => {
-                self.outcome.is_lacked_by_replica |= source.replica().is_some();
+            Reply::Gap { until } => {
+                self.replica_gaps.push(offset..until);
                 self.lacks(source, offset..until)
             }
-            Reply::Outside { until } => self.lacks(source, offset..until),
+            Reply::Damaged { until } | Reply::Outside { until } => self.lacks(source, offset..until),
             Reply::Silent => {
                 self.outcome.silent.push(source);
                 Offset::MAX
@@ -206,7 +210,7 @@ impl Fill {
     }
 
     fn is_confirmed(&self, offsets: &Range<Offset>) -> bool {
-        self.confirmed.iter().any(|it| it.start <= offsets.start && offsets.end <= it.end)
+        includes(&self.confirmed, offsets)
     }
 
     fn skip_to(&mut self, end: Offset) {
@@ -222,6 +226,8 @@ impl Fill {
 
     pub fn finish(mut self) -> FillOutcome {
         self.skip_to(self.unfilled.end);
+        self.outcome.is_lacked_by_replica =
+            self.outcome.missing.iter().all(|hole| includes(&self.replica_gaps, hole));
         self.outcome
     }
 }
@@ -231,4 +237,9 @@ impl FillOutcome {
     pub fn is_intact(&self, source: Source) -> bool {
         !self.silent.contains(&source) && self.incomplete.iter().all(|(known, _)| *known != source)
     }
+}
+
+/// Returns whether one of `ranges` has all of `offsets`.
+pub(super) fn includes(ranges: &[Range<Offset>], offsets: &Range<Offset>) -> bool {
+    ranges.iter().any(|it| it.start <= offsets.start && offsets.end <= it.end)
 }

@@ -2,4 +2,5 @@
 
 mod invariants;
 mod properties;
+mod repair;
 mod scenario;

@@ -118,6 +118,9 @@ impl<'a> Sources<'a> {
                     _ => Miss::Behind("is catching up".to_owned()),
                 }
             }
+            ErrorCode::CorruptMessage if data.high_watermark > offset.0 => {
+                Miss::Reply(Reply::Gap { until: Offset(data.high_watermark) })
+            }
             ErrorCode::CorruptMessage => {
                 Miss::Reply(Reply::Damaged { until: Offset(data.last_stable_offset) })
             }

@@ -2,10 +2,11 @@
 //!
 //! The records are verified whatever their age. A damaged range is CORRUPT_MESSAGE at once, because two replicas would
 //! otherwise wait for each other. The last stable offset of that response is the offset after the range.
+//! So is its high watermark, if the range is a gap that may never have had records.
 
 use std::sync::Arc;
 
-use ottla_commit_log::{ReadError, ReadLimit, StorageError};
+use ottla_commit_log::{Flaw, ReadError, ReadLimit, StorageError};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, PartitionData};
 use ottla_runtime::loops;
@@ -64,15 +65,14 @@ fn read(
         ..failed_partition(wanted.partition, error)
     };
     // Damage past the high watermark counts too. That may not advance before the repair.
-    let ranges =
-        || handle.view().damage().into_iter().flat_map(|segment| segment.ranges).map(|it| it.offsets);
+    let ranges = || handle.view().damage().into_iter().flat_map(|segment| segment.ranges);
     let damage_end = match handle.read_or_fail(offset, limit, max_bytes, &mut budget) {
-        Ok(read) => match ranges().find(|offsets| offsets.contains(&offset)) {
+        Ok(read) => match ranges().find(|it| it.offsets.contains(&offset)) {
             None => return Ok(response.data(wanted.partition, read)),
-            Some(offsets) => offsets.end,
+            Some(damage) => damage.offsets.end,
         },
         Err(ReadError::Storage(StorageError::Damaged { end, .. }))
-            if end > offset && ranges().any(|it| it.end == end) =>
+            if end > offset && ranges().any(|it| it.offsets.end == end) =>
         {
             end
         }
@@ -80,5 +80,11 @@ fn read(
         Err(ReadError::Storage(_)) => return Err(ErrorCode::ReplicaNotAvailable),
         Err(error) => return Ok(failed(error.error_code())),
     };
-    Ok(PartitionData { last_stable_offset: damage_end.0, ..failed(ErrorCode::CorruptMessage) })
+    let is_gap = ranges().any(|it| it.flaw == Flaw::Gap && it.offsets.contains(&offset));
+    let high_watermark = if is_gap { damage_end.0 } else { -1 };
+    Ok(PartitionData {
+        high_watermark,
+        last_stable_offset: damage_end.0,
+        ..failed(ErrorCode::CorruptMessage)
+    })
 }
