@@ -299,6 +299,22 @@ fn gaps_between_segments_of_a_copied_log_are_no_loss() {
     assert_eq!(read_all(&log.view(), Offset(0), 1 << 20), batches);
 }
 
+#[test]
+fn copied_gaps_of_a_compacted_log_are_not_fetched_again_after_a_kill() {
+    let (disk, mut settings) = (SimDisk::new(), settings());
+    settings.cleanup_compact = true;
+    let dir = open_dir(disk.clone(), DIR);
+    let mut log = create(&dir, &settings);
+    let stamped = (0..40).map(|n| ValidBatch::trusted(batch(1, 50, n)).stamp(Offset(3 * n), LeaderEpoch(0)));
+    let batches: Vec<_> = stamped.map(|it| Batch::parse(&it.to_bytes()).unwrap()).collect();
+    log.append_as_follower(batches.to_vec(), NOW).unwrap();
+    assert!(log.view().segment_count() > 3);
+    let dir = open_dir(disk.crash(CrashImage::ProcessKilled), DIR);
+    let log = load_dir(&dir, &settings).logs.pop().unwrap();
+    assert_eq!((log.view().unconfirmed_gap(), read_all(&log.view(), Offset(0), 1 << 20)), (None, batches));
+    assert!(dir.findings().is_empty());
+}
+
 /// A sync job carries a producer snapshot, whose batches may have been truncated by the time it is written.
 #[test]
 fn a_sync_that_a_truncation_overtakes_leaves_no_snapshot() {
