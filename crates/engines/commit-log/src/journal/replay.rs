@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_model::Uuid;
+use ottla_model::{Offset, Uuid};
 use ottla_record::BatchHeader;
 use tracing::warn;
 
@@ -160,7 +160,7 @@ impl Survey {
                 btree_map::Entry::Occupied(known) => known.into_mut(),
                 btree_map::Entry::Vacant(new) => new.insert(self.find(dir, files, segment)?),
             };
-            destination.as_ref().map_or(Ok(()), |it| it.check_same_log(bytes, position))
+            destination.as_mut().map_or(Ok(()), |it| it.check_same_log(bytes, position))
         })?;
         let (mut writes, mut written_bytes) = (0, 0);
         self.visit_bytes(files.disk(), |segment, position, bytes| {
@@ -222,7 +222,7 @@ impl Survey {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             len => Some(len.during("open", || file.path())?),
         };
-        Ok(Some(Destination { file, len }))
+        Ok(Some(Destination { file, len, restamped: None }))
     }
 }
 
@@ -231,12 +231,16 @@ struct Destination {
     file: Arc<FileHandle>,
     /// `None` if the segment has been deleted.
     len: Option<u64>,
+    /// The last stored batch that differs from the journal's only in its leader epoch.
+    restamped: Option<BatchHeader>,
 }
 
 impl Destination {
     /// Fails if the file has a batch of another leader epoch in the place of one in `bytes`. No crash leaves that, so
     /// the file is a copy of another replica's, into which the entry would bring back truncated records.
-    fn check_same_log(&self, bytes: &[u8], position: u64) -> Result<(), StorageError> {
+    ///
+    /// A single batch with the same checksum has a damaged epoch instead, which the entry repairs.
+    fn check_same_log(&mut self, bytes: &[u8], position: u64) -> Result<(), StorageError> {
         let stored_len = self.len.unwrap_or(0).saturating_sub(position).min(bytes.len() as u64);
         let mut stored = vec![0; stored_len as usize];
         // The write repairs what cannot be read, or reports the error.
@@ -249,17 +253,27 @@ impl Destination {
             if let Some(other) = header_at(&stored, at)
                 && other.base_offset == own.base_offset
                 && other.leader_epoch != own.leader_epoch
+                && let Some(first) = self.first_foreign(&own, other)
             {
                 let reason = format!(
                     "offset {} has leader epoch {}, and {} in the journal, so the partition's directory was replaced after \
                      a crash; move it out of the log directory, run `ottla journal replay`, and move it back",
-                    own.base_offset, other.leader_epoch, own.leader_epoch
+                    first, other.leader_epoch, own.leader_epoch
                 );
                 return Err(StorageError::Foreign { path: self.file.path(), reason });
             }
             at += own.size_bytes();
         }
         Ok(())
+    }
+
+    /// Returns the offset from which the file is another replica's, if a stored batch of another epoch proves that.
+    fn first_foreign(&mut self, own: &BatchHeader, stored: BatchHeader) -> Option<Offset> {
+        let previous = self
+            .restamped
+            .replace(stored)
+            .filter(|it| it.next_offset() == stored.base_offset && it.leader_epoch == stored.leader_epoch);
+        previous.or((stored.crc != own.crc).then_some(stored)).map(|first| first.base_offset)
     }
 
     /// Writes even if the file seems to have the bytes, because the page cache can hold what the disk has lost.

@@ -127,6 +127,19 @@ fn replay_skips_another_topic_and_creates_no_file_or_hole() {
 }
 
 #[test]
+fn replay_repairs_a_damaged_leader_epoch() {
+    const SEGMENT: &str = "00000000000000000000.log";
+    let (disk, replayed) = (crashed(), crashed());
+    assert_eq!(log_end(&replayed), 8);
+    let intact = read_file(&replayed, &path_of(SEGMENT)).unwrap();
+    let position: usize = Batches::new(intact.clone().into()).take(6).map(|it| it.unwrap().bytes.len()).sum();
+    let mut damaged = intact.clone();
+    damaged[position + 15] ^= 4;
+    write(&disk, SEGMENT, &damaged);
+    assert_eq!((log_end(&disk), read_file(&disk, &path_of(SEGMENT)).unwrap()), (8, intact));
+}
+
+#[test]
 fn replay_changes_nothing_if_a_log_was_replaced_by_that_of_a_later_leader() {
     const SEGMENT: &str = "00000000000000000000.log";
     let (disk, replayed) = (crashed(), crashed());
