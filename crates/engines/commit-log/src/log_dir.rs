@@ -220,7 +220,10 @@ impl LogDir {
         if let ReplayOutcome::Replayed { writes, bytes } = self.replay_journal(OnDamage::Fail)? {
             tracing::info!(dir = %self.path().display(), writes, bytes, "replayed the journal");
         }
-        let recovery_points = self.read_offsets(RECOVERY_POINT_CHECKPOINT)?;
+        let mut recovery_points = self.read_offsets(RECOVERY_POINT_CHECKPOINT)?;
+        if recovery_points.is_empty() && !clean {
+            recovery_points = self.listed_recovery_points();
+        }
         let log_starts = self.read_offsets(LOG_START_CHECKPOINT)?;
         let high_watermarks = self.read_offsets(REPLICATION_CHECKPOINT)?;
         *self.shared.cleaner_offsets.lock() = self.read_offsets(CLEANER_CHECKPOINT)?;
@@ -326,6 +329,7 @@ impl LogDir {
         }
         let mut listed = listed.filter(|_| !is_future);
         if let Some(other) = listed.take_if(|listed| topic_id.is_some_and(|id| id != listed.topic_id))
+            && !self.is_listed_topic(topic_id)
             && self.restore_topic_id((partition, path), other, options.clean, choose)?
         {
             (topic_id, listed) = (Some(other.topic_id), Some(other));

@@ -18,11 +18,12 @@ use ottla_model::Offset;
 
 use crate::checked_scan::Origin;
 use crate::damage::{Damage, Flaw};
+use crate::disk::OpenMode;
 use crate::error::StorageError;
 use crate::inspection::window::{Reads, Window};
 use crate::inspection::{Inspection, Step};
 use crate::scan::stamp;
-use crate::segment::{Boundary, holder};
+use crate::segment::{Boundary, Segment, holder};
 use crate::view::LogView;
 
 pub use loss::Loss;
@@ -102,6 +103,20 @@ impl Repair {
     /// Returns whether compaction may have removed records from the range, or after it.
     pub fn is_compacted(&self, damage: &Damage) -> bool {
         damage.offsets.start < self.origin.view.known_gaps().compacted_end
+    }
+
+    /// Opens a closed segment again if its name still has a file of its size, which an operator may have restored.
+    pub fn reopen(&self) {
+        let Origin { view, segment, .. } = &self.origin;
+        let is_synced = |next: &Arc<Segment>| {
+            (segment.base_offset + 1..=view.recovery_point()).contains(&next.base_offset)
+        };
+        let named = segment.log.disk().open(&segment.log.path(), OpenMode::Read).and_then(|file| file.len());
+        if view.shared.segments.load().iter().any(is_synced)
+            && named.is_ok_and(|len| len == segment.size_bytes())
+        {
+            segment.log.close();
+        }
     }
 
     /// Patches a range with its own bytes, if a read through the page cache finds them intact.

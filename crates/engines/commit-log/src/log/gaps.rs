@@ -5,6 +5,7 @@
 //!
 //! - A gap after the recovery point is *unconfirmed*. A follower fetches from there again and truncates once its leader
 //!   responds. A leader serves the segments in place.
+//! - So is a lone gap before the last batch, because no checksum covers a base offset and no later batch confirms it.
 //! - A roll leaves an empty marker file, named after the old segment and its size, until that segment is synced. A
 //!   segment that is shorter than its marker says has a *lost tail*, which a leader may truncate too.
 //!
@@ -69,6 +70,10 @@ impl Loader {
                 gaps.unconfirmed = Some(end);
                 unless_disk_full(RollMarker::of(segment).create(disk, &self.path, &mut self.roll_markers))?;
             }
+        }
+        if let Some(from) = self.gap_before_last.filter(|from| *from >= log_start) {
+            tracing::warn!(%partition, %from, "offsets are missing before the last batch, whose base offset may be damaged");
+            gaps.unconfirmed.get_or_insert(from);
         }
         Ok(gaps)
     }

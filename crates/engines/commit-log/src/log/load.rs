@@ -50,6 +50,7 @@ impl Log {
             listed,
             gaps,
             end: None,
+            gap_before_last: None,
             kept_files: Vec::new(),
             dir,
             path,
@@ -189,7 +190,7 @@ impl Loader {
         }
         self.check_epochs(log_start, end)?;
         let gaps = self.find_gaps(&partition, log_start)?;
-        if gaps.lost_tail.is_some() {
+        if gaps.lost_tail.or(self.gap_before_last).is_some() {
             self.report.logs_shortened = 1;
         }
         // A snapshot after a lost tail would report the lost batches as duplicates.

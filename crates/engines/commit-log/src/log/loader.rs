@@ -29,6 +29,8 @@ pub(super) struct Loader {
     pub(super) gaps: KnownGaps,
     /// The log end offset, once it is known. `None` for a log without segments.
     pub(super) end: Option<Offset>,
+    /// The start of an unexpected gap before the last recovered batch, whose base offset may be damaged.
+    pub(super) gap_before_last: Option<Offset>,
     pub(super) kept_files: Vec<Offset>,
     pub(super) report: LoadReport,
     pub(super) segments: Vec<Arc<Segment>>,
@@ -52,11 +54,14 @@ impl Loader {
 
     /// Returns the expectations for a segment whose batches are below `end`.
     pub(super) fn expected(&self, segment: &Segment, end: Offset) -> Expected {
-        Expected {
-            batch_end: self.options.recovery_point,
-            gaps: self.gaps.clone(),
-            ..Expected::of(segment, end)
+        let mut gaps = self.gaps.clone();
+        if let Some(active) =
+            self.segments.last().filter(|_| self.config.cleanup_compact && !self.options.clean)
+        {
+            // An interrupted cleaning has recorded nothing, and may have removed the batch at the recovery point.
+            gaps.raise_compacted_end(active.base_offset);
         }
+        Expected { batch_end: self.options.recovery_point, gaps, ..Expected::of(segment, end) }
     }
 
     /// Logs and counts the truncation of `segment` at `position`, which the caller carries out.

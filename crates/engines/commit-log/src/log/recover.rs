@@ -14,7 +14,7 @@ use super::index_builder::IndexBuilder;
 use super::loader::Loader;
 use super::replay::{Replayed, load_snapshot, replay, replay_batch};
 use super::synced_part::SyncedPart;
-use crate::damage::DamageKind;
+use crate::damage::{DamageKind, Flaw};
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable, unless_disk_full};
 use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::inspection::window::Reads;
@@ -22,7 +22,7 @@ use crate::inspection::{Expected, Inspection, Step};
 use crate::known_gaps::lacks_records;
 use crate::producer_state::ProducerStates;
 use crate::scan::Walk;
-use crate::segment::{Segment, holder};
+use crate::segment::{Boundary, Segment, holder};
 
 /// Larger batches only cause a segment to be checked in full when its index has few entries.
 const PLAUSIBLE_BATCH_BYTES: u64 = 1 << 20;
@@ -81,12 +81,8 @@ impl Loader {
                     "next segment starts before this one ends; deleting the later segments");
             }
             if !complete || overlaps {
-                let last = segment.scan(sound_bytes, Walk::Headers)?.peek()?;
-                let last_bytes = last.map_or(HEADER_BYTES, |(header, _)| header.size_bytes());
-                if next_base.is_some()
-                    || ends_in_damage
-                    || segment.size_bytes() - sound_bytes >= last_bytes as u64
-                {
+                let rest = Boundary { position: sound_bytes, offset: end };
+                if next_base.is_some() || ends_in_damage || !is_incomplete_batch(&segment, rest)? {
                     self.report.logs_shortened = 1;
                 }
                 // Remove the later segments first, so that an interrupted recovery finds the damage again.
@@ -168,12 +164,18 @@ impl Loader {
     ) -> Result<IndexBuilder, StorageError> {
         let mut indexed = kept.reset(segment, self.config.index_interval_bytes)?;
         let (mut scan, mut aborted) = (segment.scan(kept.position, Walk::Bodies)?.until_damage(), Vec::new());
+        let mut is_dense = true;
+        self.gap_before_last = None;
         while !kept.ends_in_damage
             && let Some(batch) =
                 scan.next()?.filter(|batch| indexed.is_in_order(batch) && batch.crc_matches())
         {
             let header = &batch.header;
+            self.gap_before_last = None;
             if batch.magic == 2 && (header.base_offset > indexed.next_offset || lacks_records(header)) {
+                let gap = indexed.next_offset..header.base_offset;
+                let is_lone = std::mem::take(&mut is_dense) && !lacks_records(header);
+                self.gap_before_last = (is_lone && !self.gaps.explains(&gap)).then_some(gap.start);
                 self.gaps.add_copied(indexed.next_offset, header, self.config.cleanup_compact);
             }
             self.epochs.observe(header.leader_epoch, header.base_offset);
@@ -209,6 +211,15 @@ impl Loader {
         segment.set_size(end);
         segment.file()?.set_len(end).during("truncate", || segment.log.path())
     }
+}
+
+/// Returns whether the segment ends with a part of one batch. A damaged length also points past the end of the file.
+fn is_incomplete_batch(segment: &Arc<Segment>, rest: Boundary) -> Result<bool, StorageError> {
+    let header = segment.scan(rest.position, Walk::Headers)?.peek()?;
+    let declared_bytes = header.map_or(HEADER_BYTES, |(header, _)| header.size_bytes());
+    let mut inspection = Inspection::new(segment, rest, Expected::of(segment, Offset::MAX), Reads::LONG)?;
+    Ok(segment.size_bytes() - rest.position < declared_bytes as u64
+        && matches!(inspection.next()?, Some(Step::Damaged(damage)) if damage.flaw == Flaw::Incomplete))
 }
 
 fn create_index<E: IndexEntry>(index: &SparseIndex<E>) -> Result<(), StorageError> {

@@ -5,7 +5,7 @@ use std::path::Path;
 use ottla_model::{Offset, TopicPartition, Uuid};
 
 use super::{Disposition, LogDir};
-use crate::checkpoint;
+use crate::checkpoint::{self, OffsetCheckpoint};
 use crate::checks_file::{ChecksFile, ListedLog};
 use crate::damage::{DamageKind, Findings};
 use crate::dir_shared::metadata_partition;
@@ -50,6 +50,21 @@ impl LogDir {
             listed.map(|log| log.synced_end = end)
         });
         lowered.map_or(Ok(()), |()| self.checkpoint_checks())
+    }
+
+    /// Returns the recovery points that a crashed broker has listed, in place of a missing or damaged checkpoint.
+    /// Without them, recovery would truncate a log at its oldest damaged batch.
+    pub(super) fn listed_recovery_points(&self) -> OffsetCheckpoint {
+        self.shared.with_stored_checks(|file| {
+            let logs =
+                file.logs.iter().filter(|(it, _)| file.shutdown.is_none() && **it != metadata_partition());
+            logs.map(|(partition, log)| (partition.clone(), log.synced_end)).collect()
+        })
+    }
+
+    /// Returns whether a listed log has this topic id. No damage results in such an id, but a copied directory does.
+    pub(super) fn is_listed_topic(&self, topic_id: Option<Uuid>) -> bool {
+        self.shared.with_stored_checks(|file| file.logs.values().any(|log| Some(log.topic_id) == topic_id))
     }
 
     /// Rewrites a `partition.metadata` with an unknown topic id, if the listed id is that of the cluster metadata and

@@ -221,10 +221,14 @@ impl RewriteJob {
     ) -> Result<Endings, StorageError> {
         let origin = &self.repair.origin;
         let open_later = match output.producers.open_transactions().is_empty() {
-            true => OpenTransactions::new(),
-            false => self.open_at_end().map_or_else(|| self.not_committed_later(), Ok)?,
+            true => Ok(OpenTransactions::new()),
+            false => self.open_at_end().map_or_else(|| self.not_committed_later(), Ok),
         };
-        let mut endings = Endings::new(output, hole, &open_later, origin.segment.txn_index.is_damaged());
+        let mut endings = match open_later {
+            // The rebuild of a later index waits for this repair.
+            Err(StorageError::Damaged { .. }) => Endings::new(output, hole, &self.open, true),
+            open_later => Endings::new(output, hole, &open_later?, origin.segment.txn_index.is_damaged()),
+        };
         let mut rest = self.repair.spool.scan(position..patch.batches.end)?;
         while !endings.is_decided()
             && let Some(batch) = rest.next()?

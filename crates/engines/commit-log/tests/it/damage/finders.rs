@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use ottla_commit_log::disk::{CrashImage, write_file_atomically};
-use ottla_commit_log::{Disk, checkpoint};
-use ottla_model::{BrokerEpoch, Millis};
+use ottla_commit_log::{Disk, Disposition, checkpoint};
+use ottla_model::{BrokerEpoch, Millis, TopicPartition, Uuid};
 use ottla_record::BatchBuilder;
 
 use super::*;
@@ -239,4 +239,39 @@ fn truncation_inside_a_damaged_range_keeps_its_earlier_offsets_for_the_repair() 
     log.set_high_watermark(log.log_end_offset());
     repair_from(&dir, &mut log, &original).unwrap();
     assert_eq!((all(&log), committed(&log)), (original, committed(&transactional_log(&settings()).2)));
+}
+
+/// No checksum covers a base offset or a length.
+#[test]
+fn damaged_header_past_the_recovery_point_neither_extends_the_log_nor_passes_for_a_torn_write() {
+    for (offset, byte) in (0..3).flat_map(|offset| (0..12).map(move |byte| (offset, byte))) {
+        let (disk, _dir, mut log) = new_log(&config());
+        (0..3).for_each(|_| _ = append(&mut log, batch(1, 3, NOW.0)));
+        let (path, position) = place_of(&log, offset);
+        disk.damage(&path, SimDamage::Flip { position: position + byte, mask: 4 }).unwrap();
+        let loaded = load_dir(&open_dir(disk.kill(), DIR), &config());
+        let found = (loaded.report.logs_shortened, loaded.logs[0].fetch_position().0);
+        assert_eq!(found, (1, Offset(offset)), "byte {byte}");
+    }
+}
+
+#[test]
+fn directory_with_the_id_of_another_topic_is_not_adopted() {
+    let (disk, dir, log) = new_log(&config());
+    let (own_id, other_id) = (log.topic_id(), Uuid::from_u128(77 << 64));
+    let other = dir.create_log(&TopicPartition::new("u", 0), other_id, config(), NOW).unwrap();
+    let copied = other.path().join("partition.metadata");
+    dir.close_logs(vec![other]).unwrap();
+    stop(&dir, log);
+    disk.rename(&copied, &path_of("partition.metadata")).unwrap();
+    let choose = |_: &_, id| if id == own_id { Disposition::Load(config()) } else { Disposition::Stray };
+    assert!(open_dir(disk.kill(), DIR).load_all(1, &choose, NOW).unwrap().logs.is_empty());
+}
+
+#[test]
+fn listing_replaces_a_damaged_checkpoint_of_recovery_points() {
+    let (disk, _dir, log) = transactional_log(&settings());
+    flip_records(&disk, &log, &[2]);
+    write_file_atomically(&disk, &Path::new(DIR).join(checkpoint::RECOVERY_POINT_CHECKPOINT), b"?").unwrap();
+    assert_eq!(restart(&disk, &settings()).2.log_end_offset(), log.log_end_offset());
 }

@@ -1,6 +1,6 @@
 //! Offsets of which no copy is left.
 
-use ottla_commit_log::disk::read_file;
+use ottla_commit_log::disk::{Disk, read_file, write_file_atomically};
 
 use super::*;
 
@@ -65,4 +65,39 @@ fn kept_file_is_removed_when_the_log_start_passes_it() {
         log.apply_retention(NOW).unwrap();
         assert_eq!(file_names(&disk).contains(&"00000000000000000009.damaged".to_owned()), is_kept);
     }
+}
+
+#[test]
+fn lost_marker_can_be_given_up_without_indexes_and_snapshots() {
+    let (disk, dir, log) = transactional_log(&settings());
+    let expected = committed(&log);
+    flip_records(&disk, &log, &[4]);
+    stop(&dir, log);
+    let derived =
+        file_names(&disk).into_iter().filter(|it| it.ends_with("index") || it.ends_with("snapshot"));
+    derived.for_each(|name| disk.remove_file(&path_of(&name)).unwrap());
+    let (_, dir, mut log) = restart(&disk, &settings());
+    assert_eq!(give_up(&dir, &mut log).unwrap().len(), 1);
+    let left = committed(&log);
+    assert!(
+        left.iter().all(|it| expected.contains(it)) && left.last() == expected.last(),
+        "{:?}",
+        offsets(&left)
+    );
+}
+
+#[test]
+fn file_that_was_restored_by_a_rename_repairs_its_range() {
+    let (disk, dir, mut log) = transactional_log(&settings());
+    let (original, path) = (all(&log), place_of(&log, 2).0);
+    let backup = read_file(&disk, &path).unwrap();
+    flip_records(&disk, &log, &[2]);
+    scrub(&log);
+    write_file_atomically(&disk, &path, &backup).unwrap();
+    let reread = |repair: &mut Repair, damage: &Damage| {
+        repair.reopen();
+        repair.patch_from_cache(damage).map(drop)
+    };
+    repair_with(&dir, &mut log, reread).unwrap();
+    assert_eq!(all(&log), original);
 }
