@@ -97,7 +97,8 @@ fn print(partition: &TopicPartition, outcome: LossOutcome, format: Format) -> Re
     }
     for range in outcome.remaining {
         let offsets = describe_offsets(slice::from_ref(&range.offsets));
-        let error = anyhow!("{partition} is still damaged at {offsets}; see `ottla scrub status`");
+        let cause = range.cause.as_deref().unwrap_or("see `ottla scrub status`");
+        let error = anyhow!("{partition} is still damaged at {offsets}: {cause}");
         failures.check(format!("broker {}", range.node), Err::<(), _>(error));
     }
     failures.or(printed)

@@ -31,6 +31,7 @@ pub const TESTS: &[Named] = &[
     ("stopped_leader", stopped_leader),
     ("outage_late_replica", outages::late_replica),
     ("outage_absent_replica", outages::absent_replica),
+    ("outage_damaged_headers", outages::damaged_headers),
     ("outage_unclean_election", outages::unclean_election),
     ("outage_killed_processes", outages::killed_processes),
     ("outage_deleted_segment", outages::deleted_segment),

@@ -5,7 +5,7 @@
 
 mod access;
 mod compacted;
-mod damage;
+pub mod damage;
 mod devices;
 mod foreign;
 mod losses;

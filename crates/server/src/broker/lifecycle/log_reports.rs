@@ -88,9 +88,12 @@ impl LogReporter {
     /// Returns `None` for an offline replica, whose log is unknown.
     fn report(&self, (topic_id, index): (Uuid, i32), leader_epoch: LeaderEpoch) -> Option<ReportedLog> {
         let handle = self.partitions.by_id(topic_id, index).ok().filter(|it| !it.view().is_offline())?;
+        let ((end, _), epochs) = (handle.view().fetch_position(), handle.view().epochs());
+        // No checksum covers a batch's epoch, and one that the partition has never had would win.
+        let impossible = epochs.entries().iter().find(|entry| entry.epoch > leader_epoch);
+        let end = impossible.map_or(end, |entry| entry.start_offset.min(end));
         // The latest epoch of a former leader may have no batch.
-        let (end, _) = handle.view().fetch_position();
-        let last_epoch = handle.view().epochs().epoch_of(end + -1).unwrap_or(LeaderEpoch::NONE);
+        let last_epoch = epochs.epoch_of(end + -1).unwrap_or(LeaderEpoch::NONE);
         Some(ReportedLog {
             partition_index: index,
             leader_epoch: leader_epoch.0,

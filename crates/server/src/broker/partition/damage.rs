@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_commit_log::{Loss, ReadError, ReadLimit, Repair, RepairState, Rewritten, StorageError};
 use ottla_model::{LeaderEpoch, NodeId, Offset};
+use ottla_record::Batch;
 use ottla_runtime::clock;
 
 use super::read::{Read, ReadBudget};
@@ -84,6 +85,17 @@ impl Partition {
         let leadership = self.handle.leadership();
         Some(leadership.epoch)
             .filter(|epoch| epoch.is_some() && (leadership.leads || *epoch == self.replicated_in))
+    }
+
+    /// Returns true once for a response whose last batch follows an unexpected gap. Its base offset may be damaged, and
+    /// the leader verifies the batches when the follower repeats its fetch.
+    #[inline]
+    pub(super) fn must_refetch(&mut self, batches: &[Batch]) -> bool {
+        let ([earlier @ .., last], end) = (batches, self.log.log_end_offset()) else { return false };
+        last.header.base_offset > earlier.last().map_or(end, |batch| batch.header.next_offset())
+            && !self.log.config().cleanup_compact
+            && self.read_only.is_none()
+            && std::mem::replace(&mut self.refetched_offset, end) != end
     }
 
     /// Calls [`ottla_commit_log::Log::put_repaired`], and acknowledges what that has made durable.

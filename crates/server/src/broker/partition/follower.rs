@@ -101,7 +101,7 @@ impl Partition {
             return Ok(self.follower_log());
         }
         self.replicated_in = replicated.epoch;
-        let has_batches = !replicated.batches.is_empty();
+        let has_batches = !replicated.batches.is_empty() && !self.must_refetch(&replicated.batches);
         // A withdrawn replica leaves the reserve to those that are still needed.
         let mut is_full = has_batches && self.handle.is_withdrawn() && self.log.is_disk_full();
         if has_batches && !is_full {

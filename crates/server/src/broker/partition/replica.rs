@@ -132,6 +132,8 @@ pub struct Partition {
     pub(super) is_eligible: bool,
     /// The last epoch in which a leader has accepted this follower's log as a prefix of its own.
     pub(super) replicated_in: LeaderEpoch,
+    /// The offset that this follower has last fetched again, because the response had an unexpected gap.
+    pub(super) refetched_offset: Offset,
     /// The replicas that the metadata has as offline because their disks are full. They may not join the ISR.
     withdrawn: Vec<NodeId>,
     /// The batches of each producer whose transaction is being verified, in order of arrival.
@@ -207,6 +209,7 @@ impl Partition {
             read_only: None,
             is_eligible: false,
             replicated_in: LeaderEpoch::NONE,
+            refetched_offset: Offset::NONE,
             withdrawn: Vec::new(),
             unverified: BTreeMap::new(),
             staged: Vec::new(),

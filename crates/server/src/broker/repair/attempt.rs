@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
 use super::rewrite::{close_segments_below, rewrite};
-use super::sources::{Batches, POLL_INTERVAL, Sources};
+use super::sources::{Batches, POLL_INTERVAL, READ_BYTES_MIN, Sources};
 use super::{Blockers, LossOutcome, RepairMethod, Repairs};
 use crate::broker::partition::PartitionHandle;
 
@@ -111,6 +111,9 @@ impl<'a> Attempt<'a> {
         losses: &mut LossOutcome,
     ) -> Result<bool, StorageError> {
         let Some(mut repair) = self.handle.repair(segment.base_offset) else { return Ok(true) };
+        if segment.ranges.iter().all(|it| it.repair.state != RepairState::Repairing) {
+            run_long_here(|| repair.reopen());
+        }
         segment.ranges = run_long_here(|| repair.survey())?;
         if self.consent.is_some() || segment.ranges.iter().any(Damage::is_due) {
             self.sources.grace_end = Instant::now() + GRACE;
@@ -233,6 +236,11 @@ impl<'a> Attempt<'a> {
                         .await?;
                     if rule == Rule::Same && repair.patch_as_stored(damage) {
                         return Ok(RangeOutcome::Patched(RepairMethod::SameBatches, outcome.used));
+                    } else if rule == Rule::Same
+                        && !(outcome.saw_gap || outcome.saw_compacted_batch || damage.bytes.is_empty())
+                        && let Some(used) = self.patch_uncompacted(repair, damage, sources).await?
+                    {
+                        return Ok(RangeOutcome::Patched(RepairMethod::SameBatches, used));
                     }
                     outcome
                 }
@@ -254,6 +262,19 @@ impl<'a> Attempt<'a> {
             };
             choice = choices.filled(last.insert(outcome));
         }
+    }
+
+    /// Patches a range of a compacted log whose checksums are gone, and returns the sources. If batches with a record
+    /// for each offset have the size of the damaged bytes, compaction had removed nothing there.
+    async fn patch_uncompacted(
+        &mut self,
+        repair: &mut Repair,
+        damage: &Damage,
+        sources: &[Source],
+    ) -> Result<Option<Vec<Source>>, StorageError> {
+        let (outcome, _) =
+            self.fill(Rule::Splice, damage.offsets.clone(), sources, Target::Repair(repair, damage)).await?;
+        Ok((outcome.missing.is_empty() && repair.patch_as_stored(damage)).then_some(outcome.used))
     }
 
     /// Carries out a choice that needs no source. `last` is the outcome of the last fill.
@@ -372,6 +393,7 @@ impl<'a> Attempt<'a> {
             Fill::new(rule, offsets, sources, view.log_start_offset(), view.known_gaps().confirmed);
         let (epochs, mut hasher, mut unread) =
             (view.epochs(), DefaultHasher::new(), BTreeMap::<Source, Batches>::new());
+        self.sources.read_bytes = READ_BYTES_MIN;
         if let Target::Repair(repair, _) = &mut target {
             repair.discard();
         }
@@ -448,7 +470,7 @@ impl<'a> Attempt<'a> {
             // Nothing has changed since the last attempt.
         } else if status.state == RepairState::Lost {
             let offsets = status.missing.iter().map(show).collect::<Vec<_>>().join(", ");
-            error!(%path, %offsets, "records are lost: {cause}. Restore the file, or let consumers pass with `ottla scrub accept-loss {}:{}`", name.topic, name.partition);
+            error!(%path, %offsets, "records are lost: {cause}. Restore the file and restart the broker, or let consumers pass with `ottla scrub accept-loss {}:{}`", name.topic, name.partition);
         } else {
             warn!(%path, offsets = %show(&damage.offsets), "cannot repair a damaged range yet: {cause}");
         }

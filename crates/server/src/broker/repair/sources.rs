@@ -17,7 +17,9 @@ use tokio::time::{Instant, sleep};
 use super::{READ_TIMEOUT, Repairs};
 use crate::broker::partition::PartitionHandle;
 
-const READ_BYTES: usize = 1 << 20;
+/// The reads for a range grow from the first size to the second, because a segment can have many small ranges.
+pub(super) const READ_BYTES_MIN: usize = 16 << 10;
+const READ_BYTES_MAX: usize = 1 << 20;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The sources of one attempt.
@@ -26,6 +28,7 @@ pub(super) struct Sources<'a> {
     handle: &'a PartitionHandle,
     /// Until then, a replica that is only behind is asked again. A follower learns the high watermark late.
     pub grace_end: Instant,
+    pub read_bytes: usize,
     /// Why each source that has not responded is not asked again.
     pub causes: BTreeMap<Source, String>,
 }
@@ -44,7 +47,13 @@ enum Miss {
 
 impl<'a> Sources<'a> {
     pub fn new(repairs: &'a Repairs, handle: &'a PartitionHandle) -> Self {
-        Self { repairs, handle, grace_end: Instant::now(), causes: BTreeMap::new() }
+        Self {
+            repairs,
+            handle,
+            grace_end: Instant::now(),
+            read_bytes: READ_BYTES_MIN,
+            causes: BTreeMap::new(),
+        }
     }
 
     /// Returns at least one batch that ends after `offset`, or the reason why the source has none. `end` is the end of
@@ -62,7 +71,10 @@ impl<'a> Sources<'a> {
                 None => self.read_tier(offset),
             };
             match read {
-                Ok(batches) => return Ok(batches),
+                Ok(batches) => {
+                    self.read_bytes = READ_BYTES_MAX.min(8 * self.read_bytes);
+                    return Ok(batches);
+                }
                 Err(Miss::Reply(reply)) => return Err(reply),
                 Err(Miss::Loading) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                 Err(Miss::Behind(_)) if Instant::now() < self.grace_end => sleep(POLL_INTERVAL).await,
@@ -80,7 +92,7 @@ impl<'a> Sources<'a> {
             .handle
             .remote()
             .ok_or_else(|| Miss::Failed("is not configured on this broker".to_owned()))?;
-        match remote.read_copy(offset, READ_BYTES) {
+        match remote.read_copy(offset, READ_BYTES_MAX) {
             Ok(RemoteRead::Ready(records)) => {
                 split(PartitionData { records: Some(Records::Bytes(records)), ..Default::default() }, offset)
             }
@@ -96,7 +108,7 @@ impl<'a> Sources<'a> {
         (offset, end): (Offset, Offset),
         rule: Rule,
     ) -> Result<Batches, Miss> {
-        let data = self.fetch(replica, offset, READ_BYTES, rule).await?;
+        let data = self.fetch(replica, offset, self.read_bytes, rule).await?;
         let is_out_of_range = |data: &PartitionData| data.error_code == ErrorCode::OffsetOutOfRange.code();
         Err(match ErrorCode::from_wire(data.error_code) {
             ErrorCode::None if data.records.as_ref().is_some_and(|it| !it.is_empty()) => {

@@ -14,6 +14,8 @@ use ottla_e2e::disk::Disk;
 use ottla_e2e::node::Implementation;
 use ottla_e2e::{artifacts, process};
 
+use crate::repair::damage;
+
 const TOPIC: &str = "outage";
 const LOG: &str = "outage-0";
 /// The records of one call of [`produce`], each in a batch of its own.
@@ -47,6 +49,22 @@ pub fn absent_replica() -> Result<()> {
         expect_leader(cluster, 2)?;
         ensure!(began.elapsed() >= Duration::from_secs(8), "elected after {:?}", began.elapsed());
         cluster.launch(&[1])?;
+        expect_records(cluster, 3 * ROUND)
+    })
+}
+
+/// One bit gives each of the shorter logs the highest offset or the highest epoch.
+pub fn damaged_headers() -> Result<()> {
+    run("", |cluster| {
+        cut_power(cluster, [3, 2, 1])?;
+        for (id, header_byte) in [(2, 6), (3, 14)] {
+            cluster.node_mut(id).launcher.expects_damage = true;
+            let log = cluster.node(id).log_of(LOG);
+            let last_batch: usize = batches(&log)?.values().rev().skip(1).map(Vec::len).sum();
+            damage::flip(&damage::segment_of(&log, 0)?, last_batch + header_byte)?;
+        }
+        cluster.launch(&[1, 2, 3])?;
+        expect_leader(cluster, 1)?;
         expect_records(cluster, 3 * ROUND)
     })
 }

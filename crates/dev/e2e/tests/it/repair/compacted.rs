@@ -11,6 +11,7 @@ pub fn topics() -> Result<()> {
     Site::run(&Site::shape(""), |site| {
         site.case("cleaner", cleaner_reports_damage_and_resumes_after_the_repair);
         site.case("compacted", compacted_range_is_repaired);
+        site.case("unique", replicas_without_duplicates_repair_each_other);
         site.case("lost", loss_in_a_compacted_range_warns_of_deleted_keys);
         Ok(())
     })
@@ -58,6 +59,22 @@ fn compacted_range_is_repaired(site: &mut Site, name: &str) -> Result<()> {
         topic.await_repair(site)?;
     }
     Ok(())
+}
+
+/// No replica has an intact prefix, and the checksums are gone.
+fn replicas_without_duplicates_repair_each_other(site: &mut Site, name: &str) -> Result<()> {
+    let topic = Topic::filled(site, name, ALL)?;
+    site.change(&format!("topics set {name} cleanup.policy=compact min.cleanable.dirty.ratio=0 --yes"))?;
+    for (id, offset) in [(1, 44), (2, 56), (3, 68)] {
+        eventually(|| {
+            let cleaned = std::fs::read_to_string(site.node(id).data().join("cleaner-offset-checkpoint"))?;
+            ensure!(cleaned.contains(&format!("{name} 0 80")), "broker {id} has not compacted its log");
+            Ok(())
+        })?;
+        damage::batch(&topic.log(site, id), offset, Fault::Sector)?;
+    }
+    topic.scrub(site, 0)?;
+    topic.await_repair(site)
 }
 
 fn loss_in_a_compacted_range_warns_of_deleted_keys(site: &mut Site, name: &str) -> Result<()> {

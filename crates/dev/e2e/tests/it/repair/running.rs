@@ -4,11 +4,12 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use ottla_e2e::cluster::batches;
+use ottla_e2e::process;
 use ottla_e2e::scrub::FINDING;
 use ottla_model::{NodeId, TopicPartition};
 
 use super::damage::{self, Fault};
-use super::site::{CONTROLLER, Site, eventually, rows};
+use super::site::{CONTROLLER, Site, eventually, rows, run};
 use super::topic::{ALL, MIDDLE, Topic};
 
 pub fn brokers() -> Result<()> {
@@ -19,7 +20,9 @@ pub fn brokers() -> Result<()> {
         }
         site.case("everywhere", replicas_with_different_damage_repair_each_other);
         site.case("indexes", pass_rebuilds_wrong_indexes);
-        site.case("follower", new_follower_makes_the_leader_verify_recent_batches);
+        site.case("timestamp", search_by_timestamp_waits_for_the_repair);
+        site.case("follower", |site, name| new_follower_finds(site, name, MIDDLE, Fault::Bit));
+        site.case("moved", |site, name| new_follower_finds(site, name, 96, Fault::BaseOffset));
         site.prints(0, "cluster health --timeout 20s", "healthy")?;
         site.case("metadata", |site, _| controller_reports_its_metadata_log(site));
         Ok(())
@@ -91,10 +94,21 @@ fn pass_rebuilds_wrong_indexes(site: &mut Site, name: &str) -> Result<()> {
     topic.await_repair(site)
 }
 
-fn new_follower_makes_the_leader_verify_recent_batches(site: &mut Site, name: &str) -> Result<()> {
+fn search_by_timestamp_waits_for_the_repair(site: &mut Site, name: &str) -> Result<()> {
+    let topic = Topic::filled(site, name, ALL)?;
+    topic.corrupt(site, &[1], 0)?;
+    let mut kcat = process::bound("kcat");
+    kcat.args(["-Q", "-t", &format!("{name}:0:1"), "-b", &site.node(1).bootstrap()]);
+    let found = run(kcat, 0)?.stdout;
+    ensure!(found.contains("offset 0"), "{found}");
+    topic.await_repair(site)
+}
+
+/// The follower makes the leader verify recent batches.
+fn new_follower_finds(site: &Site, name: &str, offset: i64, fault: Fault) -> Result<()> {
     site.change("configs set broker default log.fetch.verify.age.ms=3600000")?;
     let mut topic = Topic::filled(site, name, &[1, 2])?;
-    topic.corrupt(site, &[1], MIDDLE)?;
+    damage::batch(&topic.log(site, 1), offset, fault)?;
     damage::batch(&topic.log(site, 1), 68, Fault::Epoch)?;
     site.counting(1, "batch", "replica", || topic.add_replica(site, 3))?;
     topic.await_repair(site)

@@ -1,12 +1,13 @@
 //! ListOffsets (2): versions 1 to 11. Finds the offset of a log's start or end, its largest timestamp, or a given time.
 //!
-//! The lookups that need the tier run concurrently on its threads, and the response waits for them.
+//! The lookups that need the tier run concurrently on its threads, and the response waits for them. It also waits
+//! briefly for the repair of a damaged range.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_auth::acl::{Operation, ResourceType};
-use ottla_commit_log::ReadLimit;
+use ottla_commit_log::{ReadError, ReadLimit};
 use ottla_metadata::broker_key;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 use ottla_protocol::api::list_offsets::{
@@ -23,7 +24,7 @@ use crate::api::handlers::shared::{leaders, repeats};
 use crate::api::limits;
 use crate::api::response::OverLimit;
 use crate::broker::Broker;
-use crate::broker::partition::{LogWait, Served, TopicRef};
+use crate::broker::partition::{LogWait, PartitionHandle, Served, TopicRef};
 use ottla_runtime::{clock, loops};
 
 const READ_UNCOMMITTED: i8 = 0;
@@ -36,6 +37,8 @@ const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 const LEADER_EPOCH_VERSION: i16 = 4;
 /// How long a lookup of the tier's end waits for a broker that has just started to read the tier's metadata.
 const TIER_WAIT: Duration = Duration::from_secs(2);
+/// How long a search by timestamp waits for a repair, before it fails with a retriable error.
+const REPAIR_WAIT: Duration = Duration::from_secs(5);
 /// The CPU time after which a request starts no more searches by timestamp, which may have to decompress a batch.
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(1_500);
 
@@ -45,7 +48,7 @@ const NOTHING: Found = (Millis::NONE, Offset::NONE, LeaderEpoch::NONE);
 
 enum Lookup {
     Done(Found),
-    /// It runs on the threads of tiering.
+    /// It waits for the tier or for a repair.
     Started(oneshot::Receiver<Result<Found, ErrorCode>>),
 }
 
@@ -162,6 +165,7 @@ fn list(
         _ if !is_known => Err(unknown),
         _ => Ok(NOTHING),
     };
+    let code_of = move |error: ReadError| if error.awaits_repair() { unknown } else { error.error_code() };
     let found = match (partition.timestamp, handle.remote().zip(broker.tiering.as_ref())) {
         (LATEST, _) if !is_known => return Err(unknown),
         (LATEST, _) => (Millis::NONE, latest, leader_epoch),
@@ -182,7 +186,7 @@ fn list(
             let handle = handle.clone();
             return Ok(Lookup::Started(tiering.run(async move {
                 let found = handle.find_timestamp_with_tier(Millis(timestamp)).await;
-                searched(&at, found.map_err(|error| error.error_code())?)
+                searched(&at, found.map_err(code_of)?)
             })));
         }
         _ if *search_time >= SEARCH_TIME_MAX => return Err(ErrorCode::RequestTimedOut),
@@ -193,9 +197,20 @@ fn list(
         (timestamp, _) => {
             let before = clock::thread_cpu_time();
             let timestamp = (timestamp != MAX_TIMESTAMP).then_some(Millis(timestamp));
-            let found = loops::run_long_here(|| handle.find_timestamp(timestamp));
+            let search = move |handle: &PartitionHandle| {
+                loops::run_long_here(|| handle.find_timestamp(timestamp)).map_err(ReadError::from)
+            };
+            let found = search(&handle);
             *search_time += clock::thread_cpu_time().saturating_sub(before);
-            searched(&at, found.map_err(|error| error.error_code())?)?
+            if found.as_ref().is_err_and(ReadError::awaits_repair) {
+                let ((sender, result), handle) = (oneshot::channel(), handle.clone());
+                tokio::spawn(async move {
+                    _ = timeout(REPAIR_WAIT, handle.await_repair(|| !handle.has_lost_range())).await;
+                    _ = sender.send(search(&handle).map_err(code_of).and_then(|found| searched(&at, found)));
+                });
+                return Ok(Lookup::Started(result));
+            }
+            searched(&at, found.map_err(code_of)?)?
         }
     };
     Ok(Lookup::Done(found))
