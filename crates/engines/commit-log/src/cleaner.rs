@@ -356,10 +356,9 @@ impl Log {
         let is_replaceable = sources.iter().all(|source| source.base_offset < journalled_from);
         let is_valid = is_wanted && is_replaceable && (left == 0 || left == sources.len());
         if is_valid && left > 0 {
-            let is_new = self.known_gaps().compacted_end < end;
             self.integrity.state.lock().gaps.raise_compacted_end(end);
             // The cleaner offset is stored only after the last group.
-            if is_new && ends_with_gap {
+            if ends_with_gap && self.cleaner_offset() < end {
                 self.checkpoint_checks().inspect_err(|_| _ = cleaned.remove_files())?;
             }
             self.replace_segments(sources, vec![cleaned], now)?;

@@ -93,6 +93,11 @@ impl Log {
         recorded.and_then(|()| self.dir.checkpoint_checks())
     }
 
+    /// Returns the stored offset below which the log has been cleaned.
+    pub(crate) fn cleaner_offset(&self) -> Offset {
+        self.dir.cleaner_offset(self.partition()).unwrap_or(Offset::ZERO)
+    }
+
     /// Makes the next cleaning begin at the log start. The listing keeps the evidence that the log is compacted.
     pub(crate) fn reset_cleaner_offset(&self) -> Result<(), StorageError> {
         self.dir.checkpoint_checks()?;

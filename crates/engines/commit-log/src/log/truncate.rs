@@ -82,12 +82,14 @@ impl Log {
         // Highest first: a crash in between leaves a log without holes.
         let keep = self.segments.partition_point(|segment| segment.base_offset <= offset);
         let removed: Vec<_> = self.segments.drain(keep..).rev().collect();
+        // A segment that returned after a power failure would follow batches of a later epoch.
+        let has_removed = !removed.is_empty();
         for segment in removed {
             self.schedule_removal(segment, now)?;
         }
         // With a journal the truncation is durable. The names come first, or a power failure could leave a hole.
         let is_durable = self.journalling.is_some();
-        if is_durable {
+        if is_durable || has_removed {
             self.files().disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
         }
         truncate_segment(&segment, offset, kept.position)?;
