@@ -10,9 +10,9 @@
 //! `failover` (which brokers are fenced, and when), `outages` (the loss of all replicas) and [`tamper`] (planted bugs
 //! in a broker).
 //!
-//! The workloads [`transactions`], [`groups`], [`tiering`], [`balancing`] and [`mirroring`] have their own clients and
-//! checks. They share `run` (the phases of a run), `session` (routing and retries) and [`journal`] (what their clients
-//! report).
+//! The workloads [`transactions`], [`groups`], [`tiering`], [`repair`], [`balancing`] and [`mirroring`] have their own
+//! clients and checks. They share `run` (the phases of a run), `session` (routing and retries) and [`journal`] (what
+//! their clients report).
 //!
 //! The seed determines everything: the same seed gives the same trace.
 //!
@@ -39,8 +39,10 @@ pub mod life;
 pub mod mirroring;
 mod mixed;
 pub mod net;
+pub mod node_log;
 mod outages;
 mod properties;
+pub mod repair;
 mod run;
 pub mod scenario;
 mod session;

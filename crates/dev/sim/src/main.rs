@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use ottla_sim::cluster::transactions::remote_replication;
-use ottla_sim::cluster::{balancing, groups, mirroring, tiering, transactions};
+use ottla_sim::cluster::{balancing, groups, mirroring, repair, tiering, transactions};
 use ottla_sim::{Failure, PlantedBug, cluster, ensemble, run};
 
 #[derive(Parser)]
@@ -35,6 +35,9 @@ struct Args {
     /// Plant this bug in every node, to check that the simulator finds it
     #[arg(long, value_enum, alias = "sabotage")]
     planted_bug: Option<PlantedBug>,
+    /// Add the log lines of whole nodes to the events of a failed run, for example `warn`
+    #[arg(long, value_name = "FILTER")]
+    log: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -51,6 +54,8 @@ enum Kind {
     Tiering,
     /// Whole nodes with transactions, whose followers copy through an object store
     RemoteReplication,
+    /// Whole nodes with transactions and compaction, whose files are damaged and lost
+    Repair,
     /// Whole nodes with the balancer's loop and producers
     Balancing,
     /// Two clusters that mirror each other's topics, with producers, consumer groups and failovers
@@ -74,6 +79,7 @@ struct Sum {
     groups: groups::Counts,
     tiering: tiering::Counts,
     remote_replication: remote_replication::Counts,
+    repair: repair::Counts,
     balancing: balancing::Counts,
     mirroring: mirroring::Counts,
     ensemble: [usize; 6],
@@ -115,6 +121,10 @@ impl Sum {
             self.remote_replication
                 .add(remote_replication::run(seed, args.seconds as u64, args.planted_bug)?.counts);
         }
+        if matches!(args.world, Kind::Repair | Kind::All) && shows(&PlantedBug::OF_REPAIR) {
+            repair::run_divergence(seed, args.planted_bug)?;
+            self.repair.add(&repair::run(seed, args.seconds as u64, args.planted_bug)?.counts);
+        }
         if matches!(args.world, Kind::Balancing | Kind::All) && args.planted_bug.is_none() {
             self.balancing.add(&balancing::run(seed, args.seconds as u64)?.counts);
         }
@@ -141,6 +151,9 @@ impl Sum {
 
 fn main() -> ExitCode {
     let args = Args::parse();
+    if let Some(filter) = &args.log {
+        cluster::node_log::enable(filter);
+    }
     let start = Instant::now();
     let limit = Duration::from_secs_f64(args.hours * 3600.0);
     let (mut finished, mut sum) = (0, Sum::default());
@@ -174,6 +187,7 @@ fn main() -> ExitCode {
     println!("groups: {}", sum.groups);
     println!("tiering: {}", sum.tiering);
     println!("remote replication: {}", sum.remote_replication);
+    println!("repair: {}", sum.repair);
     println!("balancing: {}", sum.balancing);
     println!("mirroring: {}", sum.mirroring);
     let [writes, reads, events, resumed, expired, crashes] = sum.ensemble;

@@ -95,6 +95,10 @@ pub enum PlantedBug {
     ForgetFailure,
     /// A leader judges a follower that gets references by the log end, which that follower never reaches under load.
     CompareWithLogEnd,
+    /// A damaged range of a compacted log gets the batches that another replica has for its offsets.
+    SpliceCompacted,
+    /// A repair takes batches from a replica outside the ISR without comparing their leader epochs.
+    AcceptDivergedSource,
     /// A member of an ensemble forwards a write twice.
     RepeatForward,
     /// A member of an ensemble forwards two writes in the wrong order.
@@ -171,6 +175,9 @@ impl PlantedBug {
 
     /// Those that the workload of remote replication shows.
     pub const OF_REMOTE_REPLICATION: [Self; 1] = [Self::CompareWithLogEnd];
+
+    /// Those that damaged disks show.
+    pub const OF_REPAIR: [Self; 2] = [Self::SpliceCompacted, Self::AcceptDivergedSource];
 
     pub const OF_ENSEMBLES: [Self; 5] =
         [Self::ForgetSync, Self::RepeatForward, Self::ReorderForwards, Self::DelayEvent, Self::DropEvent];

@@ -171,6 +171,15 @@ fn simulator_finds_every_planted_bug_of_mirroring() {
     }
 }
 
+#[test]
+fn simulator_finds_the_splice_of_a_compacted_range() {
+    let (planted_bug, symptoms) = (PlantedBug::SpliceCompacted, ["deleted key", "aborted record"]);
+    let found = is_found(planted_bug, 0..SHORT_SEEDS_MAX, &symptoms, |seed| {
+        cluster::repair::run(seed, 15, Some(planted_bug))
+    });
+    assert!(found, "the simulator does not find {planted_bug:?}");
+}
+
 /// Runs seeds with a planted bug until one fails with one of its `symptoms`. Other failures do not count, because they
 /// are not what the bug was planted for.
 fn is_found<R>(

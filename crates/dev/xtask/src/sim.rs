@@ -30,6 +30,7 @@ pub fn run_fresh_seeds() -> Result<()> {
         "--world=groups --seeds=1 --seconds=15",
         "--world=tiering --seeds=3 --seconds=20",
         "--world=remote-replication --seeds=2 --seconds=15",
+        "--world=repair --seeds=2 --seconds=10",
         "--world=balancing --seeds=2 --seconds=20",
         "--world=mirroring --seeds=2 --seconds=15",
     ];

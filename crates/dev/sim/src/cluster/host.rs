@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_commit_log::disk::CrashImage;
-use ottla_commit_log::{JournalConfig, SimDisk};
+use ottla_commit_log::{DamageKind, Disk, JournalConfig, SimDisk};
 use ottla_metadata::features::TRANSACTION_VERSION;
 use ottla_model::{Millis, Uuid};
 use ottla_runtime::clock::{self, Clock};
@@ -25,6 +25,7 @@ use super::groups::GroupTamper;
 use super::layout::{CLIENT_PORT, Layout, Workload};
 use super::life::{Life, SharedLife, lock, node};
 use super::net::Net;
+use super::session::Partition;
 use super::tamper::Tamper;
 use super::tiering::{DoubleCount, checkpoint_local_starts};
 use super::topics::OFFSETS_PARTITIONS;
@@ -124,6 +125,8 @@ pub struct Host {
     pub disk_is_broken: bool,
     /// One directory of several fails, until the next start: no reason to end.
     pub dir_is_broken: bool,
+    /// Whether the run has damaged or removed files of this host on purpose, or has a planted bug that may do so.
+    pub(super) may_find_damage: bool,
     /// Nothing of it runs until then.
     pub paused_until: u64,
     pub skew_ms: i64,
@@ -170,9 +173,10 @@ fn config(id: i32, layout: &Layout) -> ServerConfig {
          offsets.topic.replication.factor=3\nnum.recovery.threads.per.data.dir=1\nlog.cleaner.threads=1\n\
          replica.fetch.wait.max.ms=200\nnum.replica.fetchers=2\nlog.roll.ms=8000\n\
          log.cleaner.backoff.ms=1000\ngroup.initial.rebalance.delay.ms=500\n\
-         metadata.log.max.record.bytes.between.snapshots=20000\n{}{}",
+         metadata.log.max.record.bytes.between.snapshots=20000\n{}{}{}",
         layout.log_dirs.join(","),
         if layout.synced { "log.flush.interval.messages=1\n" } else { "" },
+        layout.scrub.properties(),
         layout.workload.properties(id)
     );
     let properties = Properties::parse("sim", &text).expect("the configs are well-formed");
@@ -237,6 +241,7 @@ impl Host {
             is_stopping: false,
             disk_is_broken: false,
             dir_is_broken: false,
+            may_find_damage: planted_bug.is_some(),
             paused_until: 0,
             skew_ms: 0,
         }
@@ -315,6 +320,12 @@ impl Host {
         &self.config.log_dirs
     }
 
+    /// Returns the directory of a replica, if the host has one.
+    pub(super) fn directory(&self, partition: Partition) -> Option<PathBuf> {
+        let mut candidates = self.log_dirs().iter().map(|dir| dir.join(partition.to_string()));
+        candidates.find(|dir| self.disk.list(dir).is_ok())
+    }
+
     pub fn runs_on_two_dirs(&self) -> bool {
         self.config.log_dirs.len() > 1 && self.node().is_some()
     }
@@ -326,6 +337,18 @@ impl Host {
     /// The node, once it has started.
     pub fn node(&self) -> Option<Arc<Node>> {
         node(&self.life).filter(|_| self.is_up() && !self.is_stopping)
+    }
+
+    /// Fails if the node has reported damage that the run has not caused.
+    pub(super) fn check_findings(&self) -> Result<(), String> {
+        let Some(node) = node(&self.life).filter(|_| !self.may_find_damage) else { return Ok(()) };
+        let Some(dir) = node.broker().scrubs.dirs().pop() else { return Ok(()) };
+        // Every read of a failed directory returns `EIO`.
+        let is_real = |kind| self.dir_is_broken && matches!(kind, DamageKind::Unreadable | DamageKind::Index);
+        match DamageKind::ALL.into_iter().find(|kind| dir.findings().count(*kind) > 0 && !is_real(*kind)) {
+            Some(kind) => Err(format!("node {} reports damage ({}), but has none", self.id, kind.name())),
+            None => Ok(()),
+        }
     }
 
     /// Returns why the node exited on its own, if it did.

@@ -3,6 +3,8 @@
 use std::ops::RangeInclusive;
 
 use crate::node::CLUSTER;
+use crate::planted_bug::PlantedBug;
+use crate::random::Random;
 
 pub const CLIENT_PORT: u16 = 9092;
 
@@ -27,7 +29,30 @@ pub struct Layout {
     pub sent_arrives: bool,
     /// Whether controllers lose their disks, if these hold nothing but the metadata log, and voters can be changed.
     pub replaces_controllers: bool,
+    pub scrub: Scrub,
     pub workload: Workload,
+}
+
+/// How intensively the nodes search for damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scrub {
+    Default,
+    /// One pass follows the other, and every fetch verifies its batches.
+    Constant,
+    /// As above, with frequent checkpoints. A pass ends at the recovery point, which otherwise moves rarely.
+    ConstantNearLogEnd,
+}
+
+impl Scrub {
+    pub(super) fn of_run(seed: u64, workload: Workload, planted_bug: Option<PlantedBug>) -> Self {
+        match Random::new(seed.rotate_left(32)).below(4) {
+            // Checkpoints would hide the planted bugs that need unsynced records. The scripts need those too.
+            _ if planted_bug.is_some() && workload != Workload::Repair => Self::Default,
+            0 | 1 => Self::Default,
+            2 if !matches!(workload, Workload::Scenario(_)) => Self::ConstantNearLogEnd,
+            _ => Self::Constant,
+        }
+    }
 }
 
 impl Layout {
@@ -55,6 +80,8 @@ pub enum Workload {
     Tiering { skipping_brokers: i32 },
     /// The clients of [`super::transactions::remote_replication`].
     RemoteReplication,
+    /// The clients of [`super::repair`].
+    Repair,
     /// The loop and the clients of [`super::balancing`].
     Balancing,
     /// One of the two clusters of [`super::mirroring`].

@@ -76,6 +76,7 @@ pub(super) fn delete_last_segments(world: &mut World) -> Result<(), String> {
         world.wait(WAIT_MS_MAX, "the broker has stopped", |world| !host(world, id).is_up())?;
         world.kill(id);
         world.held_down.clear();
+        world.hosts[id as usize - 1].may_find_damage = true;
         for partition in 0..PARTITIONS {
             keep_first_segment(&host(world, id).disk, partition).map_err(|error| error.to_string())?;
         }

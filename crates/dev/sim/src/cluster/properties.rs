@@ -1,6 +1,6 @@
 //! The node configs that each workload overrides.
 
-use super::layout::{BROKERS, Scenario, Site, Workload};
+use super::layout::{BROKERS, Scenario, Scrub, Site, Workload};
 use super::topics::{SHARE_STATE_PARTITIONS, STATE_PARTITIONS, TIER_METADATA_PARTITIONS};
 
 /// The configs that make a cluster recover as fast as the faults come.
@@ -81,6 +81,34 @@ fn of_mirroring(id: i32, site: Site) -> String {
     of_transactions() + if id <= BROKERS { &listener } else { "" }
 }
 
+/// Returns the lines that this workload adds to the properties of the node `id`.
+fn of_repair(id: i32) -> String {
+    // Only bytes below the checkpoints are damaged. The replicas roll their segments at different offsets.
+    format!(
+        "{PROPERTIES}log.roll.ms={}\nlog.index.interval.bytes=300\ntransaction.state.log.num.partitions=1\n\
+         log.fetch.verify.age.ms=0\nlog.scrub.bytes.per.second=262144\nlog.flush.interval.ms=500\n\
+         log.flush.offset.checkpoint.interval.ms=1000\nreplica.high.watermark.checkpoint.interval.ms=1000\n\
+         log.segment.delete.delay.ms=500\nunclean.leader.election.interval.ms=500\n",
+        300 + 400 * id
+    )
+}
+
+impl Scrub {
+    /// Returns the lines that this choice adds to each node's properties.
+    pub(super) fn properties(self) -> String {
+        // At this rate a pass is nearly always in progress, and costs little.
+        let constant =
+            "log.scrub.interval.ms=0\nlog.scrub.bytes.per.second=65536\nlog.fetch.verify.age.ms=0\n";
+        match self {
+            Self::Default => String::new(),
+            Self::Constant => constant.to_owned(),
+            Self::ConstantNearLogEnd => format!(
+                "{constant}log.flush.interval.ms=1500\nlog.flush.offset.checkpoint.interval.ms=2000\n"
+            ),
+        }
+    }
+}
+
 impl Workload {
     /// Returns the lines that override the properties of the node `id`.
     pub(super) fn properties(self, id: i32) -> String {
@@ -93,6 +121,7 @@ impl Workload {
             Self::Scenario(scenario) => scenario.properties().to_owned(),
             Self::Transactions { .. } => of_transactions(),
             Self::RemoteReplication => of_remote_replication(id),
+            Self::Repair => of_repair(id),
             Self::Groups => of_groups(),
             Self::Balancing => PROPERTIES.to_owned(),
             Self::Mirroring(site) => of_mirroring(id, site),

@@ -24,6 +24,7 @@ use ottla_protocol::api::offset_fetch::{
 use ottla_protocol::api::sync_group::SyncGroupRequest;
 use ottla_protocol::{ApiKey, Decoder, Encoder, Message, Segment, Str, encode_response};
 use ottla_server::api::{Intervention, RequestContext, RequestHook};
+use ottla_server::broker::repair::RepairBug;
 
 use super::life::{SharedLife, node};
 use super::topics::{OFFSETS_PARTITIONS, OFFSETS_TOPIC};
@@ -52,6 +53,14 @@ impl Tamper {
 impl RequestHook for Tamper {
     fn keeps_mirrored_producer_ids(&self) -> bool {
         self.planted_bug == PlantedBug::KeepProducerIds
+    }
+
+    fn repair_bug(&self) -> Option<RepairBug> {
+        match self.planted_bug {
+            PlantedBug::SpliceCompacted => Some(RepairBug::SpliceCompacted),
+            PlantedBug::AcceptDivergedSource => Some(RepairBug::AcceptDiverged),
+            _ => None,
+        }
     }
 
     fn intervene(&self, context: &RequestContext, body: Bytes) -> Option<Intervention> {

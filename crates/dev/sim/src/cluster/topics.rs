@@ -13,6 +13,8 @@ pub const DEAD_LETTER_TOPIC: &str = "dlq.numbers";
 pub const STATE_TOPIC: &str = "__transaction_state";
 pub const STATE_PARTITIONS: i32 = 2;
 pub const COMPACTED_TOPIC: &str = "compacted";
+/// Has `acks.durability=fsync`.
+pub const SYNCED_TOPIC: &str = "synced";
 /// Has `retention.bytes`.
 pub const SIZED_TOPIC: &str = "sized";
 /// Has `retention.ms`.

@@ -15,9 +15,10 @@ use ottla_store::MemoryStore;
 use super::client::{self, Shared, lock};
 use super::host::{Driven, Host};
 use super::invariants::Invariants;
-use super::layout::{BROKERS, Layout, Scenario, Workload};
+use super::layout::{BROKERS, Layout, Scenario, Scrub, Workload};
 use super::ledger::PartitionState;
 use super::net::Net;
+use super::node_log;
 use super::topics::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, TOPIC};
 use crate::planted_bug::PlantedBug;
 use crate::random::Random;
@@ -126,6 +127,7 @@ impl World {
             sent_arrives: apart.chance(500),
             replaces_controllers: apart.chance(500),
             sync_seed: apart.number(),
+            scrub: Scrub::of_run(seed, workload, planted_bug),
             workload,
         };
         if workload.has_sessions() {
@@ -137,7 +139,11 @@ impl World {
             // Dead-letter topics need the newest `share.version`.
             layout.release = None;
         }
-        if let Workload::Tiering { .. } | Workload::RemoteReplication | Workload::Mirroring(_) = workload {
+        if let Workload::Tiering { .. }
+        | Workload::RemoteReplication
+        | Workload::Repair
+        | Workload::Mirroring(_) = workload
+        {
             // The producers use `transaction.version` 2.
             layout.release = None;
         }
@@ -310,6 +316,8 @@ impl World {
         let count = self.hosts.len();
         for index in (0..count).map(|index| (first + index) % count) {
             self.hosts[index].run_until(now);
+            node_log::take().iter().for_each(|line| self.note(format!("node {}: {line}", index + 1)));
+
             self.look_after(index)?;
         }
         self.clients.run_until(now);
@@ -320,6 +328,9 @@ impl World {
         if let Some(invariants) = self.invariants.as_mut().filter(|_| now.is_multiple_of(INVARIANTS_EVERY_MS))
         {
             invariants.check(&self.hosts)?;
+        }
+        if now.is_multiple_of(INVARIANTS_EVERY_MS) {
+            self.hosts.iter().try_for_each(Host::check_findings)?;
         }
         self.note_metadata();
         match lock(&self.ledger).broken() {

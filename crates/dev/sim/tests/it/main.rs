@@ -6,6 +6,7 @@ mod ensemble;
 mod groups;
 mod mirroring;
 mod remote_replication;
+mod repair;
 mod tiering;
 mod transactions;
 

@@ -169,6 +169,6 @@ fn is_only_on(world: &World, partition: Partition, id: i32) -> bool {
         let image = node.image();
         let known = image.topics.by_name(partition.topic).and_then(|it| it.partitions.get(&partition.index));
         known.is_none_or(|known| known.replicas.iter().all(|replica| replica.0 == id))
-            && (host.id == id || disks::directory(host, partition).is_none())
+            && (host.id == id || host.directory(partition).is_none())
     })
 }

@@ -1,7 +1,6 @@
 //! Changes to the log directories of a host that is down.
 
 use std::io;
-use std::path::PathBuf;
 
 use ottla_commit_log::disk::read_file;
 use ottla_commit_log::{Disk, OpenMode, names};
@@ -11,15 +10,9 @@ use ottla_record::Batches;
 use crate::cluster::host::Host;
 use crate::cluster::session::Partition;
 
-/// Returns the directory of a replica, if the host has one.
-pub fn directory(host: &Host, partition: Partition) -> Option<PathBuf> {
-    let mut candidates = host.log_dirs().iter().map(|dir| dir.join(partition.to_string()));
-    candidates.find(|dir| host.disk.list(dir).is_ok())
-}
-
 /// Removes the directory of a replica. Returns whether there was one.
 pub fn remove(host: &Host, partition: Partition) -> io::Result<bool> {
-    let Some(dir) = directory(host, partition) else { return Ok(false) };
+    let Some(dir) = host.directory(partition) else { return Ok(false) };
     for file in host.disk.list(&dir)? {
         host.disk.remove_file(&dir.join(file.name))?;
     }
@@ -30,7 +23,7 @@ pub fn remove(host: &Host, partition: Partition) -> io::Result<bool> {
 
 /// Removes the batch that has `offset` from a replica, and all later ones. Returns the new log end offset.
 pub fn truncate(host: &Host, partition: Partition, offset: Offset) -> io::Result<Offset> {
-    let (disk, dir) = (&host.disk, directory(host, partition).ok_or(io::ErrorKind::NotFound)?);
+    let (disk, dir) = (&host.disk, host.directory(partition).ok_or(io::ErrorKind::NotFound)?);
     let files = disk.list(&dir)?;
     let bases = files.iter().filter_map(|file| names::parse_offset_file(&file.name, names::LOG));
     let base = bases.filter(|base| *base <= offset).max().ok_or(io::ErrorKind::NotFound)?;

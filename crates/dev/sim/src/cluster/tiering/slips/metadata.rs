@@ -73,7 +73,9 @@ impl Run<'_, Tiering> {
             return Ok(Offset::ZERO..start);
         }
         let mut kept = Offset::ZERO;
-        for host in hosts.iter().map(|id| &self.world.hosts[*id as usize - 1]) {
+        for id in hosts {
+            let host = &mut self.world.hosts[*id as usize - 1];
+            host.may_find_damage |= records == Records::Last;
             match records {
                 Records::Last => kept = disks::truncate(host, partition, end + -count)?,
                 _ => _ = disks::remove(host, partition)?,
