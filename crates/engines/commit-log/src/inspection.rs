@@ -195,7 +195,9 @@ impl Inspection {
             return Ok(false);
         }
         let (mut distance, mut offset) = (first.size_bytes(), first.next_offset());
+        let mut has_met_batch_end = false;
         for _ in 0..LOOKAHEAD_BATCHES {
+            has_met_batch_end |= offset == self.expected.batch_end && offset < self.expected.end;
             let position = self.at.position + distance as u64;
             if position == self.expected.size {
                 break;
@@ -204,11 +206,7 @@ impl Inspection {
             }
             match self.header_after(distance)?.filter(|next| self.fits(next)) {
                 // A torn write may follow the recovery point.
-                None => {
-                    return Ok(
-                        is_explained || offset == self.expected.batch_end && offset < self.expected.end
-                    );
-                }
+                None => return Ok(is_explained || has_met_batch_end),
                 Some(next) if next.base_offset < offset => return Ok(false),
                 Some(next) if next.base_offset == offset || is_explained => break,
                 Some(next) => (distance, offset) = (distance + next.size_bytes(), next.next_offset()),

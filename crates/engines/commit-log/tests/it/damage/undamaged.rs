@@ -70,6 +70,8 @@ fn compaction_truncation_retention_moves_and_crashes_yield_no_finding() {
         let ((mut disk, mut dir, mut log), mut random, mut epoch) = (new_log(&config), Random::new(seed), 0);
         settle(&dir, &mut log);
         let mut job: Option<ScrubJob> = None;
+        // Torn writes after an unsynced truncation can mix two histories, which is damage.
+        let mut is_truncated = false;
         for step in 0..150 {
             let span = log.log_end_offset() - log.log_start_offset();
             let (action, offset) =
@@ -79,19 +81,21 @@ fn compaction_truncation_retention_moves_and_crashes_yield_no_finding() {
                     // A follower truncates where a batch of its leader ends.
                     let end = read_all(&log, offset, 1).first().map_or(offset, |it| it.header.next_offset());
                     log.truncate_to(end, NOW).unwrap();
-                    epoch += 1;
+                    (epoch, is_truncated) = (epoch + 1, true);
                 }
                 1 | 2 => clean_some(&dir, &mut log, 1 + random.below(8), step),
                 3 => _ = log.apply_retention(NOW).unwrap(),
                 4 => log.delete_job(NOW).map_or((), |job| job.run().unwrap()),
-                5 => {
-                    log.sync_job(SyncKind::Checkpoint).map_or((), |job| log.complete_sync(job.run()).unwrap())
-                }
+                5 => log.sync_job(SyncKind::Checkpoint).map_or((), |job| {
+                    log.complete_sync(job.run()).unwrap();
+                    is_truncated = false;
+                }),
                 6 => dir.checkpoint_recovery_points().unwrap(),
                 7 if step % 3 == 0 => log = move_log(&dir, log),
                 8 => {
-                    let image = [CrashImage::ProcessKilled, CrashImage::Torn(seed), CrashImage::LoseUnsynced]
-                        [step as usize % 3];
+                    let torn = if is_truncated { CrashImage::LoseUnsynced } else { CrashImage::Torn(seed) };
+                    let image =
+                        [CrashImage::ProcessKilled, torn, CrashImage::LoseUnsynced][step as usize % 3];
                     if step % 4 == 0 {
                         stop(&dir, log);
                     }
