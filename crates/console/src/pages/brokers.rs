@@ -12,7 +12,7 @@ use ottla_balancer::BalancerConfig;
 use ottla_client::admin::{ConfigResourceType, LogDir, Resource};
 use ottla_model::NodeId;
 
-use super::{configs, remote_replication, scrub};
+use super::{configs, remote_replication};
 use crate::failure::Failure;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Key, Tone};
@@ -141,7 +141,7 @@ pub async fn list(visit: &Visit) -> Outcome {
     let columns = [COLUMNS, &[Number("In"), Number("Out"), Number("Requests/s")]].concat();
     let routes = remote_replication::table(visit, &health.reachable()).await;
     let page = Page::of(BROKERS)
-        .button(Button::View, "Scrub", scrub::PATH)
+        .button(Button::View, "Scrub", "/brokers/scrub")
         .button(Button::Change, "Elect leaders", "/brokers/elect")
         .with(List::new(visit, "broker", &columns).table(rows, empty));
     Ok(routes.into_iter().fold(page, Page::with).live().into())

@@ -1,4 +1,4 @@
-//! The search for damage on one node: what a pass costs a producer, and what verification adds to a fetch of old records.
+//! Measures what a scrub costs a producer, and what verification adds to a fetch of old records.
 
 use anyhow::Result;
 use ottla_model::ConfigResourceType;

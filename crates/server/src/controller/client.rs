@@ -136,8 +136,9 @@ impl ControllerClient {
     ) {
         let (leader, inner) = (self.leader(), &self.0);
         if leader.leader == Some(inner.node_id) {
-            let response = inner.local.report_logs(request).await;
-            tracing::debug!(?response, "reported logs to the local controller");
+            if let Err(error) = inner.local.report_logs(request).await {
+                tracing::debug!(%error, "cannot report logs to the local controller");
+            }
             return;
         }
         let Some(address) = leader.address else { return };
@@ -146,14 +147,16 @@ impl ControllerClient {
                 Some((_, client)) => client,
                 None => security::connect(&inner.network, &address, &inner.client_id, REPORT_TIMEOUT).await?,
             };
-            let response = client.call_private(&request).await?;
+            client.call_private(&request).await?;
             *connection = Some((address.clone(), client));
-            Ok::<_, RpcError>(response)
+            Ok::<_, RpcError>(())
         };
         let mut leaders = inner.local.leader().clone();
         tokio::select! {
             biased;
-            response = call => tracing::debug!(%address, ?response, "reported logs to the controller"),
+            result = call => if let Err(error) = result {
+                tracing::debug!(%address, %error, "cannot report logs to the controller");
+            },
             _ = leaders.wait_for(|known| known.leader != leader.leader) => {}
         }
     }

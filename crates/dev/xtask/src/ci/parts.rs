@@ -217,6 +217,8 @@ fn web_assets() -> Result<()> {
     for project in [&console, &command::root().join("crates/dev/e2e/clients/registry")] {
         run(Command::new("biome").args(["ci", "--error-on-warnings"]).current_dir(project))?;
     }
+    let clients = command::root().join("crates/dev/e2e/clients/node");
+    run(Command::new("biome").args(["lint", "--error-on-warnings", "reader.js"]).current_dir(clients))?;
     run(Command::new("tsc").current_dir(console))
 }
 

@@ -1,8 +1,8 @@
 //! Inspects a segment that a reader has found suspect, and rebuilds its indexes from its batches.
 //!
-//! Recovery rebuilds indexes while it loads a log. Later, a [`ReindexJob`] reads the segment on another thread. Until it
-//! completes, lookups ignore the wrong entries, and readers that need a wrong transaction index wait. If the job finds
-//! damaged batches instead, their repair replaces the indexes.
+//! Recovery rebuilds indexes while it loads a log. Later, a [`ReindexJob`] reads the segment on another thread. Until
+//! it completes, lookups ignore the wrong entries, and readers that need a wrong transaction index wait. If the job
+//! finds damaged batches instead, their repair replaces the indexes.
 
 use std::sync::Arc;
 

@@ -459,7 +459,7 @@ impl<'a> Attempt<'a> {
         };
         count.fetch_add(1, Ordering::Relaxed);
         counts.by_method[method as usize].fetch_add(1, Ordering::Relaxed);
-        info!(%path, %offsets, %source, ?method, "{what}");
+        info!(%path, %offsets, %source, "{what}");
     }
 
     /// Records why a range is not repaired, and logs that if it is new.

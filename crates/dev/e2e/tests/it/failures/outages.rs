@@ -65,6 +65,10 @@ pub fn damaged_headers() -> Result<()> {
         }
         cluster.launch(&[1, 2, 3])?;
         expect_leader(cluster, 1)?;
+        // A replica keeps the records of an unknown epoch, because the metadata may have gone back.
+        cluster.node_mut(3).stop()?;
+        fs::remove_dir_all(cluster.node(3).log_of(LOG))?;
+        cluster.launch(&[3])?;
         expect_records(cluster, 3 * ROUND)
     })
 }
