@@ -144,12 +144,22 @@ fn lost_and_found_is_left_alone_by_formatting_and_by_every_start() {
     assert!(foreign.is_dir());
 }
 
+fn change_topic_id(data: &Path) {
+    fs::write(data.join("orders-0/partition.metadata"), "version: 0\ntopic_id: adlO3IE4TquI0hX2pNi26g")
+        .unwrap();
+}
+
 #[test]
-fn only_replica_with_another_topic_id_becomes_a_stray_with_an_error() {
+fn wrong_topic_id_is_restored_from_the_listing() {
+    assert_serves(restart_after(&Home::new(), change_topic_id), 0..40, "rewriting the file");
+}
+
+#[test]
+fn unlisted_only_replica_with_another_topic_id_becomes_a_stray_with_an_error() {
     let home = Home::new();
     let mut node = restart_after(&home, |data| {
-        fs::write(data.join("orders-0/partition.metadata"), "version: 0\ntopic_id: adlO3IE4TquI0hX2pNi26g")
-            .unwrap();
+        change_topic_id(data);
+        fs::remove_file(data.join(".ottla-checks")).unwrap();
     });
     assert_eq!(run(&node, &["kafka-get-offsets", "--topic", "orders"]), "orders:0:0\n");
     assert!(node.stop(Signal::TERM).success());

@@ -55,7 +55,9 @@ pub fn check(input: &[u8]) {
         return;
     }
     assert_eq!((kept.len(), log.log_end_offset()), (total_size(&valid), end_of(&valid)));
-    assert_serves(&log, &valid);
+    // A leader epoch that is out of order is damage. Its batch is kept, but is served only after a repair.
+    let served = if valid.is_sorted_by_key(|batch| batch.header.leader_epoch) { &valid[..] } else { &[] };
+    assert_serves(&log, served);
 
     let mut builder = BatchBuilder::default();
     builder.append(NOW, None, Some(b"appended"));
@@ -71,7 +73,7 @@ pub fn check(input: &[u8]) {
             log.log_end_offset() == end && segment_bytes(&disk) == written,
             "the second load changed the log"
         );
-        assert_serves(&log, &valid);
+        assert_serves(&log, served);
     }
 }
 

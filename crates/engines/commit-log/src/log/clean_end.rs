@@ -45,9 +45,8 @@ impl Loader {
             }
             return Ok(Some(inspection.at.offset));
         };
-        if damage.flaw == Flaw::Incomplete
-            || damage.offsets.start == expected_end && expected_end > Offset::ZERO && by_headers.is_err()
-        {
+        let is_surplus = damage.offsets.start == expected_end && by_headers.is_err();
+        if expected_end > Offset::ZERO && (damage.flaw == Flaw::Incomplete || is_surplus) {
             self.count_truncation(&last, damage.bytes.start);
             self.report.logs_shortened = 1;
             truncate_segment(&last, damage.offsets.start, damage.bytes.start)?;
