@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, bail};
 
@@ -28,6 +29,7 @@ pub enum Disk {
 pub struct Mount {
     dir: PathBuf,
     image: PathBuf,
+    has_lost_power: AtomicBool,
 }
 
 impl Mount {
@@ -37,7 +39,7 @@ impl Mount {
             Disk::Plain => Ok(None),
             Disk::Memory(mib) => {
                 run(&format!("mount -t tmpfs -o size={mib}m tmpfs {}", dir.display()))?;
-                Ok(Some(Mount { dir: dir.into(), image: PathBuf::new() }))
+                Ok(Some(Mount { dir: dir.into(), image: PathBuf::new(), has_lost_power: false.into() }))
             }
             Disk::Loop(mib) | Disk::Second(mib) | Disk::Xfs(mib) => {
                 let (kind, force) = if disk == Disk::Xfs(mib) { ("xfs", "-f") } else { ("ext4", "-F") };
@@ -45,7 +47,7 @@ impl Mount {
                 let file = File::create(&image).context("create the image of a disk")?;
                 file.set_len(u64::from(mib) << 20).context("size the image of a disk")?;
                 run(&format!("mkfs.{kind} -q {force} {}", image.display()))?;
-                let mount = Mount { dir: dir.into(), image };
+                let mount = Mount { dir: dir.into(), image, has_lost_power: false.into() };
                 mount.attach()?;
                 // A directory that Apache Kafka takes for a partition's.
                 if kind == "ext4" {
@@ -100,9 +102,15 @@ impl Mount {
         self.dir.join("filler")
     }
 
+    /// Returns whether the power has ever been cut.
+    pub fn has_lost_power(&self) -> bool {
+        self.has_lost_power.load(Ordering::Relaxed)
+    }
+
     /// Cuts the power: from now on nothing reaches the disk, what was not synced is gone. The process on it is to be
     /// killed, then [`Mount::restore`] called.
     pub fn lose_power(&self) -> Result<()> {
+        self.has_lost_power.store(true, Ordering::Relaxed);
         // FS_IOC_SHUTDOWN without a flush of the journal; Python, because the call needs `unsafe` here.
         let code =
             "import fcntl,os,sys;fcntl.ioctl(os.open(sys.argv[1],os.O_RDONLY),0x8004587d,b'\\2\\0\\0\\0')";

@@ -635,7 +635,8 @@ impl Drop for Node {
             let _ = child.kill();
             let _ = child.wait();
         }
-        let has_finding = self.is_scrubbed() && scrub::record(&self.log_file());
+        let has_lost_power = self.mount.as_ref().is_some_and(Mount::has_lost_power);
+        let has_finding = self.is_scrubbed() && scrub::record(&self.log_file(), has_lost_power);
         // E2E_KEEP=1 keeps the directory for debugging.
         if has_finding || std::env::var_os("E2E_KEEP").is_some() {
             self.keep();

@@ -10,6 +10,9 @@ use anyhow::{Result, ensure};
 /// The words that the log line of every finding has.
 pub const FINDING: &str = "found damage";
 
+/// The words of a read error. A file system whose power a test has cut returns those.
+const READ_ERROR: &str = "the disk returns an I/O error";
+
 /// The configs of a scrub that never pauses, and of fetches that verify everything.
 pub(crate) const CONFIGS: [&str; 3] =
     ["log.scrub.interval.ms=0", "log.scrub.bytes.per.second=1073741824", "log.fetch.verify.age.ms=0"];
@@ -22,10 +25,11 @@ pub(crate) fn is_enabled() -> bool {
 }
 
 /// Records the first finding in a node's log, and returns whether there is one.
-pub fn record(log: &Path) -> bool {
+pub fn record(log: &Path, has_lost_power: bool) -> bool {
     let bytes = fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    let Some(line) = text.lines().find(|line| line.contains(FINDING)) else { return false };
+    let is_finding = |line: &&str| line.contains(FINDING) && !(has_lost_power && line.contains(READ_ERROR));
+    let Some(line) = text.lines().find(is_finding) else { return false };
     let finding = (thread::current().id(), format!("{}: {line}", log.display()));
     FINDINGS.lock().unwrap_or_else(PoisonError::into_inner).push(finding);
     true

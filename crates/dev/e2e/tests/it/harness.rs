@@ -67,7 +67,7 @@ fn recording_is_rejected_after_its_scenario_changed() -> Result<()> {
 fn logged_damage_fails_its_test() -> Result<()> {
     let log = tempfile::NamedTempFile::new()?;
     std::fs::write(&log, "INFO started\nWARN found damage in t-0\n")?;
-    ensure!(scrub::record(log.path()), "the finding was not recorded");
+    ensure!(scrub::record(log.path(), true), "the finding was not recorded");
     fails_with(scrub::check_test(), "WARN found damage in t-0")
 }
 

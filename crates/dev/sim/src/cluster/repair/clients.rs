@@ -72,6 +72,10 @@ async fn retry<R: Request>(
     loop {
         match session.call(to, request, code_of).await {
             Err(error) if error.is_retriable() => {}
+            // A deposed coordinator does not know the epoch that its successor has assigned.
+            Err(ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced) => {
+                session.refresh(to.topic).await
+            }
             result => {
                 return result.map_err(|error| format!("{:?} to {to} fails with {}", R::KEY, error.name()));
             }
