@@ -112,7 +112,7 @@ mod tests {
     fn tables_are_sorted_complete_and_their_defaults_valid() {
         for (table, len) in [
             (&broker::BROKER[..], 382),
-            (&broker::OTTLA_BROKER[..], 49),
+            (&broker::OTTLA_BROKER[..], 53),
             (&topic::TOPIC[..], 38),
             (&topic::OTTLA_TOPIC[..], 18),
             (&group::GROUP[..], 27),
