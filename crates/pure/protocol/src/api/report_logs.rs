@@ -4,8 +4,8 @@ use ottla_model::Uuid;
 
 use crate::Message;
 
-/// Reports to the active controller where a broker's logs end, for the partitions that have no leader, no ISR and no
-/// eligible leader replica. The controller elects the best log.
+/// Reports to the active controller where a broker's logs end, for the partitions that have no leader. If a partition
+/// has no ISR and no eligible leader replica, the controller elects the best log.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 20004, versions = "0", flexible = "0+")]
 pub struct ReportLogsRequest {
@@ -20,7 +20,7 @@ pub struct ReportedTopic {
     pub partitions: Vec<ReportedLog>,
 }
 
-/// The end of one replica's log, before any gap that has not been confirmed.
+/// The end of one replica's log, before any gap above its recovery point.
 #[derive(Message, Clone, Debug, PartialEq)]
 pub struct ReportedLog {
     pub partition_index: i32,
