@@ -79,6 +79,14 @@ impl Ca {
     }
 }
 
+#[tokio::test]
+async fn certificate_that_several_stores_share_is_reported_once() {
+    let (log, expired) =
+        (Log::capture(), Ca::new().peer(|params| params.not_after = date_time_ymd(2000, 1, 1)));
+    let _secured = Secured::start("SSL", &format!("{expired}http.listener=https://127.0.0.1:0\n")).await;
+    assert_eq!(log.count("expires at"), 1, "{}", log.text());
+}
+
 /// Starts a node whose `stores` name the Secret in DIR, and renews its expired certificate with another CA.
 async fn check_renewal(stores: &str) {
     const SERIES: &str =
