@@ -17,6 +17,7 @@ use crate::disk::write_file_atomically;
 use crate::error::{IoContext, StorageError};
 use crate::file_cache::FileCache;
 use crate::journal::Journal;
+use crate::load_progress::LoadProgress;
 use crate::names;
 use crate::reserve::Reserve;
 use crate::tail::TailBudget;
@@ -38,6 +39,7 @@ pub(crate) struct DirShared {
     pub path: PathBuf,
     pub context: LogContext,
     pub reserve: Arc<Reserve>,
+    pub progress: Arc<LoadProgress>,
     pub journal: OnceLock<Arc<Journal>>,
     /// The `-delete` directories that have not been removed yet.
     pub deleted_dirs: Mutex<BTreeSet<PathBuf>>,

@@ -28,6 +28,7 @@ pub mod index;
 mod inspection;
 mod journal;
 mod known_gaps;
+mod load_progress;
 mod log;
 mod log_dir;
 pub mod names;
@@ -59,6 +60,7 @@ pub use file_cache::{FileCache, FileCacheConfig, FileHandle};
 pub use index::AbortedTxn;
 pub use journal::{Journal, JournalConfig, JournalStats, OnDamage, Outbox, ReplayOutcome};
 pub use known_gaps::KnownGaps;
+pub use load_progress::LoadProgress;
 pub use log::{
     AppendInfo, DeleteJob, ExportJob, ExportedIndexes, ExportedSegment, LoadOptions, LoadReport, LocalStart,
     Log, ReindexJob, ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome,

@@ -24,6 +24,7 @@ use crate::dir_shared::{DirShared, LogContext, metadata_partition};
 use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::journal::{self, Journal, JournalConfig, OnDamage, ReplayOutcome};
+use crate::load_progress::LoadProgress;
 use crate::log::{LoadOptions, LoadReport, Log, SyncJob};
 use crate::names::{self, METADATA_TOPIC, PartitionDir, suffixed_dir};
 use crate::reserve::Priority;
@@ -90,6 +91,7 @@ impl LogDir {
         Ok(Self {
             shared: Arc::new(DirShared {
                 reserve,
+                progress: Arc::default(),
                 journal: OnceLock::new(),
                 deleted_dirs: Mutex::default(),
                 path,
@@ -204,6 +206,11 @@ impl LogDir {
         }))
     }
 
+    /// Returns the progress of [`Self::load_all`]. It does not keep the directory locked.
+    pub fn load_progress(&self) -> Arc<LoadProgress> {
+        Arc::clone(&self.shared.progress)
+    }
+
     /// Loads all logs, in parallel on `threads` threads, which also call `choose`. Call it once, after taking the lock.
     /// It removes the clean shutdown marker and replays the journal first.
     ///
@@ -214,6 +221,7 @@ impl LogDir {
         choose: &(dyn Fn(&TopicPartition, Option<Uuid>) -> Disposition + Sync),
         now: Millis,
     ) -> Result<LoadedDir, StorageError> {
+        self.shared.progress.begin();
         // The marker shows whether the listing is valid.
         let listed = self.shared.with_stored_checks(|file| file.logs.clone());
         let (clean, previous_broker_epoch) = self.take_clean_marker()?;
@@ -258,7 +266,7 @@ impl LogDir {
                 Some(PartitionDir::Future(partition)) => found.push((partition, path, true)),
             }
         }
-        let next = AtomicUsize::new(0);
+        let (next, remaining) = (AtomicUsize::new(0), self.shared.progress.add_logs(found.len()));
         let results = Mutex::new(Vec::new());
         let offset = |offsets: &OffsetCheckpoint, tp| {
             offsets.get(tp).map_or(Offset::ZERO, |offset| Offset::ZERO.max(*offset))
@@ -276,6 +284,7 @@ impl LogDir {
                 };
                 let result = self.load_or_stray(partition, path, options, listed.get(partition), choose);
                 results.lock().push((*is_future, result));
+                remaining.finish_one();
             }
         };
         std::thread::scope(|scope| {

@@ -36,6 +36,8 @@ impl Loader {
             // The end of a segment that was closed there need not have been synced.
             false => holder(&self.segments, recovery_point + -1),
         };
+        let progress = self.dir.progress.clone();
+        let remaining = progress.add_segments(self.segments.len().saturating_sub(first));
         // Without a snapshot, a segment's initial producer state is carried over from the previous segment. Otherwise
         // each segment would require reading all earlier ones.
         let mut known = None;
@@ -71,6 +73,7 @@ impl Loader {
             let (segment, ends_in_damage) = (self.segments[at].clone(), kept.ends_in_damage);
             let IndexBuilder { position: sound_bytes, next_offset: end, .. } =
                 self.recover_segment(&segment, std::mem::take(&mut kept), &mut producers)?;
+            remaining.finish_one();
             self.end = Some(end);
             let complete = sound_bytes == segment.size_bytes() && !ends_in_damage;
             let next_base = self.segments.get(at + 1).map(|next| next.base_offset);
