@@ -204,7 +204,7 @@ impl Routes {
                 self.scrape(request.extensions().get().expect("invariant: a request has a holder")).await
             }
             "/health/live" => text(StatusCode::OK, "live"),
-            "/health/ready" => match self.readiness(self.quorum_status().await.as_ref()) {
+            "/health/ready" => match self.check_ready(request.uri().query().unwrap_or_default()).await {
                 Ok(()) => text(StatusCode::OK, "ready"),
                 Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format_args!("not ready: {reason}")),
             },
@@ -240,6 +240,16 @@ impl Routes {
             }
             _ => return Ok(()),
         })
+    }
+
+    /// Returns why the node is not ready. With `in-sync=true` in the query, a broker must also be in its ISRs.
+    async fn check_ready(&self, query: &str) -> Result<(), String> {
+        self.readiness(self.quorum_status().await.as_ref())?;
+        let node = &self.sources.get().expect("invariant: a node that is ready has its sources").node;
+        match query.split('&').any(|parameter| parameter == "in-sync=true") {
+            true => in_sync::check_now(&node.image(), node.id()),
+            false => Ok(()),
+        }
     }
 
     /// Returns why the node has not been in sync since it started, if it has not.

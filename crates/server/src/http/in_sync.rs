@@ -1,4 +1,4 @@
-//! `/health/in-sync`: whether a broker has joined all its ISRs since it started.
+//! Whether a broker has joined all its ISRs since it started, for `/health/in-sync`, and whether it is in them now.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -30,13 +30,28 @@ impl InSync {
     }
 }
 
-/// Returns whether the broker is catching up on a replica that it already had. A replica without a leader, or in a
-/// failed or full log directory, cannot catch up. One that a reassignment is adding protects no record yet.
+/// Fails while a broker is outside an ISR, also because of a failed or full log directory. The partition can then spare
+/// one replica less.
+pub fn check_now(image: &MetadataImage, broker: NodeId) -> Result<(), String> {
+    let all = image.topics.iter().flat_map(|topic| topic.partitions.values());
+    match all.filter(|partition| is_outside(partition, broker)).count() {
+        0 => Ok(()),
+        1 => Err("the broker is outside the ISR of 1 partition".into()),
+        count => Err(format!("the broker is outside the ISR of {count} partitions")),
+    }
+}
+
+/// Returns whether the broker is catching up on a replica. One in a failed or full log directory cannot.
 fn is_awaited(image: &MetadataImage, partition: &PartitionRegistration, id: NodeId) -> bool {
     let is_online = |directory| image.cluster.broker(id).is_some_and(|it| it.has_online_directory(directory));
+    is_outside(partition, id) && partition.directory(id).is_none_or(is_online)
+}
+
+/// Returns whether a partition's ISR lacks the broker's replica. Without a leader no replica can join, and one that a
+/// reassignment is adding protects no record yet.
+fn is_outside(partition: &PartitionRegistration, id: NodeId) -> bool {
     partition.replicas.contains(&id)
         && !partition.isr.contains(&id)
         && partition.has_leader()
         && !partition.adding_replicas.contains(&id)
-        && partition.directory(id).is_none_or(is_online)
 }

@@ -18,6 +18,7 @@ const MAINTENANCE: &str = "balancer.maintenance.brokers";
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 const IN_SYNC: &str = "GET /health/in-sync";
+const IN_SYNC_NOW: &str = "GET /health/ready?in-sync=true";
 
 /// Waits until the partitions of `t` have these leaders.
 async fn await_leaders(node: &RunningNode, is_expected: impl Fn(&[i32]) -> bool) {
@@ -125,7 +126,10 @@ async fn node_is_in_sync_once_it_has_joined_its_isrs_and_stays_so() {
     assert_eq!(request(&node.running, "GET /health/ready").await.0, 200);
     peer.alter_isr(&node, topic_id, &[PEER, 1], 1).await;
     assert_eq!(request(&node.running, IN_SYNC).await, (200, "in sync\n".to_owned()));
+    assert_eq!(request(&node.running, IN_SYNC_NOW).await.0, 200);
     peer.alter_isr(&node, topic_id, &[PEER], 2).await;
+    let expected = (503, "not ready: the broker is outside the ISR of 1 partition\n".to_owned());
+    assert_eq!(request(&node.running, IN_SYNC_NOW).await, expected);
     assert_eq!(request(&node.running, IN_SYNC).await.0, 200);
 }
 
