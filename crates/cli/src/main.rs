@@ -15,6 +15,7 @@ mod console;
 mod dev;
 mod format;
 mod http_service;
+mod kubernetes;
 mod migrate_zookeeper;
 mod mirrors;
 mod node_label;
@@ -116,6 +117,8 @@ enum Command {
     Features(features::Args),
     /// Check the health of the cluster, and list, maintain, retire and unregister brokers
     Cluster(cluster::Args),
+    /// Prepare an upgrade of the Helm chart, and roll its pods; the chart's Jobs run this
+    Kubernetes(kubernetes::Args),
     /// List the clients with their traffic, topics and throttling, the busiest first
     Clients(load::clients::Args),
     /// Show the busiest brokers, topics and partitions; on a terminal it refreshes until Ctrl-C
@@ -192,6 +195,7 @@ fn main() -> ExitCode {
         Command::Features(args) => features::run(args),
         Command::Cluster(args) => cluster::run(args, commit()),
         Command::Clients(args) => load::clients::run(&args),
+        Command::Kubernetes(args) => kubernetes::run(args),
         Command::Top(args) => load::top::run(&args),
         Command::Acls(args) => acls::run(args),
         Command::Users(args) => users::run(args),

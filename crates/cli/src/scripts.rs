@@ -1,4 +1,4 @@
-//! Those of Apache Kafka's scripts that run a node or read its files. All others are in `ottla-commands`.
+//! The scripts of Apache Kafka and Strimzi that run a node or read its files. All others are in `ottla-commands`.
 
 mod server_start;
 mod server_stop;
@@ -10,11 +10,16 @@ use ottla_commands::scripts::OwnParser;
 use ottla_commands::scripts::metadata_quorum::{self, Properties};
 use ottla_commands::scripts::options::{Exit, Outcome};
 
+use crate::server::strimzi;
+
 pub const OF_NODES: &[OwnParser] = &[
     ("kafka-metadata-quorum", |words| metadata_quorum::run(words, node_properties)),
     ("kafka-server-start", server_start::run),
     ("kafka-server-stop", server_stop::run),
     ("kafka-storage", storage::run),
+    ("kafka_liveness", strimzi::liveness),
+    ("kafka_readiness", strimzi::readiness),
+    ("kafka_run", strimzi::run),
 ];
 
 /// Reads the controller's file as the controller does, so that both find the same directory.

@@ -8,6 +8,7 @@ mod advice;
 mod check;
 mod default_node;
 mod from_env;
+pub mod strimzi;
 
 use std::future::pending;
 use std::num::NonZero;
@@ -107,6 +108,11 @@ pub fn run(args: Args) -> Result<()> {
     start_loaded((config, warnings), file, &overrides, |_| Ok(pending()))
 }
 
+/// Does what `ottla server --from-env --check` does.
+pub fn check_from_env(overrides: &[String]) -> Result<()> {
+    check::run(Source::Variables, None, overrides)
+}
+
 /// Runs a node and calls `ready` once it has started. The node stops on a signal, or when the future from `ready`
 /// yields a reason.
 pub fn start<Stop: Future<Output = &'static str>>(
@@ -142,26 +148,29 @@ fn start_loaded<Stop: Future<Output = &'static str>>(
         storage::format_if_new(&RealDisk, &config)?;
         info!("formatted the log directory for a new single-node cluster");
     }
-    run_formatted(config, ready).map_err(|error| advice::add(error, file, overrides))
+    run_formatted(environment(), config, ready).map_err(|error| advice::add(error, file, overrides))
 }
 
 fn system_properties() -> SystemProperties {
     SystemProperties::of_process(Program::Node)
 }
 
+fn environment() -> Environment {
+    Environment { system_properties: system_properties(), ..Environment::default() }
+}
+
 /// Loads the key stores and JAAS entries. The node does that too, but only after its directories have been formatted.
 fn check_security(config: &ServerConfig) -> Result<()> {
-    let environment = Environment { system_properties: system_properties(), ..Environment::default() };
-    Ok(ottla_server::node::check_security(&environment, config)?)
+    Ok(ottla_server::node::check_security(&environment(), config)?)
 }
 
 /// Like [`start`], for a node whose configs are loaded and whose directories are formatted.
 fn run_formatted<Stop: Future<Output = &'static str>>(
+    environment: Environment,
     mut config: ServerConfig,
     ready: impl FnOnce(&RunningNode) -> Result<Stop>,
 ) -> Result<()> {
     raise_descriptors_max();
-    let environment = Environment { system_properties: system_properties(), ..Environment::default() };
     let _label = crate::node_label::publish(&config);
     let (runtime, (count, placement)) = (start_runtime("ottla", 1)?, size_for_machine(&mut config));
     let threads =

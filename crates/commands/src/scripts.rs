@@ -203,8 +203,11 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, of_nodes: &[OwnParser]
     let mut arguments = arguments.into_iter().map(|word| word.to_string_lossy().into_owned());
     let own = arguments.next()?;
     let mut name = Path::new(&own).file_name()?.to_str()?.to_owned();
-    if !name.starts_with("kafka-") {
-        name = arguments.next().filter(|name| name.starts_with("kafka-"))?;
+    // Strimzi's scripts have an underscore.
+    let is_script =
+        |name: &String| name.starts_with("kafka-") || name.starts_with("kafka_") && name.ends_with(".sh");
+    if !is_script(&name) {
+        name = arguments.next().filter(is_script)?;
     }
     Some(script(
         name.strip_suffix(".sh").unwrap_or(&name),
@@ -222,7 +225,7 @@ fn script(name: &str, arguments: &[String], others: &[OwnParser]) -> ExitCode {
     }
     // Other `kafka-*` names must not fall through to plain `ottla`, which would start a node.
     let mut known: Vec<_> = SCRIPTS.iter().map(|script| script.name).collect();
-    known.extend(others.iter().map(|(name, _)| *name));
+    known.extend(others.iter().map(|(name, _)| *name).filter(|name| name.starts_with("kafka-")));
     known.sort_unstable();
     ended(
         Err(Exit::Failed(format!(

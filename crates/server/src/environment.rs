@@ -3,6 +3,8 @@
 //! The clock and the random source belong to the thread instead: see [`ottla_runtime`]. A node also runs on a
 //! single-threaded tokio runtime, where its loops are tasks; with a paused clock that makes whole clusters repeatable.
 
+mod status;
+
 use std::sync::Arc;
 
 use ottla_commit_log::{Disk, RealDisk};
@@ -12,6 +14,7 @@ use ottla_store::Store;
 use ottla_transport::{Network, Tcp};
 use tokio::runtime::Handle;
 
+pub use self::status::{NodeState, NodeStatus};
 use crate::api::RequestHook;
 use crate::broker::schemas::SchemaValidator;
 use crate::services::Service;
@@ -38,6 +41,8 @@ pub struct Environment {
     pub schemas: Option<Arc<dyn SchemaValidator>>,
     /// The services that the node hosts if it is a broker.
     pub services: Vec<Service>,
+    /// Receives the stages of the node's start and stop.
+    pub status: Arc<NodeStatus>,
 }
 
 impl Default for Environment {
@@ -53,6 +58,7 @@ impl Default for Environment {
             hook: None,
             schemas: None,
             services: Vec::new(),
+            status: Arc::default(),
         }
     }
 }

@@ -31,7 +31,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-pub use self::check::{check_addresses, check_security};
+pub use self::check::{check_addresses, check_security, mutual_tls};
 use self::config_publisher::ConfigPublisher;
 use crate::api::{self, ListenerContext, RequestHook};
 use crate::authorizer::AclLoad;
@@ -45,7 +45,7 @@ use crate::broker::tiering::StoreAccess;
 use crate::config::{Endpoint, ServerConfig, ServerConfigError};
 use crate::controller::{self, ControllerClient, registration};
 use crate::counters::Load;
-use crate::environment::Environment;
+use crate::environment::{Environment, NodeState, NodeStatus};
 use crate::http::{NodeHttp, Phase, ServicePorts};
 use crate::metadata::MetadataHandle;
 use crate::metrics::Sources;
@@ -101,6 +101,7 @@ pub struct RunningNode {
     broker: Option<BrokerRole>,
     services: RunningServices,
     scrubs: RunningScrubs,
+    status: Arc<NodeStatus>,
     /// Keeps the metrics available to the private API.
     _metrics: Arc<dyn MetricsSource>,
     /// Samples a broker's load. Dropping it stops the task.
@@ -127,6 +128,7 @@ impl RunningNode {
             hook,
             schemas,
             services,
+            status,
         } = environment;
         let threads = threads.unwrap_or_else(Threads::current);
         let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
@@ -144,6 +146,7 @@ impl RunningNode {
         let security = Security::new(&config, system_properties, &machine);
         loops::run_long_here(|| security.load())?;
         security.watch_outbound_stores();
+        security.watch_passwords();
         let tier = open_store(&config, store).map_err(ServerConfigError::one)?;
         let (budgets, mut descriptors) =
             (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
@@ -164,6 +167,7 @@ impl RunningNode {
             addresses.iter().map(|(listener, address)| (listener.clone(), address.port())).collect();
         let context = LogContext { files, tails: TailBudget::new(budgets.tail_cache as usize) };
         let directories = storage::open(&context, &config, random::uuid)?;
+        status.follow(directories.data.iter().map(|it| it.log_dir.load_progress()).collect());
         let incarnation = random::uuid();
         let quorum_guard = quorum_runtime.enter();
         let running = controller::start(controller::Options {
@@ -252,7 +256,9 @@ impl RunningNode {
             history.spawn(Load::keep_history(Arc::clone(&node.broker().context.load), interval));
             serve(clients);
             tokio::spawn(listeners.follow(changed, serve));
+            status.enter(NodeState::Running);
         } else {
+            status.enter(NodeState::Running);
             // If the quorum thread has exited, `failed` reports why.
             let _ = node.controller().add_publisher(publisher).await;
             scrubs = start_scrubs();
@@ -292,6 +298,7 @@ impl RunningNode {
             broker: broker_role,
             services,
             scrubs,
+            status,
             _metrics: metrics,
             _history: history,
         })
@@ -318,6 +325,7 @@ impl RunningNode {
     }
 
     async fn shut_down(mut self) {
+        self.status.enter(NodeState::ShuttingDown);
         self.http.iter().for_each(|http| http.enter(Phase::Stopping));
         self.service_ports.close().await;
         self.services.stop().await;

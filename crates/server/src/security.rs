@@ -1,13 +1,14 @@
 //! The TLS and SASL state of a node: what its listeners require of peers, and how it logs in to other nodes.
 //!
 //! The file's configs are loaded before the node touches a port or a disk. Key stores and trust stores then follow the
-//! dynamic configs, their files and their config providers. As in Apache Kafka, every other security config is read
-//! when its listener is opened. A change that cannot be loaded leaves the previous state in service.
-//! Must not know sockets or requests.
+//! dynamic configs, their files and their config providers, and passwords follow their config providers. As in Apache
+//! Kafka, every other security config is read when its listener is opened. A change that cannot be loaded leaves the
+//! previous state in service. Must not know sockets or requests.
 
 mod listener;
 pub mod mirrors;
 mod outbound;
+mod passwords;
 mod sources;
 mod users;
 
@@ -112,6 +113,23 @@ impl Security {
             ServerTls::load(scope.tls_settings(&scope.configs()?)?, ListenerUse::Clients).map_err(text)?;
         self.https.get_or_init(|| Arc::new(tls));
         Ok(())
+    }
+
+    /// Loads the TLS config of a listener between the nodes that requires client certificates, if there is one. Blocks.
+    pub fn mutual_tls(&self) -> Result<Option<ServerTls>, String> {
+        for listener in [self.to_controllers.listener(), self.to_brokers.listener()] {
+            let Some(protocol) = self.config.security_protocol(listener).filter(|it| it.is_tls()) else {
+                continue;
+            };
+            let scope = self.sources.scope(&self.config.layers(), listener, protocol);
+            let configs = scope.configs()?;
+            if configs.get("ssl.client.auth").is_some_and(|it| it.eq_ignore_ascii_case("required")) {
+                return ServerTls::load(scope.tls_settings(&configs)?, ListenerUse::Clients)
+                    .map(Some)
+                    .map_err(text);
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the TLS config of the HTTP listeners that use HTTPS.

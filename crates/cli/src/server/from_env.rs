@@ -21,7 +21,7 @@ pub fn run(file: Option<&Path>, overrides: &[String]) -> Result<()> {
         true => check_cluster_id(&config, variables.cluster_id())?,
         false => format(&config, variables.cluster_id())?,
     }
-    super::run_formatted(config, |_| {
+    super::run_formatted(super::environment(), config, |_| {
         // Testcontainers waits for these words from Apache Kafka's log.
         info!("the node is ready: Transitioning from RECOVERY to RUNNING");
         Ok(pending())

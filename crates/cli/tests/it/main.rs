@@ -21,6 +21,7 @@ mod http_callers;
 mod input;
 mod internal_topics;
 mod journal;
+mod kubernetes;
 mod lag;
 mod load;
 mod logs;

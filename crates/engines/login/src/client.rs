@@ -9,6 +9,7 @@ use std::{fmt, mem};
 use ottla_auth::sasl::{oauthbearer, plain, scram};
 use ottla_auth::{ScramMechanism, quote};
 use ottla_transport::Blocking;
+use parking_lot::Mutex;
 
 use crate::configs::{Configs, Lookup};
 use crate::jaas::check_login_classes;
@@ -19,7 +20,7 @@ use password::Password;
 
 /// The credentials of a client. Clones share the salted password, OAuth token or Kerberos ticket.
 #[derive(Clone)]
-pub struct ClientLogin(Arc<Shared>);
+pub struct ClientLogin(Arc<Mutex<Arc<Shared>>>);
 
 struct Shared {
     mechanism: Mechanism,
@@ -85,20 +86,37 @@ impl ClientLogin {
             Mechanism::Gssapi => Credentials::Gssapi(kerberos::initiator(configs)?),
         };
         // One thread, so that concurrent logins find the ticket that the first one got.
-        Ok(Self(Arc::new(Shared { mechanism: configs.mechanism, credentials, blocking: Blocking::new(1) })))
+        let shared = Shared { mechanism: configs.mechanism, credentials, blocking: Blocking::new(1) };
+        Ok(Self(Arc::new(Mutex::new(Arc::new(shared)))))
+    }
+
+    /// Reads a node's name and password again, for the later logins of all clones. Other credentials stay as they are.
+    pub fn reload_password(
+        &self,
+        listener: &str,
+        lookup: Lookup<'_>,
+        system: &SystemProperties,
+    ) -> Result<(), ConfigError> {
+        let mechanism = self.0.lock().mechanism;
+        if matches!(mechanism, Mechanism::Plain | Mechanism::Scram(_)) {
+            let new = Self::for_node(listener, mechanism.name(), lookup, system)?;
+            *self.0.lock() = Arc::clone(&new.0.lock());
+        }
+        Ok(())
     }
 
     pub fn mechanism(&self) -> &'static str {
-        self.0.mechanism.name()
+        self.0.lock().mechanism.name()
     }
 
     /// Starts a login. Kerberos derives the server's principal from `host`.
     pub fn start(&self, host: &str) -> ClientExchange {
-        let state = match &self.0.credentials {
+        let shared = Arc::clone(&self.0.lock());
+        let state = match &shared.credentials {
             Credentials::Gssapi(initiator) => State::Gssapi(initiator(host)),
             _ => State::Start,
         };
-        ClientExchange { shared: Arc::clone(&self.0), state }
+        ClientExchange { shared, state }
     }
 }
 

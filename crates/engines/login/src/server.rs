@@ -10,6 +10,7 @@ use ottla_auth::sasl::{Rejection, plain};
 use ottla_auth::{CredentialStore, ScramMechanism};
 use ottla_model::Millis;
 use ottla_transport::Blocking;
+use parking_lot::RwLock;
 
 use crate::configs::{Configs, Lookup, elements, standard_class};
 use crate::jaas::{Jaas, PLAIN_MODULE, check_login_classes};
@@ -33,7 +34,7 @@ struct Listener {
 }
 
 enum Verifier {
-    Plain(plain::Users),
+    Plain(RwLock<plain::Users>),
     Scram(scram::Verifier),
     OAuth(Box<oauth::Verifier>),
     Gssapi(kerberos::Acceptor),
@@ -69,6 +70,22 @@ impl ServerLogin {
         Ok(Self(Arc::new(Listener { names, verifiers, blocking: Blocking::new(THREADS_MAX) })))
     }
 
+    /// Reads the users of PLAIN again, for later logins. On an error they stay as they are.
+    pub fn reload_passwords(
+        &self,
+        listener: &str,
+        lookup: Lookup<'_>,
+        system: &SystemProperties,
+    ) -> Result<(), ConfigError> {
+        for (mechanism, verifier) in &self.0.verifiers {
+            if let Verifier::Plain(users) = verifier {
+                let configs = Configs { lookup, system, mechanism: *mechanism, listener: Some(listener) };
+                *users.write() = plain_users(&configs, &Jaas::load(&configs)?);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the names of the enabled mechanisms.
     pub fn mechanisms(&self) -> &[String] {
         &self.0.names
@@ -94,7 +111,7 @@ impl Verifier {
         check_login_classes(configs)?;
         let jaas = Jaas::load(configs)?;
         Ok(match configs.mechanism {
-            Mechanism::Plain => Self::Plain(plain_users(configs, &jaas)),
+            Mechanism::Plain => Self::Plain(plain_users(configs, &jaas).into()),
             Mechanism::Scram(mechanism) => Self::scram(configs, mechanism),
             Mechanism::OAuthBearer if handler.is_none() && configs.unprefixed(HANDLER_CONFIG).is_some() => {
                 return Err(ConfigError::new(
@@ -181,7 +198,7 @@ impl ServerExchange {
             (State::Start, Verifier::Plain(users)) => {
                 return Ok(ServerStep::Success {
                     bytes: Some(Vec::new()),
-                    identity: users.authenticate(message)?,
+                    identity: users.read().authenticate(message)?,
                 });
             }
             (State::Start, Verifier::Scram(verifier)) => {

@@ -1,10 +1,13 @@
 //! Config providers (KIP-297, KIP-421): resolves references such as `${env:NAME}` or `${file:/path:key}`.
 //!
-//! The three providers that come with Apache Kafka are built in, with their allow-lists. A provider is examined only
-//! when a value refers to it, so an unused one that is incomplete or unavailable does no harm. Messages name variables,
-//! paths and keys, but never a value. The caller decides whether an unresolved reference matters.
+//! The three providers that come with Apache Kafka are built in, with their allow-lists, and so are Strimzi's two for
+//! Kubernetes. A provider is examined only when a value refers to it, so an unused one that is incomplete or
+//! unavailable does no harm. Messages name variables, paths and keys, but never a value. The caller decides whether an
+//! unresolved reference matters.
 
 #![warn(missing_docs)]
+
+mod kubernetes;
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -57,6 +60,24 @@ impl Providers {
     /// # Errors
     /// Returns a message if a provider is unavailable, or if its variable, file or key does not exist.
     pub fn resolve(&self, value: &str) -> Result<Resolved, String> {
+        self.resolve_with(value, |provider, key| self.get(provider, key))
+    }
+
+    /// Resolves a value that is in use again. Returns `None` while a part of it is missing or blank, as it is when its
+    /// file is being replaced.
+    pub fn resolve_again(&self, value: &str) -> Option<String> {
+        let get = |provider: &str, key: &str| match self.get(provider, key)? {
+            part if part.trim().is_empty() => Err(Failure::Unresolved(format!("{key} is blank"))),
+            part => Ok(part),
+        };
+        self.resolve_with(value, get).ok().map(|resolved| resolved.value)
+    }
+
+    fn resolve_with(
+        &self,
+        value: &str,
+        get: impl Fn(&str, &str) -> Result<String, Failure>,
+    ) -> Result<Resolved, String> {
         let mut resolved = Resolved::default();
         let mut rest = value;
         while let Some((before, after)) = rest.split_once("${")
@@ -65,7 +86,7 @@ impl Providers {
             resolved.value.push_str(before);
             let as_written = format!("${{{reference}}}");
             let declared = reference.split_once(':').filter(|(provider, _)| self.is_declared(provider));
-            resolved.value += &match declared.map(|(provider, key)| self.get(provider, key)) {
+            resolved.value += &match declared.map(|(provider, key)| get(provider, key)) {
                 None => as_written,
                 Some(Ok(value)) => value,
                 Some(Err(Failure::NotAllowed(why))) => {
@@ -121,6 +142,11 @@ impl Providers {
         let Some(class) = self.config(provider, "class") else {
             return unresolved(format!("{PROVIDERS}.{provider}.class is not set"));
         };
+        if let Some(kind) = kubernetes::Kind::of_class(class) {
+            // Configs are trimmed, so a line break as the separator arrives empty.
+            let separator = self.config(provider, "param.separator").filter(|it| !it.is_empty());
+            return kind.get(key, separator.unwrap_or("\n")).map_err(Failure::Unresolved);
+        }
         match class.strip_prefix(PACKAGE) {
             Some("EnvVarConfigProvider") => self.variable(provider, key.rsplit(':').next().unwrap_or(key)),
             Some("FileConfigProvider") => {
@@ -140,7 +166,7 @@ impl Providers {
             },
             _ => unresolved(format!(
                 "{PROVIDERS}.{provider}.class={class}: only EnvVarConfigProvider, FileConfigProvider and \
-                 DirectoryConfigProvider of Apache Kafka are available"
+                 DirectoryConfigProvider of Apache Kafka, and Strimzi's providers for Kubernetes, are available"
             )),
         }
     }
@@ -254,6 +280,17 @@ mod tests {
             let error = providers(&[]).resolve(&value).unwrap_err();
             assert!(error.contains(why), "{value}: {error}");
         }
+    }
+
+    #[test]
+    fn value_in_use_is_not_resolved_again_while_a_part_is_blank_or_missing() {
+        let (dir, path) = files();
+        std::fs::write(dir.path().join("blank"), "\n").unwrap();
+        let again = |name| providers(&[]).resolve_again(&format!("password='${{dir:{path}:{name}}}'"));
+        assert_eq!(
+            ["secret", "blank", "missing"].map(again),
+            [Some("password='key=hidden'".into()), None, None]
+        );
     }
 
     fn is_read(param: &str, allowed: &str, reference: &str) -> bool {

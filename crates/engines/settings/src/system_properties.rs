@@ -11,7 +11,7 @@ use crate::unapplied::Unapplied;
 use crate::words;
 
 /// The variables with JVM options, each with the first kind of program that reads it. A later one takes precedence.
-const VARIABLES: [(&str, Program); 12] = [
+const VARIABLES: [(&str, Program); 13] = [
     ("JAVA_TOOL_OPTIONS", Program::Client),
     ("JDK_JAVA_OPTIONS", Program::Client),
     ("KAFKA_HEAP_OPTS", Program::Client),
@@ -20,6 +20,7 @@ const VARIABLES: [(&str, Program); 12] = [
     ("KAFKA_JMX_OPTS", Program::Client),
     ("KAFKA_LOG4J_OPTS", Program::Client),
     ("KAFKA_OPTS", Program::Client),
+    ("STRIMZI_JAVA_SYSTEM_PROPERTIES", Program::Node),
     ("EXTRA_ARGS", Program::Node),
     ("SERVER_JVMFLAGS", Program::ZooKeeper),
     ("JVMFLAGS", Program::ZooKeeper),

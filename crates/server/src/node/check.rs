@@ -3,6 +3,8 @@
 use std::net::ToSocketAddrs;
 use std::sync::Arc;
 
+use ottla_tls::ServerTls;
+
 use crate::config::{ServerConfig, ServerConfigError};
 use crate::environment::Environment;
 use crate::security::Security;
@@ -11,6 +13,13 @@ use crate::security::Security;
 pub fn check_security(environment: &Environment, config: &ServerConfig) -> Result<(), ServerConfigError> {
     let (config, properties) = (Arc::new(config.clone()), environment.system_properties.clone());
     Security::new(&config, properties, &environment.network).load()
+}
+
+/// Returns the TLS config for a port that admits only the peers of the listeners between the nodes, or `None` if those
+/// need no client certificate. Blocks.
+pub fn mutual_tls(environment: &Environment, config: &ServerConfig) -> Result<Option<ServerTls>, String> {
+    let (config, properties) = (Arc::new(config.clone()), environment.system_properties.clone());
+    Security::new(&config, properties, &environment.network).mutual_tls()
 }
 
 /// Returns why the node could not open its object store, or resolve the hosts of its listeners. Blocks.

@@ -3,12 +3,12 @@
 use std::fmt::Display;
 
 use ottla_auth::SslPrincipalMapper;
-use ottla_login::ServerLogin;
+use ottla_login::{ConfigError, ServerLogin};
 use ottla_metadata::broker_key;
 use ottla_metadata::configs::BrokerKey;
 use ottla_tls::{ListenerUse, ServerTls};
 
-use super::sources::Scope;
+use super::sources::{Scope, Sources};
 use crate::config::SecurityProtocol;
 use crate::config::security::ListenerConfigs;
 
@@ -45,9 +45,9 @@ impl ListenerSecurity {
         let tls =
             protocol.is_tls().then(|| ServerTls::load(scope.tls_settings(&configs)?, usage).map_err(text));
         let tls = tls.transpose()?;
-        let sasl = protocol
-            .is_sasl()
-            .then(|| ServerLogin::new(&scope.listener, &|name| configs.get(name), &scope.sources.system));
+        let lookup = |name: &str| scope.sources.login_config(&scope.listener, &configs, name);
+        let sasl =
+            protocol.is_sasl().then(|| ServerLogin::new(&scope.listener, &lookup, &scope.sources.system));
         let sasl = sasl.transpose().map_err(|error| scope.login_error(error))?;
         let session_ms_max = |mechanism: &String| {
             let own = configs.get(&format!("{}.{REAUTH_MS}", mechanism.to_ascii_lowercase()));
@@ -67,6 +67,16 @@ impl ListenerSecurity {
     /// Returns the mechanism's `connections.max.reauth.ms`, or `None` if its sessions have no maximum lifetime.
     pub fn session_ms_max(&self, mechanism: &str) -> Option<i64> {
         self.session_ms_max.iter().find(|(name, _)| name == mechanism).map(|(_, ms)| *ms)
+    }
+
+    /// Uses the last passwords of `sources` for later logins.
+    pub(super) fn reload_passwords(&self, listener: &str, sources: &Sources) -> Result<(), ConfigError> {
+        let Some(sasl) = &self.sasl else { return Ok(()) };
+        sasl.reload_passwords(
+            listener,
+            &|name| sources.login_config(listener, &self.configs, name),
+            &sources.system,
+        )
     }
 
     /// Checks that the stores of `scope` can replace the current ones.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_login::ClientLogin;
+use ottla_login::{ClientLogin, ConfigError};
 use ottla_metadata::configs::Layers;
 use ottla_rpc::{ConfigNames, NodeAddress, NodeClient, RpcError, RpcNetwork};
 use ottla_runtime::log_limit::LogLimit;
@@ -92,12 +92,21 @@ impl Outbound {
             .is_tls()
             .then(|| ClientTls::load_for_node(scope.tls_settings(&configs)?, usage).map_err(text));
         let tls = tls.transpose()?.map(Arc::new);
-        let login = || ClientLogin::for_node(&self.listener, &mechanism, &|name| configs.get(name), system);
+        let lookup = |name: &str| sources.login_config(&self.listener, &configs, name);
+        let login = || ClientLogin::for_node(&self.listener, &mechanism, &lookup, system);
         let sasl = protocol.is_sasl().then(login).transpose().map_err(|error| scope.login_error(error));
         let sasl = sasl.map_err(|error| format!("{}={mechanism}: {error}", names.mechanism))?;
         self.network.set_security(ottla_rpc::Security { tls: tls.clone(), sasl, names });
         *self.loaded.lock() = Some(Loaded { protocol, mechanism, configs, tls });
         Ok(())
+    }
+
+    /// Uses the last password of `sources` for later logins, also for those of hosted services.
+    pub fn reload_password(&self, sources: &Sources) -> Result<(), ConfigError> {
+        let loaded = self.loaded.lock().clone();
+        let Some((loaded, login)) = loaded.zip(self.network.security().sasl) else { return Ok(()) };
+        let lookup = |name: &str| sources.login_config(&self.listener, &loaded.configs, name);
+        login.reload_password(&self.listener, &lookup, &sources.system)
     }
 
     /// Uses the stores that `layers` name for later connections. Blocks.

@@ -1,5 +1,5 @@
-//! The inputs of a listener's TLS settings besides its configs: system properties, and the present values of config
-//! providers. A store whose configs refer to a provider is thus renewed like one that names a file.
+//! The inputs of a listener's TLS and SASL settings besides its configs: system properties, and the present values of
+//! config providers. A store or a password that refers to a provider is thus renewed like a store that names a file.
 
 use std::sync::Arc;
 
@@ -15,13 +15,18 @@ use crate::config::{SecurityProtocol, ServerConfig};
 /// The two ways to configure a key: Kafka's configs, and separate PEM files.
 const KEY_STORE: &[&str] = &["ssl.keystore.location", "ssl.keystore.key", "ssl.keystore.certificate.chain"];
 const KEY_FILES: &[&str] = &["ssl.key.location", "ssl.certificate.location"];
+/// The JAAS entries with passwords.
+const PASSWORDS: [&str; 3] =
+    ["plain.sasl.jaas.config", "scram-sha-256.sasl.jaas.config", "scram-sha-512.sasl.jaas.config"];
 
 pub(super) struct Sources {
     pub system: SystemProperties,
     /// The static configs that refer to providers, as written.
     written: ConfigMap,
-    /// The static configs of stores that refer to providers, as written.
+    /// The static configs of stores and passwords that refer to providers, as written.
     references: Vec<(Arc<str>, Arc<str>)>,
+    /// The static configs, with the values that they had at the start.
+    initial: ConfigMap,
     /// The static configs, with the last value that each of these references had.
     resolved: Mutex<ConfigMap>,
 }
@@ -38,13 +43,16 @@ pub(super) struct Scope {
 
 impl Sources {
     pub fn new(config: &ServerConfig, system: SystemProperties) -> Arc<Self> {
-        let references =
-            config.references.iter().filter(|(name, _)| is_store_config(split_listener_prefix(name).1));
+        let references = config
+            .references
+            .iter()
+            .filter(|(name, _)| is_store_config(split_listener_prefix(name).1) || is_password(name));
         let references = references.map(|(name, written)| (name.clone(), written.clone())).collect();
         Arc::new(Self {
             system,
             written: config.references.clone(),
             references,
+            initial: config.static_broker.clone(),
             resolved: Mutex::new(config.static_broker.clone()),
         })
     }
@@ -61,18 +69,37 @@ impl Sources {
 
     /// Resolves the references again, and returns the static configs. A reference keeps its value while its file is
     /// missing or empty, as during a renewal or after an operator has removed a secret from the disk. Blocks.
-    fn resolve(&self) -> ConfigMap {
+    pub fn resolve(&self) -> ConfigMap {
         let mut configs = self.resolved.lock();
         let providers = Providers::new(&*configs);
         for (name, written) in &self.references {
-            if let Ok(resolved) = providers.resolve(written)
-                && !resolved.value.trim().is_empty()
-            {
-                configs.insert(name.clone(), resolved.value.into());
+            if let Some(value) = providers.resolve_again(written) {
+                configs.insert(name.clone(), value.into());
             }
         }
         configs.clone()
     }
+
+    /// Returns the last values of the JAAS entries that refer to providers.
+    pub fn passwords(&self) -> Vec<Arc<str>> {
+        let (configs, names) = (self.resolved.lock(), self.references.iter().map(|(name, _)| name));
+        names.filter(|name| is_password(name)).filter_map(|name| configs.get(name).cloned()).collect()
+    }
+
+    /// Returns a SASL config of a listener that is opened with `opened`. A JAAS entry has its last passwords, unless a
+    /// dynamic config overrides it.
+    pub fn login_config(&self, listener: &str, opened: &ListenerConfigs, name: &str) -> Option<String> {
+        let (value, prefixed) = (opened.get(name)?, listener_prefix(listener) + name);
+        let is_static = self.initial.get(prefixed.as_str()).is_some_and(|it| it.trim() == value.trim());
+        match is_static && is_password(&prefixed) {
+            true => self.resolved.lock().get(prefixed.as_str()).map(|it| it.trim().to_owned()),
+            false => Some(value),
+        }
+    }
+}
+
+fn is_password(name: &str) -> bool {
+    PASSWORDS.iter().any(|entry| name.ends_with(entry))
 }
 
 impl Scope {

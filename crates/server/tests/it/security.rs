@@ -3,6 +3,7 @@
 mod between_nodes;
 mod certificates;
 mod mirrors;
+mod passwords;
 mod reload;
 mod sasl;
 mod sessions;

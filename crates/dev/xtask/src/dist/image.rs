@@ -1,7 +1,7 @@
 //! The container image: one layer with `ottla`, BusyBox, bash and Mozilla's root certificates, in an OCI archive.
 //!
-//! Its user and its paths are those of the apache/kafka image. `packaging/docker/Dockerfile` unpacks this image, and
-//! repeats its settings.
+//! Its user and its paths are those of the apache/kafka image, and it has the scripts that Strimzi calls.
+//! `packaging/docker/Dockerfile` unpacks this image, and repeats its settings.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -82,6 +82,9 @@ fn file_system(contents: &Contents) -> Result<Tree> {
         tree.program(&library[1..], read(Path::new(&library))?);
     }
     contents.add_scripts(&mut tree, "opt/kafka/bin", "../../../usr/bin/ottla");
+    for script in ["kafka_run.sh", "kafka_liveness.sh", "kafka_readiness.sh"] {
+        tree.link(&format!("opt/kafka/{script}"), "../../usr/bin/ottla");
+    }
     tree.program(&COMMAND[1..], read(&command::root().join("packaging/docker/run"))?);
     tree.file("etc/ssl/certs/ca-certificates.crt", root_certificates()?);
     for package in ["bash-static", "busybox-static", "ca-certificates"] {

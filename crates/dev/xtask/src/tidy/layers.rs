@@ -25,11 +25,11 @@ const ONLY: &[(&str, &str)] = &[
 const NEVER: &[(&str, &str)] = &[
     // Clients and black-box tests contain no part of a node.
     (
-        "client admin console registry mirror zk-client http e2e bench xtask",
+        "client admin console registry mirror kubernetes zk-client http e2e bench xtask",
         "server commit-log raft runtime znodes",
     ),
     (
-        "client admin console registry mirror zk-client http e2e bench xtask",
+        "client admin console registry mirror kubernetes zk-client http e2e bench xtask",
         "controller coordinator replication delivery",
     ),
     ("client http zk-client ensemble", "metadata"),

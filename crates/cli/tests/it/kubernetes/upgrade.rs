@@ -1,0 +1,240 @@
+//! `ottla kubernetes prepare` and `roll`. The brokers are real, and keep running when their fake pods are replaced.
+
+use std::ops::RangeInclusive;
+
+use ottla_client::blocking::block_on;
+use serde_json::{Value, json};
+
+use super::api_server::ApiServer;
+use crate::balancer::cluster;
+use crate::commands::{json, prints};
+use crate::stderr;
+
+const PREPARE: &str = "prepare demo --controllers 3";
+const PROTOCOLS: &str = "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP";
+const NO_CHANGE: [&str; 0] = [];
+
+struct Release {
+    api: ApiServer,
+    bootstrap: String,
+}
+
+fn ready(status: &str) -> Value {
+    let container = json!({"name": "ottla", "started": true, "state": {"running": {}}});
+    json!({"conditions": [{"type": "Ready", "status": status}], "containerStatuses": [container]})
+}
+
+fn down() -> Value {
+    json!({"containerStatuses": [{"name": "ottla", "state": {"waiting": {"reason": "ImagePullBackOff"}}}]})
+}
+
+impl Release {
+    /// Returns a release with the controllers 1 to 3, whose pods are old and ready.
+    fn new(bootstrap: &str) -> Self {
+        let release = Self { api: ApiServer::start(), bootstrap: bootstrap.to_owned() };
+        release.api.state().new_status = ready("True");
+        release.add_set("controller", 1..=3);
+        release
+    }
+
+    fn add_set(&self, role: &str, nodes: RangeInclusive<i32>) {
+        let objects = &mut self.api.state().objects;
+        let claim = json!({"spec": {"resources": {"requests": {"storage": "10Gi"}}}});
+        let set = json!({
+            "metadata": {"uid": role, "generation": 2},
+            "spec": {
+                "replicas": nodes.clone().count(),
+                "ordinals": {"start": nodes.start()},
+                "volumeClaimTemplates": [claim],
+            },
+            "status": {"observedGeneration": 2, "updateRevision": "new"},
+        });
+        objects.insert(format!("statefulsets/demo-{role}"), set);
+        for name in nodes.map(|id| format!("demo-{role}-{id}")) {
+            let labels = json!({"controller-revision-hash": "old", "ottla/voters": "3"});
+            let variable = json!({"name": PROTOCOLS, "value": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"});
+            let pod = json!({
+                "metadata": {"name": name, "uid": name, "labels": labels},
+                "spec": {"containers": [{"name": "ottla", "env": [variable]}]},
+                "status": ready("True"),
+            });
+            objects.insert(format!("pods/{name}"), pod);
+            objects.insert(format!("persistentvolumeclaims/data-{name}"), claim.clone());
+        }
+    }
+
+    fn set_status(&self, path: &str, status: Value) {
+        self.api.state().objects.get_mut(path).unwrap()["status"] = status;
+    }
+
+    fn command(&self, words: &str) -> std::process::Command {
+        let mut command = self.api.command(&format!("kubernetes {words} -b {}", self.bootstrap));
+        command.env("KAFKA_LOG_DIRS", self.api.account.path().join("logs")).envs([
+            ("KAFKA_NODE_ID", "1"),
+            ("KAFKA_PROCESS_ROLES", "broker,controller"),
+            ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2"),
+            ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
+            ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@127.0.0.1:2"),
+        ]);
+        command
+    }
+
+    /// Checks the exit code and a remark of a command, and returns what it has changed in Kubernetes.
+    #[track_caller]
+    fn run(&self, words: &str, variables: &[(&str, &str)], code: i32, remark: &str) -> Vec<String> {
+        let output = self.command(words).envs(variables.iter().copied()).output().unwrap();
+        let log = stderr(&output);
+        assert!(
+            output.status.code() == Some(code) && log.contains(remark),
+            "{words}: {}\n{log}",
+            output.status
+        );
+        self.api.changes()
+    }
+
+    /// Runs the roll until it waits for `obstacle`, and returns what it has changed.
+    fn roll_until(&self, obstacle: &str) -> Vec<String> {
+        let mut roll = crate::node::Node::spawn(&mut self.command("roll demo --timeout 2m"));
+        roll.wait_for(obstacle);
+        assert!(
+            !roll.stop(rustix::process::Signal::TERM).success() && roll.log.contains("interrupted"),
+            "{}",
+            roll.log
+        );
+        self.api.changes()
+    }
+}
+
+#[test]
+fn roll_replaces_the_pod_that_is_down_first_and_the_active_controller_last() {
+    let (_cluster, at) = cluster(3);
+    let (release, leader) =
+        (Release::new(&at), json(&at, "quorum describe status")[0]["leader"].as_i64().unwrap());
+    let [first, second, last] =
+        [0, 1, 2].map(|step| format!("pods/demo-controller-{}", (leader + step) % 3 + 1));
+    release.set_status(&first, down());
+    release.api.state().failures = vec![("GET pods", 503), ("DELETE", 409), ("POST", 429), ("POST", 409)];
+    let expected =
+        [format!("DELETE {first}"), format!("POST {second}/eviction"), format!("POST {last}/eviction")];
+    assert_eq!(release.run("roll demo", &[], 0, "waiting: cannot evict pod"), expected);
+    assert_eq!(release.run("roll demo", &[], 0, "up to date"), NO_CHANGE);
+}
+
+#[test]
+fn roll_ends_at_a_pod_that_never_starts_also_when_it_is_repeated() {
+    let (_cluster, at) = cluster(3);
+    let release = Release::new(&at);
+    release.api.state().new_status = down();
+    assert_eq!(release.roll_until("is not running: ImagePullBackOff").len(), 1);
+    assert_eq!(release.run("roll demo --timeout 2s", &[], 1, "timed out after 2 s: pod demo-"), NO_CHANGE);
+}
+
+#[test]
+fn roll_stops_no_running_node_without_evidence() {
+    let (mut cluster, at) = cluster(3);
+    let release = Release::new(&at);
+    for request in ["GET statefulsets/demo-broker", "GET pods", "POST"] {
+        release.api.state().failures = vec![(request, 403)];
+        assert_eq!(release.run("roll demo", &[], 1, "Forbidden (HTTP status 403)"), NO_CHANGE);
+    }
+    // Node 1 is down, although its pod looks ready. Node 3 is not ready, but the quorum needs it.
+    block_on(cluster.broker(1).stop());
+    release.set_status("pods/demo-controller-3", ready("False"));
+    assert_eq!(release.roll_until("pod demo-controller-3 cannot stop"), NO_CHANGE);
+    release.set_status(
+        "statefulsets/demo-controller",
+        json!({"observedGeneration": 1, "updateRevision": "old"}),
+    );
+    assert_eq!(release.roll_until("Kubernetes is updating StatefulSet"), NO_CHANGE);
+}
+
+#[test]
+fn roll_replaces_all_pods_of_a_cluster_that_has_never_formed() {
+    let [address] = ottla_ports::free_ports().unwrap();
+    let release = Release::new(&address.to_string());
+    let starting =
+        json!({"containerStatuses": [{"name": "ottla", "started": false, "state": {"running": {}}}]});
+    (1..=3).for_each(|id| release.set_status(&format!("pods/demo-controller-{id}"), starting.clone()));
+    assert_eq!(release.run(&format!("{PREPARE} --brokers 0 --storage-size 10Gi"), &[], 0, ""), NO_CHANGE);
+    assert_eq!(release.roll_until("all pods are up to date").len(), 3);
+}
+
+#[test]
+fn installation_only_warns_of_a_failing_pod_but_a_rollback_to_it_replaces_that_pod() {
+    let [address] = ottla_ports::free_ports().unwrap();
+    let (release, set, mut failing) =
+        (Release::new(&address.to_string()), "statefulsets/demo-controller", down());
+    failing["containerStatuses"][0]["restartCount"] = 1.into();
+    release.set_status("pods/demo-controller-1", failing);
+    release.api.state().objects.get_mut(set).unwrap()["metadata"]["generation"] = 1.into();
+    release.set_status(set, json!({"observedGeneration": 1, "updateRevision": "old"}));
+    assert_eq!(
+        release.run("roll demo --first-revision", &[], 0, "warning: the cluster is not ready"),
+        NO_CHANGE
+    );
+    release.set_status(set, json!({"observedGeneration": 1, "updateRevision": "new"}));
+    let changes = release.run("roll demo --first-revision --timeout 2s", &[], 1, "timed out");
+    assert_eq!(changes, ["DELETE pods/demo-controller-1"]);
+}
+
+#[test]
+fn prepare_changes_nothing_before_all_checks_have_passed() {
+    let (_cluster, at) = cluster(1);
+    let (release, grow) = (Release::new(&at), format!("{PREPARE} --brokers 0 --storage-size 20Gi"));
+    for (words, variable, cause) in [
+        (grow.replace('3', "5"), ("A", ""), "controllers cannot change from 3 to 5"),
+        (grow.replace("20Gi", "10G"), ("A", ""), "a volume cannot shrink"),
+        (format!("{grow} --storage-class fast"), ("A", ""), "storage.className cannot change"),
+        (format!("{grow} --broker-override process.roles=broker"), ("A", ""), "controller.listener.names"),
+        (grow.clone(), ("KAFKA_LOG_RETENTION_HOURS", "day"), "log.retention.hours=day"),
+        (grow.clone(), (PROTOCOLS, "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"), "CONTROLLER from PLAINTEXT to SSL"),
+        (grow.clone(), ("KUBERNETES_SERVICE_HOST", ""), "does not run in a pod"),
+    ] {
+        assert_eq!(release.run(&words, &[variable], 1, cause), NO_CHANGE);
+    }
+    release.api.state().failures = vec![("PATCH persistentvolumeclaims/data-demo-controller-3", 403)];
+    assert_eq!(release.run(&grow, &[], 1, "allowVolumeExpansion"), NO_CHANGE);
+
+    release.api.state().failures = vec![("PATCH", 409), ("DELETE", 409)];
+    let mut expected =
+        Vec::from_iter((1..=3).map(|id| format!("PATCH persistentvolumeclaims/data-demo-controller-{id}")));
+    expected.push("DELETE statefulsets/demo-controller".into());
+    assert_eq!(release.run(&grow, &[], 0, "without its pods"), expected);
+    assert_eq!(release.run(&grow, &[], 0, ""), NO_CHANGE);
+    assert_eq!(release.run("roll demo", &[], 1, "run the upgrade again"), NO_CHANGE);
+
+    release.add_set("controller", 1..=3);
+    let changes = release.run(&grow.replace("20Gi", "5Gi"), &[("OTTLA_ROLLBACK", "true")], 0, "");
+    assert_eq!(changes, ["DELETE statefulsets/demo-controller"]);
+}
+
+#[test]
+fn broker_is_unregistered_only_after_its_replicas_and_its_pod_are_gone() {
+    let (mut cluster, at) = cluster(4);
+    let (release, shrink) = (Release::new(&at), format!("{PREPARE} --brokers 0 --storage-size"));
+    let registered = || json(&at, "cluster brokers").as_array().unwrap().len();
+    // Broker 5 has never registered.
+    release.add_set("broker", 4..=5);
+    prints(&at, "topics create wide --replication-factor 4");
+    prints(&at, "topics create single --assignment 4");
+    prints(&at, "cluster health --wait");
+    assert_eq!(release.run(&format!("{shrink} 20Gi"), &[], 1, "cannot retire brokers 4 5"), NO_CHANGE);
+    prints(&at, "topics delete wide --yes");
+    prints(&at, "cluster health --wait");
+    // Brokers inside a test do not run the balancer.
+    let mark = ["PATCH persistentvolumeclaims/data-demo-broker-4"];
+    assert_eq!(release.run(&format!("{shrink} 20Gi --timeout 8s"), &[], 1, "timed out after 8 s"), mark);
+    release.api.state().objects.remove("pods/demo-broker-5");
+    release.api.state().objects.get_mut("statefulsets/demo-broker").unwrap()["spec"]["replicas"] = 1.into();
+    release.run("roll demo", &[], 0, "cancelled the retirement of broker 4");
+    prints(&at, "cluster retire 4 --yes");
+    assert_eq!(release.run("roll demo", &[], 0, "up to date"), NO_CHANGE);
+    prints(&at, "balancer run");
+    assert_eq!(release.run(&format!("{shrink} 10Gi"), &[], 0, "no replica is left"), NO_CHANGE);
+
+    release.api.state().objects.retain(|path, _| !path.contains("/demo-broker"));
+    release.roll_until("the retired broker 4 has not stopped yet");
+    assert_eq!(registered(), 4);
+    block_on(cluster.broker(4).stop());
+    assert_eq!(release.run("roll demo", &[], 0, "unregistered broker 4"), mark);
+}

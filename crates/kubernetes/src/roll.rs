@@ -1,0 +1,214 @@
+//! Replaces the pods whose revision is old.
+//!
+//! Pods that are down come first, and all at once, because the quorum may need several of them. A running node stops
+//! only while all new pods are ready and `can-stop` passes. The active controller comes last.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::time::Duration;
+
+use ottla_admin::Error as AdminError;
+use ottla_admin::balancer::can_stop::{self, Finding, Verdict};
+use ottla_admin::quorum::QuorumView;
+use ottla_admin::survey::Storage;
+use ottla_client::Admin;
+use ottla_model::NodeId;
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::error::{Error, Result};
+use crate::job::{Job, Poll};
+use crate::pod::{Pod, State};
+use crate::release::{Release, Role};
+use crate::step::{Step, by_revision, next_step};
+
+/// The time limit of one request to the cluster. A broker that has not responded by then does not count as in sync.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(6);
+/// The number of restarts after which a new pod counts as failed.
+const RESTARTS_MAX: u64 = 3;
+
+struct Roll<'a> {
+    job: &'a Job,
+    admin: &'a Admin,
+    /// Since when all new pods have been ready.
+    ready_since: Option<Instant>,
+    /// The restarts of each new pod, by uid, when the roll first saw it.
+    restarts: HashMap<String, u64>,
+}
+
+/// Returns once all pods have the current revision and are ready.
+pub async fn run(job: &Job, admin: &Admin) -> Result<()> {
+    let mut roll = Roll { job, admin, ready_since: None, restarts: HashMap::new() };
+    job.until(async || roll.advance().await).await?;
+    job.done("all pods are up to date and in sync");
+    Ok(())
+}
+
+impl Roll<'_> {
+    async fn advance(&mut self) -> Result<Poll<()>> {
+        let release = self.job.read_release()?;
+        let Some(controllers) = release.set(Role::Controller) else {
+            let cause = format!("StatefulSet {} does not exist", Role::Controller.set_name(&self.job.name));
+            return Err(Error::rejected(cause, "run the upgrade again, which creates it"));
+        };
+        let (mut old, new) = by_revision(&release).unwrap_or_default();
+        old.retain(|pod| pod.state != State::Terminating);
+        let ready_since = self.ready_since.take();
+        let step = match next_step(&release) {
+            // A cluster that has never formed cannot be asked, and must still be able to get correct configs.
+            Step::Wait(_) | Step::Stop(_) if !old.is_empty() && self.serves_nothing(&release).await => {
+                Step::Delete(old)
+            }
+            step => step,
+        };
+        match step {
+            Step::Finish => Ok(Poll::Ready(())),
+            Step::Wait(obstacle) => self.check_restarts(&new).map(|()| Poll::Pending(obstacle)),
+            Step::Delete(pods) => {
+                pods.iter().try_for_each(|pod| self.delete(pod))?;
+                Ok(Poll::Pending(format!("pod {} is stopping", pods[0].name)))
+            }
+            Step::Stop(pods) => {
+                let ready_since = *self.ready_since.insert(ready_since.unwrap_or_else(Instant::now));
+                let seconds = controllers.object["spec"]["minReadySeconds"].as_u64().unwrap_or(0);
+                if !new.is_empty() && ready_since.elapsed().as_secs() < seconds {
+                    return Ok(Poll::Pending(format!("the new pods must stay ready for {seconds} s")));
+                }
+                if let Some(obstacle) = self.check_visibility(&new).await? {
+                    return Ok(Poll::Pending(obstacle));
+                }
+                self.stop_one(pods, controllers.nodes.len()).await.map(Poll::Pending)
+            }
+        }
+    }
+
+    /// Returns whether no node has been in sync since it started, and none responds.
+    async fn serves_nothing(&self, release: &Release) -> bool {
+        !release.is_running()
+            && self
+                .admin
+                .client()
+                .updated_metadata_within(CHECK_TIMEOUT)
+                .await
+                .is_err_and(|it| !it.is_authentication())
+    }
+
+    fn check_restarts(&mut self, new: &[&Pod]) -> Result<()> {
+        for pod in new {
+            let before = *self.restarts.entry(pod.uid().to_string()).or_insert(pod.restarts);
+            if pod.restarts >= before + RESTARTS_MAX && matches!(pod.state, State::Down(_)) {
+                return Err(Error::rejected(
+                    format!("{}, after {} restarts", pod.describe(), pod.restarts),
+                    format!(
+                        "`kubectl logs {}` has the cause; correct the values, or run `helm rollback`",
+                        pod.name
+                    ),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the obstacle if the new configs lock the Job out, or if `can-stop` would not see all topics.
+    async fn check_visibility(&self, new: &[&Pod]) -> Result<Option<String>> {
+        let metadata = self.admin.client().updated_metadata_within(CHECK_TIMEOUT).await?;
+        let described = Storage::fetch(self.admin, &metadata, None, CHECK_TIMEOUT).await.brokers;
+        if let Some(pod) = new.iter().find(|pod| !described.contains_key(&pod.node)) {
+            return Ok(Some(format!(
+                "the new pod {} denies this Job, or is not at its advertised address",
+                pod.name
+            )));
+        }
+        let mut stored = described.values().flatten().flat_map(|directory| &directory.topics);
+        let hidden = stored.find(|topic| metadata.topic(&topic.name).is_none());
+        Ok(hidden
+            .map(|topic| format!("topic {} is being deleted, or this Job may not describe it", topic.name)))
+    }
+
+    /// Stops the next of these running pods if that is safe, and returns what the roll waits for.
+    async fn stop_one(&mut self, mut pods: Vec<&Pod>, voters: usize) -> Result<String> {
+        let quorum =
+            self.admin.client().within(CHECK_TIMEOUT, "DescribeQuorum", self.admin.describe_quorum());
+        let leader = NodeId(QuorumView::new(quorum.await?)?.leader.replica_id);
+        pods.sort_by_key(|pod| (pod.state == State::Ready, pod.node == leader, Reverse(pod.node)));
+        // Any of the pods that are not ready may be the one that the others can spare.
+        pods.truncate(pods.iter().filter(|pod| pod.state != State::Ready).count().max(1));
+        let mut obstacles = Vec::new();
+        for pod in pods {
+            let verdict = self.can_stop(pod.node, voters).await?;
+            if verdict.obstacles.is_empty() {
+                return self.stop(pod, &verdict);
+            }
+            let causes = Vec::from_iter(verdict.obstacles.iter().map(|it| it.text.as_str())).join("; ");
+            obstacles.push(format!("pod {} cannot stop: {causes}", pod.name));
+            if verdict.is_final() {
+                let remedy = "remove that obstacle, or accept the outage and delete the pod yourself";
+                return Err(Error::rejected(obstacles.join("; "), remedy));
+            }
+        }
+        Ok(obstacles.join("; "))
+    }
+
+    async fn can_stop(&self, node: NodeId, voters: usize) -> Result<Verdict> {
+        let mut verdict = match can_stop::check(self.admin, node, CHECK_TIMEOUT).await {
+            // The node is no voter, is not registered, and has no replica.
+            Err(AdminError::UnknownNode(_)) => Verdict::default(),
+            verdict => verdict?,
+        };
+        // A release with one controller has accepted an outage for each restart.
+        if voters == 1
+            && verdict.is_final()
+            && let Some(only) = can_stop::check_voter_count(self.admin, node, CHECK_TIMEOUT).await
+        {
+            verdict.obstacles.retain(|obstacle| *obstacle != only);
+            verdict
+                .warnings
+                .push(Finding::new("the cluster has no controller while its only one restarts".into()));
+        }
+        Ok(verdict)
+    }
+
+    /// Stops a pod for which `can-stop` has just passed, unless the release has changed during that check.
+    fn stop(&mut self, checked: &Pod, verdict: &Verdict) -> Result<String> {
+        assert!(verdict.obstacles.is_empty(), "invariant: a running node stops only without an obstacle");
+        let release = self.job.read_release()?;
+        let running = if let Step::Stop(pods) = next_step(&release) { pods } else { Vec::new() };
+        let Some(pod) = running.into_iter().find(|pod| pod.uid() == checked.uid()) else {
+            return Ok("the pods have changed during the check".into());
+        };
+        // The disruption budget already counts a pod that is not ready, and would never allow evicting one of two.
+        if pod.state == State::Ready { self.evict(pod) } else { self.delete(pod) }?;
+        verdict.warnings.iter().for_each(|warning| self.job.warn(&warning.text));
+        self.ready_since = None;
+        Ok(format!("pod {} is stopping", pod.name))
+    }
+
+    fn evict(&self, pod: &Pod) -> Result<()> {
+        let (job, name) = (self.job, &pod.name);
+        let eviction = json!({
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"name": name},
+            "deleteOptions": {"preconditions": {"uid": pod.uid()}},
+        });
+        match job.api.post(&format!("{}/{name}/eviction", job.path("pods")), &eviction) {
+            Ok(_) => job.done(&format!("evicted pod {name}")),
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(Error::api(format!("evict pod {name}"))(error)),
+        }
+        Ok(())
+    }
+
+    /// Deletes a pod that is not ready, unless its state has changed since it was read.
+    fn delete(&self, pod: &Pod) -> Result<()> {
+        assert!(pod.state != State::Ready, "invariant: a pod that is ready is only evicted");
+        let (job, name, version) = (self.job, &pod.name, &pod.object["metadata"]["resourceVersion"]);
+        let options = json!({"preconditions": {"uid": pod.uid(), "resourceVersion": version}});
+        match job.api.delete(&format!("{}/{name}", job.path("pods")), &options) {
+            Ok(_) => job.done(&format!("{}; deleted it", pod.describe())),
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(Error::api(format!("delete pod {name}"))(error)),
+        }
+        Ok(())
+    }
+}
