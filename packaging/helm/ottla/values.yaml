@@ -8,9 +8,24 @@ image:
 
 # The nodes that are both controller and broker, with ids from 0. The number cannot change after the installation.
 controllers: 3
-# Further nodes that are only brokers, with ids from 100. Reassign their partitions before you lower the number.
-# An upgrade does not restart them: delete their pods one at a time.
+# Further nodes that are only brokers, with ids from 100. If you lower the number, the upgrade first moves their replicas.
 brokers: 0
+
+# Two Jobs check each upgrade or rollback before it changes anything, and then replace the pods one at a time.
+upgrade:
+  # With false there are no Jobs and no Role, and you retire brokers and delete the pods yourself.
+  enabled: true
+  # The limit of each Job, in h, m and s. Helm's --timeout must be at least as long.
+  timeout: 1h
+  # Overrides podAnnotations for the Jobs, for example to leave out a sidecar that never exits.
+  podAnnotations: {}
+  # Default: 50m of a CPU, and 128Mi to 512Mi of memory.
+  resources: {}
+
+# Sets broker.rack from the pod's label topology.kubernetes.io/zone, and spreads the pods over zones. Kubernetes 1.35 and
+# later copy that label from the machine. A pod without it does not start.
+rack:
+  enabled: false
 
 # Default: derived from the namespace and the release name.
 clusterId: ""
@@ -21,8 +36,12 @@ clusterDomain: cluster.local
 config: {}
 # Further variables, in the form of a container's `env`.
 env: []
+# Client configs for the Jobs, and for the commands in a pod, if `config` changes how a client reaches port 9092.
+# They go into a ConfigMap: take a password from `env`, as ${env:NAME}.
+clientConfig: {}
 
 storage:
+  # An upgrade can raise the size if the class allows volume expansion.
   size: 10Gi
   # Default: the cluster's default class.
   className: ""
@@ -59,6 +78,7 @@ tls:
 sasl:
   enabled: false
   # A Secret with admin-password and node-password. Neither may contain a quote, a backslash or a line break.
+  # The nodes reload both when they change.
   secretName: ""
 
 # Opens ports 9093 and 9094 only to the nodes. The port of a listener that you add needs a policy of your own.
@@ -77,9 +97,10 @@ resources:
   limits:
     memory: 1Gi
 
-# The pause after a restarted broker has rejoined its ISRs, before a rolling update stops the next one.
+# The pause after a restarted broker has rejoined its ISRs, before an upgrade stops the next one.
 minReadySeconds: 10
 terminationGracePeriodSeconds: 300
+# A broker outside one of its ISRs counts as unavailable. An upgrade evicts pods, so 0 blocks it too.
 disruptionBudget:
   enabled: true
   maxUnavailable: 1
@@ -92,8 +113,12 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
+podLabels: {}
 podAnnotations: {}
+priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 # Default: prefer a different machine for each pod.
 affinity: {}
+# Default: none, or with rack.enabled an even spread of the controllers, and of the brokers, over the zones.
+topologySpreadConstraints: []

@@ -13,6 +13,10 @@ Fails if the values ask for a protection that would not apply. Takes `values`, a
 {{- end -}}
 {{- end -}}
 
+{{- if and ($values.rack).enabled (hasKey $configs "broker.rack") -}}
+{{- fail "rack.enabled sets broker.rack: remove it from config and env" -}}
+{{- end -}}
+
 {{- if and $values.sasl.enabled (not (get $configs "authorizer.class.name")) -}}
 {{- fail "sasl.enabled turns ACLs on, but config or env empties authorizer.class.name" -}}
 {{- end -}}

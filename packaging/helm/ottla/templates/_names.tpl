@@ -22,3 +22,26 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
+
+{{/* The labels of the Jobs' pods. No selector of the nodes matches them. */}}
+{{- define "ottla.jobSelector" -}}
+app.kubernetes.io/name: ottla-upgrade
+ottla/release: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{/* Is not empty if the release has Jobs. An upgrade with --reuse-values may lack the section. */}}
+{{- define "ottla.hasJobs" -}}
+{{- if dig "enabled" true (.Values.upgrade | default dict) }}true{{ end -}}
+{{- end -}}
+
+{{/* The metadata of a hook that precedes the Jobs. Takes a list of the root context, its name's suffix, and its events. */}}
+{{- define "ottla.hookMetadata" -}}
+metadata:
+  name: {{ include "ottla.name" (first .) }}-{{ index . 1 }}
+  labels:
+    {{- include "ottla.labels" (first .) | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ last . }}
+    helm.sh/hook-weight: "{{ eq (index . 1) "validation" | ternary -2 -1 }}"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- end -}}

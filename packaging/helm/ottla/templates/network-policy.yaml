@@ -22,6 +22,13 @@ spec:
       {{- with .Values.networkPolicy.clients }}
       from: {{ toJson . }}
       {{- end }}
+    {{- if and .Values.networkPolicy.clients (include "ottla.hasJobs" .) }}
+    - ports: [{port: 9092}]
+      from:
+        - podSelector:
+            matchLabels:
+              {{- include "ottla.jobSelector" . | nindent 14 }}
+    {{- end }}
     - ports: [{port: 9404}]
       {{- with .Values.networkPolicy.http }}
       from: {{ toJson . }}

@@ -6,6 +6,8 @@ metadata:
   labels:
     {{- include "ottla.labels" . | nindent 4 }}
 spec:
+  # A broker that lags is not ready, but serves. Otherwise a cluster whose brokers all lag would have no address.
+  publishNotReadyAddresses: true
   selector:
     {{- include "ottla.selector" . | nindent 4 }}
   ports:

@@ -43,6 +43,10 @@ pub fn passes_lint_and_rejects_wrong_values() -> Result<()> {
         ("sasl.enabled=true", "sasl.enabled needs sasl.secretName"),
         ("sasl.enable=true", "enable"),
         ("controllers=2", "controllers"),
+        ("upgrade.timeout=1d", "pattern"),
+        ("upgrade.timeout=0s", "must not be zero"),
+        ("podLabels.ottla/voters=x", "one of the chart's own labels"),
+        (r"rack.enabled=true,config.broker\.rack=a", "rack.enabled sets broker.rack"),
         ("tieredStorage.enabled=true", "tieredStorage.enabled needs tieredStorage.url"),
         ("tieredStorage.url=s3://bucket", "set tieredStorage.enabled=true"),
         ("tieredStorage.enabled=true,tieredStorage.url=file:///tier", "pattern"),
@@ -90,13 +94,21 @@ fn check_rolling_update() -> Result<()> {
         let (startup, readiness) =
             ["startupProbe", "readinessProbe"].map(|it| &pod.spec["containers"][0][it]).into();
         ensure!(startup["httpGet"]["path"] == "/health/in-sync", "{startup}");
-        ensure!(readiness["httpGet"]["path"] == "/health/ready", "{readiness}");
+        ensure!(readiness["httpGet"]["path"] == "/health/ready?in-sync=true", "{readiness}");
         let seconds = startup["periodSeconds"].as_u64().zip(startup["failureThreshold"].as_u64());
         ensure!(seconds.is_some_and(|(period, failures)| period * failures > 7 * 24 * 3600), "{startup}");
     }
     for set in objects.iter().filter(|object| object["kind"] == "StatefulSet") {
         ensure!(set["spec"]["podManagementPolicy"] == "Parallel", "{}", set["metadata"]);
+        ensure!(set["spec"]["updateStrategy"] == json!({"type": "OnDelete"}), "{}", set["metadata"]);
+        ensure!(
+            set["spec"]["template"]["spec"]["automountServiceAccountToken"] == false,
+            "a node has a token"
+        );
     }
+    let role = objects.iter().find(|object| object["kind"] == "Role").context("find the Role")?;
+    let of_claims = items(&role["rules"]).filter(|rule| rule["resources"].to_string().contains("claims"));
+    ensure!(of_claims.map(|rule| &rule["verbs"]).eq([&json!(["get", "patch"])]), "{role}");
     Ok(())
 }
 
@@ -128,9 +140,11 @@ fn check_tiered_storage() -> Result<()> {
             pod.spec
         );
     }
-    let plain = helm(&["template", "demo"])?;
+    let plain = helm(&["template", "demo", "--set", "upgrade.enabled=false"])?;
     ensure!(
-        !["KAFKA_REMOTE", "kind: ServiceAccount", "envFrom"].iter().any(|it| plain.contains(it)),
+        !["KAFKA_REMOTE", "kind: ServiceAccount", "envFrom", "kind: Job", "kind: Role"]
+            .iter()
+            .any(|it| plain.contains(it)),
         "{plain}"
     );
     Ok(())
@@ -210,7 +224,7 @@ fn with_cluster(values: &str, options: &str, check: impl Fn(&Container, &str) ->
     for (pod, host) in pods.iter().zip(1..) {
         ensure!(pod.spec["containers"][0]["image"] == image.name, "the image is not {}", image.name);
         let mut container = image.container(&network, host, &names)?;
-        prepare(&mut container, pod, &secrets)?;
+        prepare(&mut container, pod, &secrets, &objects)?;
         nodes.push((image.start(&container, &[])?, container));
     }
     let logs = || nodes.iter().map(|(node, _)| node.log()).collect::<Vec<_>>().join("\n");
@@ -226,7 +240,8 @@ fn with_cluster(values: &str, options: &str, check: impl Fn(&Container, &str) ->
             "an ignored config or a password"
         );
         check_cluster(client, &options, pods.len())?;
-        pass_record(client, &options)?;
+        // The chart gives the commands in a pod their address and login.
+        pass_record(client, "")?;
         check(client, &options)
     };
     run().with_context(logs)
@@ -309,7 +324,7 @@ fn variables(pod: &Pod<'_>) -> Result<BTreeMap<String, String>> {
     Ok(variables)
 }
 
-fn prepare(container: &mut Container, pod: &Pod<'_>, secrets: &Secrets) -> Result<()> {
+fn prepare(container: &mut Container, pod: &Pod<'_>, secrets: &Secrets, objects: &[Value]) -> Result<()> {
     let context = &pod.spec["securityContext"];
     container.user = format!("{}:{}", context["runAsUser"], context["runAsGroup"]);
     container.variables.extend(variables(pod)?);
@@ -320,6 +335,13 @@ fn prepare(container: &mut Container, pod: &Pod<'_>, secrets: &Secrets) -> Resul
             claim = Some(directory);
             continue;
         };
+        let is_mounted =
+            |it: &&Value| it["kind"] == "ConfigMap" && it["metadata"]["name"] == volume["configMap"]["name"];
+        if let Some(map) = objects.iter().find(is_mounted) {
+            container
+                .write(&format!("{directory}/client.properties"), text(&map["data"]["client.properties"])?)?;
+            continue;
+        }
         for (name, bytes) in &secrets[text(&volume["secret"]["secretName"])?] {
             container.write(&format!("{directory}/..version/{name}"), bytes)?;
             symlink(format!("..data/{name}"), container.path(directory).join(name))?;
