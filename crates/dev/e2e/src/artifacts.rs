@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::tier::{self, Need};
 
 /// The commit of the last release. The part `semver` of `cargo xtask ci` names it too.
-const LAST_RELEASE: &str = "43a12a8";
+pub const LAST_RELEASE: &str = "43a12a8";
 
 /// Builds the clients that compile librdkafka ahead of the tests that use them.
 /// If a build fails, those tests repeat it and report the error.

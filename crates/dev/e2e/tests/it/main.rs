@@ -21,6 +21,7 @@ mod harness;
 mod hostile;
 mod intruders;
 mod journal;
+mod kubernetes;
 mod leaders;
 mod lost_quorum;
 mod mirrors;
@@ -87,6 +88,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("mirrors", mirrors::TESTS),
     ("readme", readme::TESTS),
     ("packages", packages::TESTS),
+    ("kubernetes", kubernetes::TESTS),
     ("wrappers", wrappers::TESTS),
     ("zookeeper", zookeeper::TESTS),
     ("takeover", takeover::TESTS),

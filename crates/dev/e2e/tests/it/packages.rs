@@ -56,12 +56,12 @@ fn remap(text: &str) -> String {
 }
 
 /// Returns a path below `packaging`.
-fn source(path: &str) -> PathBuf {
+pub fn source(path: &str) -> PathBuf {
     artifacts::crate_dir().join("../../../packaging").join(path)
 }
 
 /// Returns the package that has this extension, according to SHA256SUMS.
-fn package(extension: &str) -> Result<PathBuf> {
+pub fn package(extension: &str) -> Result<PathBuf> {
     let directory = artifacts::packages()?;
     let sums = fs::read_to_string(directory.join("SHA256SUMS")).context("read SHA256SUMS")?;
     let name = sums.split_whitespace().find(|name| name.ends_with(extension));

@@ -9,7 +9,8 @@ use self::Tiers::{Both, Full, Standard};
 use super::cargo_users;
 use super::prerequisite::Prerequisite::{self, Probe, Program};
 use super::prerequisite::{
-    CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, LIMITS, OBJECT_STORES, PACKAGES, PROMETHEUS, ROOT,
+    CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, KUBERNETES, LIMITS, OBJECT_STORES, PACKAGES, PROMETHEUS,
+    ROOT,
 };
 use crate::command::{self, cargo, run};
 use crate::{e2e, fuzz, schemas, sim, tidy};
@@ -87,7 +88,7 @@ pub const PARTS: &[Part] = &[
     part(
         "black-box-packages",
         Full(Packages),
-        &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, PROMETHEUS, CHROMIUM],
+        &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, KUBERNETES, PROMETHEUS, CHROMIUM],
         black_box_packages,
     ),
     part("eight-threads", Full(Faults), &[CLIENTS, CLUSTERS], || {
@@ -174,6 +175,7 @@ fn shellcheck() -> Result<()> {
     let debian = ["postinst", "prerm", "postrm"].map(|name| format!("packaging/debian/{name}"));
     run(Command::new("shellcheck")
         .args([".ci/run", "packaging/docker/run"])
+        .args(["crates/dev/e2e/kubernetes/kube.sh", "crates/dev/e2e/kubernetes/kafka-image.sh"])
         .args(debian)
         .current_dir(command::root()))
 }
@@ -184,6 +186,7 @@ fn ruff() -> Result<()> {
         run(ruff
             .args(check)
             .args(["--no-cache", "transactions", "security", "groups", "recipes", "registry", "telemetry"])
+            .arg("kubernetes")
             .current_dir(command::root().join("crates/dev/e2e/clients")))?;
     }
     Ok(())

@@ -92,6 +92,14 @@ pub const PACKAGES: &[Prerequisite] = &[
     ),
 ];
 
+/// For running Kubernetes. Its programs are installed on first use.
+pub const KUBERNETES: &[Prerequisite] = &[
+    Program("micromamba"),
+    Program("apt-get"),
+    Program("unshare"),
+    Probe("cgroup v1", "test -d /sys/fs/cgroup/cpuacct"),
+];
+
 /// For the black-box tests of the console.
 pub const CHROMIUM: &[Prerequisite] = &[Program("chromium"), Program("chromedriver")];
 

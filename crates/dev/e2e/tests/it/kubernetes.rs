@@ -1,0 +1,37 @@
+//! The image of `cargo xtask dist` on a real Kubernetes: under the Helm chart, and in pods as Strimzi creates them.
+//!
+//! Each test has its own cluster, and a producer whose records are read back. No image is pulled.
+
+mod chart;
+mod release;
+mod strimzi;
+mod strimzi_pods;
+
+use anyhow::{Result, anyhow};
+use ottla_e2e::kubernetes::Kubernetes;
+
+use crate::Named;
+use crate::packages::package;
+
+pub const TESTS: &[Named] = &[
+    ("chart_roll", || on_cluster(chart::roll_restarts_one_node_at_a_time)),
+    ("chart_checks", || on_cluster(chart::unsafe_changes_stop_no_pod)),
+    ("chart_failed_roll", || on_cluster(chart::roll_ends_at_a_failing_pod_and_a_rollback_repairs_it)),
+    ("chart_brokers", || on_cluster(chart::brokers_are_updated_retired_and_unregistered)),
+    ("chart_budget", || on_cluster(chart::broker_outside_its_isrs_uses_up_the_budget)),
+    ("chart_security", || on_cluster(chart::secured_release_reloads_passwords_and_rolls)),
+    ("chart_racks", || on_cluster(chart::single_node_needs_a_zone_for_its_rack)),
+    ("chart_from_last_release", || on_cluster(chart::last_release_upgrades_and_rolls_back)),
+    ("strimzi_with_apache", || on_cluster(strimzi::migrates_and_rolls_back)),
+    ("strimzi_mistakes", || on_cluster(strimzi::mistakes_stop_the_start_and_lose_nothing)),
+];
+
+/// The name of the image under test.
+const IMAGE: &str = concat!("docker.io/library/ottla:", env!("CARGO_PKG_VERSION"));
+
+/// Runs a test on a new cluster that has the image.
+fn on_cluster(test: fn(&Kubernetes) -> Result<()>) -> Result<()> {
+    let (image, kube) = (package(".oci.tar")?, Kubernetes::start()?);
+    kube.import(&image)?;
+    test(&kube).map_err(|error| anyhow!("{error:#}\n{}", kube.describe()))
+}
