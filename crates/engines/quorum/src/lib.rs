@@ -7,6 +7,7 @@
 pub mod batches;
 mod committed;
 mod driver;
+mod excerpt;
 mod log_check;
 mod record;
 mod reply;
@@ -17,6 +18,7 @@ mod stored;
 
 pub use committed::Committed;
 pub use driver::{Delivery, Driver, DriverOptions, Installed, NotLeader, QuorumError, Recovered};
+pub use excerpt::read_excerpt;
 pub use log_check::open_log;
 pub use record::LogRecord;
 pub use reply::Reply;

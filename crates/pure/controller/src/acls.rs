@@ -136,11 +136,14 @@ impl<'a> AclControl<'a> {
         let mut results: Vec<Result<(), Rejection>> = Vec::with_capacity(request.creations.len());
         for creation in &request.creations {
             let binding = requested_acl(creation);
-            let checked = binding.validate(ranges);
+            let checked = binding
+                .validate(ranges)
+                .map_err(Rejection::from)
+                .and_then(|()| self.check_operation(creation));
             if checked.is_ok() && !self.exists(&binding) && created.insert(binding) {
                 records.push(creation_record(random.uuid(), creation));
             }
-            results.push(checked.map_err(Rejection::from));
+            results.push(checked);
         }
         if records.len() > RECORDS_PER_REQUEST_MAX {
             records.clear();
@@ -156,6 +159,18 @@ impl<'a> AclControl<'a> {
         };
         let results = results.iter().map(result).collect();
         Outcome::new(records, CreateAclsResponse { results, ..Default::default() })
+    }
+
+    /// Rejects an operation that a node of the cluster's release would store as unknown.
+    fn check_operation(&self, creation: &AclCreation) -> Result<(), Rejection> {
+        const TWO_PHASE_COMMIT: i8 = 15;
+        if creation.operation == TWO_PHASE_COMMIT
+            && !self.state.metadata_version().supports_two_phase_commit_acls()
+        {
+            let message = "The operation TWO_PHASE_COMMIT requires metadata.version 4.1-IV0 or later.";
+            return Err(Rejection::new(ErrorCode::UnsupportedVersion, message));
+        }
+        Ok(())
     }
 
     fn exists(&self, binding: &AclBinding) -> bool {

@@ -2,14 +2,16 @@
 
 use ottla_model::Uuid;
 
+use crate::joining::Obstacle;
+
 /// A record that cannot be true after what came before it, or that this software does not understand.
 ///
 /// A record that cannot be replayed. This is fatal on a controller and during a broker's startup. A running broker logs
 /// it, counts it and continues.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    #[error("level {level} of feature {name} is outside the supported range {min} to {max}")]
-    UnsupportedFeatureLevel { name: String, level: i16, min: i16, max: i16 },
+    #[error("{0}: {remedy}", remedy = .0.remedy())]
+    Unsupported(Obstacle),
     #[error("{record}: {value} is not a valid value for {field}")]
     BadValue { record: &'static str, field: &'static str, value: i64 },
     #[error("broker {0} is not registered")]

@@ -136,6 +136,16 @@ impl MetadataVersion {
         }
     }
 
+    /// Returns the release of Apache Kafka that introduced the level, such as `4.4`.
+    pub fn release(self) -> &'static str {
+        self.row().and_then(|(name, _)| name.split('-').next()).unwrap_or("unknown")
+    }
+
+    /// Returns whether a release before Apache Kafka 4.0 can run this level.
+    pub fn is_of_kafka_3(self) -> bool {
+        self.0 < 22
+    }
+
     fn row(self) -> Option<&'static (&'static str, bool)> {
         LEVELS.get(usize::try_from(self.0 - Self::MIN.0).ok()?)
     }
@@ -143,6 +153,26 @@ impl MetadataVersion {
     /// Whether records written at `self` may not be understood at the lower level `to`.
     pub fn downgrade_loses_metadata(self, to: Self) -> bool {
         (to.0 + 1..=self.0).any(|level| Self(level).row().is_none_or(|(_, changed)| *changed))
+    }
+
+    /// Returns whether every group coordinator reads committed offsets with tagged fields (KIP-915).
+    pub fn supports_tagged_offsets(self) -> bool {
+        self.0 >= 9
+    }
+
+    /// Returns whether every transaction coordinator verifies transactions for partition leaders (KIP-890).
+    pub fn supports_transaction_verification(self) -> bool {
+        self.0 >= 12
+    }
+
+    /// Returns whether every broker knows the error TRANSACTION_ABORTABLE.
+    pub fn supports_transaction_abortable(self) -> bool {
+        self.0 >= 20
+    }
+
+    /// Returns whether every node knows the ACL operation TWO_PHASE_COMMIT.
+    pub fn supports_two_phase_commit_acls(self) -> bool {
+        self.0 >= 26
     }
 
     pub fn supports_scram(self) -> bool {

@@ -11,6 +11,7 @@ mod image;
 pub mod configs;
 pub mod features;
 pub mod full_directory;
+pub mod joining;
 pub mod mirrors;
 
 pub use delta::{MetadataChanges, MetadataDelta, TopicChange, TopicChangeKind};

@@ -69,6 +69,14 @@ fn existing_or_repeated_acl_is_stored_once_also_after_a_failover() {
 }
 
 #[test]
+fn two_phase_commit_operation_needs_metadata_version_4_1_iv0() {
+    for (level, expected) in [(25, 35), (26, 0)] {
+        let creation = AclCreation { resource_type: 5, operation: 15, ..acl("t", "a") };
+        assert_eq!(create(&mut Cluster::new(&[("metadata.version", level)]), [creation]), [expected]);
+    }
+}
+
+#[test]
 fn cidr_host_needs_metadata_version_4_4_iv1() {
     for (level, expected) in [(31, [35, 35]), (32, [0, 42])] {
         let hosts =

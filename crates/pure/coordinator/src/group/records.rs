@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_metadata::features::MetadataVersion;
 use ottla_model::{Millis, Offset};
 use ottla_protocol::records::group::{
     GroupMetadataKey, GroupMetadataValue, GroupRecordKey, GroupRecordValue, MemberMetadata, OffsetCommitKey,
@@ -25,6 +26,7 @@ const GROUP_METADATA: i16 = 2;
 
 /// The only version with an expiry timestamp. Used if an old client sets a retention time.
 const OFFSET_COMMIT_WITH_EXPIRY_VERSION: i16 = 1;
+const OFFSET_COMMIT_UNTAGGED_VERSION: i16 = 3;
 const OFFSET_COMMIT_VERSION: i16 = 4;
 const GROUP_METADATA_VERSION: i16 = 3;
 /// The only version of the records of modern groups. They grow by tagged fields.
@@ -35,7 +37,14 @@ pub(crate) fn copied(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
 
-pub(crate) fn offset_commit(group: &str, topic: &str, partition: i32, value: &OffsetAndMetadata) -> Record {
+/// Encodes a commit in the newest version that all coordinators of a cluster at `level` read.
+pub(crate) fn offset_commit(
+    group: &str,
+    topic: &str,
+    partition: i32,
+    value: &OffsetAndMetadata,
+    level: MetadataVersion,
+) -> Record {
     let mut buffer = BytesMut::with_capacity(64 + group.len() + topic.len() + value.metadata.len());
     put_offset_key(&mut buffer, group, topic, partition);
     let key = buffer.split().freeze();
@@ -46,6 +55,13 @@ pub(crate) fn offset_commit(group: &str, topic: &str, partition: i32, value: &Of
             put_string(&mut buffer, &value.metadata);
             buffer.put_i64(value.commit_timestamp.0);
             buffer.put_i64(expire_timestamp.0);
+        }
+        None if !level.supports_tagged_offsets() => {
+            buffer.put_i16(OFFSET_COMMIT_UNTAGGED_VERSION);
+            buffer.put_i64(value.offset);
+            buffer.put_i32(value.leader_epoch);
+            put_string(&mut buffer, &value.metadata);
+            buffer.put_i64(value.commit_timestamp.0);
         }
         None => {
             buffer.put_i16(OFFSET_COMMIT_VERSION);
@@ -272,7 +288,7 @@ mod tests {
                 let ours = match decode(&written.key, written.value.as_ref()).unwrap() {
                     Decoded::Offset { group, topic, partition, value: Some(value) } => {
                         offsets += 1;
-                        offset_commit(&group, &topic, partition, &value)
+                        offset_commit(&group, &topic, partition, &value, MetadataVersion::LATEST)
                     }
                     Decoded::Offset { group, topic, partition, value: None } => {
                         offset_tombstone(&group, &topic, partition)
@@ -304,9 +320,8 @@ mod tests {
             topic_id: ottla_model::Uuid::ZERO,
             record_offset: Offset::NONE,
         };
-        for expire_timestamp in [None, Some(Millis(5))] {
+        for (expire_timestamp, level, version) in [(None, 9, 4), (None, 8, 3), (Some(Millis(5)), 9, 1)] {
             value.expire_timestamp = expire_timestamp;
-            let version = if expire_timestamp.is_some() { 1 } else { 4 };
             let schema = OffsetCommitValue {
                 offset: value.offset,
                 leader_epoch: value.leader_epoch,
@@ -315,7 +330,7 @@ mod tests {
                 expire_timestamp: expire_timestamp.map_or(-1, |at| at.0),
                 topic_id: value.topic_id,
             };
-            let record = offset_commit("group", "topic", 3, &value);
+            let record = offset_commit("group", "topic", 3, &value, MetadataVersion(level));
             assert_eq!(record.value, Some(framed(version, &schema, version)));
             let key = OffsetCommitKey { group: "group".into(), topic: "topic".into(), partition: 3 };
             assert_eq!(record.key, framed(1, &key, 0));

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use ottla_model::ConfigResourceType;
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
-use crate::ReplayError;
 use crate::features::{KRAFT_VERSION, METADATA_VERSION, MetadataVersion, SupportedFeature};
+use crate::{ReplayError, joining};
 
 /// Levels by feature name; a feature that is not there has level 0. kraft.version is not kept here.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -30,21 +31,26 @@ impl FeaturesImage {
         self.finalized.iter().map(|(name, level)| (&**name, *level))
     }
 
+    /// Returns the metadata.version that the configs of a resource type need, if the cluster may have nodes of an
+    /// earlier release. Those write a type that they do not know to their snapshots as 0.
+    pub fn missing_for_configs(&self, kind: ConfigResourceType) -> Option<MetadataVersion> {
+        let needed = match kind {
+            ConfigResourceType::ClientMetrics => MetadataVersion(15),
+            ConfigResourceType::Group => MetadataVersion(22),
+            _ => return None,
+        };
+        // Apache Kafka 3 supports no other feature.
+        (self.metadata_version()? < needed && self.finalized.len() == 1).then_some(needed)
+    }
+
     /// Fails for a level that this software does not run; features unknown to it are kept.
     pub(crate) fn replay(&mut self, record: &FeatureLevelRecord) -> Result<(), ReplayError> {
         let name: &str = &record.name;
         if name == KRAFT_VERSION {
             return Ok(());
         }
-        if let Some(feature) = SupportedFeature::named(name)
-            && !feature.supports(record.feature_level)
-        {
-            return Err(ReplayError::UnsupportedFeatureLevel {
-                name: name.to_owned(),
-                level: record.feature_level,
-                min: feature.min,
-                max: feature.max,
-            });
+        if SupportedFeature::named(name).is_some() {
+            joining::check_level(name, record.feature_level).map_err(ReplayError::Unsupported)?;
         }
         match record.feature_level {
             0 => drop(self.finalized.remove(name)),

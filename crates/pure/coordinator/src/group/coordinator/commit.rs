@@ -56,6 +56,7 @@ impl GroupCoordinator {
         let Some(group) = self.groups.get_mut(&group_id) else { return };
 
         let expire_timestamp = (request.retention_time_ms != -1).then(|| now + request.retention_time_ms);
+        let level = self.cluster.metadata_version;
         let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
         let mut offsets = Vec::with_capacity(count);
         let mut records = Vec::with_capacity(count);
@@ -72,7 +73,13 @@ impl GroupCoordinator {
                     topic_id: topic.topic_id,
                     record_offset: Offset::NONE,
                 };
-                records.push(records::offset_commit(&group_id, &name, partition.partition_index, &value));
+                records.push(records::offset_commit(
+                    &group_id,
+                    &name,
+                    partition.partition_index,
+                    &value,
+                    level,
+                ));
                 offsets.push((name.clone(), partition.partition_index, value));
             }
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ottla_metadata::configs::{BrokerKey, GroupKey, Layers};
+use ottla_metadata::features::MetadataVersion;
 use ottla_metadata::{
     MetadataChanges, MetadataImage, TopicChange, TopicChangeKind, TopicImage, broker_key, group_key,
 };
@@ -33,6 +34,7 @@ pub(crate) struct Cluster {
     pub image: Arc<MetadataImage>,
     /// The offset of the last image that created a topic, or of the first image.
     pub topics_created_at: Offset,
+    pub metadata_version: MetadataVersion,
     layers: Layers,
     config_version: u64,
     /// Contains only topics that exist.
@@ -47,6 +49,7 @@ impl Cluster {
     pub fn new(config: &CoordinatorConfig, image: Arc<MetadataImage>) -> Self {
         Self {
             topics_created_at: image.provenance.offset,
+            metadata_version: image.features.metadata_version().unwrap_or(MetadataVersion::LATEST),
             layers: image.configs.layers(config.node_id, config.static_broker.clone()),
             image,
             config_version: 0,
@@ -64,6 +67,7 @@ impl Cluster {
         changes: &MetadataChanges,
     ) {
         let before = std::mem::replace(&mut self.image, Arc::clone(image));
+        self.metadata_version = image.features.metadata_version().unwrap_or(self.metadata_version);
         if changes
             .configs
             .iter()
