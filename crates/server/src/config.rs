@@ -43,9 +43,9 @@ pub use error::ServerConfigError;
 pub use http::{
     HTTP_LISTENER, HttpConfig, NodeConsoleConfig, PROXY_LISTENER, REGISTRY_LISTENER, RegistryConfig,
 };
-pub use ignored::ignored_dynamic_configs;
+pub use ignored::{ignored_dynamic_configs, is_ignored_on_broker};
 pub use listeners::{Endpoint, SecurityProtocol};
-pub use loading::{DEFAULT_PROPERTIES, load, read_unchecked};
+pub use loading::{DEFAULT_PROPERTIES, Review, load, read_unchecked};
 pub use node::{
     BrokerLifecycleConfig, FetchConfig, GroupCoordinatorConfig, LogManagerConfig, MetadataLogConfig,
     NetworkConfig, OffsetsConfig, QuorumConfig, QuorumVoter, ReplicationConfig, Roles, ServerConfig,

@@ -2,7 +2,7 @@
 //!
 //! Modules import downwards only, in this order: `development`, `node`, `environment`, `services`, `http`, `metrics`,
 //! `net`, `api`, `roles`, `broker`, `telemetry`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`, `quorum`,
-//! `security`, `threads`, `counters`, `config`. `cargo xtask tidy` checks it.
+//! `negotiation`, `security`, `threads`, `counters`, `config`. `cargo xtask tidy` checks it.
 
 pub mod api;
 mod authorizer;
@@ -15,6 +15,7 @@ pub mod environment;
 pub mod http;
 pub mod metadata;
 mod metrics;
+mod negotiation;
 mod net;
 pub mod node;
 pub mod quorum;

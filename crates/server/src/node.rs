@@ -11,6 +11,7 @@
 
 mod check;
 mod config_publisher;
+mod first_contact;
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 use ottla_commit_log::{FileCache, FileCacheConfig, LogContext, TailBudget};
 use ottla_metadata::broker_key;
+use ottla_metadata::joining::Obstacle;
 use ottla_model::BrokerEpoch;
 use ottla_protocol::Listener;
 use ottla_runtime::threads::Threads;
@@ -60,7 +62,7 @@ use crate::security::Security;
 use crate::services::{ClusterWatch, Host, RunningServices};
 use crate::storage::{self, Directories};
 use crate::telemetry::Telemetry;
-use ottla_rpc::RpcNetwork;
+use ottla_rpc::{NodeAddress, RpcNetwork};
 use ottla_runtime::{loops, random};
 
 /// The most log files that stay open only because they were used recently.
@@ -82,6 +84,8 @@ pub enum StartError {
     Controller(#[from] controller::StartError),
     #[error(transparent)]
     Broker(#[from] lifecycle::StartError),
+    #[error("cannot join the cluster of the controller at {controller}: {obstacle}: {}", obstacle.remedy())]
+    CannotJoin { controller: NodeAddress, obstacle: Obstacle },
     /// The quorum thread of this node exited while the broker was waiting for it.
     #[error("{0}")]
     Fault(String),
@@ -145,6 +149,13 @@ impl RunningNode {
         let telemetry = telemetry.map_err(ServerConfigError::one)?;
         let security = Security::new(&config, system_properties, &machine);
         loops::run_long_here(|| security.load())?;
+        // No port is open yet, so controllers that start together do not wait for each other.
+        if !storage::has_metadata_log(&*disk, &config)
+            && let Err((controller, obstacle)) =
+                first_contact::check(&config, &security.to_controllers()).await
+        {
+            return Err(StartError::CannotJoin { controller, obstacle });
+        }
         security.watch_outbound_stores();
         security.watch_passwords();
         let tier = open_store(&config, store).map_err(ServerConfigError::one)?;

@@ -9,11 +9,13 @@ mod listener;
 pub mod mirrors;
 mod outbound;
 mod passwords;
+mod plugins;
 mod sources;
 mod users;
 
 pub use listener::ListenerSecurity;
 pub use outbound::connect;
+pub use plugins::check_plugins;
 pub use users::{StoredUsers, Users};
 
 use std::collections::BTreeMap;

@@ -14,7 +14,9 @@ pub use format::{
     format, format_restored,
 };
 pub use layout::{BOOTSTRAP_CHECKPOINT, META_PROPERTIES, METADATA_PARTITION, directories};
-pub use open::{Directories, Directory, Inspection, OpenError, info, inspect, is_formatted, open};
+pub use open::{
+    Directories, Directory, Inspection, OpenError, has_metadata_log, info, inspect, is_formatted, open,
+};
 pub use recovery::{Recovered, Recovery, RecoveryError};
 
 pub use ottla_runtime::random::uuid as random_id;

@@ -262,9 +262,16 @@ async fn forward(
     let node = &listener.node;
     if node.controller().active_epoch().is_none() {
         let envelope = envelope::seal(context, &body.rest())?;
-        if let Some(response) = node.broker().context.controller.forward(&envelope).await {
+        let controller = &node.broker().context.controller;
+        if let Some(response) = controller.forward(&envelope).await {
             forwarding::await_acls(node, context, body.rest(), &response).await;
             return Ok(EncodedResponse::from_bytes(response));
+        }
+        // A controller of an older release has become active. The client negotiates again on its next connection.
+        let (key, version) = (context.api_key, context.api_version);
+        if key.kafka().and_then(|key| controller.served(key)).is_some_and(|served| !served.contains(version))
+        {
+            return Err(Rejected::NotServed { key, version });
         }
     }
     let acl =

@@ -5,7 +5,8 @@
 //! coordinator on this broker directly; the transactions for another broker share requests.
 //!
 //! Invariants: a verification succeeds only if the coordinator confirms its partition in a request that was sent after
-//! the verification was submitted. Every verification completes in bounded time.
+//! the verification was submitted. Every verification completes in bounded time. The exception is a coordinator from
+//! before Apache Kafka 3.6, which cannot confirm anything: as in Kafka, its transactions are not verified.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_commit_log::TransactionProtocol;
+use ottla_metadata::features::{METADATA_VERSION, MetadataVersion};
 use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::Str;
 use ottla_protocol::api::add_partitions_to_txn::{
@@ -73,10 +75,24 @@ impl Verifier {
         let mut completed = 0;
         while let Some(verifications) = self.take_next(&transactional_id, completed) {
             let transaction = transaction_of(&transactional_id, &verifications);
-            let result = self.query_with_retries(transaction).await;
             completed = verifications.len();
-            complete(verifications, result);
+            if transaction.verify_only && self.predates_verification(&transactional_id) {
+                verifications.into_iter().for_each(|it| (it.on_complete)(Ok(())));
+            } else {
+                complete(verifications, self.query_with_retries(transaction).await);
+            }
         }
+    }
+
+    /// Returns whether the registration of the id's coordinator shows a release that cannot verify transactions.
+    fn predates_verification(&self, transactional_id: &str) -> bool {
+        let image = self.broker.image();
+        if image.metadata_version().supports_transaction_verification() {
+            return false;
+        }
+        let coordinator = self.coordinator_of(transactional_id).and_then(|id| image.cluster.broker(id));
+        let levels = coordinator.and_then(|it| it.features.iter().find(|it| *it.name == *METADATA_VERSION));
+        levels.is_some_and(|levels| !MetadataVersion(levels.max).supports_transaction_verification())
     }
 
     /// Returns the oldest unsent verification and those of the same producer, or ends the id's task.

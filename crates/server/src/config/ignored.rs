@@ -33,19 +33,28 @@ pub fn ignored_dynamic_configs<'a>(
         };
         let known = before.of(resource);
         for (name, value) in after.of(resource) {
-            if ignores(&name) && known.get(&name) != Some(&value) {
-                found.entry((kind, name)).or_default().push(&resource.name);
-            }
+            // An older release may have stored a value that is no longer valid.
+            let is_invalid = || {
+                resource.kind == ConfigResourceType::Topic
+                    && configs::topic(&name).is_some_and(|def| def.parse(&value).is_err())
+            };
+            let why = match () {
+                () if known.get(&name) == Some(&value) => continue,
+                () if ignores(&name) => "is not supported",
+                () if is_invalid() => "has an invalid value",
+                () => continue,
+            };
+            found.entry((kind, name, why)).or_default().push(&resource.name);
         }
     }
-    let warnings = found.into_iter().map(|((kind, name), resources)| {
+    let warnings = found.into_iter().map(|((kind, name, why), resources)| {
         let first = if resources[0].is_empty() { "default" } else { resources[0] };
         let others = match resources.len() - 1 {
             0 => String::new(),
             count => format!(" and {count} more"),
         };
         let (first, name) = (first.escape_debug(), name.escape_debug());
-        format!("{kind} {first}{others}: the dynamic config {name} is not supported and is ignored")
+        format!("{kind} {first}{others}: the dynamic config {name} {why} and is ignored")
     });
     warnings.collect()
 }
@@ -54,11 +63,34 @@ fn is_ignored(def: Option<&configs::ConfigDef>) -> bool {
     def.is_none_or(|def| def.support.is_ignored())
 }
 
-fn is_ignored_on_broker(name: &str) -> bool {
+/// Returns whether a dynamic broker config has no effect.
+pub fn is_ignored_on_broker(name: &str) -> bool {
     if mirrors::split_config_name(name).is_some() || configs::ownership::is_hidden(name) {
         return false;
     }
     // A rejected config can still be in the metadata, if Apache Kafka stored it.
     let is_rejected = configs::broker(name).is_some_and(|def| !def.support.takes_effect());
     !has_effect(name) || is_rejected || READ_AT_START.contains(&name) || POLICY_CONFIGS.contains(&name)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_metadata::{MetadataDelta, MetadataImage, Provenance};
+    use ottla_protocol::records::metadata::ConfigRecord;
+
+    use super::*;
+
+    #[test]
+    fn topic_config_that_only_an_older_release_accepts_gets_a_warning() {
+        let before = MetadataImage::default();
+        let mut delta = MetadataDelta::new(&before);
+        let (resource_name, name, value) = ("orders".into(), "segment.bytes".into(), Some("1000".into()));
+        delta.replay(&ConfigRecord { resource_type: 2, resource_name, name, value }.into()).unwrap();
+        let (after, topic) =
+            (delta.apply(Provenance::NONE), ConfigResource::new(ConfigResourceType::Topic, "orders"));
+        assert_eq!(
+            ignored_dynamic_configs(NodeId(1), [&topic], &before.configs, &after.configs),
+            ["topic orders: the dynamic config segment.bytes has an invalid value and is ignored"]
+        );
+    }
 }

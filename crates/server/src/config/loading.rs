@@ -106,19 +106,35 @@ pub(super) fn parse_file(path: &Path) -> Result<Properties, ServerConfigError> {
 impl ServerConfig {
     /// Validates the properties and converts them to types. The warnings name ignored configs.
     pub fn from_properties(properties: &Properties) -> Result<(Self, Vec<String>), ServerConfigError> {
-        let mut problems = support::wrong_values(properties);
-        if !problems.is_empty() {
-            return Err(ServerConfigError { problems });
-        }
-        let config = Self::typed(properties, &mut problems);
-        rules::check(&config, properties, &mut problems);
-        support::reject_unsupported(properties, &mut problems);
-        match problems.is_empty() {
-            true => {
-                let warnings = support::warnings(&config, properties);
+        match Review::of(properties) {
+            Review { config: Some(config), problems, warnings } if problems.is_empty() => {
                 Ok((config, warnings))
             }
-            false => Err(ServerConfigError { problems }),
+            Review { problems, .. } => Err(ServerConfigError { problems }),
         }
+    }
+}
+
+/// The verdicts of all rules on a node's properties.
+pub struct Review {
+    /// `None` if a value is invalid or missing. The other rules are then not applied.
+    pub config: Option<ServerConfig>,
+    /// The reasons why the node cannot start.
+    pub problems: Vec<String>,
+    /// The configs that it ignores.
+    pub warnings: Vec<String>,
+}
+
+impl Review {
+    /// Applies the rules, without config providers.
+    pub fn of(properties: &Properties) -> Self {
+        let mut problems = support::wrong_values(properties);
+        if !problems.is_empty() {
+            return Self { config: None, problems, warnings: Vec::new() };
+        }
+        let config = ServerConfig::typed(properties, &mut problems);
+        rules::check(&config, properties, &mut problems);
+        support::reject_unsupported(properties, &mut problems);
+        Self { warnings: support::warnings(&config, properties), config: Some(config), problems }
     }
 }

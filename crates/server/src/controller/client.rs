@@ -4,6 +4,7 @@
 //! controller handles it or the timeout expires, so callers see neither elections nor broken connections. As with
 //! Apache Kafka's brokers, a request whose connection broke may already have been applied.
 
+use std::borrow::Cow;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::handle::{ControllerError, ControllerHandle, QuorumLeader};
 use super::watches::Watches;
 use crate::config::ServerConfig;
-use crate::security;
+use crate::{negotiation, security};
 use ottla_rpc::{self as rpc, NodeAddress, NodeClient, RpcError, RpcNetwork};
 
 /// How long a request is retried.
@@ -64,14 +65,20 @@ struct Inner {
     served: ArcSwapOption<(NodeAddress, Vec<ApiVersion>)>,
 }
 
+/// Adapts a request to a version of its API. `None` for a request that every version can express.
+type Adapt<R> = Option<fn(&mut R, i16)>;
+
 macro_rules! requests {
-    ($($(#[$doc:meta])* $name:ident($request:ident), $code:expr;)*) => {
+    (@adapt) => { None };
+    (@adapt $adapt:path) => { Some($adapt) };
+    ($($(#[$doc:meta])* $name:ident($request:ident $(, $adapt:path)?), $code:expr;)*) => {
         $($(#[$doc])*
         pub async fn $name(
             &self,
             request: $request,
         ) -> Result<<$request as Request>::Response, ControllerError> {
-            self.reach(request, |local, request| async move { local.$name(request).await }, $code).await
+            let adapt: Adapt<$request> = requests!(@adapt $($adapt)?);
+            self.reach(request, adapt, |local, request| async move { local.$name(request).await }, $code).await
         })*
     };
 }
@@ -168,8 +175,8 @@ impl ControllerClient {
 
     requests! {
         register_broker(BrokerRegistrationRequest), |response| response.error_code;
-        heartbeat(BrokerHeartbeatRequest), |response| response.error_code;
-        alter_partition(AlterPartitionRequest), |response| response.error_code;
+        heartbeat(BrokerHeartbeatRequest, negotiation::heartbeat), |response| response.error_code;
+        alter_partition(AlterPartitionRequest, negotiation::alter_partition), |response| response.error_code;
         allocate_producer_ids(AllocateProducerIdsRequest), |response| response.error_code;
         assign_replicas_to_dirs(AssignReplicasToDirsRequest), |response| response.error_code;
         register_controller(ControllerRegistrationRequest), |response| response.error_code;
@@ -190,7 +197,7 @@ impl ControllerClient {
         }
         let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
         let topics = vec![DescribeQuorumRequestTopicData { topic_name: METADATA_TOPIC.into(), partitions }];
-        let response = self.remote(&leader, &DescribeQuorumRequest { topics }).await?;
+        let response = self.remote(&leader, &DescribeQuorumRequest { topics }, None).await?;
         let quorum = response.topics.first()?.partitions.first().filter(|it| it.error_code == 0)?;
         // A new leader's high watermark may lag behind, but its log is complete.
         let leader = quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id)?;
@@ -208,7 +215,7 @@ impl ControllerClient {
             if leader.is_active {
                 return None;
             }
-            if let Some(response) = self.remote(&leader, envelope).await {
+            if let Some(response) = self.remote(&leader, envelope, None).await {
                 match ErrorCode::from_wire(response.error_code) {
                     ErrorCode::None => return response.response_data,
                     ErrorCode::NotController => {}
@@ -225,6 +232,7 @@ impl ControllerClient {
     async fn reach<R: Request, F>(
         &self,
         request: R,
+        adapt: Adapt<R>,
         decide: impl Fn(ControllerHandle, R) -> F,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, ControllerError>
@@ -242,7 +250,7 @@ impl ControllerClient {
                     Ok(response) => Some(response),
                 }
             } else {
-                self.remote(&leader, &request).await
+                self.remote(&leader, &request, adapt).await
             };
             if let Some(response) = outcome
                 && code(&response) != ErrorCode::NotController.code()
@@ -258,18 +266,32 @@ impl ControllerClient {
     }
 
     /// Makes one attempt on a remote node. The attempt is abandoned when the leader changes.
-    async fn remote<R: Request>(&self, leader: &QuorumLeader, request: &R) -> Option<R::Response> {
+    async fn remote<R: Request>(
+        &self,
+        leader: &QuorumLeader,
+        request: &R,
+        adapt: Adapt<R>,
+    ) -> Option<R::Response> {
         let address = leader.address.as_ref().filter(|_| leader.leader != Some(self.0.node_id))?;
         let mut leaders = self.0.local.leader().clone();
         let result = tokio::select! {
             biased;
-            result = self.call(address, request) => result,
+            result = self.call(address, request, adapt) => result,
             _ = leaders.wait_for(|known| known.leader != leader.leader) => return None,
         };
-        result.inspect_err(|error| tracing::debug!(%address, %error, "request to the controller failed")).ok()
+        if let Err(error) = &result {
+            tracing::debug!(%address, %error, "request to the controller failed");
+            negotiation::log_if_unsendable(address, R::KEY.name(), error);
+        }
+        result.ok()
     }
 
-    async fn call<R: Request>(&self, address: &NodeAddress, request: &R) -> Result<R::Response, RpcError> {
+    async fn call<R: Request>(
+        &self,
+        address: &NodeAddress,
+        request: &R,
+        adapt: Adapt<R>,
+    ) -> Result<R::Response, RpcError> {
         loop {
             let kept = {
                 let mut idle = self.0.idle.lock();
@@ -286,7 +308,11 @@ impl ControllerClient {
                     client
                 }
             };
-            let response = match client.call(request).await {
+            let mut request = Cow::Borrowed(request);
+            if let Some((adapt, version)) = adapt.zip(client.version_of(R::KEY)) {
+                adapt(request.to_mut(), version);
+            }
+            let response = match client.call(&*request).await {
                 // The controller has been restarted since.
                 Err(RpcError::Io(_)) if was_kept => continue,
                 response => response?,

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use ottla_controller::{ControllerConfig, ExitDetector, ProbeTicket};
 use ottla_metadata::ReplayError;
 use ottla_metadata::features::MetadataVersion;
+use ottla_metadata::joining::Obstacle;
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::EncodeError;
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -534,6 +535,10 @@ impl ControllerThread {
         let epoch = self.driver.raft().epoch();
         let end = self.driver.raft().end().offset;
         let image = self.loader.loaded_image();
+        // The bootstrap records would give an existing cluster a level that its other nodes cannot read.
+        if image.features.metadata_version().is_none() && image.cluster.brokers().next().is_some() {
+            return Err(ReplayError::Unsupported(Obstacle::Unversioned).into());
+        }
         let open_transaction = self.loader.in_transaction();
         let seed = [self.seed[0], self.seed[1] ^ epoch.0 as u64];
         let active = Active::new(

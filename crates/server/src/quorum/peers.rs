@@ -8,14 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::ErrorCode;
-use ottla_raft::{Destination, Failure, Outgoing, Request, RequestId};
+use ottla_protocol::ApiKey;
+use ottla_raft::{Ballot, Destination, Failure, Outgoing, Request, RequestId};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::wire::Reply;
 use super::wire::ask::{RequestError, Requester};
 use crate::counters::Counter;
-use crate::security;
+use crate::{negotiation, security};
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 
 /// The callback that receives a request's outcome.
@@ -146,6 +147,9 @@ impl Link {
                     last_error = error;
                 }
                 Err(error) => {
+                    if let (RequestError::Rpc(error), Some(key)) = (error, required_api(&request)) {
+                        negotiation::log_if_unsendable(&address, key.name(), error);
+                    }
                     let progress = Some(Progress::of(error));
                     if progress > unreachable && error.failure() == Failure::Unreachable {
                         if progress != Some(Progress::Rejected) {
@@ -205,4 +209,19 @@ impl Link {
         self.traffic.bytes_received.add(received - before.1);
         result
     }
+}
+
+/// Returns the API of a request, or `None` if the quorum works as well with a peer that does not support the request.
+fn required_api(request: &Request) -> Option<ApiKey> {
+    Some(match request {
+        Request::Vote(vote) if vote.kind == Ballot::PreVote => return None,
+        Request::UpdateVoter(_) | Request::ApiVersions => return None,
+        Request::Vote(_) => ApiKey::Vote,
+        Request::BeginQuorumEpoch(_) => ApiKey::BeginQuorumEpoch,
+        Request::EndQuorumEpoch(_) => ApiKey::EndQuorumEpoch,
+        Request::Fetch(_) => ApiKey::Fetch,
+        Request::FetchSnapshot(_) => ApiKey::FetchSnapshot,
+        Request::AddVoter(_) => ApiKey::AddRaftVoter,
+        Request::RemoveVoter(_) => ApiKey::RemoveRaftVoter,
+    })
 }

@@ -7,6 +7,7 @@ use ottla_commit_log::disk::read_file;
 use ottla_commit_log::{
     Disk, LogContext, LogDir, MetaProperties, OpenDirError, StorageError, names, read_meta_properties,
 };
+use ottla_metadata::joining::{self, Obstacle};
 use ottla_model::{NodeId, Uuid};
 use tracing::{error, warn};
 
@@ -43,6 +44,8 @@ pub enum OpenError {
     NotMigrated(PathBuf),
     #[error("the recovery of the quorum in {} was interrupted: run `ottla quorum recover` again", .0.display())]
     RecoveryInterrupted(PathBuf),
+    #[error("cannot join the cluster of {}: {obstacle}: {}", path.display(), obstacle.remedy())]
+    CannotJoin { path: PathBuf, obstacle: Obstacle },
     #[error("none of the directories in log.dirs can be used")]
     NoneUsable,
     #[error(transparent)]
@@ -81,7 +84,8 @@ pub struct Inspection {
     pub problems: Vec<OpenError>,
 }
 
-/// Checks that the node's directories are formatted and its own. Takes no lock and writes nothing.
+/// Checks that the node's directories are formatted, its own, and of a cluster that it can join. Takes no lock and
+/// writes nothing.
 ///
 /// A directory with a disk error or an unreadable `meta.properties` is offline, as in Kafka. The metadata log directory
 /// must be usable, and on a broker so must one of `log.dirs`.
@@ -109,6 +113,13 @@ pub fn inspect(disk: &dyn Disk, config: &ServerConfig) -> Inspection {
         others.map(|(path, _)| path.join(METADATA_PARTITION)).find(|log| disk.list(log).is_ok())
     {
         found.problems.push(OpenError::MetadataElsewhere { found: log, expected: expected.clone() });
+    }
+    // Opening a metadata log that cannot be read either repairs it or fails with the cause.
+    if let Ok(records) =
+        ottla_quorum::read_excerpt(disk, &expected.join(METADATA_PARTITION), joining::is_relevant)
+        && let Err(obstacle) = joining::check_records(&records)
+    {
+        found.problems.push(OpenError::CannotJoin { path: expected.clone(), obstacle });
     }
     let is_offline = |path: &PathBuf| found.offline.iter().any(|(offline, _)| offline == path);
     if config.roles.broker && config.log_dirs.iter().all(is_offline) {
@@ -192,12 +203,17 @@ pub fn open(
     })
 }
 
+/// Returns whether the node's metadata log has any records.
+pub fn has_metadata_log(disk: &dyn Disk, config: &ServerConfig) -> bool {
+    let files = disk.list(&config.metadata_log_dir.join(METADATA_PARTITION)).unwrap_or_default();
+    files.iter().any(|entry| entry.name.ends_with(names::LOG) && entry.len > 0)
+}
+
 /// Rejects the directories of a broker in ZooKeeper mode. They would start a cluster without topics, in which every
 /// partition is a stray. A broker that Apache Kafka has migrated may keep such a `meta.properties`, but has a metadata
 /// log.
 pub(super) fn check_migrated(disk: &dyn Disk, config: &ServerConfig) -> Result<(), OpenError> {
-    let metadata_log = disk.list(&config.metadata_log_dir.join(METADATA_PARTITION)).unwrap_or_default();
-    if metadata_log.iter().any(|entry| entry.name.ends_with(names::LOG) && entry.len > 0) {
+    if has_metadata_log(disk, config) {
         return Ok(());
     }
     // The caller reports a file that is unreadable or invalid.

@@ -20,6 +20,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "counters",
             "threads",
             "security",
+            "negotiation",
             "quorum",
             "storage",
             "metadata",

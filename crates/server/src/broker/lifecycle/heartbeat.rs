@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use ottla_metadata::features::SUPPORTED;
+use ottla_metadata::features::{MetadataVersion, SUPPORTED};
 use ottla_metadata::{BrokerRegistration, full_directory};
 use ottla_model::{BrokerEpoch, ErrorCode, NodeId, Offset, Uuid};
 use ottla_protocol::Str;
@@ -52,6 +52,12 @@ pub struct Registration {
 pub enum LifecycleError {
     #[error("the controller rejected this broker's registration: {0}")]
     Rejected(ErrorCode),
+    #[error(
+        "the controller rejected this broker's registration: UNSUPPORTED_VERSION; Ottla needs the feature levels of \
+         Apache Kafka {} to {}, which `ottla cluster preflight` checks",
+        MetadataVersion::MIN.release(), MetadataVersion::LATEST.release()
+    )]
+    UnsupportedFeatures,
     #[error("could not register with a controller within {} ms", .0.as_millis())]
     NoController(Duration),
     #[error(transparent)]
@@ -179,6 +185,7 @@ impl BrokerLifecycle {
                     }
                     tokio::time::sleep(REGISTRATION_INTERVAL).await;
                 }
+                ErrorCode::UnsupportedVersion => return Err(LifecycleError::UnsupportedFeatures),
                 code => return Err(LifecycleError::Rejected(code)),
             }
         }

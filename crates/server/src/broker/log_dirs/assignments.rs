@@ -48,8 +48,12 @@ impl DirAssignments {
         Arc::new(Self { broker, runtime: Handle::current(), queue: Mutex::default(), progressing })
     }
 
-    /// Queues an assignment. It replaces a waiting assignment of the same replica.
+    /// Queues an assignment. It replaces a waiting assignment of the same replica. Does nothing while the
+    /// metadata has no directories.
     pub fn submit(self: &Arc<Self>, topic_id: Uuid, partition: i32, dir: Uuid) {
+        if !self.broker.image().metadata_version().supports_directories() {
+            return;
+        }
         let mut queue = self.queue.lock();
         queue.waiting.insert((topic_id, partition), dir);
         if !std::mem::replace(&mut queue.sending, true) {

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tracing::debug;
 
 use crate::broker::context::{BrokerContext, SharedImage};
-use crate::security;
+use crate::{negotiation, security};
 
 /// Requests in flight, each on its own connection so that none waits for another. Further requests wait for a turn.
 const IN_FLIGHT_MAX: usize = 64;
@@ -76,9 +76,10 @@ impl Connections {
         let address = self.address_of(broker).ok_or(ErrorCode::BrokerNotAvailable)?;
         let failed = |error: RpcError| {
             debug!(%broker, request, %error, "a request to another broker failed");
+            negotiation::log_if_unsendable(&address, request, &error);
             match error {
                 RpcError::TimedOut(_) => ErrorCode::RequestTimedOut,
-                RpcError::UnsupportedVersion(_) | RpcError::Encode(_) => ErrorCode::UnsupportedVersion,
+                _ if negotiation::is_unsendable(&error) => ErrorCode::UnsupportedVersion,
                 _ => ErrorCode::NetworkException,
             }
         };

@@ -8,6 +8,7 @@
 mod references;
 mod retries;
 
+use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +36,7 @@ use crate::broker::partition::{
     Replicated,
 };
 use crate::broker::tiering::{Restart, RestartFrom, Tiering};
+use crate::negotiation;
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 use ottla_runtime::clock;
 
@@ -195,6 +197,9 @@ impl Fetcher {
     fn failed(&mut self, error: &RoundError) -> Duration {
         self.client = None;
         self.session.reset();
+        if let RoundError::Rpc(error) = error {
+            negotiation::log_if_unsendable(&self.leader, "Fetch", error);
+        }
         // A failed authentication has been logged already.
         let is_logged = matches!(error, RoundError::Rpc(error) if error.is_authentication());
         match self.failures {
@@ -212,9 +217,9 @@ impl Fetcher {
         let is_waiting = self.client.as_ref().is_some_and(|client| client.in_flight() > 0);
         if !is_waiting {
             let Some(request) = self.next_request() else { return Ok(Round::Idle) };
-            self.send(network, &request).await?;
+            self.send(network, request, identity).await?;
         } else if let Some(request) = self.pipelined_request() {
-            self.send(network, &request).await?;
+            self.send(network, request, identity).await?;
         }
         let response = loop {
             let due = self.session.next_due();
@@ -228,7 +233,7 @@ impl Fetcher {
             }
             self.take();
             if let Some(request) = self.pipelined_request() {
-                self.send(network, &request).await?;
+                self.send(network, request, identity).await?;
             }
         };
         self.session.on_response(response.error_code, response.session_id).map_err(RoundError::Rejected)?;
@@ -255,7 +260,13 @@ impl Fetcher {
         Some(request)
     }
 
-    async fn send(&mut self, network: &RpcNetwork, request: &impl Request) -> Result<(), RoundError> {
+    /// Sends a request in the leader's version, with the tagged fields that `extend` adds.
+    async fn send<R: Request>(
+        &mut self,
+        network: &RpcNetwork,
+        mut request: FetchRequest,
+        extend: impl FnOnce(FetchRequest) -> R,
+    ) -> Result<(), RoundError> {
         let has_moved = self.inbox.seat.take_move() || self.client.is_none();
         let client = match &mut self.client {
             Some(client) => client,
@@ -264,7 +275,9 @@ impl Fetcher {
         if has_moved {
             client.move_here(self.broker.network_threads.pool(&self.inbox.seat));
         }
-        client.send(request)?;
+        let version = client.version_of(R::KEY).ok_or(RpcError::UnsupportedVersion(R::KEY))?;
+        negotiation::fetch(&mut request, version);
+        client.send_version(&extend(request), version)?;
         Ok(client.flush().await?)
     }
 

@@ -30,6 +30,7 @@ use ottla_raft::{
 };
 
 use super::{METADATA_TOPIC_ID, Reply};
+use crate::negotiation;
 use ottla_rpc::{NodeClient, RpcError};
 
 /// The values that all requests of this node share.
@@ -55,7 +56,7 @@ impl RequestError {
     /// Returns the failure to report to the state machine.
     pub fn failure(&self) -> Failure {
         match self {
-            Self::Rpc(RpcError::UnsupportedVersion(_) | RpcError::Encode(_)) => Failure::UnsupportedVersion,
+            Self::Rpc(error) if negotiation::is_unsendable(error) => Failure::UnsupportedVersion,
             _ => Failure::Unreachable,
         }
     }
@@ -125,6 +126,10 @@ impl Requester {
                     host: Str::from(&endpoint.host),
                     port: endpoint.port,
                 };
+                // A leader before Apache Kafka 4.2 always waits for the commit. If that needs this node's next fetch,
+                // the request times out, and the change takes effect nevertheless.
+                let ack_when_committed =
+                    add.answer == AnswerWhen::Committed || client.version_of(ApiKey::AddRaftVoter) == Some(0);
                 let response = client
                     .call(&AddRaftVoterRequest {
                         cluster_id: Some(self.cluster_id.clone()),
@@ -132,7 +137,7 @@ impl Requester {
                         voter_id: add.key.id.0,
                         voter_directory_id: add.key.directory,
                         listeners: add.endpoints.iter().map(listener).collect(),
-                        ack_when_committed: add.answer == AnswerWhen::Committed,
+                        ack_when_committed,
                     })
                     .await?;
                 let head = self.head(response.error_code, UNKNOWN_LEADER, None);
@@ -275,7 +280,6 @@ impl Requester {
         Ok(reply(head, ResponseBody::EndQuorumEpoch))
     }
 
-    /// Version 15 moved the replica's id.
     fn fetch(&self, fetch: &Fetch, version: i16) -> FetchRequest {
         let partition = FetchPartition {
             partition: 0,
@@ -292,18 +296,16 @@ impl Requester {
             topic_id: METADATA_TOPIC_ID,
             partitions: vec![partition],
         };
-        let state = ReplicaState { replica_id: fetch.replica.id.0, replica_epoch: -1 };
-        let (replica_id, replica_state) =
-            if version < 15 { (fetch.replica.id.0, ReplicaState::default()) } else { (-1, state) };
-        FetchRequest {
+        let mut request = FetchRequest {
             cluster_id: Some(self.cluster_id.clone()),
-            replica_id,
-            replica_state,
+            replica_state: ReplicaState { replica_id: fetch.replica.id.0, replica_epoch: -1 },
             max_wait_ms: fetch.wait_ms_max as i32,
             max_bytes: fetch.bytes_max as i32,
             topics: vec![topic],
             ..Default::default()
-        }
+        };
+        negotiation::fetch(&mut request, version);
+        request
     }
 
     fn fetched(&self, response: FetchResponse) -> Result<Reply, RequestError> {

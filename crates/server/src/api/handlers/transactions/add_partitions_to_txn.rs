@@ -37,7 +37,18 @@ pub async fn handle(
         }
         let additions: Vec<_> =
             request.transactions.into_iter().map(|it| broker.transactions.add_partitions(it)).collect();
-        let results_by_transaction = groups::all(additions.into_iter()).await;
+        let mut results_by_transaction = groups::all(additions.into_iter()).await;
+        if context.api_version == BROKER_VERSION
+            && !broker.image().metadata_version().supports_transaction_abortable()
+        {
+            // A leader of Apache Kafka 3.6 or 3.7 would pass UNKNOWN_SERVER_ERROR on to the producer.
+            let topics = results_by_transaction.iter_mut().flat_map(|it| &mut it.topic_results);
+            for partition in topics.flat_map(|topic| &mut topic.results_by_partition) {
+                if partition.partition_error_code == ErrorCode::TransactionAbortable.code() {
+                    partition.partition_error_code = ErrorCode::InvalidTxnState.code();
+                }
+            }
+        }
         return AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() };
     }
     if !access.allows_transactional_id(Operation::Write, &request.v3_and_below_transactional_id) {

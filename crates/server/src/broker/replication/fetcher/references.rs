@@ -96,7 +96,7 @@ impl Fetcher {
             if let Some(request) = request {
                 let hash =
                     if clock::steady() < downloads.paused_until { 0 } else { downloads.shared.store_hash };
-                self.send(network, &TaggedFetchRequest::new(request, hash)).await?;
+                self.send(network, request, |request| TaggedFetchRequest::new(request, hash)).await?;
             } else if self.in_flight() == 0 && downloads.queue.is_empty() {
                 return Ok(Round::Idle);
             }
