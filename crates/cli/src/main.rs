@@ -11,6 +11,7 @@
 extern crate ottla_commands;
 
 mod balancer;
+mod cluster;
 mod console;
 mod dev;
 mod format;
@@ -30,9 +31,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use ottla_commands::{
-    acls, cluster, completion, configs, consume, dump, elect, exit, features, groups, habits, help, journal,
-    load, log_dirs, man, offsets, perf, produce, quotas, reassign, records, schemas, scrub, tier, tokens,
-    topics, transactions, users, zk,
+    acls, completion, configs, consume, dump, elect, exit, features, groups, habits, help, journal, load,
+    log_dirs, man, offsets, perf, produce, quotas, reassign, records, schemas, scrub, tier, tokens, topics,
+    transactions, users, zk,
 };
 
 #[global_allocator]

@@ -61,9 +61,8 @@ fn hide_controller_option(path: &[&str], command: Command) -> Command {
     match path {
         // A subcommand's own option replaces the global one.
         ["cluster" | "scrub"] => command.mut_subcommands(|child| match child.get_name() {
-            "brokers" | "history" | "list" | "can-stop" | "maintenance" | "retire" | "accept-loss" => {
-                child.arg(option.clone().hide(true))
-            }
+            "brokers" | "history" | "list" | "can-stop" | "maintenance" | "preflight" | "retire"
+            | "accept-loss" => child.arg(option.clone().hide(true)),
             _ => child,
         }),
         [name] if OF_CONTROLLERS.contains(name) => command,

@@ -29,6 +29,7 @@ mod lost_quorum;
 mod maintenance;
 mod mirrors;
 mod node;
+mod preflight;
 mod processes;
 mod quorum;
 mod reassign;

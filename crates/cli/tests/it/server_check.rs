@@ -9,7 +9,7 @@ use std::process::Output;
 use crate::node::{Home, Node};
 use crate::{stderr, stdout};
 
-const PROPERTIES: &str = "node.id=1\nprocess.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n\
+pub const PROPERTIES: &str = "node.id=1\nprocess.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n\
     listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\ncontroller.quorum.bootstrap.servers=127.0.0.1:1\n\
     log.dirs=a,b\n";
 
@@ -19,7 +19,7 @@ fn unformatted() -> Home {
     home
 }
 
-fn formatted() -> Home {
+pub fn formatted() -> Home {
     let (home, format) = (unformatted(), "ottla format --cluster-id $(ottla random-uuid) --standalone");
     assert!(home.shell(&format!("{format} --config server.properties")).output().unwrap().status.success());
     home
@@ -39,7 +39,7 @@ fn assert_reports(output: &Output, causes: &[&str]) {
 }
 
 /// Returns every path below `directory`, with the contents of the files.
-fn contents(directory: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+pub fn contents(directory: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     let mut all = BTreeMap::new();
     for path in directory.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
