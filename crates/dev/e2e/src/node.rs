@@ -1,4 +1,4 @@
-//! A node: Apache Kafka 4.4.0, 4.3.1 or Ottla, with the same server.properties, on loopback or in a network namespace.
+//! A node: Apache Kafka or Ottla, with the same server.properties, on loopback or in a network namespace.
 //!
 //! Owns the data directory, its disk, the addresses and the process. A stopped or killed node can be started again on
 //! the same directory, also with another implementation.
@@ -27,6 +27,8 @@ pub enum Implementation {
     Apache,
     /// Apache Kafka 4.3.1, the release before.
     Apache43,
+    /// An earlier release of Apache Kafka, such as `3.7`. `apache/pom.xml` has a profile for it.
+    Older(&'static str),
     /// The binary under test.
     Ottla,
 }
@@ -46,6 +48,21 @@ impl Implementation {
         std::iter::once(Implementation::under_test())
             .chain(tier::is_full().then_some(Implementation::Apache))
             .collect()
+    }
+
+    /// Returns the class path of a release of Apache Kafka, with its logger.
+    fn class_path(self) -> Result<String> {
+        let profile = match self {
+            Implementation::Apache => "broker".into(),
+            Implementation::Apache43 => "tools".into(),
+            Implementation::Older(release) => format!("kafka-{release}"),
+            Implementation::Ottla => bail!("Ottla has no class path"),
+        };
+        match artifacts::jars(&profile)? {
+            // These profiles have a logger of their own.
+            jars if profile.starts_with("kafka-3.") => Ok(jars),
+            jars => Ok(format!("{jars}:{}", artifacts::jars("logging")?)),
+        }
     }
 
     /// Parses the name that environment variables use.
@@ -251,11 +268,16 @@ impl Node {
             Roles::Broker => ("broker", brokers),
             Roles::Controller => ("controller", format!("CONTROLLER://{controller}")),
         };
+        // Before 3.9, a controller listener must not be advertised.
+        let advertised = match self.implementation {
+            Implementation::Older(_) => String::new(),
+            _ => format!("advertised.listeners={listeners}\n"),
+        };
         let properties = format!(
             "process.roles={roles}\n\
              node.id={id}\n\
              listeners={listeners}\n\
-             advertised.listeners={listeners}\n\
+             {advertised}\
              controller.listener.names=CONTROLLER\n\
              listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
              log.dirs={dirs}\n\
@@ -288,6 +310,12 @@ impl Node {
             Implementation::Apache | Implementation::Apache43 => {
                 let outcome = tools::runner()?.storage_tool(&arguments)?;
                 ensure!(outcome.status == 0, "kafka-storage failed: {outcome:?}");
+            }
+            Implementation::Older(_) => {
+                let mut java = process::java(&self.implementation.class_path()?);
+                java.arg("kafka.tools.StorageTool").args(arguments);
+                let output = process::output(java, READY_LIMIT)?;
+                ensure!(output.status.success(), "kafka-storage failed: {output:?}");
             }
             Implementation::Ottla => {
                 let mut command = process::bound(&self.binary()?);
@@ -346,15 +374,10 @@ impl Node {
             words.extend(["nsenter".into(), format!("--net=/run/netns/{namespace}"), "--".into()]);
         }
         match implementation {
-            Implementation::Apache | Implementation::Apache43 => {
+            Implementation::Apache | Implementation::Apache43 | Implementation::Older(_) => {
                 if implementation != Implementation::under_test() {
                     tier::require(Need::ApacheKafka)?;
                 }
-                let jars = artifacts::jars(if implementation == Implementation::Apache {
-                    "broker"
-                } else {
-                    "tools"
-                })?;
                 let jvm = [
                     "java",
                     "-Xms64m",
@@ -364,14 +387,14 @@ impl Node {
                     "-Xshare:auto",
                 ];
                 words.extend(jvm.map(String::from));
-                words.push(classes()?);
+                words.push(match implementation {
+                    // An older release starts too rarely to repay the creation of an archive.
+                    Implementation::Older(_) => "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn".into(),
+                    _ => classes()?,
+                });
                 words.extend(self.launcher.kafka_opts.iter().cloned());
                 words.push(format!("-Dlog4j2.configurationFile={}", tools::log4j_file()?.display()));
-                words.extend([
-                    "-cp".into(),
-                    format!("{jars}:{}", artifacts::jars("logging")?),
-                    "kafka.Kafka".into(),
-                ]);
+                words.extend(["-cp".into(), implementation.class_path()?, "kafka.Kafka".into()]);
             }
             Implementation::Ottla => {
                 words.extend([self.binary()?, "server".into()]);

@@ -278,21 +278,25 @@ impl Connection {
         bail!("the ApiVersions response has no offset of the metadata log")
     }
 
-    /// Queries the metadata quorum with DescribeQuorum version 2, which only the leader serves.
+    /// Queries the metadata quorum with DescribeQuorum, which only the leader serves.
     pub fn quorum(&mut self) -> Result<Quorum> {
         let body = Body::new().varint(2).compact("__cluster_metadata").varint(2).i32(0).raw(&[0; 3]);
-        let response = self.query(&request(55, 2, 5, Header::Flexible, body))?;
+        // Before Apache Kafka 3.9, the response has no messages and no directory ids.
+        let version = self.offered()?.get(&55).context("DescribeQuorum is not offered")?.1.min(2);
+        let response = self.query(&request(55, version, 5, Header::Flexible, body))?;
         let mut cursor = Cursor(&response);
-        let (_tags, error, _message) = (cursor.i8()?, cursor.i16()?, cursor.short()?);
+        let skip_message =
+            |cursor: &mut Cursor<'_>| if version < 2 { Ok(()) } else { cursor.short().map(drop) };
+        let (_tags, error, ()) = (cursor.i8()?, cursor.i16()?, skip_message(&mut cursor)?);
         ensure!(error == 0, "DescribeQuorum: error {error}");
         let (_topics, _name, _partitions, _partition) =
             (cursor.i8()?, cursor.short()?, cursor.i8()?, cursor.i32()?);
-        let (error, _message) = (cursor.i16()?, cursor.short()?);
+        let (error, ()) = (cursor.i16()?, skip_message(&mut cursor)?);
         ensure!(error == 0, "DescribeQuorum of the metadata partition: error {error}");
         let (leader, epoch, high_watermark) = (cursor.i32()?, cursor.i32()?, cursor.i64()?);
         let mut voters = BTreeMap::new();
         for _ in 1..cursor.i8()? {
-            voters.insert(cursor.i32()?, cursor.take(16)?.to_vec());
+            voters.insert(cursor.i32()?, cursor.take(if version < 2 { 0 } else { 16 })?.to_vec());
             let (_log_end, _fetched, _caught_up, _tags) =
                 (cursor.i64()?, cursor.i64()?, cursor.i64()?, cursor.i8()?);
         }

@@ -419,7 +419,7 @@ fn deposed_leader() -> Result<()> {
     let error = query()?;
     let right = match Implementation::under_test() {
         Implementation::Ottla => NOT_LEADER_OR_FOLLOWER,
-        Implementation::Apache | Implementation::Apache43 => OFFSET_OUT_OF_RANGE,
+        Implementation::Apache | Implementation::Apache43 | Implementation::Older(_) => OFFSET_OUT_OF_RANGE,
     };
     ensure!(error == right, "the deposed leader returns error {error}");
     cluster.network().heal()?;

@@ -24,8 +24,9 @@ use crate::transactions::observer::{OFFSETS_TOPIC, Observer};
 use crate::{Named, consumer_groups, share_groups};
 
 pub const TESTS: &[Named] = &[
-    ("takeover_after_clean_stop", || takeover(End::Stop)),
-    ("takeover_after_kill", || takeover(End::Kill)),
+    ("takeover_after_clean_stop", || takeover(Implementation::Apache, End::Stop)),
+    ("takeover_after_kill", || takeover(Implementation::Apache, End::Kill)),
+    ("takeover_from_kafka_4_2", || takeover(Implementation::Older("4.2"), End::Stop)),
     ("mixed_cluster", mixed_cluster),
 ];
 
@@ -67,14 +68,14 @@ fn properties() -> String {
 }
 
 /// Ottla takes over Apache Kafka's directory and hands it back. Each rebalances the groups that it has taken over.
-fn takeover(end: End) -> Result<()> {
-    let mut node = Node::start(Implementation::Apache, &properties())?;
+fn takeover(apache: Implementation, end: End) -> Result<()> {
+    let mut node = Node::start(apache, &properties())?;
     let outcome = hand_over_and_back(&mut node, end);
     node.explained(outcome)
 }
 
 fn hand_over_and_back(node: &mut Node, end: End) -> Result<()> {
-    let observer = Observer::new(&node.bootstrap())?;
+    let (observer, apache) = (Observer::new(&node.bootstrap())?, node.implementation());
     let probe = DeliveryProbe::create(&observer, &[1])?;
     let mut groups = LiveGroups::start(&observer, &[1])?;
     let mut hand_over = |groups: &LiveGroups<'_>, successor| {
@@ -91,7 +92,7 @@ fn hand_over_and_back(node: &mut Node, end: End) -> Result<()> {
     };
     hand_over(&groups, Implementation::under_test())?;
     groups.grow()?;
-    hand_over(&groups, Implementation::Apache)?;
+    hand_over(&groups, apache)?;
     groups.shrink()?;
     groups.finish()?;
     check_coordinator_log(node)

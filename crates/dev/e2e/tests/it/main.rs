@@ -30,6 +30,7 @@ mod monitoring;
 mod needs;
 mod object_stores;
 mod old_brokers;
+mod older_releases;
 mod operations;
 mod packages;
 mod readme;
@@ -103,6 +104,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("lost_quorum", lost_quorum::TESTS),
     ("balancer", balancer::TESTS),
     ("mixed", mixed::TESTS),
+    ("older_releases", older_releases::TESTS),
     ("transactions", transactions::TESTS),
     ("share_groups", share_groups::TESTS),
     ("consumer_groups", consumer_groups::TESTS),

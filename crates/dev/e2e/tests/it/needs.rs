@@ -73,6 +73,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("balancer::*_apache", ApacheKafka),
     ("mixed::*", ApacheKafka),
     ("mixed::*", Root),
+    ("older_releases::*", ApacheKafka),
     ("transactions::*_apache", ApacheKafka),
     ("transactions::chain_under_kills", Root),
     ("transactions::takeover_*", ApacheKafka),

@@ -26,7 +26,7 @@
 //! killed leader may have replicated.
 
 mod chain;
-mod endings;
+pub mod endings;
 pub mod feeder;
 pub mod frameworks;
 mod migration;
