@@ -2,6 +2,7 @@
 //! `clients/python/load.py`'s ledger.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -116,6 +117,12 @@ impl Load {
         command.stderr(fs::File::create(&errors).context("create the load's error file")?);
         let child = process::spawn(command)?;
         Ok(Load { login, child, bootstrap: bootstrap.into(), topic: topic.into(), group, ledger, errors })
+    }
+
+    /// Changes the average number of records per second since the start, which is 2,000 by default.
+    pub fn set_rate(&mut self, records_per_second: u32) -> Result<()> {
+        let stdin = self.child.stdin.as_mut().context("the load has ended")?;
+        writeln!(stdin, "{records_per_second}").context("set the rate of the load")
     }
 
     /// Waits until this many more records than now are acknowledged.

@@ -22,7 +22,7 @@ stopping = threading.Event()
 QUICK = {"bootstrap.servers": bootstrap, "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 100,
          "socket.timeout.ms": 5000, "topic.metadata.refresh.interval.ms": 1000, "log_level": 0}
 failures = []
-RATE = 2000  # records per second
+RATE = 2000  # records per second since the start; a line on stdin replaces it
 
 
 def note(*words):
@@ -129,7 +129,8 @@ def write():
 writer = threading.Thread(target=write)
 for thread in threads + [writer]:
     thread.start()
-sys.stdin.read()
+for line in sys.stdin:
+    RATE = int(line)
 stopping.set()
 writer.join()
 for thread in threads:

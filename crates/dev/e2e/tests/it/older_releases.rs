@@ -58,12 +58,16 @@ fn secured(release: &'static str) -> Result<Shape> {
 
 fn run(shape: Shape) -> Result<()> {
     let extra = [consumer_groups::PROPERTIES, mixed::LIVELY, PROPERTIES].concat();
-    let mut cluster = Cluster::start(&Shape { extra, hosts: Hosts::Loopback, ..shape })?;
+    let mut cluster = Cluster::formatted(&Shape { extra, hosts: Hosts::Loopback, ..shape })?;
     let outcome = migrate(&mut cluster);
     cluster.explained(outcome)
 }
 
 fn migrate(cluster: &mut Cluster) -> Result<()> {
+    // Six JVMs that start together can exceed the time limit of a start.
+    let controllers = cluster.controllers();
+    cluster.launch(&controllers)?;
+    cluster.launch(&Vec::from_iter(cluster.brokers().into_iter().filter(|id| !controllers.contains(id))))?;
     let apache = cluster.node(1).implementation();
     let mut workload = Workload::start(cluster)?;
     let bootstrap = &workload.observer.bootstrap().to_owned();

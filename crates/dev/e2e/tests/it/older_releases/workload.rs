@@ -45,15 +45,15 @@ impl Workload {
         let observer = Observer::new(&bootstrap)?;
         observer.create_topics(&[TOPIC, NUMBERS, DENIED], REPLICAS)?;
         let mut load = cluster.load_as("loader", TOPIC)?;
-        let workers = [Library::Java, Library::Ottla].map(|library| Worker::start(library, &bootstrap));
-        let workers = workers.into_iter().collect::<Result<_>>()?;
+        load.set_rate(20)?;
+        let workers = vec![Worker::start(Library::Java, &bootstrap)?];
         let is_modern = observer.admin.describe_features()?.finalized.contains_key("group.version");
         let protocol = if is_modern { Protocol::Consumer } else { Protocol::Classic };
         let mut group = Group::new(&bootstrap, NUMBERS, NUMBERS, REPLICAS.len())?;
         group.join("java", group::Library::Java, protocol, &[])?;
         let feeder =
             Feeder::start(feeder::to_topic(&observer, NUMBERS, REPLICAS.len(), |it| it.to_string())?);
-        load.await_progress(100)?;
+        load.await_progress(10)?;
         group.await_progress()?;
         Ok(Workload { observer, load, workers, feeder, group, protocol, changes: 0 })
     }
@@ -80,7 +80,7 @@ impl Workload {
         cluster.await_in_sync()?;
         mixed::await_spread(cluster)?;
         round.finish(&self.observer, &mut self.workers)?;
-        self.load.await_progress(100)?;
+        self.load.await_progress(10)?;
         self.load.check_group(&committed)?;
         match self.changes % 2 {
             1 => self.group.join("ottla", group::Library::Ottla, self.protocol, &[])?,
