@@ -15,7 +15,7 @@ use anyhow::{Context, Result, ensure};
 use crate::disk::Disk;
 use crate::load::{Load, Login};
 use crate::network::{CLIENTS, Network, run};
-use crate::node::{CLUSTER_ID, Implementation, Node, Place, READY_LIMIT, Roles};
+use crate::node::{CLUSTER_ID, Implementation, Node, Place, Roles};
 pub use crate::process::pause;
 use crate::security::{ADMIN, Security};
 use crate::wire::{Connection, Metadata, Quorum, Replicas};
@@ -268,10 +268,11 @@ impl Cluster {
     }
 
     fn await_ready(&mut self, ids: &[i32]) -> Result<()> {
-        let deadline = Instant::now() + READY_LIMIT;
+        let begun = Instant::now();
         loop {
             let mut all = true;
             for id in ids {
+                let deadline = begun + self.node(*id).ready_limit();
                 all &= self.node_mut(*id).ready(deadline).with_context(|| format!("start node {id}"))?;
             }
             if all {

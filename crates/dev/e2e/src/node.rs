@@ -424,8 +424,13 @@ impl Node {
         scrub::is_enabled() && !self.launcher.expects_damage
     }
 
+    /// Returns how long the node may take to respond after its start. An older release has no archive of its classes.
+    pub fn ready_limit(&self) -> Duration {
+        if matches!(self.implementation, Implementation::Older(_)) { 3 * READY_LIMIT } else { READY_LIMIT }
+    }
+
     fn await_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + READY_LIMIT;
+        let deadline = Instant::now() + self.ready_limit();
         while !self.ready(deadline)? {
             // Another process sends no notification (tidy: thread::sleep).
             std::thread::sleep(Duration::from_millis(20));
@@ -446,7 +451,7 @@ impl Node {
             Instant::now() < deadline,
             "{:?} does not respond after {} s; its log:\n{}",
             self.implementation,
-            READY_LIMIT.as_secs(),
+            self.ready_limit().as_secs(),
             self.log_tail()
         );
         Ok(false)

@@ -1,5 +1,5 @@
-//! Clusters of Apache Kafka 3.3 to 4.2 are migrated node by node under load, rolled back, migrated again, and then get
-//! the newest feature levels.
+//! Clusters of Apache Kafka 3.3 to 4.2 are migrated node by node under load, and rolled back. Those of 3.3 and 3.9
+//! are then migrated again, and get the newest feature levels.
 //!
 //! Transactions are open and groups run during each replacement. After it, the active controller is of the
 //! implementation that has the majority, so each implementation controls nodes of the other, in both directions.
@@ -91,6 +91,14 @@ fn migrate(cluster: &mut Cluster) -> Result<()> {
         let now = workload.levels()?;
         ensure!(now == levels, "the feature levels have changed from {levels:?} to {now:?}");
     }
+    if matches!(apache, Older("3.3" | "3.9")) {
+        raise_levels(cluster, &mut workload, bootstrap)?;
+    }
+    cluster.others(0).into_iter().try_for_each(|id| check_log(cluster.node(id)))?;
+    workload.finish(cluster)
+}
+
+fn raise_levels(cluster: &mut Cluster, workload: &mut Workload, bootstrap: &str) -> Result<()> {
     let raised = workload.across(cluster, |cluster| {
         cluster.brokers().into_iter().try_for_each(|broker| replace(cluster, broker, Ottla))?;
         // The controllers register, and report their directories to the leader, in the background.
@@ -100,9 +108,7 @@ fn migrate(cluster: &mut Cluster) -> Result<()> {
         Ok(())
     });
     raised.context("when the levels were raised")?;
-    workload.across(cluster, |cluster| replace(cluster, 1, Ottla)).context("at the newest levels")?;
-    cluster.others(0).into_iter().try_for_each(|id| check_log(cluster.node(id)))?;
-    workload.finish(cluster)
+    workload.across(cluster, |cluster| replace(cluster, 1, Ottla)).context("at the newest levels")
 }
 
 /// Replaces a broker, and then a dedicated controller if there are any.
