@@ -3,6 +3,7 @@
 //! A request times out when it makes no progress, so a slow link only delays it. Only [`Store::put_parts`] waits for
 //! other calls.
 
+pub(crate) mod aws_role;
 mod checksum;
 mod client;
 mod google;

@@ -25,7 +25,7 @@ use crate::cause::{self, Cause};
 use crate::cloud::Cloud;
 use crate::store::{StoreError, StoreErrorKind};
 
-const RETRIES: RetryConfig = RetryConfig {
+pub(super) const RETRIES: RetryConfig = RetryConfig {
     backoff: BackoffConfig {
         init_backoff: Duration::from_millis(100),
         max_backoff: Duration::from_millis(500),
@@ -99,20 +99,20 @@ impl Client {
     }
 }
 
+/// Applies options with canonical keys to a builder.
+pub(super) fn configure<B, K: FromStr<Err = object_store::Error>>(
+    builder: B,
+    set: fn(B, K, String) -> B,
+    options: &BTreeMap<String, String>,
+) -> object_store::Result<B> {
+    options.iter().try_fold(builder, |builder, (key, value)| Ok(set(builder, key.parse()?, value.clone())))
+}
+
 fn build(
     cloud: Cloud,
     options: &BTreeMap<String, String>,
     connector: Connector,
 ) -> object_store::Result<Arc<dyn Api>> {
-    fn configure<B, K: FromStr<Err = object_store::Error>>(
-        builder: B,
-        set: fn(B, K, String) -> B,
-        options: &BTreeMap<String, String>,
-    ) -> object_store::Result<B> {
-        options
-            .iter()
-            .try_fold(builder, |builder, (key, value)| Ok(set(builder, key.parse()?, value.clone())))
-    }
     Ok(match cloud {
         Cloud::S3 => {
             let builder = configure(AmazonS3Builder::new(), AmazonS3Builder::with_config, options)?;
