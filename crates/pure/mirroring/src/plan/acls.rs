@@ -69,7 +69,7 @@ impl Resources<'_> {
         if covers_others {
             Some("which would also apply to what is not mirrored")
         } else if !is_user(acl) {
-            Some("whose principal type no login has here")
+            Some("whose principal is not a user")
         } else if !self.is_selected(acl) {
             Some("which acls.include and acls.exclude leave out")
         } else {
@@ -126,7 +126,8 @@ impl Planner<'_> {
             }
             let related: Vec<_> = match &*acl.principal {
                 _ if acl.permission_type != PermissionType::Allow => Vec::new(),
-                ANY_USER => denials.values().collect(),
+                // Any user may be a member of a group.
+                principal if principal == ANY_USER || !is_user(acl) => denials.values().collect(),
                 principal => [principal, ANY_USER].iter().filter_map(|it| denials.get(it)).collect(),
             };
             let (mut needed, mut blocking) = (Vec::new(), None);

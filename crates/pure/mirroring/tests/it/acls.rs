@@ -68,6 +68,12 @@ fn foreign_principals_wildcards_and_grants_that_a_wildcard_restricts_are_reporte
 }
 
 #[test]
+fn grant_to_a_group_that_is_in_force_gets_the_denials_of_its_possible_members() {
+    let theirs = ["ALLOW Group:x TOPIC LITERAL t", "DENY User:a TOPIC LITERAL *"];
+    assert_eq!(with_acls(&theirs, &theirs[..1]).plan().new_denials, [acl("DENY User:a TOPIC LITERAL t")]);
+}
+
+#[test]
 fn prefix_that_also_covers_a_topic_of_the_destination_is_reported() {
     let theirs = [
         "ALLOW User:a TOPIC PREFIXED t",
