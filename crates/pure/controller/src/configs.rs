@@ -1,13 +1,14 @@
 //! Dynamic configs of topics, brokers, groups and client-metrics subscriptions.
 //!
 //! The checks that a broker runs on its own configs before it forwards a request are not repeated here, except for
-//! the `balancer.` configs, on which the controller acts. Only the controller checks the configs of mirrors.
+//! the `balancer.` configs, on which the controller acts. Only the controller checks the configs of mirrors and of
+//! topic policies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_metadata::configs::{self, AlterOperation, ConfigDef, ConfigMap, ConfigType, Described, ownership};
-use ottla_metadata::{ConfigResource, broker_key, mirrors};
+use ottla_metadata::{ConfigResource, broker_key, mirrors, topic_policies};
 use ottla_model::{ConfigResourceType, ErrorCode, NodeId};
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_configs::{self, AlterConfigsRequest, AlterConfigsResponse};
@@ -21,6 +22,7 @@ use ottla_protocol::records::metadata::{
 
 use crate::balancer_configs::{BrokerList, check_balancer_config, is_balancer_config};
 use crate::outcome::{code_and_message, each_once};
+use crate::policies::{self, PolicyControl};
 use crate::tier_guard::TierGuard;
 use crate::{Outcome, Rejection, State, mirror_configs, topic_names};
 
@@ -47,9 +49,10 @@ impl ConfigChange {
 }
 
 /// Whether the resource exists already or is created by the same batch.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Resource {
-    Existing,
+#[derive(Clone, Copy)]
+enum Resource<'a> {
+    Existing(&'a PolicyControl<'a>),
+    /// The caller applies the policies, once it knows the topic's size.
     New,
 }
 
@@ -61,6 +64,7 @@ impl ConfigControl<'_> {
     pub fn incremental_alter(
         &self,
         request: &IncrementalAlterConfigsRequest,
+        policies: &PolicyControl<'_>,
     ) -> Outcome<IncrementalAlterConfigsResponse> {
         let (mut records, mut responses) = (Vec::new(), Vec::with_capacity(request.resources.len()));
         let mut guard = TierGuard::new(self.state);
@@ -70,7 +74,7 @@ impl ConfigControl<'_> {
         {
             let (resource_type, resource_name) = key(resource);
             let result = is_once.and_then(|()| read_changes(&resource.configs)).and_then(|changes| {
-                self.alter(resource_type, &resource_name, &changes, Resource::Existing, &mut guard)
+                self.alter(resource_type, &resource_name, &changes, Resource::Existing(policies), &mut guard)
             });
             let (error_code, error_message) = code_and_message(&result);
             responses.push(AlterConfigsResourceResponse {
@@ -87,8 +91,12 @@ impl ConfigControl<'_> {
         Outcome::new(records, IncrementalAlterConfigsResponse { responses, ..Default::default() })
     }
 
-    /// The old request: what is not named is deleted, except for the configs of mirrors and the store's owner.
-    pub fn alter_all(&self, request: &AlterConfigsRequest) -> Outcome<AlterConfigsResponse> {
+    /// The old request: what is not named is deleted, except for mirrors, topic policies and the store's owner.
+    pub fn alter_all(
+        &self,
+        request: &AlterConfigsRequest,
+        policies: &PolicyControl<'_>,
+    ) -> Outcome<AlterConfigsResponse> {
         let change = |name: &Str, operation: AlterOperation, value: Option<Str>| AlterableConfig {
             name: name.clone(),
             config_operation: operation as i8,
@@ -97,7 +105,11 @@ impl ConfigControl<'_> {
         let resource = |resource: &alter_configs::AlterConfigsResource| {
             let named: BTreeSet<&str> = resource.configs.iter().map(|config| &*config.name).collect();
             let known = self.state.configs(resource.resource_type, &resource.resource_name);
-            let is_kept = |name: &str| mirrors::is_config(name) || ownership::is_hidden(name);
+            let is_kept = |name: &str| {
+                mirrors::is_config(name)
+                    || ownership::is_hidden(name)
+                    || name.starts_with(topic_policies::PREFIX)
+            };
             let others = known.keys().filter(|name| !named.contains(&***name) && !is_kept(name));
             let others = others.map(|name| Str::from(&**name));
             let set = resource.configs.iter().map(|c| change(&c.name, AlterOperation::Set, c.value.clone()));
@@ -109,7 +121,8 @@ impl ConfigControl<'_> {
         };
         let resources = request.resources.iter().map(resource).collect();
         let validate_only = request.validate_only;
-        let outcome = self.incremental_alter(&IncrementalAlterConfigsRequest { resources, validate_only });
+        let outcome =
+            self.incremental_alter(&IncrementalAlterConfigsRequest { resources, validate_only }, policies);
         let convert = |response: AlterConfigsResourceResponse| alter_configs::AlterConfigsResourceResponse {
             error_code: response.error_code,
             error_message: response.error_message,
@@ -151,13 +164,8 @@ impl ConfigControl<'_> {
     }
 
     /// Returns every config of a topic with these overrides, as CreateTopics reports them.
-    pub fn effective_topic_configs(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
-        let map: ConfigMap = overrides
-            .iter()
-            .map(|(name, value)| (Arc::from(name.as_str()), Arc::from(value.as_str())))
-            .collect();
-        let layers = self.state.layers();
-        let mut all = layers.describe_topic_configs(&map);
+    pub fn effective_topic_configs(&self, overrides: &ConfigMap) -> Vec<Described> {
+        let mut all = self.state.layers().describe_topic_configs(overrides);
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }
@@ -167,11 +175,11 @@ impl ConfigControl<'_> {
         resource_type: i8,
         name: &Str,
         changes: &[ConfigChange],
-        resource: Resource,
+        resource: Resource<'_>,
         guard: &mut TierGuard<'_>,
     ) -> Result<Vec<MetadataRecord>, Rejection> {
         let current = match resource {
-            Resource::Existing => self.state.configs(resource_type, name),
+            Resource::Existing(_) => self.state.configs(resource_type, name),
             Resource::New => ConfigMap::new(),
         };
         let mut after = current.clone();
@@ -209,6 +217,14 @@ impl ConfigControl<'_> {
         match resource_type {
             TOPIC => records.extend(mirror_configs::change_topic(self.state, name, &current, &after)?),
             BROKER => records.extend(mirror_configs::change_mirrors(self.state, name, &current, &after)?),
+            _ => {}
+        }
+        match (resource_type, resource) {
+            (TOPIC, Resource::Existing(policies)) => {
+                let sets_state = changes.iter().any(|change| change.name == mirrors::STATE);
+                policies.check_configs(name, &current, &after, sets_state)?;
+            }
+            (BROKER, _) => policies::check_change(name, &current, &after)?,
             _ => {}
         }
         if let Some(kind) = ConfigResourceType::from_number(resource_type) {
@@ -296,7 +312,7 @@ impl ConfigControl<'_> {
         Ok(Some(value))
     }
 
-    fn check_resource(&self, resource_type: i8, name: &str, resource: Resource) -> Result<(), Rejection> {
+    fn check_resource(&self, resource_type: i8, name: &str, resource: Resource<'_>) -> Result<(), Rejection> {
         let invalid = |message: String| Err(Rejection::new(ErrorCode::InvalidRequest, message));
         match resource_type {
             TOPIC if name.is_empty() => invalid("Default topic resources are not allowed.".into()),
@@ -304,7 +320,7 @@ impl ConfigControl<'_> {
                 if let Some(reason) = topic_names::invalid_reason(name) {
                     return Err(Rejection::new(ErrorCode::InvalidTopicException, reason));
                 }
-                if resource == Resource::Existing && self.state.topic(name).is_none() {
+                if matches!(resource, Resource::Existing(_)) && self.state.topic(name).is_none() {
                     let message = format!("The topic '{name}' does not exist.");
                     return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));
                 }

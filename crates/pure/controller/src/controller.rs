@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::features::ELIGIBLE_LEADER_REPLICAS_VERSION;
-use ottla_metadata::{AclsImage, MetadataDelta, MetadataImage, Provenance, ReplayError};
+use ottla_metadata::{AclsImage, ConfigResource, MetadataDelta, MetadataImage, Provenance, ReplayError};
 use ottla_model::{BrokerEpoch, ErrorCode, Millis, NodeId, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
@@ -64,6 +64,7 @@ use crate::heartbeats::{BrokerState, Heartbeats};
 use crate::log_reports::LogReports;
 use crate::maintenance::Maintenance;
 use crate::outcome::code_and_message;
+use crate::policies::Policies;
 use crate::producer_ids::ProducerIdControl;
 use crate::reassignment::ReassignmentControl;
 use crate::replication::ReplicationControl;
@@ -88,6 +89,7 @@ pub struct Controller {
     config: ControllerConfig,
     image: MetadataImage,
     metric_names: MetricNames,
+    policies: Policies,
     acls: AclLookup,
     tokens: TokenIndex,
     next_offset: Offset,
@@ -128,6 +130,7 @@ impl Controller {
         let reports = LogReports::default();
         let state = State { image: &image, config: &config, reports: &reports };
         Self {
+            policies: Policies::new(&image),
             maintenance: Maintenance::new(state),
             recovery: UncleanRecovery::new(now, state),
             reports,
@@ -203,6 +206,9 @@ impl Controller {
             token_ids,
         );
         self.reports.update(&image, changes);
+        if changes.configs.contains(&ConfigResource::default_broker()) {
+            self.policies.update(&image);
+        }
         let state = State { image: &image, config: &self.config, reports: &self.reports };
         self.maintenance.update(state, changes);
         self.recovery.update(now, state, changes);
@@ -244,11 +250,8 @@ impl Controller {
         budget: &mut MutationBudget,
     ) -> Outcome<CreateTopicsResponse> {
         let state = State { image: &self.image, config: &self.config, reports: &self.reports };
-        TopicControl { state, full_disks: &self.full_disks, budget }.create(
-            request,
-            &self.metric_names,
-            &mut self.random,
-        )
+        TopicControl { state, policies: self.policies.control(state), full_disks: &self.full_disks, budget }
+            .create(request, &self.metric_names, &mut self.random)
     }
 
     pub fn delete_topics(
@@ -256,7 +259,9 @@ impl Controller {
         request: &DeleteTopicsRequest,
         budget: &mut MutationBudget,
     ) -> Outcome<DeleteTopicsResponse> {
-        TopicControl { state: self.state(), full_disks: &self.full_disks, budget }.delete(request)
+        let state = self.state();
+        TopicControl { state, policies: self.policies.control(state), full_disks: &self.full_disks, budget }
+            .delete(request)
     }
 
     pub fn create_partitions(
@@ -265,7 +270,7 @@ impl Controller {
         budget: &mut MutationBudget,
     ) -> Outcome<CreatePartitionsResponse> {
         let state = State { image: &self.image, config: &self.config, reports: &self.reports };
-        TopicControl { state, full_disks: &self.full_disks, budget }
+        TopicControl { state, policies: self.policies.control(state), full_disks: &self.full_disks, budget }
             .create_partitions(request, &mut self.random)
     }
 
@@ -277,7 +282,7 @@ impl Controller {
         &self,
         request: &AlterPartitionReassignmentsRequest,
     ) -> Outcome<AlterPartitionReassignmentsResponse> {
-        ReassignmentControl { state: self.state() }.alter(request)
+        ReassignmentControl { state: self.state() }.alter(request, &self.policies.control(self.state()))
     }
 
     pub fn list_partition_reassignments(
@@ -291,11 +296,16 @@ impl Controller {
         &self,
         request: &IncrementalAlterConfigsRequest,
     ) -> Outcome<IncrementalAlterConfigsResponse> {
-        ConfigControl { state: self.state() }.incremental_alter(request)
+        ConfigControl { state: self.state() }.incremental_alter(request, &self.policies.control(self.state()))
     }
 
     pub fn alter_configs(&self, request: &AlterConfigsRequest) -> Outcome<AlterConfigsResponse> {
-        ConfigControl { state: self.state() }.alter_all(request)
+        ConfigControl { state: self.state() }.alter_all(request, &self.policies.control(self.state()))
+    }
+
+    /// Returns the messages with which topic policies have rejected requests since the last call, for the log.
+    pub fn take_policy_violations(&mut self) -> Vec<String> {
+        self.policies.take_violations()
     }
 
     pub fn alter_client_quotas(

@@ -30,6 +30,7 @@ mod mutation_budget;
 mod outcome;
 mod partition_change;
 mod placement;
+mod policies;
 mod producer_ids;
 mod random;
 mod reassignment;

@@ -16,7 +16,7 @@ const SOURCE_CLUSTER_ID: &str = "source.cluster.id";
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 
 /// The topics that brokers write themselves.
-const BROKERS_TOPICS: [&str; 4] =
+pub(crate) const BROKERS_TOPICS: [&str; 4] =
     ["__consumer_offsets", "__remote_log_metadata", "__share_group_state", "__transaction_state"];
 
 fn invalid<T>(message: String) -> Result<T, Rejection> {

@@ -1,5 +1,6 @@
 //! Moving partitions to other brokers.
 
+use ottla_metadata::topic_policies::Subject;
 use ottla_metadata::{PartitionRegistration, TopicImage};
 use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::Str;
@@ -15,6 +16,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 
 use crate::outcome::code_and_message;
 use crate::partition_change::{ChangeBatch, PartitionChange, ids};
+use crate::policies::PolicyControl;
 use crate::topics::check_assignment;
 use crate::{Outcome, Rejection, State};
 
@@ -26,6 +28,7 @@ impl ReassignmentControl<'_> {
     pub fn alter(
         &self,
         request: &AlterPartitionReassignmentsRequest,
+        policies: &PolicyControl<'_>,
     ) -> Outcome<AlterPartitionReassignmentsResponse> {
         let mut batch = ChangeBatch::default();
         let mut responses = Vec::with_capacity(request.topics.len());
@@ -36,6 +39,7 @@ impl ReassignmentControl<'_> {
                     &topic.name,
                     partition,
                     request.allow_replication_factor_change,
+                    policies,
                     &mut batch,
                 );
                 let (error_code, error_message) = code_and_message(&result);
@@ -62,6 +66,7 @@ impl ReassignmentControl<'_> {
         name: &Str,
         requested: &ReassignablePartition,
         allow_replication_factor_change: bool,
+        policies: &PolicyControl<'_>,
         batch: &mut ChangeBatch,
     ) -> Result<(), Rejection> {
         let unknown = |message: String| Rejection::new(ErrorCode::UnknownTopicOrPartition, message);
@@ -77,8 +82,14 @@ impl ReassignmentControl<'_> {
             Some(replicas) => {
                 let target: Vec<NodeId> = replicas.iter().copied().map(NodeId).collect();
                 check_assignment(self.state, &target, None)?;
-                if !allow_replication_factor_change {
-                    check_same_size(partition, &target)?;
+                match check_same_size(partition, &target) {
+                    Err(_) if allow_replication_factor_change => {
+                        policies.check(
+                            name,
+                            Subject { replication_factors: &[target.len()], ..Subject::default() },
+                        )?;
+                    }
+                    checked => checked?,
                 }
                 start(partition, target, change).build()
             }

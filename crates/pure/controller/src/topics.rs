@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::configs::ConfigMap;
+use ottla_metadata::topic_policies::Subject;
 use ottla_model::{ErrorCode, NodeId, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::create_partitions::{
@@ -18,6 +20,7 @@ use crate::configs::{ConfigChange, ConfigControl};
 use crate::full_disks::FullDisks;
 use crate::outcome::{RECORDS_PER_REQUEST_MAX, code_and_message, each_once};
 use crate::partition_change::ids;
+use crate::policies::PolicyControl;
 use crate::topic_names::MetricNames;
 use crate::{
     MutationBudget, Outcome, Random, Rejection, State, mirror_configs, placement, tier_guard, topic_names,
@@ -27,6 +30,7 @@ const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(crate) struct TopicControl<'a> {
     pub state: State<'a>,
+    pub policies: PolicyControl<'a>,
     pub full_disks: &'a FullDisks,
     pub budget: &'a mut MutationBudget,
 }
@@ -86,16 +90,18 @@ impl TopicControl<'_> {
         let config_records = configs.topic_records(&topic.name, &changes)?;
         let partitions =
             if topic.assignments.is_empty() { self.placed(topic, random)? } else { self.assigned(topic)? };
+        let replication_factor = partitions.first().map_or(0, |partition| partition.replicas.len());
+        let own: ConfigMap = overrides.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        self.policies.check_new(&topic.name, partitions.len(), replication_factor, &own)?;
         self.budget.spend(partitions.len())?;
 
         let topic_id = random.uuid();
         records.push(MetadataRecord::Topic(TopicRecord { name: topic.name.clone(), topic_id }));
         records.extend(config_records);
-        let replication_factor = partitions.first().map_or(0, |partition| partition.replicas.len());
         for (index, partition) in (0..).zip(&partitions) {
             records.push(self.partition_record(topic_id, index, partition));
         }
-        let configs = configs.effective_topic_configs(&overrides).into_iter();
+        let configs = configs.effective_topic_configs(&own).into_iter();
         let configs = configs.map(|config| CreatableTopicConfigs {
             name: Str::from(config.name.as_str()),
             value: config.value.as_deref().map(Str::from),
@@ -339,8 +345,9 @@ impl TopicControl<'_> {
         }
         for (topic_id, name) in to_delete {
             let partitions = self.state.topic_by_id(topic_id).map_or(0, |topic| topic.partitions.len());
-            let admitted =
-                tier_guard::check_deletion(self.state, &name).and_then(|()| self.budget.spend(partitions));
+            let admitted = tier_guard::check_deletion(self.state, &name)
+                .and_then(|()| self.policies.check(&name, Subject { is_deleted: true, ..Subject::default() }))
+                .and_then(|()| self.budget.spend(partitions));
             if admitted.is_ok() {
                 deletion.records.extend(mirror_configs::remember_stopped(self.state, &name));
                 deletion.records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
@@ -392,6 +399,8 @@ impl TopicControl<'_> {
             )));
         }
         tier_guard::check_growth(self.state, &request.name)?;
+        self.policies
+            .check(&request.name, Subject { partitions: Some(wanted as usize), ..Subject::default() })?;
         let additional = wanted as usize - existing;
         if additional > room {
             let message = "Excessively large number of additional partitions per request.";

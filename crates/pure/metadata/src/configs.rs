@@ -33,14 +33,21 @@ pub use value::{ConfigType, Valid};
 
 use ottla_model::ConfigResourceType;
 
+pub(crate) const TOPIC_POLICIES_PREFIX: &str = "topic.policies.";
+
 /// Returns whether a config is state that the brokers keep for themselves. DescribeConfigs and events omit it.
 pub fn is_hidden(name: &str) -> bool {
     ownership::is_hidden(name) || crate::mirrors::is_status(name)
 }
 
-/// The definition of a node's config, by its name without listener prefix. All options of the store share one.
+/// The definition of a node's config, by its name without listener prefix. All options of the store share one, and
+/// so do all keys of topic policies.
 pub fn broker(name: &str) -> Option<&'static ConfigDef> {
-    let name = if name.starts_with("remote.storage.option.") { "remote.storage.option.<key>" } else { name };
+    let name = match name {
+        _ if name.starts_with("remote.storage.option.") => "remote.storage.option.<key>",
+        _ if name.starts_with(TOPIC_POLICIES_PREFIX) => "topic.policies.<name>.<key>",
+        name => name,
+    };
     find(&broker::BROKER, name).or_else(|| find(&broker::OTTLA_BROKER, name))
 }
 
@@ -112,7 +119,7 @@ mod tests {
     fn tables_are_sorted_complete_and_their_defaults_valid() {
         for (table, len) in [
             (&broker::BROKER[..], 382),
-            (&broker::OTTLA_BROKER[..], 53),
+            (&broker::OTTLA_BROKER[..], 57),
             (&topic::TOPIC[..], 38),
             (&topic::OTTLA_TOPIC[..], 18),
             (&group::GROUP[..], 27),

@@ -13,6 +13,7 @@ pub mod features;
 pub mod full_directory;
 pub mod joining;
 pub mod mirrors;
+pub mod topic_policies;
 
 pub use delta::{MetadataChanges, MetadataDelta, TopicChange, TopicChangeKind};
 pub use error::ReplayError;

@@ -14,5 +14,6 @@ mod scram;
 mod tier_guard;
 mod tiered_topics;
 mod tokens;
+mod topic_policies;
 mod unusual_requests;
 mod world;

@@ -20,8 +20,8 @@ pub(super) const TAGS_ONLY_CHECKED: Support = Support::Partial(
     "A member that lacks a tag is notified. As in Apache Kafka 4.4, the assignor does not use the tags.",
 );
 const NO_POLICY_CLASSES: Support = Support::Rejected(
-    "Java policy classes cannot be loaded, and running without the policy would allow requests that it \
-     rejects",
+    "Java policy classes cannot be loaded, and a controller without the policy would allow requests that it \
+     rejects; replace it with the dynamic configs topic.policies.*. A node that is only a broker ignores the class",
 );
 
 config_table! {
@@ -54,6 +54,7 @@ config_table! {
     Long "log.scrub.bytes.per.second" = "8388608", AtLeast(1), ClusterWide internal, Honoured, "The rate at which the scrub reads each log directory, also for requested passes. It does not limit repairs.";
     Long "log.scrub.interval.ms" = "604800000", AtLeast(-1), ClusterWide internal, Honoured, "Time from the start of one scrub of a replica to the next; -1 scrubs only on request.";
     Long "memory.limit.bytes" = none, AtLeast(1), ReadOnly internal, Honoured, "The memory from which the node derives its budgets. Default: the lowest of the physical memory, the cgroup's limit and half of `ulimit -v`.";
+    String "mirror.aws.allowed.hosts" = none, Any, ReadOnly internal, Honoured, "A regular expression for the whole names of the hosts to which a mirror may log in with the broker's own AWS identity. Default: none.";
     Long "mirror.metadata.refresh.interval.ms" = "10000", AtLeast(1), ClusterWide internal, Honoured, "Time between the rounds in which mirrors copy new topics, configs, ACLs and group offsets.";
     Int "mirror.num.replica.fetchers" = "1", Between(1, 64), ClusterWide internal, Honoured, "The connections over which a broker fetches from one broker of a mirror's source.";
     Long "mirror.replication.throttled.rate" = none, AtLeast(1), ClusterWide internal, Honoured, "The bytes per second that a broker fetches for all mirrors together. Default: no limit.";
@@ -70,6 +71,8 @@ config_table! {
     String "remote.storage.url" = none, Any, ReadOnly internal, Honoured, "The store of tiered storage and remote replication: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix` or `file:///directory`.";
     Boolean "rest.proxy.anonymous" = "false", Any, ReadOnly internal, Honoured, "Whether the HTTP proxy serves other machines if the cluster has no logins.";
     String "rest.proxy.listener" = none, Any, ReadOnly internal, Honoured, "Where a broker serves HTTP produce and fetch: `HOST:PORT` or `https://HOST:PORT`. Default: no listener.";
+    String "sasl.oauthbearer.groups.claim.name" = none, Any, ReadOnly internal, Honoured, "The claim of a signed token that lists the user's groups, for ACLs on `Group:` principals: a name, or a path such as `['a'].['b']`.";
+    String "sasl.oauthbearer.groups.prefix" = "", Any, ReadOnly internal, Honoured, "Text that is put before the name of each group, so that the groups of two providers stay apart.";
     Boolean "schema.registry.anonymous.writes" = "false", Any, ReadOnly internal, Honoured, "Whether other machines may change the schema registry if the cluster has no logins.";
     String "schema.registry.compatibility.level" = "BACKWARD", OneOfIgnoringCase(&["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"]), ReadOnly internal, Honoured, "The compatibility level of the schema registry until one is set through its API.";
     String "schema.registry.listener" = none, Any, ReadOnly internal, Honoured, "Where a broker serves the schema registry: `HOST:PORT` or `https://HOST:PORT`. Default: no listener.";
@@ -80,6 +83,7 @@ config_table! {
     String "ssl.key.location" = none, Any, ReadOnly internal, Honoured, "PEM file with the private key, instead of a key store. It and its chain are reloaded when they change.";
     String "telemetry.otlp.endpoint" = none, Any, ReadOnly internal, Honoured, "The URL to which a broker forwards the metrics of clients (KIP-714), by OTLP over HTTP. Default: it collects none.";
     Boolean "test.move.connections" = "false", Any, ReadOnly internal, Honoured, "For tests: moves connections between the threads constantly, and varies the number of replica fetchers.";
+    String "topic.policies.<name>.<key>" = none, Any, ClusterWide internal, Honoured, "A rule of a topic policy. It can only be set dynamically, as a default of all brokers.";
     Long "unclean.recovery.timeout.ms" = "300000", AtLeast(0), ReadOnly internal, Honoured, "How long a controller waits for all replicas to report their logs, after a partition has lost its ISR and its eligible leader replicas.";
 }
 
@@ -304,7 +308,7 @@ config_table! {
     Int "offsets.topic.num.partitions" = "50", AtLeast(1), ReadOnly, Honoured, "Partitions of `__consumer_offsets`; not to be changed once it exists.";
     Short "offsets.topic.replication.factor" = "3", AtLeast(1), ReadOnly, Honoured, "Replication factor of `__consumer_offsets`.";
     Int "offsets.topic.segment.bytes" = "104857600", AtLeast(1), ReadOnly, Honoured, "Segment size of `__consumer_offsets`.";
-    Class "principal.builder.class" = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, PerBroker, Rejected("Java classes cannot be loaded; only the default is available"), "Java class that names the principal of a connection; only the default is honoured.";
+    Class "principal.builder.class" = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, PerBroker, Rejected("Java classes cannot be loaded; only the default is available, and Strimzi's OAuthKafkaPrincipalBuilder counts as it"), "Java class that names the principal of a connection; only the default is honoured.";
     List "process.roles" = required, NonEmptyListOf(&["broker", "controller"]), ReadOnly, Honoured, "Roles of this node: broker, controller, or both.";
     Int "producer.id.expiration.check.interval.ms" = "600000", AtLeast(1), ReadOnly internal, Ignored, "Time between checks for expired producer ids.";
     Int "producer.id.expiration.ms" = "86400000", AtLeast(1), ClusterWide, Honoured, "Idle time after which the broker forgets a producer id.";
