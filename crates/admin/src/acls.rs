@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use ottla_auth::acl::{AclIndex, Decision, Policy, Requester, WILDCARD};
+use ottla_auth::acl::{AclIndex, Decision, GROUP_PREFIX, Policy, Requester, WILDCARD};
 use ottla_client::Admin;
 use ottla_client::admin::{
     AclBinding, AclFilter, ConfigEntry, ConfigResourceType, Operation, PatternType, Resource, ResourceType,
@@ -12,6 +12,7 @@ use ottla_model::ErrorCode;
 use crate::Result;
 
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const GROUPS_CLAIM: &str = "sasl.oauthbearer.groups.claim.name";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
@@ -56,6 +57,8 @@ pub fn filter_of(acl: &AclBinding) -> AclFilter {
 pub struct Question {
     /// The client's principal, such as `User:alice`.
     pub principal: String,
+    /// The groups of the client's token, with the listener's prefix and without `Group:`.
+    pub groups: Vec<String>,
     /// The client's address. Without one, only the ACLs for all hosts apply.
     pub host: Option<IpAddr>,
     /// The requested operation.
@@ -124,6 +127,7 @@ fn decide(question: &Question, acls: &[AclBinding], configs: Option<&[ConfigEntr
     let principal = &question.principal;
     let requester = Requester::parse(principal, question.host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()))
         .ok_or_else(|| ottla_client::Error::invalid(format!("{principal} is not a principal")))?;
+    let requester = Requester { groups: &question.groups, ..requester };
     let decision =
         index.decide(&requester, question.operation, question.resource_type, &question.resource_name);
     let mut verdict = Verdict {
@@ -142,12 +146,30 @@ fn decide(question: &Question, acls: &[AclBinding], configs: Option<&[ConfigEntr
             .push(format!("{principal} is allowed if it is in {SUPER_USERS}, which cannot be read"));
     }
     let names_host = |acl: &AclBinding| {
-        &*acl.host != WILDCARD && [principal.as_str(), "User:*"].contains(&&*acl.principal)
+        &*acl.host != WILDCARD
+            && ([principal.as_str(), "User:*"].contains(&&*acl.principal)
+                || requester.is_member_of(&acl.principal))
     };
     if question.host.is_none() && decision != Decision::SuperUser && acls.iter().any(names_host) {
         verdict
             .caveats
             .push("the resource has ACLs for single hosts or ranges, which were not applied".into());
+    }
+    let names_group = |acl: &AclBinding| acl.principal.starts_with(GROUP_PREFIX);
+    if decision != Decision::SuperUser && acls.iter().any(names_group) {
+        // Apache Kafka hides the value of a config that it does not know.
+        let reads_groups = |it: &ConfigEntry| {
+            it.name.ends_with(GROUPS_CLAIM) && it.value.as_ref().is_some_and(|it| !it.is_empty())
+        };
+        match (question.groups.is_empty(), configs.is_none_or(|all| all.iter().any(reads_groups))) {
+            (true, true) => verdict
+                .caveats
+                .push("the resource has ACLs for groups of users, which were not applied".into()),
+            (false, false) => {
+                verdict.caveats.push(format!("no login has groups on a node without {GROUPS_CLAIM}"))
+            }
+            _ => {}
+        }
     }
     let class = config("authorizer.class.name").and_then(|config| config.value.as_deref());
     if let Some(class) = class.filter(|class| *class != STANDARD_AUTHORIZER) {
@@ -164,6 +186,7 @@ mod tests {
 
     fn question() -> Question {
         Question {
+            groups: Vec::new(),
             principal: "User:alice".into(),
             host: None,
             operation: Operation::Read,

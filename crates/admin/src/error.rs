@@ -132,6 +132,9 @@ pub enum Error {
     /// Another client has started the maintenance of this broker after its end.
     #[error("broker {0} is in maintenance again")]
     MaintenanceResumed(i32),
+    /// The topic policies cannot be evaluated, for this reason.
+    #[error("cannot check the topic policies: {0}")]
+    PoliciesUnchecked(String),
     /// No mirror has this name.
     #[error("mirror {0} does not exist")]
     UnknownMirror(String),

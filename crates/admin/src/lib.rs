@@ -38,6 +38,7 @@ pub mod streams;
 pub mod survey;
 pub mod tiering;
 pub mod time_lag;
+pub mod topic_policies;
 pub mod topics;
 pub mod transactions;
 pub mod units;

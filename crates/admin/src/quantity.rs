@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ottla_metadata::topic_policies;
+
 /// Decimal and binary units. A lone `K`, `M` or `G` is rejected, because tools disagree about its meaning.
 const SIZES: &[(&str, u64)] = &[
     ("", 1),
@@ -63,6 +65,11 @@ pub fn period(text: &str) -> Result<Duration, String> {
 /// Converts a value with a unit to the number that Kafka expects, if the name of the config or quota says that it is in
 /// milliseconds or bytes. Any other value is returned as it is, for the broker to judge.
 pub fn config_value(name: &str, value: &str) -> String {
+    if let Some(config) =
+        topic_policies::split_config_name(name).and_then(|(_, key)| key.strip_prefix("config."))
+    {
+        return Vec::from_iter(value.split("..").map(|bound| config_value(config, bound))).join("..");
+    }
     if ["retention.ms", "log.retention.ms"].contains(&name) && value == "forever" {
         return "-1".to_owned();
     }

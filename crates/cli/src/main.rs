@@ -153,6 +153,7 @@ fn commit() -> Option<&'static str> {
 }
 
 fn main() -> ExitCode {
+    ottla_login::set_aws_roles(ottla_server::security::mirrors::aws_role_tokens);
     if let Some(code) = ottla_commands::scripts::run(std::env::args_os(), scripts::OF_NODES) {
         return code;
     }

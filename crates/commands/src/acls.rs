@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use clap::builder::{NonEmptyStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
 use ottla_admin::acls::{self, Question, Role};
 use ottla_admin::units::plural;
-use ottla_auth::acl::{CLUSTER_NAME, WILDCARD, parse_super_users};
+use ottla_auth::acl::{CLUSTER_NAME, GROUP_PREFIX, WILDCARD, parse_super_users};
 use ottla_client::Admin;
 use ottla_client::admin::{AclBinding, AclFilter, Operation, PatternType, PermissionType, ResourceType};
 use serde_json::json;
@@ -43,7 +43,7 @@ pub enum Action {
 
 #[derive(clap::Args)]
 pub struct Rules {
-    /// The principals, such as User:alice or just alice; `User:*` stands for everyone
+    /// The principals, such as Group:ops, User:alice or just alice; `User:*` stands for everyone
     #[arg(value_name = "PRINCIPAL", value_parser = principal)]
     principals: Vec<String>,
     /// The operations, separated by commas
@@ -98,6 +98,9 @@ pub struct Check {
     /// The principal, such as User:alice or just alice
     #[arg(value_parser = principal)]
     principal: String,
+    /// A group in the user's OAuth token, as ACLs name it, such as Group:ops or just ops; may be repeated
+    #[arg(long, value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
+    member_of: Vec<String>,
     /// The operation
     #[arg(short, long, value_parser = operation(), ignore_case = true)]
     operation: Operation,
@@ -262,6 +265,9 @@ pub fn run(args: Args) -> Result<()> {
                 .print_or(format, "no ACL matches")
         }
         Action::Add(rules) => {
+            if rules.principals.iter().any(|it| it.strip_prefix(GROUP_PREFIX) == Some(WILDCARD)) {
+                warning!("Group:* matches no request; User:* stands for everyone");
+            }
             let mut outcomes = Outcomes::new();
             for acls in rules.bindings()?.chunks(REQUEST_ACLS_MAX) {
                 for (acl, outcome) in acls.iter().zip(admin.create_acls(acls).await?) {
@@ -334,6 +340,11 @@ async fn check(admin: &Admin, args: &Check, format: Format) -> Result<()> {
     let super_users = args.super_users.as_deref().map(parse_super_users).transpose();
     let question = Question {
         principal: args.principal.clone(),
+        groups: args
+            .member_of
+            .iter()
+            .map(|it| it.strip_prefix(GROUP_PREFIX).unwrap_or(it).to_owned())
+            .collect(),
         host: args.host,
         operation: args.operation,
         resource_type,

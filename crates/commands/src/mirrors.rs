@@ -126,7 +126,14 @@ pub fn run(args: Args) -> Result<()> {
 }
 
 async fn create(admin: &Admin, name: &str, file: &Path, format: Format) -> Result<()> {
-    let created = ottla_mirror::create(admin, name, read_configs(Some(file), &[])?).await;
+    let checked = read_configs(Some(file), &[])?;
+    if ottla_login::is_aws_login(&|key| checked.configs.get(key).cloned()) {
+        warning!(
+            "IAM policies are not Kafka ACLs, and are not copied; applications need another login and their own ACLs \
+             at the destination"
+        );
+    }
+    let created = ottla_mirror::create(admin, name, checked).await;
     let mirror = created
         .map_err(|error| anyhow::Error::from(error).context(format!("mirror {name} was not created")))?;
     for missing in mirror.finding(Finding::Rights).unwrap_or_default().listed {

@@ -1,5 +1,6 @@
-//! `ottla topics`: lists, describes, creates, grows, configures and deletes topics.
+//! `ottla topics`: lists, describes, creates, grows, configures, checks and deletes topics.
 
+mod check;
 mod describe;
 
 use std::time::Duration;
@@ -50,6 +51,11 @@ pub enum Action {
         topics: Vec<Glob>,
         #[command(flatten)]
         filter: Filter,
+    },
+    /// List the violations of the cluster's topic policies; exits with 1 if there is one
+    Check {
+        /// Topic names, or patterns with * and ? [default: all topics]
+        topics: Vec<Glob>,
     },
     /// Create topics
     Create {
@@ -132,6 +138,7 @@ pub fn run(args: Args) -> Result<()> {
         Action::Describe { topics, filter } => {
             warn_if_stale(&admin, describe::run(&admin, &topics, &filter, format)).await
         }
+        Action::Check { topics } => check::run(&admin, &topics, format).await,
         Action::Create { topics, partitions, replication, configs, assignment, if_not_exists } => {
             let topic = NewTopic {
                 name: String::new(),

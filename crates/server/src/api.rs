@@ -25,7 +25,7 @@ mod table;
 mod throttle_time;
 
 pub use access::Acl;
-pub use context::{RequestContext, anonymous};
+pub use context::{Principal, RequestContext, anonymous};
 pub(crate) use handlers::cluster::api_versions;
 pub use handlers::cluster::broker_heartbeat::broker_of as heartbeat_sender;
 pub use handlers::records::produce::PendingProduce;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
-use ottla_auth::acl::{AclIndex, Policy};
+use ottla_auth::acl::{AclIndex, GROUP_PREFIX, Policy};
 use ottla_controller::acl_binding;
 use ottla_metadata::{AclsImage, MetadataChanges, MetadataImage};
 use ottla_runtime::log_limit::LogLimit;
@@ -147,6 +147,12 @@ impl Publisher for AclPublisher {
         self.authorizer.is_loaded.store(true, Ordering::Release);
         self.loaded.send_replace(true);
         tracing::info!("the authorizer has loaded {} ACLs", self.indexed.iter().count());
+        let count = self.indexed.iter().filter(|(_, acl)| acl.principal.starts_with(GROUP_PREFIX)).count();
+        if count > 0 {
+            tracing::info!(
+                "{count} ACLs name a Group: principal; they apply to logins with sasl.oauthbearer.groups.claim.name"
+            );
+        }
     }
 }
 

@@ -17,7 +17,6 @@ use ottla_metadata::configs::{BrokerKey, Layers};
 use ottla_metadata::{ClientQuotasImage, broker_key};
 use ottla_model::Millis;
 use ottla_protocol::Str;
-use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_runtime::clock;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -37,8 +36,8 @@ pub struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    pub fn new(principal: &'a DefaultPrincipalData, client_id: Option<&'a Str>) -> Self {
-        Self { user: &principal.name, client_id }
+    pub fn new(user: &'a Str, client_id: Option<&'a Str>) -> Self {
+        Self { user, client_id }
     }
 }
 

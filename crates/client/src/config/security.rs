@@ -86,6 +86,7 @@ impl ClientConfig {
         let protocol = self.security_protocol();
         let lookup = |name: &str| self.values.get(name).map(|value| value.expose().to_owned());
         let failed = |error: &dyn fmt::Display| ConfigError::Security { reason: error.to_string() };
+        ottla_login::check_aws_protocol(&lookup).map_err(|error| failed(&error))?;
         let tls = protocol.is_tls().then(|| {
             let settings = SystemProperties::from_env().tls_settings(Side::Client, &lookup)?;
             ClientTls::load(settings).map_err(|error| error.to_string())

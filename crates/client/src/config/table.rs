@@ -96,10 +96,10 @@ pub const COMMON: &[Setting] = &[
     row("ssl.keymanager.algorithm", Text, "SunX509", "only Java's own algorithms are accepted"),
     row("ssl.trustmanager.algorithm", Text, "PKIX", "only Java's own algorithms are accepted"),
     row("ssl.secure.random.implementation", Text, "", "has no effect here"),
-    row("sasl.mechanism", Text, "GSSAPI", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, or GSSAPI with the cargo feature gssapi"),
+    row("sasl.mechanism", Text, "GSSAPI", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, AWS_MSK_IAM, or GSSAPI with the cargo feature gssapi"),
     row("sasl.jaas.config", Text, "", "the login module with its options; without it, sasl.username or the JAAS file of KAFKA_OPTS"),
-    row("sasl.client.callback.handler.class", Text, "", "only Apache Kafka's own classes are accepted"),
-    row("sasl.login.callback.handler.class", Text, "", "only Apache Kafka's own classes are accepted"),
+    row("sasl.client.callback.handler.class", Text, "", "only the classes of Apache Kafka and of Amazon MSK's IAM login are accepted"),
+    row("sasl.login.callback.handler.class", Text, "", "only the classes of Apache Kafka, of Strimzi's OAuth and of Amazon MSK's IAM login are accepted"),
     row("sasl.login.class", Text, "", "only Apache Kafka's own classes are accepted"),
     row("sasl.login.connect.timeout.ms", Text, "", "the timeout for connecting to the token endpoint"),
     row("sasl.login.read.timeout.ms", Text, "", "the timeout for the token endpoint's response"),
@@ -143,6 +143,12 @@ pub const COMMON: &[Setting] = &[
     row("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Int(0, LONG), "10000", "for brokers; has no effect here"),
     row("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Int(0, LONG), "100", "for brokers; has no effect here"),
     row("sasl.oauthbearer.jwks.endpoint.url", Text, "", "for brokers; has no effect here"),
+
+    // Amazon MSK's IAM login.
+    row("sasl.aws.region", Text, "", "the cluster's region; unset: the one in the first bootstrap host's name, or else AWS_REGION"),
+    row("sasl.aws.access.key.id", Text, "", "the id of the AWS access key; unset: the identity of the process"),
+    row("sasl.aws.secret.access.key", Text, "", "the secret of that key"),
+    row("sasl.aws.session.token", Text, "", "the session token of a temporary key"),
 
     // TLS and SASL by librdkafka's names.
     row("ssl.ca.location", Text, "", "a PEM file with the trusted certificates"),

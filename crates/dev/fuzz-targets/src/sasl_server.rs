@@ -79,6 +79,7 @@ fn check_oauth(input: &[u8]) {
         clock_skew_ms: 0,
         sub_claim: "sub".into(),
         scope_claim: "scope".into(),
+        groups: None,
     };
     let keys =
         format!(r#"{{"keys": [{{"kty": "oct", "kid": "k", "k": "{}"}}]}}"#, URL_SAFE_NO_PAD.encode([0; 32]));

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::{fmt, mem};
 
 use ottla_auth::sasl::{oauthbearer, plain, scram};
-use ottla_auth::{ScramMechanism, quote};
+use ottla_auth::{JavaPattern, ScramMechanism, quote};
 use ottla_transport::Blocking;
 use parking_lot::Mutex;
 
-use crate::configs::{Configs, Lookup};
+use crate::aws::{AwsLogin, AwsRoles, Hosts, ProcessIdentity, is_aws_login};
+use crate::configs::{Configs, Lookup, Origin};
 use crate::jaas::check_login_classes;
 use crate::mechanism::Mechanism;
 use crate::oauth::Tokens;
@@ -20,11 +21,14 @@ use password::Password;
 
 /// The credentials of a client. Clones share the salted password, OAuth token or Kerberos ticket.
 #[derive(Clone)]
-pub struct ClientLogin(Arc<Mutex<Arc<Shared>>>);
+pub struct ClientLogin(Arc<Shared>);
 
 struct Shared {
     mechanism: Mechanism,
     credentials: Credentials,
+    aws: Option<AwsLogin>,
+    /// Replaces these credentials, after their password has changed.
+    reloaded: Mutex<Option<Arc<Shared>>>,
     blocking: Blocking,
 }
 
@@ -44,12 +48,38 @@ impl ClientLogin {
         system: &SystemProperties,
         tokens: Option<Arc<dyn TokenProvider>>,
     ) -> Result<Self, ConfigError> {
+        Self::outside_cluster(lookup, system, tokens, Origin::Operator, ProcessIdentity::of_client())
+    }
+
+    /// Reads the configs of a mirror. It may use the AWS identity of this process only for the `allowed_hosts`.
+    pub fn for_mirror(
+        lookup: Lookup<'_>,
+        system: &SystemProperties,
+        roles: AwsRoles,
+        allowed_hosts: Option<JavaPattern>,
+    ) -> Result<Self, ConfigError> {
+        let process = ProcessIdentity { roles: Some(roles), hosts: Hosts::Allowed(allowed_hosts) };
+        Self::outside_cluster(lookup, system, None, Origin::Request, process)
+    }
+
+    fn outside_cluster(
+        lookup: Lookup<'_>,
+        system: &SystemProperties,
+        tokens: Option<Arc<dyn TokenProvider>>,
+        origin: Origin,
+        process: ProcessIdentity,
+    ) -> Result<Self, ConfigError> {
+        let configs = |mechanism| Configs { lookup, system, mechanism, listener: None, origin };
         let [name, alias] = ["sasl.mechanism", "sasl.mechanisms"].map(lookup);
         if name.is_some() && alias.is_some() && name != alias {
             return Err(ConfigError::new(
                 "sasl.mechanisms",
                 "differs from sasl.mechanism; set only one of them",
             ));
+        }
+        if is_aws_login(lookup) {
+            let (aws, tokens) = AwsLogin::new(&configs(Mechanism::OAuthBearer), tokens, process)?;
+            return Ok(Self::with(Mechanism::OAuthBearer, Credentials::OAuth(tokens), Some(aws)));
         }
         let name =
             name.or(alias).or_else(|| tokens.as_ref().map(|_| Mechanism::OAuthBearer.name().to_owned()));
@@ -60,7 +90,7 @@ impl ClientLogin {
                 "a token provider needs the mechanism OAUTHBEARER",
             ));
         }
-        Self::new(&Configs { lookup, system, mechanism, listener: None }, tokens)
+        Self::new(&configs(mechanism), tokens)
     }
 
     /// Reads the credentials with which a node logs in to `listener` of other nodes.
@@ -71,10 +101,11 @@ impl ClientLogin {
         mechanism: &str,
         lookup: Lookup<'_>,
         system: &SystemProperties,
+        origin: Origin,
     ) -> Result<Self, ConfigError> {
         let config = "sasl.mechanism.inter.broker.protocol or sasl.mechanism.controller.protocol";
         let mechanism = Mechanism::parse(config, Some(mechanism.trim()))?;
-        Self::new(&Configs { lookup, system, mechanism, listener: Some(listener) }, None)
+        Self::new(&Configs { lookup, system, mechanism, listener: Some(listener), origin }, None)
     }
 
     fn new(configs: &Configs<'_>, tokens: Option<Arc<dyn TokenProvider>>) -> Result<Self, ConfigError> {
@@ -85,9 +116,30 @@ impl ClientLogin {
             Mechanism::OAuthBearer => Credentials::OAuth(oauth::tokens(configs, handler, tokens)?),
             Mechanism::Gssapi => Credentials::Gssapi(kerberos::initiator(configs)?),
         };
+        Ok(Self::with(configs.mechanism, credentials, None))
+    }
+
+    fn with(mechanism: Mechanism, credentials: Credentials, aws: Option<AwsLogin>) -> Self {
         // One thread, so that concurrent logins find the ticket that the first one got.
-        let shared = Shared { mechanism: configs.mechanism, credentials, blocking: Blocking::new(1) };
-        Ok(Self(Arc::new(Mutex::new(Arc::new(shared)))))
+        Self(Arc::new(Shared {
+            mechanism,
+            credentials,
+            aws,
+            reloaded: Mutex::default(),
+            blocking: Blocking::new(1),
+        }))
+    }
+
+    /// Returns the rules for connections if this is the IAM login of Amazon MSK.
+    pub fn aws(&self) -> Option<&AwsLogin> {
+        self.0.aws.as_ref()
+    }
+
+    /// Makes the next login use a new OAuth token.
+    pub fn discard_token(&self) {
+        if let Credentials::OAuth(tokens) = &self.0.credentials {
+            tokens.mark_rejected();
+        }
     }
 
     /// Reads a node's name and password again, for the later logins of all clones. Other credentials stay as they are.
@@ -97,23 +149,24 @@ impl ClientLogin {
         lookup: Lookup<'_>,
         system: &SystemProperties,
     ) -> Result<(), ConfigError> {
-        let mechanism = self.0.lock().mechanism;
+        let mechanism = self.0.mechanism;
         if matches!(mechanism, Mechanism::Plain | Mechanism::Scram(_)) {
-            let new = Self::for_node(listener, mechanism.name(), lookup, system)?;
-            *self.0.lock() = Arc::clone(&new.0.lock());
+            let new = Self::for_node(listener, mechanism.name(), lookup, system, Origin::Operator)?;
+            *self.0.reloaded.lock() = Some(new.0);
         }
         Ok(())
     }
 
     pub fn mechanism(&self) -> &'static str {
-        self.0.lock().mechanism.name()
+        self.0.mechanism.name()
     }
 
     /// Starts a login. Kerberos derives the server's principal from `host`.
     pub fn start(&self, host: &str) -> ClientExchange {
-        let shared = Arc::clone(&self.0.lock());
+        let shared = Arc::clone(self.0.reloaded.lock().as_ref().unwrap_or(&self.0));
         let state = match &shared.credentials {
             Credentials::Gssapi(initiator) => State::Gssapi(initiator(host)),
+            _ if let Some(Err(error)) = self.aws().map(|aws| aws.check_host(host)) => State::Forbidden(error),
             _ => State::Start,
         };
         ClientExchange { shared, state }
@@ -128,6 +181,8 @@ pub struct ClientExchange {
 
 enum State {
     Start,
+    /// The host may not receive the credentials.
+    Forbidden(LoginError),
     PlainSent,
     ScramFirstSent(scram::Client),
     ScramFinalSent(Box<scram::ServerSignature>),
@@ -145,6 +200,8 @@ impl ClientExchange {
     pub async fn step(&mut self, challenge: &[u8]) -> Result<ClientStep, LoginError> {
         let Shared { credentials, blocking, .. } = &*self.shared;
         let (state, message) = match (mem::replace(&mut self.state, State::Finished), credentials) {
+            (State::Forbidden(error), _) => return Err(error),
+
             (State::Start, Credentials::Plain(password)) => {
                 (State::PlainSent, plain::message(&password.name, &password.password))
             }

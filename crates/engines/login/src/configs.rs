@@ -14,6 +14,10 @@ pub const CLIENT_CONFIGS: &[&str] = &[
     "enable.sasl.oauthbearer.unsecure.jwt",
     "https.ca.location",
     "https.ca.pem",
+    "sasl.aws.access.key.id",
+    "sasl.aws.region",
+    "sasl.aws.secret.access.key",
+    "sasl.aws.session.token",
     "sasl.client.callback.handler.class",
     "sasl.jaas.config",
     "sasl.kerberos.keytab",
@@ -75,6 +79,9 @@ pub const CLIENT_CONFIGS: &[&str] = &[
 
 /// The client configs whose values are secret.
 pub const SECRET_CONFIGS: &[&str] = &[
+    "sasl.aws.access.key.id",
+    "sasl.aws.secret.access.key",
+    "sasl.aws.session.token",
     "sasl.jaas.config",
     "sasl.oauthbearer.assertion.private.key.passphrase",
     "sasl.oauthbearer.client.credentials.client.secret",
@@ -86,6 +93,18 @@ pub const SECRET_CONFIGS: &[&str] = &[
 /// The package of Kafka's own login modules and callback handlers.
 pub const KAFKA_PACKAGE: &str = "org.apache.kafka.common.security.";
 
+/// The package of Strimzi's callback handlers.
+const STRIMZI_PACKAGE: &str = "io.strimzi.kafka.oauth.";
+
+/// The source of an OAuth JAAS entry. The URLs and files of a request need Kafka's allow-lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// The files or the environment of this process.
+    Operator,
+    /// A dynamic config, or a mirror.
+    Request,
+}
+
 /// The configs of one mechanism. On a node, a config with the mechanism's prefix overrides the one without.
 #[derive(Clone, Copy)]
 pub struct Configs<'a> {
@@ -94,6 +113,7 @@ pub struct Configs<'a> {
     pub mechanism: Mechanism,
     /// `None` for a client.
     pub listener: Option<&'a str>,
+    pub origin: Origin,
 }
 
 impl Configs<'_> {
@@ -148,7 +168,7 @@ pub fn elements(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|element| !element.is_empty())
 }
 
-/// Returns which of Kafka's `supported` classes, named relative to [`KAFKA_PACKAGE`], the value of a config is.
+/// Returns which of the `supported` classes the value of a config is. Kafka's are named relative to [`KAFKA_PACKAGE`].
 pub fn standard_class(
     config: &str,
     class: Option<String>,
@@ -156,12 +176,13 @@ pub fn standard_class(
 ) -> Result<Option<&'static str>, ConfigError> {
     let Some(class) = class else { return Ok(None) };
     // Kafka 3.1 to 3.9 had the OAuth handlers in this package.
-    let name =
-        class.strip_prefix(KAFKA_PACKAGE).unwrap_or_default().replace("oauthbearer.secured.", "oauthbearer.");
-    if let Some(found) = supported.iter().find(|supported| **supported == name) {
+    let name = class.replace("oauthbearer.secured.", "oauthbearer.");
+    let full =
+        |name: &&str| format!("{}{name}", if name.starts_with(STRIMZI_PACKAGE) { "" } else { KAFKA_PACKAGE });
+    if let Some(found) = supported.iter().find(|supported| full(supported) == name) {
         return Ok(Some(found));
     }
-    let supported: Vec<_> = supported.iter().map(|name| format!("{KAFKA_PACKAGE}{name}")).collect();
+    let supported: Vec<_> = supported.iter().map(full).collect();
     let supported = supported.join(", ");
     Err(ConfigError::new(
         config,

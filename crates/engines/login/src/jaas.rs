@@ -1,4 +1,4 @@
-//! Finds the JAAS login modules of a mechanism, and checks that all configured classes are Kafka's own.
+//! Finds the JAAS login modules of a mechanism, and checks that all configured classes are supported.
 
 use std::fs;
 
@@ -13,10 +13,13 @@ use crate::mechanism::Mechanism;
 pub const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 pub const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 pub const OAUTH_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+pub const IAM_MODULE: &str = "software.amazon.msk.auth.iam.IAMLoginModule";
 pub const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
 
 /// The login callback handler that gets tokens from `sasl.oauthbearer.token.endpoint.url`.
 pub const OAUTH_LOGIN_HANDLER: &str = "oauthbearer.OAuthBearerLoginCallbackHandler";
+/// The login callback handler that reads Strimzi's `oauth.*` options.
+pub const STRIMZI_LOGIN_HANDLER: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
 
 const JAAS_CONFIG: &str = "sasl.jaas.config";
 const FILE_PROPERTY: &str = "java.security.auth.login.config";
@@ -57,7 +60,11 @@ impl Jaas {
             return Ok(None);
         };
         for LoginModule { class, .. } in &jaas.modules {
-            if ![PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE, KERBEROS_MODULE].contains(&class.as_str()) {
+            // Only AWS can verify an IAM login.
+            let is_iam_client = class == IAM_MODULE && configs.listener.is_none();
+            if !is_iam_client
+                && ![PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE, KERBEROS_MODULE].contains(&class.as_str())
+            {
                 return Err(jaas
                     .error(format!(
                         "Ottla cannot run the login module {}; supported: {PLAIN_MODULE}, {SCRAM_MODULE}, \
@@ -156,9 +163,11 @@ pub fn check_login_classes(configs: &Configs<'_>) -> Result<Option<&'static str>
         "oauthbearer.internals.OAuthBearerSaslClientCallbackHandler",
     ];
     let login_handlers: &[_] = match configs.mechanism {
-        Mechanism::OAuthBearer => {
-            &[OAUTH_LOGIN_HANDLER, "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler"]
-        }
+        Mechanism::OAuthBearer => &[
+            OAUTH_LOGIN_HANDLER,
+            "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
+            STRIMZI_LOGIN_HANDLER,
+        ],
         _ => &["authenticator.AbstractLogin$DefaultLoginCallbackHandler"],
     };
     let name = "sasl.client.callback.handler.class";

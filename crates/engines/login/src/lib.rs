@@ -3,6 +3,7 @@
 //! A [`ServerLogin`] or [`ClientLogin`] is built once from configs, and starts one exchange for each login. Exchanges
 //! know nothing of Kafka's framing. Their steps never block: PBKDF2, HTTP, files and Kerberos use other threads.
 
+mod aws;
 mod client;
 mod configs;
 mod error;
@@ -14,8 +15,9 @@ mod refresher;
 mod server;
 mod step;
 
+pub use aws::{AwsLogin, AwsRoles, aws_tokens, check_aws_protocol, is_aws_login, set_aws_roles};
 pub use client::{ClientExchange, ClientLogin};
-pub use configs::{CLIENT_CONFIGS, Lookup, SECRET_CONFIGS};
+pub use configs::{CLIENT_CONFIGS, Lookup, Origin, SECRET_CONFIGS};
 pub use error::{ConfigError, LoginError};
 pub use kerberos::restart_if_kerberos_requires;
 pub use oauth::{OAuthToken, TokenProvider};

@@ -4,6 +4,7 @@ mod endpoint;
 mod https;
 mod keys;
 mod retriever;
+mod strimzi;
 mod tokens;
 
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -12,6 +13,7 @@ use ottla_model::Millis;
 
 pub use keys::{JWKS_URL, Keys};
 pub use retriever::{TOKEN_URL, retriever};
+pub use strimzi::StrimziOptions;
 pub use tokens::{OAuthToken, Source, TokenProvider, Tokens};
 
 /// Returns the system's wall-clock time, by which an identity provider's tokens expire.

@@ -12,7 +12,7 @@ use ottla_model::Millis;
 use ottla_transport::Blocking;
 use parking_lot::RwLock;
 
-use crate::configs::{Configs, Lookup, elements, standard_class};
+use crate::configs::{Configs, Lookup, Origin, elements, standard_class};
 use crate::jaas::{Jaas, PLAIN_MODULE, check_login_classes};
 use crate::mechanism::Mechanism;
 use crate::{ConfigError, ServerStep, SystemProperties, kerberos};
@@ -52,6 +52,16 @@ impl ServerLogin {
     ///
     /// `lookup(name)` returns the config `listener.name.<listener>.<name>`, or else `<name>`.
     pub fn new(listener: &str, lookup: Lookup<'_>, system: &SystemProperties) -> Result<Self, ConfigError> {
+        Self::with_origin(listener, lookup, system, Origin::Operator)
+    }
+
+    /// Does the same as [`Self::new`], for a JAAS entry that may have come in a request.
+    pub fn with_origin(
+        listener: &str,
+        lookup: Lookup<'_>,
+        system: &SystemProperties,
+        origin: Origin,
+    ) -> Result<Self, ConfigError> {
         const ENABLED: &str = "sasl.enabled.mechanisms";
         let enabled = lookup(ENABLED).unwrap_or_else(|| Mechanism::Gssapi.name().to_owned());
         let (mut names, mut verifiers) = (Vec::<String>::new(), Vec::new());
@@ -59,7 +69,7 @@ impl ServerLogin {
             if !names.iter().any(|earlier| earlier == name) {
                 let mechanism = Mechanism::parse(ENABLED, Some(name))?;
                 system.check_mechanism(name).map_err(|error| ConfigError::new(ENABLED, error))?;
-                let configs = Configs { lookup, system, mechanism, listener: Some(listener) };
+                let configs = Configs { lookup, system, mechanism, listener: Some(listener), origin };
                 verifiers.push((mechanism, Verifier::new(&configs)?));
                 names.push(name.to_owned());
             }
@@ -79,7 +89,13 @@ impl ServerLogin {
     ) -> Result<(), ConfigError> {
         for (mechanism, verifier) in &self.0.verifiers {
             if let Verifier::Plain(users) = verifier {
-                let configs = Configs { lookup, system, mechanism: *mechanism, listener: Some(listener) };
+                let configs = Configs {
+                    lookup,
+                    system,
+                    mechanism: *mechanism,
+                    listener: Some(listener),
+                    origin: Origin::Operator,
+                };
                 *users.write() = plain_users(&configs, &Jaas::load(&configs)?);
             }
         }

@@ -5,7 +5,7 @@
 
 use std::io::{self, ErrorKind};
 
-use ottla_login::LoginError;
+use ottla_login::{ClientLogin, LoginError};
 use ottla_model::ErrorCode;
 use ottla_protocol::api::sasl_authenticate::SaslAuthenticateResponse;
 use ottla_protocol::api::sasl_handshake::SaslHandshakeResponse;
@@ -151,7 +151,7 @@ pub(crate) fn check_sasl_handshake(
 
 pub(crate) fn check_sasl_authenticate(
     response: &SaslAuthenticateResponse,
-    mechanism: &str,
+    login: &ClientLogin,
 ) -> Result<(), RpcError> {
     let code = ErrorCode::from_wire(response.error_code);
     if code == ErrorCode::None {
@@ -159,8 +159,12 @@ pub(crate) fn check_sasl_authenticate(
     }
     let message = response.error_message.as_deref().filter(|message| !message.is_empty());
     let message = message.map_or_else(|| code.to_string(), quoted);
+    let (mechanism, remedy) = match login.aws() {
+        Some(_) => ("IAM", "the AWS keys, their policy and sasl.aws.region"),
+        None => (login.mechanism(), "sasl.jaas.config or its equivalent"),
+    };
     Err(RpcError::Authentication(format!(
-        "the peer rejected the {mechanism} credentials (check sasl.jaas.config or its equivalent): {message}"
+        "the peer rejected the {mechanism} credentials (check {remedy}): {message}"
     )))
 }
 

@@ -6,6 +6,7 @@ use std::future::poll_fn;
 use std::io;
 use std::time::Duration;
 
+use ottla_login::ClientLogin;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::{ApiKey, Str, Versions, decode_response, encode_request};
@@ -21,6 +22,9 @@ use crate::network::{NodeAddress, RpcNetwork};
 use crate::sasl::Session;
 use crate::security::{ConfigNames, Security};
 use crate::versions::common_version;
+
+/// The time within which a login that MSK's rate limit has rejected is repeated. The caller's retries follow.
+const RATE_LIMIT_RETRY_TIME: Duration = Duration::from_secs(6);
 
 /// The time allowed for setting up a connection.
 #[derive(Clone, Copy, Debug)]
@@ -67,8 +71,36 @@ pub async fn connect<T>(
     client_id: Str,
     setup: SetupTimeout,
 ) -> Result<Connection<T>, RpcError> {
+    let (security, began) = (network.security(), Instant::now());
+    let aws = security.sasl.as_ref().and_then(ClientLogin::aws);
+    loop {
+        if let Some(aws) = aws {
+            aws.check_host(&address.host).map_err(|error| RpcError::Authentication(error.to_string()))?;
+            aws.await_backoff().await;
+        }
+        match (attempt(network, security.clone(), address, client_id.clone(), setup).await, aws) {
+            (Err(RpcError::Authentication(reason)), Some(aws)) if aws.backs_off_after(&reason) => {
+                if began.elapsed() >= RATE_LIMIT_RETRY_TIME {
+                    return Err(io::Error::other(reason).into());
+                }
+            }
+            (Ok(connection), Some(aws)) => {
+                aws.on_success();
+                return Ok(connection);
+            }
+            (result, _) => return result,
+        }
+    }
+}
+
+async fn attempt<T>(
+    network: &RpcNetwork,
+    Security { tls, sasl, names }: Security,
+    address: &NodeAddress,
+    client_id: Str,
+    setup: SetupTimeout,
+) -> Result<Connection<T>, RpcError> {
     let began = Instant::now();
-    let Security { tls, sasl, names } = network.security();
     let mut socket =
         timeout(setup.limit(), network.open(address)).await.map_err(|_| setup.expired("not connected"))??;
     if let Some(tls) = &tls {

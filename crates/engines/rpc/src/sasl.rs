@@ -3,11 +3,11 @@
 //! A broker closes the connection only when it reads a request after the session has expired, and accepts SaslHandshake
 //! at any time. A session is therefore renewed just before the next request, and an idle connection costs nothing.
 
-use std::fmt;
 use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use ottla_login::{ClientExchange, ClientLogin, ClientStep, LoginError};
@@ -157,7 +157,8 @@ impl Session {
             State::Authenticate { exchange, sent_at, .. } => {
                 let (_, response) =
                     decode_response::<SaslAuthenticateRequest>(frame, self.authenticate_version)?;
-                diagnosis::check_sasl_authenticate(&response, mechanism)?;
+                diagnosis::check_sasl_authenticate(&response, &self.login)
+                    .map_err(|it| self.on_rejection(it))?;
                 let renew_at =
                     usable_time(response.session_lifetime_ms).and_then(|time| sent_at.checked_add(time));
                 (exchange, response.auth_bytes, renew_at)
@@ -174,6 +175,19 @@ impl Session {
         });
         self.state = State::Computing { step: Mutex::new(step), renew_at };
         Ok(())
+    }
+
+    /// Returns the error for a rejected authentication. Renewed AWS keys can belong to another principal, which a
+    /// broker accepts only on a new connection, so a failed IAM re-authentication counts as a lost connection.
+    fn on_rejection(&self, error: RpcError) -> RpcError {
+        let Some(aws) = self.login.aws() else { return error };
+        self.login.discard_token();
+        if self.earliest_renewal.is_none() {
+            return error;
+        }
+        let reason = format!("the re-authentication failed, so a new connection is needed: {error}");
+        aws.backs_off_after(&reason);
+        io::Error::other(reason).into()
     }
 }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::env;
 use std::path::Path;
 
+use ottla_auth::Secret;
+
 use crate::java_security::{self, JavaSecurity};
 use crate::script::Scripts;
 use crate::setting::{ReadFile, Setting, read_text};
@@ -27,6 +29,9 @@ const VARIABLES: [(&str, Program); 13] = [
     ("_JAVA_OPTIONS", Program::Client),
 ];
 
+/// The starts of the variables that AWS's and Strimzi's login classes read.
+const LOGIN_VARIABLES: [&str; 3] = ["AWS_", "OAUTH_", "oauth."];
+
 /// A kind of program. Each also reads the variables of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Program {
@@ -42,6 +47,8 @@ pub enum Program {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SystemProperties {
     properties: BTreeMap<String, Setting>,
+    /// The environment variables for logins.
+    variables: BTreeMap<String, Secret>,
     pub(crate) security: JavaSecurity,
     /// The files with further options that could not be read.
     unreadable: Vec<Unapplied>,
@@ -62,7 +69,10 @@ impl SystemProperties {
     /// Reads the variables of this process, on top of the JVM's `user.home`, `user.name` and `user.dir`.
     pub fn of_process(program: Program) -> Self {
         let variable = |name: &str| Some(env::var_os(name)?.to_string_lossy().into_owned());
-        let mut system = Self::of_variables(program, &variable);
+        let all =
+            env::vars_os().map(|(name, value)| [name, value].map(|it| it.to_string_lossy().into_owned()));
+        let mut system =
+            Self::of_variables(program, &variable).with_variables(all.map(|[name, value]| (name, value)));
         let directory = env::current_dir().ok().and_then(|path| path.into_os_string().into_string().ok());
         for (name, value) in
             [("user.home", variable("HOME")), ("user.name", variable("USER")), ("user.dir", directory)]
@@ -88,6 +98,27 @@ impl SystemProperties {
         }
         system.read_security_file(&read_text);
         system
+    }
+
+    /// Adds those of the environment variables that logins read.
+    #[must_use]
+    pub fn with_variables<T: AsRef<str>>(mut self, variables: impl IntoIterator<Item = (T, T)>) -> Self {
+        for (name, value) in variables {
+            if LOGIN_VARIABLES.iter().any(|start| name.as_ref().starts_with(start)) {
+                self.variables.insert(name.as_ref().to_owned(), value.as_ref().into());
+            }
+        }
+        self
+    }
+
+    /// Returns the environment variables that logins read.
+    pub fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.variables.iter().map(|(name, value)| (name.as_str(), value.expose()))
+    }
+
+    /// Returns the trimmed value of one of the [`Self::variables`], unless it is blank.
+    pub fn nonblank_variable(&self, name: &str) -> Option<String> {
+        Some(self.variables.get(name)?.expose().trim().to_owned()).filter(|value| !value.is_empty())
     }
 
     /// Adds the options of `zookeeper-env.sh` and `java.env` in `directory`, which ZooKeeper's start script would run.

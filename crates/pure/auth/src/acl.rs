@@ -15,5 +15,5 @@ mod vocabulary;
 
 pub use binding::{AclBinding, HostRanges, InvalidAcl};
 pub use filter::AclFilter;
-pub use index::{AclIndex, Decision, Policy, Requester, parse_super_users};
+pub use index::{AclIndex, Decision, GROUP_PREFIX, Policy, Requester, parse_super_users};
 pub use vocabulary::{CLUSTER_NAME, Operation, PatternType, PermissionType, ResourceType, WILDCARD};

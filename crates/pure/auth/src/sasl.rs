@@ -3,6 +3,7 @@
 //! Messages contain passwords, proofs and tokens, so an error never quotes one.
 
 pub mod gssapi;
+pub mod msk_iam;
 pub mod oauthbearer;
 pub mod plain;
 pub mod scram;
@@ -16,6 +17,8 @@ use scram::{ScramCredential, ScramMechanism};
 pub struct Identity {
     /// The name in the principal `User:<name>`.
     pub user: String,
+    /// The names in the principals `Group:<name>` whose ACLs apply too. Only a signed OAuth token has any.
+    pub groups: Vec<String>,
     /// Whether the client logged in with a delegation token.
     pub is_token: bool,
     /// The wall-clock time at which the credential expires. The session must not last longer.
@@ -25,7 +28,7 @@ pub struct Identity {
 impl Identity {
     /// Returns the identity of a user whose credential does not expire.
     pub fn user(user: impl Into<String>) -> Self {
-        Self { user: user.into(), is_token: false, expiry: None }
+        Self { user: user.into(), groups: Vec::new(), is_token: false, expiry: None }
     }
 }
 

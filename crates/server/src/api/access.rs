@@ -160,7 +160,12 @@ impl<'a> Access<'a> {
 
     fn requester(self) -> Requester<'a> {
         let RequestContext { principal, peer, .. } = self.context;
-        Requester { principal_type: &principal.r#type, principal_name: &principal.name, address: peer.ip() }
+        Requester {
+            principal_type: &principal.r#type,
+            principal_name: &principal.name,
+            groups: &principal.groups,
+            address: peer.ip(),
+        }
     }
 }
 

@@ -14,10 +14,12 @@ use crate::authorizer::Authorizer;
 
 /// The most bytes of a field, before escaping.
 const FIELD_BYTES_MAX: usize = 1024;
+/// The most groups of the sender that a denial lists.
+const GROUPS_SHOWN_MAX: usize = 10;
 
 /// Logs an entry with the origin of a request and further fields.
 macro_rules! entry {
-    ($level:expr, $context:ident, $message:literal, $($name:ident = $value:expr),+) => {
+    ($level:expr, $context:ident, $message:literal, $($name:ident = $value:expr),+ $(; $groups:expr)?) => {
         tracing::event!(
             target: AUDIT,
             $level,
@@ -26,6 +28,7 @@ macro_rules! entry {
             api = %$context.api_key.name(),
             listener = %$context.listener,
             $($name = field($value).as_str(),)+
+            $(groups = $groups.as_deref(),)?
             $message
         )
     };
@@ -73,7 +76,7 @@ pub fn offsets_reset(
 pub fn decided(authorizer: &Authorizer, context: &RequestContext, purpose: Purpose, verdict: &Verdict<'_>) {
     let Verdict { is_allowed, operation, resource_type, name, reason } = verdict;
     macro_rules! decision {
-        ($level:expr, $message:literal) => {
+        ($level:expr, $message:literal $(, $groups:expr)?) => {
             entry!(
                 $level,
                 context,
@@ -81,16 +84,17 @@ pub fn decided(authorizer: &Authorizer, context: &RequestContext, purpose: Purpo
                 operation = operation,
                 resource = format_args!("{}:{name}", resource_type.camel_name()),
                 reason = reason
+                $(; $groups)?
             )
         };
     }
     match (purpose, is_allowed) {
         (Purpose::Request, false) if authorizer.denials.admit(&principal_of(context)) => {
-            decision!(Level::INFO, "audit: denied")
+            decision!(Level::INFO, "audit: denied", groups_of(context))
         }
         (Purpose::Request, false) => {}
         (Purpose::Request, true) => decision!(Level::DEBUG, "audit: allowed"),
-        (Purpose::Filter, false) => decision!(Level::TRACE, "audit: denied"),
+        (Purpose::Filter, false) => decision!(Level::TRACE, "audit: denied", groups_of(context)),
         (Purpose::Filter, true) => decision!(Level::TRACE, "audit: allowed"),
     }
 }
@@ -98,6 +102,17 @@ pub fn decided(authorizer: &Authorizer, context: &RequestContext, purpose: Purpo
 /// Returns the principal of a request, limited in length.
 pub fn principal_of(context: &RequestContext) -> String {
     field(format_args!("{}:{}", context.principal.r#type, context.principal.name))
+}
+
+/// Returns the first groups of the sender, if it has any.
+fn groups_of(context: &RequestContext) -> Option<String> {
+    let groups = &context.principal.groups;
+    let shown = Vec::from_iter(groups.iter().take(GROUPS_SHOWN_MAX).map(field)).join(", ");
+    match groups.len() {
+        0 => None,
+        1..=GROUPS_SHOWN_MAX => Some(shown),
+        count => Some(format!("{shown} and {} more", count - GROUPS_SHOWN_MAX)),
+    }
 }
 
 fn field(value: impl fmt::Display) -> String {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use ottla_auth::SecurityProtocol;
 use ottla_http::Party;
-use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{RequestKey, Str};
 
 use super::long_poll::LongPoll;
@@ -26,7 +25,7 @@ pub struct RequestContext {
     /// Identifies the connection within this process.
     pub connection_id: u64,
     /// The principal of the client's connection.
-    pub principal: Arc<DefaultPrincipalData>,
+    pub principal: Arc<Principal>,
     /// The name of the listener that received the request.
     pub listener: Arc<str>,
     /// The protocol of the connection on which the request, or its Envelope, arrived.
@@ -39,10 +38,21 @@ pub struct RequestContext {
     pub meter: Option<Arc<ConnectionMeter>>,
 }
 
+/// The authenticated sender of requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Principal {
+    pub r#type: Str,
+    pub name: Str,
+    /// Whether the sender logged in with a delegation token.
+    pub token_authenticated: bool,
+    /// The groups of its OAuth token.
+    pub groups: Vec<String>,
+}
+
 impl RequestContext {
     /// Returns the names that select the sender's quotas.
     pub(crate) fn client(&self) -> Client<'_> {
-        Client::new(&self.principal, self.client_id.as_ref())
+        Client::new(&self.principal.name, self.client_id.as_ref())
     }
 
     /// Returns the sender's user, or without a login its address.
@@ -62,7 +72,7 @@ impl RequestContext {
 /// Returns the principal of a connection that has not authenticated: `User:ANONYMOUS`.
 ///
 /// Each connection has its own, because every request changes the reference count.
-pub fn anonymous() -> Arc<DefaultPrincipalData> {
+pub fn anonymous() -> Arc<Principal> {
     let (kind, name) = (Str::from_static("User"), Str::from_static(ANONYMOUS));
-    Arc::new(DefaultPrincipalData { r#type: kind, name, token_authenticated: false })
+    Arc::new(Principal { r#type: kind, name, token_authenticated: false, groups: Vec::new() })
 }

@@ -6,17 +6,30 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_auth::sasl::oauthbearer::GROUPS_MAX;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::envelope::EnvelopeRequest;
-use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{
-    ApiKey, Decoder, EncodeError, Encoder, Message, RequestHeader, RequestKey, ResponseHeader, Tree,
+    ApiKey, Decoder, EncodeError, Encoder, Message, RequestHeader, RequestKey, ResponseHeader, Str, Tree,
 };
 
-use super::context::RequestContext;
+use super::context::{Principal, RequestContext};
 use super::limits;
 
 const PRINCIPAL_VERSION: i16 = 0;
+/// The decoder counts a group once, and again for each 256 bytes of its name and of the user's.
+const PRINCIPAL_ENTRIES_MAX: usize = limits::HEADER_ENTRIES_MAX + 8 * GROUPS_MAX;
+
+/// Kafka's `DefaultPrincipalData` with Ottla's tag. Other tags are skipped: Strimzi's 575 holds the client's token.
+#[derive(Message, Clone, Debug, PartialEq)]
+#[message(data, versions = "0", flexible = "0+")]
+struct ForwardedPrincipal {
+    r#type: Str,
+    name: Str,
+    token_authenticated: bool,
+    #[field(versions = "0+", tag = 10000)]
+    groups: Vec<Str>,
+}
 
 /// Wraps a client's request and its header in an Envelope. `body` is the request without its header.
 pub fn seal(context: &RequestContext, body: &Bytes) -> Result<EnvelopeRequest, EncodeError> {
@@ -32,7 +45,10 @@ pub fn seal(context: &RequestContext, body: &Bytes) -> Result<EnvelopeRequest, E
     request_data.extend_from_slice(body);
     let mut request_principal = BytesMut::new();
     request_principal.put_i16(PRINCIPAL_VERSION);
-    request_principal.extend_from_slice(&context.principal.encode_to_bytes(PRINCIPAL_VERSION)?);
+    let Principal { r#type, name, token_authenticated, groups } = Principal::clone(&context.principal);
+    let groups = groups.into_iter().map(Str::from).collect();
+    let principal = ForwardedPrincipal { r#type, name, token_authenticated, groups };
+    request_principal.extend_from_slice(&principal.encode_to_bytes(PRINCIPAL_VERSION)?);
     let client_host_address = match context.peer.ip() {
         IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
         IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
@@ -102,11 +118,13 @@ pub fn address_of(bytes: &[u8]) -> Option<IpAddr> {
 }
 
 /// Decodes a principal in the format of Kafka's default principal builder.
-fn principal_of(bytes: Bytes) -> Option<DefaultPrincipalData> {
+fn principal_of(bytes: Bytes) -> Option<Principal> {
     let mut d = Decoder::new(bytes);
-    d.limit_entries(limits::HEADER_ENTRIES_MAX);
+    d.limit_entries(PRINCIPAL_ENTRIES_MAX);
     let version = d.i16().ok().filter(|version| *version == PRINCIPAL_VERSION)?;
-    DefaultPrincipalData::decode(&mut d, version).ok()
+    let ForwardedPrincipal { r#type, name, token_authenticated, groups } =
+        Message::decode(&mut d, version).ok()?;
+    Some(Principal { r#type, name, token_authenticated, groups: groups.iter().map(Str::to_string).collect() })
 }
 
 #[cfg(test)]
@@ -138,12 +156,30 @@ mod tests {
         assert_eq!(principal_of(principal.slice(1..)), None, "an unknown version is rejected");
         assert_eq!(principal_of(principal.slice(..9)), None);
 
-        let alice =
-            DefaultPrincipalData { r#type: "User".into(), name: "alice".into(), token_authenticated: true };
+        let alice = Principal {
+            groups: Vec::new(),
+            r#type: "User".into(),
+            name: "alice".into(),
+            token_authenticated: true,
+        };
         let context = RequestContext { principal: Arc::new(alice), ..context };
         let principal = seal(&context, &Bytes::new()).unwrap().request_principal.unwrap();
         assert_eq!(&principal[..], b"\0\0\x05User\x06alice\x01\0");
         assert_eq!(principal_of(principal).as_ref(), Some(&*context.principal));
         assert_eq!(address_of(&sealed.client_host_address), Some(context.peer.ip()));
+
+        let largest =
+            Principal { groups: vec!["g".repeat(512); GROUPS_MAX], ..Principal::clone(&context.principal) };
+        let context = RequestContext { principal: Arc::new(largest), ..context };
+        let principal = seal(&context, &Bytes::new()).unwrap().request_principal.unwrap();
+        assert_eq!(principal_of(principal).as_ref(), Some(&*context.principal));
+    }
+
+    #[test]
+    fn groups_are_read_from_tag_10000_and_the_token_in_tag_575_is_skipped() {
+        let bytes = b"\0\0\x05User\x04ann\0\x02\xbf\x04\x06secret\x90\x4e\x05\x02\x04ops";
+        let principal = principal_of(Bytes::from_static(bytes)).unwrap();
+        assert_eq!((&*principal.name, &principal.groups[..]), ("ann", &["ops".to_owned()][..]));
+        assert!(!format!("{principal:?}").contains("secret"));
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_metadata::broker_key;
 use ottla_metadata::configs::BrokerKey;
@@ -12,6 +13,7 @@ use ottla_protocol::api::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
 };
 use ottla_runtime::clock;
+use ottla_runtime::log_limit::LogLimit;
 use ottla_tier::METADATA_TOPIC;
 use parking_lot::Mutex;
 
@@ -148,6 +150,7 @@ impl RecentErrors {
 
 /// Logs the results of a creation. Failures are only logged, because the client that needs the topic retries.
 fn log_outcome(outcome: &Outcome) {
+    static VIOLATIONS: LogLimit<String> = LogLimit::with_keys_max(Duration::from_secs(10), 20);
     match outcome {
         Err(error) => tracing::warn!(%error, "cannot create topics"),
         Ok(response) => {
@@ -157,6 +160,7 @@ fn log_outcome(outcome: &Outcome) {
                         tracing::info!(topic = %topic.name, "created a topic on first use")
                     }
                     ErrorCode::TopicAlreadyExists => {}
+                    ErrorCode::PolicyViolation if !VIOLATIONS.is_due(topic.name.to_string()) => {}
                     error => {
                         let reason = topic.error_message.as_deref();
                         tracing::warn!(topic = %topic.name, %error, reason, "cannot create a topic on first use");

@@ -140,3 +140,35 @@ fn protection_among_the_jvm_options_stops_the_start() {
         Ok(vec![])
     );
 }
+
+#[test]
+fn misplaced_or_invalid_config_of_groups_policies_and_iam_stops_the_start() {
+    for (line, expected) in [
+        ("sasl.oauthbearer.group.claim.name=groups", "write sasl.oauthbearer.groups.claim.name"),
+        (
+            "listener.name.sasl_in.sasl.oauthbearer.groups.claim=groups",
+            "sasl_in.sasl.oauthbearer.groups.claim.name",
+        ),
+        ("sasl.oauthbearer.groups.prefx=a", "write sasl.oauthbearer.groups.prefix"),
+        ("mirror.aws.allowed.host=a", "write mirror.aws.allowed.hosts"),
+        ("mirror.aws.allowed.hosts=(", "invalid regular expression"),
+        ("topic.policies.prod.delete=deny", "ottla configs set broker default"),
+        ("topic.policy.prod.delete=deny", "ottla configs set broker default"),
+        ("create.topic.policy.class.name=x.Policy", "topic.policies"),
+    ] {
+        let error = load(line).map(drop).unwrap_err();
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+}
+
+#[test]
+fn node_that_is_only_a_broker_starts_with_policy_classes_and_strimzis_principal_builder() {
+    let builder = "principal.builder.class=io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder";
+    let overrides = format!(
+        "process.roles=broker listeners=PLAINTEXT://127.0.0.1:1 {builder} listener.name.plaintext.{builder} \
+         create.topic.policy.class.name=x.Policy alter.config.policy.class.name=x.Policy"
+    );
+    let (_, warnings) = super::load(None, &Vec::from_iter(overrides.split(' ').map(String::from))).unwrap();
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    assert!(warnings.iter().all(|it| it.contains("policy.class.name is ignored")), "{warnings:?}");
+}

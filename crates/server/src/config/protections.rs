@@ -1,6 +1,8 @@
 //! The configs of a node that restrict access or choose where data is stored.
 
 use ottla_metadata::configs::split_listener_prefix;
+use ottla_metadata::topic_policies;
+use ottla_settings::Unapplied;
 use ottla_settings::value::is_off;
 
 use super::properties::Properties;
@@ -24,12 +26,15 @@ pub(super) const RESTRICTIONS: &[&str] = &[
     "max.connections",
     "max.connections.per.ip",
     "max.connections.per.ip.overrides",
+    "mirror.aws.allowed.hosts",
     "principal.builder.class",
     "sasl.enabled.mechanisms",
     "sasl.jaas.config",
     "sasl.kerberos.principal.to.local.rules",
     "sasl.oauthbearer.expected.audience",
     "sasl.oauthbearer.expected.issuer",
+    "sasl.oauthbearer.groups.claim.name",
+    "sasl.oauthbearer.groups.prefix",
     "sasl.oauthbearer.jwks.endpoint.url",
     "sasl.oauthbearer.jwt.validator.class",
     "sasl.server.callback.handler.class",
@@ -48,7 +53,7 @@ pub(super) const RESTRICTIONS: &[&str] = &[
 pub(super) const ALLOW_LISTS: [&str; 2] = ["allowlist.pattern", "allowed.paths"];
 
 /// The names that other distributions, images and clients have for a protection, each before Kafka's.
-pub(super) const ALIASES: [(&str, &str); 13] = [
+pub(super) const ALIASES: [(&str, &str); 14] = [
     ("authorizer", "authorizer.class.name"),
     ("authorizer.class", "authorizer.class.name"),
     ("client.auth", "ssl.client.auth"),
@@ -57,6 +62,7 @@ pub(super) const ALIASES: [(&str, &str); 13] = [
     ("logs.dir", "log.dirs"),
     ("metadata.dir", "metadata.log.dir"),
     ("principal.builder.class.name", "principal.builder.class"),
+    ("sasl.oauthbearer.groups.claim", "sasl.oauthbearer.groups.claim.name"),
     ("ssl.ca.location", "ssl.truststore.location"),
     ("ssl.client.authentication", "ssl.client.auth"),
     ("ssl.crl.enable", "ssl.crl.location"),
@@ -70,9 +76,19 @@ pub(super) fn is_protection(name: &str) -> bool {
     match split_listener_prefix(name) {
         (Some(_), _) => RESTRICTIONS.iter().any(ends_with),
         (None, _) => {
-            RESTRICTIONS.contains(&name) || DIRECTORIES.contains(&name) || ALLOW_LISTS.iter().any(ends_with)
+            RESTRICTIONS.contains(&name)
+                || DIRECTORIES.contains(&name)
+                || ALLOW_LISTS.iter().any(ends_with)
+                || topic_policies::is_meant(name)
         }
     }
+}
+
+/// Returns the topic policies in a node's own configs, where they would have no effect.
+pub(super) fn static_policies(properties: &Properties) -> impl Iterator<Item = Unapplied> {
+    const REMEDY: &str = "a topic policy is a dynamic config; remove it here, and set it with `ottla configs set broker default`";
+    let policies = properties.iter().filter(|it| topic_policies::is_meant(&it.name));
+    policies.map(|it| Unapplied::new(&it.place, &it.name, REMEDY))
 }
 
 /// Returns whether setting `name` to `value` would turn off a check that a node with `properties` makes. Such a value

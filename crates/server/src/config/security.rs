@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_auth::Secret;
+use ottla_auth::{JavaPattern, Secret};
 use ottla_metadata::broker_key;
-use ottla_metadata::configs::{self, BrokerKey, ConfigDef, Layers};
+use ottla_metadata::configs::{self, BrokerKey, ConfigDef, ConfigMap, Layers};
 use ottla_providers::Providers;
 
 use super::listeners::SecurityProtocol;
@@ -21,6 +21,9 @@ const PER_NODE: &str = "sasl.mechanism.";
 
 const CLIENT_AUTH: &str = broker_key!("ssl.client.auth").name();
 const PRINCIPAL_BUILDER: BrokerKey<String> = broker_key!("principal.builder.class");
+/// It names principals like the default builder, and adds the token for authorizers that Ottla does not have.
+const STRIMZI_BUILDER: &str = "io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder";
+const AWS_ALLOWED_HOSTS: &str = broker_key!("mirror.aws.allowed.hosts").name();
 const TOKEN_SECRET: &str = broker_key!("delegation.token.secret.key").name();
 pub const INTER_BROKER_MECHANISM: BrokerKey<String> = broker_key!("sasl.mechanism.inter.broker.protocol");
 pub const CONTROLLER_MECHANISM: BrokerKey<String> = broker_key!("sasl.mechanism.controller.protocol");
@@ -86,15 +89,36 @@ impl ListenerConfigs {
         Self(kept.chain(stores).map(|(name, value)| (name.clone(), value.clone())).collect())
     }
 
+    /// Returns a config of the tokens' groups that is set here, and not to the same value in `opened`.
+    pub fn changed_groups_config(&self, opened: &Self) -> Option<&str> {
+        let mut changed = self.0.iter().filter(|(name, value)| opened.0.get(*name) != Some(value));
+        changed.find_map(|(name, _)| name.contains("sasl.oauthbearer.groups.").then_some(name.as_str()))
+    }
+
     /// Returns a message if the listener names a principal builder other than Kafka's default.
     pub fn check_principal_builder(&self) -> Result<(), String> {
-        match self.value(PRINCIPAL_BUILDER) == Some(PRINCIPAL_BUILDER.default_value()) {
+        match self
+            .value(PRINCIPAL_BUILDER)
+            .is_some_and(|class| is_default_builder(PRINCIPAL_BUILDER.name(), &class))
+        {
             true => Ok(()),
             false => Err(format!(
                 "{PRINCIPAL_BUILDER}: Java classes cannot be loaded; only the default is available"
             )),
         }
     }
+}
+
+/// Returns whether a config names a principal builder that counts as Kafka's default.
+pub(super) fn is_default_builder(name: &str, class: &str) -> bool {
+    name == PRINCIPAL_BUILDER.name()
+        && [STRIMZI_BUILDER, &PRINCIPAL_BUILDER.default_value()].contains(&class.trim())
+}
+
+/// Compiles `mirror.aws.allowed.hosts`, which only the node's file can set.
+pub fn aws_allowed_hosts(static_broker: &ConfigMap) -> Result<Option<JavaPattern>, String> {
+    let pattern = static_broker.get(AWS_ALLOWED_HOSTS).map(|it| it.trim()).filter(|it| !it.is_empty());
+    pattern.map(JavaPattern::new).transpose().map_err(|error| error.to_string())
 }
 
 /// Returns the prefix of the configs of a listener.
@@ -144,6 +168,9 @@ pub(super) fn may_be_secured(properties: &Properties) -> bool {
 /// Calls `reject` with the config and the reason for each broken rule.
 pub(super) fn check(config: &ServerConfig, reject: &mut dyn FnMut(&str, String)) {
     let layers = config.layers();
+    if let Err(why) = aws_allowed_hosts(&layers.static_broker) {
+        reject(AWS_ALLOWED_HOSTS, why);
+    }
     for (listener, protocol) in used_listeners(config) {
         // Static values are already resolved, so this cannot fail.
         let Ok(own) = ListenerConfigs::new(&layers, listener, protocol) else { continue };

@@ -12,6 +12,9 @@ use super::{security, tiering};
 /// The configs besides those of TLS and SASL that are honoured with the prefix `listener.name.<listener>.`.
 const PER_LISTENER: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 
+/// The classes that only Apache Kafka's controllers load.
+const POLICY_CLASSES: [&str; 2] = ["alter.config.policy.class.name", "create.topic.policy.class.name"];
+
 /// The only `replica.selector.class` that is built in.
 const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
@@ -66,11 +69,21 @@ pub(super) fn reject_unsupported(properties: &Properties, problems: &mut Vec<Str
         let (Support::Rejected(reason), Some(property)) = (def.support, properties.get(def.name)) else {
             continue;
         };
+        if security::is_default_builder(def.name, &property.value) || is_unused_policy(properties, def.name) {
+            continue;
+        }
         // An empty class name is the same as no class.
         if def.parse(&property.value).ok() != def.parse(def.default.unwrap_or_default()).ok() {
             problems.push(format!("{property}: {reason}"));
         }
     }
+}
+
+/// Returns whether a config names a policy class on a node that is only a broker.
+fn is_unused_policy(properties: &Properties, name: &str) -> bool {
+    POLICY_CLASSES.contains(&name)
+        && properties.value(name).is_some_and(|class| !class.trim().is_empty())
+        && properties.value("process.roles").is_some_and(|roles| !roles.contains("controller"))
 }
 
 /// Returns whether the value of a node's config matters, because it is honoured or can be rejected.
@@ -95,6 +108,9 @@ pub(super) fn warnings(config: &ServerConfig, properties: &Properties) -> Vec<St
             None if POLICY_CONFIGS.contains(&name.as_str()) && config.authorizer.is_none() => {
                 warnings.push(format!("{place}: {name} has no effect without authorizer.class.name"));
             }
+            _ if is_unused_policy(properties, name) => warnings.push(format!(
+                "{place}: {name} is ignored, because only controllers apply policies; Ottla's use topic.policies.*"
+            )),
             _ if has_effect(name) || is_provider_config(name) => (),
             None if tiering::is_manager_config(properties, name) => {
                 // Without tiering, the warning about the store covers the managers' configs.

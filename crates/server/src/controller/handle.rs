@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
+use std::time::Duration;
 
 use ottla_commit_log::SyncOutcome;
 use ottla_controller::{Controller, MutationBudget, Outcome, WatchEvent, kraft_version_rejected};
@@ -46,6 +47,7 @@ use ottla_protocol::api::unregister_controller::{UnregisterControllerRequest, Un
 use ottla_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_raft::{Failure, Raft, Replicas, Request, RequestId, VoterSet};
+use ottla_runtime::log_limit::LogLimit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::events::RetainedLog;
@@ -193,6 +195,14 @@ pub struct ControllerHandle {
     places: Arc<Semaphore>,
     kraft_version: Arc<AtomicI16>,
     leader: watch::Receiver<QuorumLeader>,
+}
+
+/// Logs why topic policies have rejected a request, because many clients do not show the message.
+fn log_policy_violations(controller: &mut Controller) {
+    static WARNINGS: LogLimit<String> = LogLimit::with_keys_max(Duration::from_secs(10), 20);
+    for reason in controller.take_policy_violations().into_iter().filter(|it| WARNINGS.is_due(it.clone())) {
+        tracing::warn!(reason, "a topic policy has rejected a request");
+    }
 }
 
 macro_rules! requests {
@@ -446,6 +456,11 @@ impl ControllerHandle {
         atomicity: Atomicity,
         decide: impl FnOnce(Millis, &mut Controller) -> Outcome<R> + Send + 'static,
     ) -> Result<R, ControllerError> {
+        let decide = |now, controller: &mut Controller| {
+            let outcome = decide(now, controller);
+            log_policy_violations(controller);
+            outcome
+        };
         let (message, response) = decision(recipient, atomicity, decide);
         match recipient {
             Recipient::Client => self.send_limited(message)?,

@@ -10,8 +10,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_login::Identity;
 use ottla_model::Millis;
-use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{ApiKey, RequestKey};
 use ottla_runtime::{clock, loops};
 use ottla_transport::{Admission, Admitted, Connection, FairSemaphore, FirstMessage, Holder, WhenFull};
@@ -21,7 +21,7 @@ use super::limits::Scope;
 use super::login_failure::{Cause, Failure, FailureLog};
 use super::sasl::{Authenticated, LARGE_LOGINS_MAX, LOGIN_PROTECTION, Login, Request};
 use super::stopping::Stopping;
-use crate::api::{self, ListenerContext};
+use crate::api::{self, ListenerContext, Principal};
 use crate::config::security::FAILURE_DELAY;
 use crate::counters::{Counter, Software, Usage};
 use crate::security::ListenerSecurity;
@@ -65,7 +65,7 @@ pub struct LoginUsage {
 
 /// The identity of a connection's peer.
 pub struct Credentials {
-    pub principal: Arc<DefaultPrincipalData>,
+    pub principal: Arc<Principal>,
     /// Set if the identity expires.
     pub session: Option<Box<SaslSession>>,
     /// Set if the client has named its software before a SASL login.
@@ -94,8 +94,8 @@ impl Credentials {
     }
 }
 
-fn principal(name: &str, token_authenticated: bool) -> Arc<DefaultPrincipalData> {
-    Arc::new(DefaultPrincipalData { r#type: "User".into(), name: name.into(), token_authenticated })
+fn principal(Identity { user, groups, is_token, .. }: Identity) -> Arc<Principal> {
+    Arc::new(Principal { r#type: "User".into(), name: user.into(), token_authenticated: is_token, groups })
 }
 
 impl Gate {
@@ -233,11 +233,11 @@ impl Gate {
         let subject = ottla_tls::subject_name(certificate)
             .ok_or_else(|| Failure::new(Cause::Tls, "cannot read the subject of the client's certificate"))?;
         let name = self.security.principals.map(&subject).map_err(|error| Failure::new(Cause::Tls, error))?;
-        Ok(Credentials { principal: principal(&name, false), session: None, software: None })
+        Ok(Credentials { principal: principal(Identity::user(name)), session: None, software: None })
     }
 
     fn credentials(self: &Arc<Self>, login: Authenticated, renewed: Option<Millis>) -> Credentials {
-        let principal = principal(&login.identity.user, login.identity.is_token);
+        let principal = principal(login.identity.clone());
         let session = login.expires.map(|_| Box::new(SaslSession { gate: Arc::clone(self), login, renewed }));
         Credentials { principal, session, software: None }
     }

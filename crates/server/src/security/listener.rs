@@ -46,8 +46,9 @@ impl ListenerSecurity {
             protocol.is_tls().then(|| ServerTls::load(scope.tls_settings(&configs)?, usage).map_err(text));
         let tls = tls.transpose()?;
         let lookup = |name: &str| scope.sources.login_config(&scope.listener, &configs, name);
-        let sasl =
-            protocol.is_sasl().then(|| ServerLogin::new(&scope.listener, &lookup, &scope.sources.system));
+        let sasl = protocol.is_sasl().then(|| {
+            ServerLogin::with_origin(&scope.listener, &lookup, &scope.sources.system, scope.jaas_origin())
+        });
         let sasl = sasl.transpose().map_err(|error| scope.login_error(error))?;
         let session_ms_max = |mechanism: &String| {
             let own = configs.get(&format!("{}.{REAUTH_MS}", mechanism.to_ascii_lowercase()));
@@ -81,6 +82,12 @@ impl ListenerSecurity {
 
     /// Checks that the stores of `scope` can replace the current ones.
     pub(super) fn validate_stores(&self, scope: &Scope) -> Result<(), String> {
+        // Accepting it would leave the operator believing that the groups' denials apply.
+        if self.sasl.is_some()
+            && let Some(name) = scope.configs()?.changed_groups_config(&self.configs)
+        {
+            return Err(format!("{name} cannot change on an open listener; set it in the properties file"));
+        }
         let Some(tls) = &self.tls else { return Ok(()) };
         // Accepting it would leave the operator believing that its certificates are rejected.
         let lists = scope.configs()?.get(CRL_LOCATION);

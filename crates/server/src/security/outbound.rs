@@ -93,7 +93,8 @@ impl Outbound {
             .then(|| ClientTls::load_for_node(scope.tls_settings(&configs)?, usage).map_err(text));
         let tls = tls.transpose()?.map(Arc::new);
         let lookup = |name: &str| sources.login_config(&self.listener, &configs, name);
-        let login = || ClientLogin::for_node(&self.listener, &mechanism, &lookup, system);
+        let login =
+            || ClientLogin::for_node(&self.listener, &mechanism, &lookup, system, scope.jaas_origin());
         let sasl = protocol.is_sasl().then(login).transpose().map_err(|error| scope.login_error(error));
         let sasl = sasl.map_err(|error| format!("{}={mechanism}: {error}", names.mechanism))?;
         self.network.set_security(ottla_rpc::Security { tls: tls.clone(), sasl, names });

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_login::{ConfigError, SystemProperties};
+use ottla_login::{ConfigError, Origin, SystemProperties};
 use ottla_metadata::configs::{ConfigMap, Layers, split_listener_prefix};
 use ottla_providers::Providers;
 use ottla_tls::{Side, TlsSettings};
@@ -111,6 +111,17 @@ impl Scope {
     /// Returns the listener's configs.
     pub fn configs(&self) -> Result<ListenerConfigs, String> {
         ListenerConfigs::new(&self.layers, &self.listener, self.protocol)
+    }
+
+    /// Returns whether the listener's JAAS entry for OAUTHBEARER is a dynamic config.
+    pub fn jaas_origin(&self) -> Origin {
+        let name = listener_prefix(&self.listener) + "oauthbearer.sasl.jaas.config";
+        let dynamic = [&self.layers.dynamic_default, &self.layers.dynamic_broker];
+        if dynamic.iter().any(|layer| layer.contains_key(name.as_str())) {
+            Origin::Request
+        } else {
+            Origin::Operator
+        }
     }
 
     /// Returns the text of an error in the SASL configs. It quotes no JAAS entry if one of them refers to a provider.

@@ -6,8 +6,8 @@ use ottla_auth::sasl::oauthbearer::{UnsecuredLogin, check_extensions};
 use ottla_auth::{LoginModule, quote};
 
 use crate::configs::{Configs, elements};
-use crate::jaas::{Jaas, OAUTH_LOGIN_HANDLER};
-use crate::oauth::{self, Source, TOKEN_URL, Tokens};
+use crate::jaas::{Jaas, OAUTH_LOGIN_HANDLER, STRIMZI_LOGIN_HANDLER};
+use crate::oauth::{self, Source, StrimziOptions, TOKEN_URL, Tokens};
 use crate::{ConfigError, LoginError, OAuthToken, TokenProvider};
 
 const METHOD: &str = "sasl.oauthbearer.method";
@@ -27,7 +27,7 @@ pub fn tokens(
             return Err(ConfigError::new(METHOD, format!("expected default or oidc, not {other:?}")));
         }
     };
-    let uses_endpoint = is_oidc || handler == Some(OAUTH_LOGIN_HANDLER);
+    let uses_endpoint = is_oidc || matches!(handler, Some(OAUTH_LOGIN_HANDLER | STRIMZI_LOGIN_HANDLER));
     // librdkafka's configs and a program's provider take the place of the JAAS file.
     let is_self_contained = is_oidc || provider.is_some() || configs.flag(UNSECURED)?;
     let jaas = match configs.listener {
@@ -44,6 +44,8 @@ pub fn tokens(
     let (source, prefix): (Source, _) = if let Some(provider) = provider {
         let failed = |error| LoginError::retriable(format!("the OAuth token provider failed: {error}"));
         (Box::new(move || provider.token().map_err(failed)), "extension_")
+    } else if handler == Some(STRIMZI_LOGIN_HANDLER) {
+        (StrimziOptions::read(configs, &module)?.token_source()?, "extension_")
     } else if uses_endpoint {
         (oauth::retriever(configs, &module)?, "extension_")
     } else {

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use ottla_auth::{LoginModule, Secret, quote};
 use ottla_model::{Backoff, text};
 use serde_json::Value;
@@ -34,17 +36,41 @@ pub struct Http {
     agent: Agent,
 }
 
+/// The timeouts of a request. Zero means none.
+#[derive(Clone, Copy)]
+pub struct Timeouts {
+    pub connect: Duration,
+    pub read: Duration,
+}
+
 impl Endpoint {
     /// Reads the URL in `config`. The `ssl.*` options of `module` apply to HTTPS.
     pub fn new(configs: &Configs<'_>, config: &str, module: &LoginModule) -> Result<Self, ConfigError> {
         let url = configs.text(config).ok_or_else(|| ConfigError::new(config, "not set"))?;
-        let check = |shown: &str| check_allowed(configs, config, "urls", &url, shown);
+        let timeouts = Timeouts {
+            connect: configs.millis("sasl.login.connect.timeout.ms", TIMEOUT_MS)?,
+            read: configs.millis("sasl.login.read.timeout.ms", TIMEOUT_MS)?,
+        };
+        Self::at(configs, config, &url, module, timeouts, &|shown| {
+            check_allowed(configs, config, "urls", &url, shown)
+        })
+    }
+
+    /// Returns the endpoint at `url`, if `check` allows it. That receives the URL in the form for messages.
+    pub fn at(
+        configs: &Configs<'_>,
+        config: &str,
+        url: &str,
+        module: &LoginModule,
+        timeouts: Timeouts,
+        check: &dyn Fn(&str) -> Result<(), ConfigError>,
+    ) -> Result<Self, ConfigError> {
         let invalid =
             || ConfigError::new(config, "expected a URL that starts with https://, http:// or file:/");
         let (scheme, rest) = url.split_once(':').ok_or_else(invalid)?;
         let scheme = scheme.to_lowercase();
         if scheme == "file" {
-            check(&url)?;
+            check(url)?;
             let path = rest
                 .strip_prefix("//localhost/")
                 .map_or_else(|| rest.into(), |path| Path::new("/").join(path));
@@ -59,9 +85,7 @@ impl Endpoint {
         let shown = format!("{scheme}://{host}{}", uri.path());
         check(&shown)?;
 
-        let timeout = |name| Ok(Some(configs.millis(name, TIMEOUT_MS)?).filter(|timeout| !timeout.is_zero()));
-        let (connect, read) =
-            (timeout("sasl.login.connect.timeout.ms")?, timeout("sasl.login.read.timeout.ms")?);
+        let [connect, read] = [timeouts.connect, timeouts.read].map(|it| (!it.is_zero()).then_some(it));
         let settings = Agent::config_builder()
             .http_status_as_error(false)
             .https_only(scheme == "https")
@@ -88,11 +112,35 @@ pub fn check_allowed(
     value: &str,
     shown: &str,
 ) -> Result<(), ConfigError> {
-    let property = format!("org.apache.kafka.sasl.oauthbearer.allowed.{kind}");
-    if configs.system.lists(&property, value).unwrap_or(configs.listener.is_none()) {
+    match configs.listener.is_none() && configs.system.get(&allow_list(kind)).is_none() {
+        true => Ok(()),
+        false => check_listed(configs, config, kind, value, shown),
+    }
+}
+
+fn allow_list(kind: &str) -> String {
+    format!("org.apache.kafka.sasl.oauthbearer.allowed.{kind}")
+}
+
+/// Fails unless the allow list `kind` is set and has `value`.
+pub fn check_listed(
+    configs: &Configs<'_>,
+    config: &str,
+    kind: &str,
+    value: &str,
+    shown: &str,
+) -> Result<(), ConfigError> {
+    let property = allow_list(kind);
+    if configs.system.lists(&property, value) == Some(true) {
         return Ok(());
     }
     Err(ConfigError::new(config, format!("{shown} is not allowed; add it to -D{property} in KAFKA_OPTS")))
+}
+
+/// Returns the value of an `Authorization` header.
+pub fn basic_authorization(id: &str, secret: &str) -> Secret {
+    let credentials = Secret::from(format!("{id}:{secret}"));
+    format!("Basic {}", STANDARD.encode(credentials.expose())).into()
 }
 
 /// Reads a text file. The error is retriable, because another program may be replacing the file.
@@ -111,9 +159,15 @@ fn read_limited(reader: impl Read) -> std::io::Result<Secret> {
 
 impl Http {
     /// Fetches a key set. Some servers, such as Kubernetes, offer it only under its own media type (RFC 7517).
-    pub fn get_keys(&self) -> Result<Secret, LoginError> {
+    pub fn get_keys(&self, authorization: Option<&Secret>) -> Result<Secret, LoginError> {
         let accepted = "application/jwk-set+json, application/json, */*;q=0.1";
-        self.body(self.agent.get(&self.uri).header("Accept", accepted).call())
+        let request = self.agent.get(&self.uri).header("Accept", accepted);
+        self.body(
+            authorization
+                .iter()
+                .fold(request, |request, it| request.header("Authorization", it.expose()))
+                .call(),
+        )
     }
 
     /// Posts a form. Redirects are not followed, because the request contains a secret.
@@ -160,6 +214,8 @@ pub struct Retries {
 }
 
 impl Retries {
+    pub const NONE: Self = Self { backoff: Duration::from_millis(1), total: Duration::ZERO };
+
     /// Reads `<prefix>.retry.backoff.ms` and `<prefix>.retry.backoff.max.ms`.
     pub fn new(configs: &Configs<'_>, prefix: &str) -> Result<Self, ConfigError> {
         let backoff =

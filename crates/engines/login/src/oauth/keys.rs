@@ -1,4 +1,4 @@
-//! A listener's JWKS, kept current. After a failed reload the previous keys stay in use.
+//! A listener's JWKS, kept current. After a failed reload the previous keys stay in use, unless they have a lifetime.
 //!
 //! A URL is fetched on the configured interval, and when a token names an unknown key. A file is read for every login,
 //! so that a removed key stops working at once, as in Apache Kafka.
@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use arc_swap::ArcSwap;
-use ottla_auth::sasl::oauthbearer::KeySet;
-use ottla_auth::{LoginModule, Secret};
+use arc_swap::ArcSwapOption;
+use ottla_auth::sasl::oauthbearer::{InvalidToken, InvalidTokenKind, KeyRules, KeySet};
+use ottla_auth::{Identity, LoginModule, Secret};
 
 use super::endpoint::{Endpoint, Retries, read_file};
 use crate::configs::Configs;
@@ -25,64 +25,100 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 pub struct Keys {
-    keys: Arc<ArcSwap<KeySet>>,
+    latest: Arc<ArcSwapOption<Loaded>>,
     is_file: bool,
     refresher: Refresher,
 }
 
+/// Where a listener's keys come from, and for how long they are used.
+pub struct KeySettings {
+    /// The config or option with the URL, for errors.
+    pub config: &'static str,
+    pub endpoint: Endpoint,
+    pub authorization: Option<Secret>,
+    pub rules: KeyRules,
+    pub interval: Duration,
+    /// The time after the last successful fetch at which the keys expire.
+    pub lifetime: Option<Duration>,
+    /// The retries of the first fetch.
+    pub retries: Retries,
+    /// Whether a failure of the first fetch is an error.
+    pub is_required: bool,
+}
+
+/// The result of the last successful fetch.
+struct Loaded {
+    keys: Arc<KeySet>,
+    document: Secret,
+    expiry: Option<Instant>,
+}
+
 impl Keys {
-    /// Loads the keys, with retries, and starts their refresh.
+    /// Loads the keys that Kafka's configs name, with retries, and starts their refresh.
     pub fn load(configs: &Configs<'_>, module: &LoginModule) -> Result<Self, ConfigError> {
-        let endpoint = Endpoint::new(configs, JWKS_URL, module)?;
-        let interval =
-            configs.millis("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?.max(INTERVAL_MIN);
-        let retries = Retries::new(configs, "sasl.oauthbearer.jwks.endpoint")?;
-        let is_file = matches!(endpoint, Endpoint::File(_));
-        let failed = |error: LoginError| ConfigError::new(JWKS_URL, error);
+        Self::start(KeySettings {
+            config: JWKS_URL,
+            endpoint: Endpoint::new(configs, JWKS_URL, module)?,
+            authorization: None,
+            rules: KeyRules::Kafka,
+            interval: configs
+                .millis("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?
+                .max(INTERVAL_MIN),
+            lifetime: None,
+            retries: Retries::new(configs, "sasl.oauthbearer.jwks.endpoint")?,
+            is_required: true,
+        })
+    }
 
-        let document =
-            if is_file { fetch(&endpoint) } else { retries.run(|| fetch(&endpoint)) }.map_err(failed)?;
-        let keys = Arc::new(ArcSwap::from_pointee(parse(&endpoint, &document).map_err(failed)?));
-        let next = (!is_file).then(|| Instant::now() + interval);
-        let mut job = Job {
-            endpoint,
-            keys: Arc::clone(&keys),
-            document,
-            interval,
-            next,
-            last_demand: None,
-            last_error: None,
+    /// Loads the keys, and starts their refresh.
+    pub fn start(settings: KeySettings) -> Result<Self, ConfigError> {
+        let KeySettings { config, retries, is_required, .. } = settings;
+        let (is_file, latest) = (matches!(settings.endpoint, Endpoint::File(_)), Arc::default());
+        let next = (!is_file).then(Instant::now);
+        let mut job =
+            Job { settings, latest: Arc::clone(&latest), next, last_demand: None, last_error: None };
+        let next = match if is_file { job.reload() } else { retries.run(|| job.reload()) } {
+            Err(error) if is_required => return Err(ConfigError::new(config, error)),
+            first => job.schedule(first.err()),
         };
-        let refresher = Refresher::start("jwks", next, move |trigger| job.run(trigger)).map_err(|error| {
-            ConfigError::new(JWKS_URL, format!("cannot start the refresh thread: {error}"))
-        })?;
-        Ok(Self { keys, is_file, refresher })
+        let refresher = Refresher::start("jwks", next, move |trigger| job.run(trigger))
+            .map_err(|error| ConfigError::new(config, format!("cannot start the refresh thread: {error}")))?;
+        Ok(Self { latest, is_file, refresher })
     }
 
-    /// Returns the keys for a login.
-    pub async fn current(&self) -> Arc<KeySet> {
-        if self.is_file {
-            self.refresher.demand().await;
-        }
-        self.keys.load_full()
-    }
-
-    /// Returns the keys after a login found its key missing from [`Self::current`].
-    pub async fn reload(&self) -> Arc<KeySet> {
+    /// Validates a token with the current keys, and again after a reload if its key is missing.
+    pub async fn validate(
+        &self,
+        validate: impl Fn(&KeySet) -> Result<Identity, InvalidToken>,
+    ) -> Result<Identity, InvalidToken> {
         if !self.is_file {
-            self.refresher.demand().await;
+            match self.current().and_then(|keys| validate(&keys)) {
+                Err(invalid) if invalid.kind == InvalidTokenKind::UnknownKey => {}
+                result => return result,
+            }
         }
-        self.keys.load_full()
+        self.refresher.demand().await;
+        validate(&*self.current()?)
+    }
+
+    fn current(&self) -> Result<Arc<KeySet>, InvalidToken> {
+        let cause = match self.latest.load().as_deref() {
+            Some(it) if it.expiry.is_none_or(|expiry| Instant::now() < expiry) => {
+                return Ok(Arc::clone(&it.keys));
+            }
+            Some(_) => {
+                "the JWKS has expired, because no refresh has succeeded within oauth.jwks.expiry.seconds"
+            }
+            None => "the JWKS has not been loaded yet",
+        };
+        Err(InvalidToken { cause: cause.to_owned(), kind: InvalidTokenKind::UnknownKey })
     }
 }
 
 /// The state of the refresh thread.
 struct Job {
-    endpoint: Endpoint,
-    keys: Arc<ArcSwap<KeySet>>,
-    /// The text of the current keys.
-    document: Secret,
-    interval: Duration,
+    settings: KeySettings,
+    latest: Arc<ArcSwapOption<Loaded>>,
     /// The next scheduled fetch. A file has none.
     next: Option<Instant>,
     last_demand: Option<Instant>,
@@ -100,39 +136,54 @@ impl Job {
         if is_limited {
             self.last_demand = Some(Instant::now());
         }
+        self.schedule(error)
+    }
+
+    /// Logs a fetch's error, and returns the time of the next fetch.
+    fn schedule(&mut self, error: Option<LoginError>) -> Option<Instant> {
+        let KeySettings { interval, lifetime, .. } = self.settings;
         if let Some(error) = error.as_ref().filter(|_| error != self.last_error) {
-            tracing::warn!(%error, "cannot reload the JWKS; the previous keys stay in use");
+            match (self.latest.load().is_some(), lifetime) {
+                (false, _) => {
+                    tracing::warn!(%error, "cannot load the JWKS; OAuth logins fail until it is loaded")
+                }
+                (true, None) => {
+                    tracing::warn!(%error, "cannot reload the JWKS; the previous keys stay in use")
+                }
+                (true, Some(_)) => {
+                    tracing::warn!(%error, "cannot reload the JWKS; the previous keys will expire")
+                }
+            }
         }
-        let wait = if error.is_some() { self.interval.min(RETRY_INTERVAL) } else { self.interval };
+        let wait = if error.is_some() { interval.min(RETRY_INTERVAL) } else { interval };
         self.last_error = error;
         self.next = self.next.map(|_| Instant::now() + wait);
         self.next
     }
 
-    fn reload(&mut self) -> Result<(), LoginError> {
-        let document = fetch(&self.endpoint)?;
-        if document != self.document {
-            self.keys.store(Arc::new(parse(&self.endpoint, &document)?));
-            self.document = document;
-        }
+    fn reload(&self) -> Result<(), LoginError> {
+        let KeySettings { endpoint, authorization, rules, lifetime, .. } = &self.settings;
+        let document = match endpoint {
+            Endpoint::File(path) => read_file(path),
+            Endpoint::Http(http) => http.get_keys(authorization.as_ref()),
+        }?;
+        let keys = match self.latest.load_full() {
+            Some(previous) if previous.document == document => Arc::clone(&previous.keys),
+            _ => Arc::new(parse(endpoint, &document, *rules)?),
+        };
+        let expiry = lifetime.map(|lifetime| Instant::now() + lifetime);
+        self.latest.store(Some(Arc::new(Loaded { keys, document, expiry })));
         Ok(())
     }
 }
 
-fn fetch(endpoint: &Endpoint) -> Result<Secret, LoginError> {
-    match endpoint {
-        Endpoint::File(path) => read_file(path),
-        Endpoint::Http(http) => http.get_keys(),
-    }
-}
-
-fn parse(endpoint: &Endpoint, document: &Secret) -> Result<KeySet, LoginError> {
+fn parse(endpoint: &Endpoint, document: &Secret, rules: KeyRules) -> Result<KeySet, LoginError> {
     let source = match endpoint {
         Endpoint::File(path) => path.display().to_string(),
         Endpoint::Http(http) => http.shown.clone(),
     };
-    let keys =
-        KeySet::parse(document.expose()).map_err(|error| LoginError::fatal(format!("{source}: {error}")))?;
+    let keys = KeySet::parse_with(document.expose(), rules)
+        .map_err(|error| LoginError::fatal(format!("{source}: {error}")))?;
     if keys.is_empty() {
         tracing::warn!(source, "the JWKS has no usable signature key, so every OAuth login will fail");
     }

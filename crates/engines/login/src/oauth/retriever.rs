@@ -3,13 +3,11 @@
 use std::path::{self, PathBuf};
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use ottla_auth::sasl::oauthbearer::unverified_expiry;
 use ottla_auth::{LoginModule, Secret};
 use serde_json::Value;
 
-use super::endpoint::{Endpoint, Http, Retries, check_allowed, read_file};
+use super::endpoint::{Endpoint, Http, Retries, basic_authorization, check_allowed, read_file};
 use super::tokens::{OAuthToken, Source};
 use crate::configs::{Configs, standard_class};
 use crate::{ConfigError, LoginError};
@@ -44,32 +42,30 @@ pub fn retriever(configs: &Configs<'_>, module: &LoginModule) -> Result<Source, 
     class("sasl.oauthbearer.jwt.validator.class", VALIDATORS)?;
 
     match Endpoint::new(configs, TOKEN_URL, module)? {
-        Endpoint::File(path) => {
-            // Nodes accept only JWTs from each other, but other services have formats of their own.
-            let may_be_opaque = configs.listener.is_none();
-            let read = move || {
-                let text = read_file(&path)?;
-                let token = text.expose().trim();
-                let opaque = (may_be_opaque && !token.is_empty()).then(|| super::now() + OPAQUE_TOKEN_MS);
-                let lacking = if may_be_opaque { "token" } else { "JWT with a claim exp" };
-                let invalid = || LoginError::retriable(format!("{} has no {lacking}", path.display()));
-                let expiry = unverified_expiry(token).or(opaque).ok_or_else(invalid)?;
-                Ok(OAuthToken::expiring_at(token.into(), expiry))
-            };
-            read().map_err(|error: LoginError| ConfigError::new(TOKEN_URL, error))?;
-            Ok(Box::new(read))
-        }
-        Endpoint::Http(http) => {
-            let request = Request::new(configs, module, retriever)?;
-            let retries = Retries::new(configs, "sasl.login")?;
-            let retries = Retries { total: retries.total.min(RETRY_TIME_MAX), ..retries };
-            Ok(Box::new(move || retries.run(|| request.send(&http))))
-        }
+        Endpoint::File(path) => file_source(configs, TOKEN_URL, path),
+        Endpoint::Http(http) => Request::new(configs, module, retriever)?.into_source(configs, http),
     }
 }
 
+/// Returns the source that reads each token from the file which `config` names.
+pub fn file_source(configs: &Configs<'_>, config: &str, path: PathBuf) -> Result<Source, ConfigError> {
+    // Nodes accept only JWTs from each other, but other services have formats of their own.
+    let may_be_opaque = configs.listener.is_none();
+    let read = move || {
+        let text = read_file(&path)?;
+        let token = text.expose().trim();
+        let opaque = (may_be_opaque && !token.is_empty()).then(|| super::now() + OPAQUE_TOKEN_MS);
+        let lacking = if may_be_opaque { "token" } else { "JWT with a claim exp" };
+        let invalid = || LoginError::retriable(format!("{} has no {lacking}", path.display()));
+        let expiry = unverified_expiry(token).or(opaque).ok_or_else(invalid)?;
+        Ok(OAuthToken::expiring_at(token.into(), expiry))
+    };
+    read().map_err(|error: LoginError| ConfigError::new(config, error))?;
+    Ok(Box::new(read))
+}
+
 /// A token request: the client credentials grant (RFC 6749, section 4.4), or an assertion (RFC 7523).
-struct Request {
+pub struct Request {
     authorization: Option<Secret>,
     /// The encoded form. With an assertion, it ends with the name of the assertion's field.
     form: String,
@@ -130,12 +126,28 @@ impl Request {
         let secret = Secret::from(secret.ok_or_else(|| missing(SECRET, "clientSecret"))?);
         // By default Kafka sends all three values as they are, so its users may have encoded them.
         let encode = if configs.flag("sasl.oauthbearer.header.urlencode")? { encode } else { str::to_owned };
-        let credentials = Secret::from(format!("{}:{}", encode(&id), encode(secret.expose())));
         Ok(Self {
-            authorization: Some(format!("Basic {}", STANDARD.encode(credentials.expose())).into()),
+            authorization: Some(basic_authorization(&encode(&id), &encode(secret.expose()))),
             form: format!("grant_type=client_credentials{}", field("scope", scope.as_deref().map(encode))),
             assertion: None,
         })
+    }
+
+    /// Returns a client credentials grant with further `fields`. All values are encoded, as RFC 6749 demands.
+    pub fn with_secret(id: &str, secret: &str, fields: &[(&str, Option<&str>)]) -> Self {
+        let fields = fields.iter().filter_map(|(name, value)| Some(format!("&{name}={}", encode((*value)?))));
+        Self {
+            authorization: Some(basic_authorization(&encode(id), &encode(secret))),
+            form: format!("grant_type=client_credentials{}", fields.collect::<String>()),
+            assertion: None,
+        }
+    }
+
+    /// Returns the source that sends this request for each token.
+    pub fn into_source(self, configs: &Configs<'_>, http: Http) -> Result<Source, ConfigError> {
+        let retries = Retries::new(configs, "sasl.login")?;
+        let retries = Retries { total: retries.total.min(RETRY_TIME_MAX), ..retries };
+        Ok(Box::new(move || retries.run(|| self.send(&http))))
     }
 
     fn send(&self, http: &Http) -> Result<OAuthToken, LoginError> {

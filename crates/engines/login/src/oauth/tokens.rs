@@ -25,7 +25,7 @@ const REFRESH_MS_MAX: i64 = 24 * 3_600_000;
 #[derive(Clone, Debug)]
 pub struct OAuthToken {
     value: Secret,
-    expiry: Millis,
+    pub(crate) expiry: Millis,
     extensions: Vec<(String, String)>,
 }
 

@@ -3,23 +3,31 @@
 use ottla_auth::Identity;
 use ottla_auth::sasl::Rejection;
 use ottla_auth::sasl::oauthbearer::{
-    ClientFirst, InvalidToken, InvalidTokenKind, JwtValidator, UnsecuredValidator,
+    ClaimPath, ClientFirst, GROUP_BYTES_MAX, GroupsClaim, InvalidToken, JwtValidator, StrimziValidator,
+    UnsecuredValidator,
 };
 use ottla_model::Millis;
 
 use crate::ConfigError;
 use crate::configs::{Configs, KAFKA_PACKAGE, elements, standard_class};
 use crate::jaas::Jaas;
-use crate::oauth::{JWKS_URL, Keys};
+use crate::oauth::{JWKS_URL, Keys, StrimziOptions};
 
 const SIGNED_HANDLER: &str = "oauthbearer.OAuthBearerValidatorCallbackHandler";
+const STRIMZI_HANDLER: &str = "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler";
+const GROUPS_CLAIM: &str = "sasl.oauthbearer.groups.claim.name";
+const GROUPS_PREFIX: &str = "sasl.oauthbearer.groups.prefix";
 
 /// The supported values of `sasl.server.callback.handler.class`.
-pub const HANDLERS: [&str; 2] =
-    [SIGNED_HANDLER, "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"];
+pub const HANDLERS: [&str; 3] = [
+    SIGNED_HANDLER,
+    "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+    STRIMZI_HANDLER,
+];
 
 pub enum Verifier {
     Signed(JwtValidator, Keys),
+    Strimzi(StrimziValidator, Keys),
     Unsecured(UnsecuredValidator),
 }
 
@@ -30,8 +38,26 @@ impl Verifier {
         if handler == Some(SIGNED_HANDLER) {
             return Ok(Self::Signed(jwt_validator(configs)?, Keys::load(configs, module)?));
         }
+        if handler == Some(STRIMZI_HANDLER) {
+            for name in ["sasl.oauthbearer.expected.audience", "sasl.oauthbearer.expected.issuer"] {
+                if configs.text(name).is_some() {
+                    tracing::warn!(
+                        listener = configs.listener,
+                        "{name} is ignored: Strimzi's handler has its own options"
+                    );
+                }
+            }
+            let options = StrimziOptions::read(configs, module)?;
+            return Ok(Self::Strimzi(options.validator(groups_claim(configs)?)?, options.keys()?));
+        }
         let validator = UnsecuredValidator::new(module).map_err(|error| jaas.error(error))?;
         let config = configs.prefixed_name(super::HANDLER_CONFIG);
+        if configs.text(GROUPS_CLAIM).is_some() {
+            let problem = format!(
+                "needs signed tokens, or a client could choose its groups; set {config}={KAFKA_PACKAGE}{SIGNED_HANDLER}"
+            );
+            return Err(ConfigError::new(GROUPS_CLAIM, problem));
+        }
         // Strimzi's handlers read the `oauth.*` options.
         let options = ["oauth.jwks.endpoint.uri", "oauth.introspection.endpoint.uri"];
         let unused = configs
@@ -39,9 +65,10 @@ impl Verifier {
             .map(|_| JWKS_URL)
             .or(options.into_iter().find(|it| module.option(it).is_some()));
         if let Some(name) = unused.filter(|_| handler.is_none()) {
-            let problem = format!(
-                "has no effect, and unsigned tokens would be accepted; set {config}={KAFKA_PACKAGE}{SIGNED_HANDLER}"
-            );
+            let class =
+                if name == JWKS_URL { &format!("{KAFKA_PACKAGE}{SIGNED_HANDLER}") } else { STRIMZI_HANDLER };
+            let problem =
+                format!("has no effect, and unsigned tokens would be accepted; set {config}={class}");
             return Err(ConfigError::new(name, problem));
         }
         let ignored = if unused.is_some() { ", and the JWKS is not used" } else { "" };
@@ -63,12 +90,10 @@ impl Verifier {
         let result = match self {
             Self::Unsecured(validator) => validator.validate(first.token, now),
             Self::Signed(validator, keys) => {
-                match validator.validate(first.token, &*keys.current().await, now) {
-                    Err(invalid) if invalid.kind == InvalidTokenKind::UnknownKey => {
-                        validator.validate(first.token, &*keys.reload().await, now)
-                    }
-                    result => result,
-                }
+                keys.validate(|keys| validator.validate(first.token, keys, now)).await
+            }
+            Self::Strimzi(validator, keys) => {
+                keys.validate(|keys| validator.validate(first.token, keys, now)).await
             }
         };
         match result {
@@ -110,5 +135,34 @@ fn jwt_validator(configs: &Configs<'_>) -> Result<JwtValidator, ConfigError> {
         clock_skew_ms: i64::from(configs.number("sasl.oauthbearer.clock.skew.seconds", 30_i32)?) * 1000,
         sub_claim: configs.text("sasl.oauthbearer.sub.claim.name").unwrap_or_else(|| "sub".into()),
         scope_claim: configs.text("sasl.oauthbearer.scope.claim.name").unwrap_or_else(|| "scope".into()),
+        groups: groups_claim(configs)?,
     })
+}
+
+fn groups_claim(configs: &Configs<'_>) -> Result<Option<GroupsClaim>, ConfigError> {
+    let (listener, prefix) = (configs.listener, configs.text(GROUPS_PREFIX).unwrap_or_default());
+    let Some(name) = configs.text(GROUPS_CLAIM) else {
+        if !prefix.is_empty() {
+            tracing::warn!(listener, "{GROUPS_PREFIX} has no effect without {GROUPS_CLAIM}");
+        }
+        return Ok(None);
+    };
+    if prefix.len() > GROUP_BYTES_MAX {
+        return Err(ConfigError::new(GROUPS_PREFIX, format!("must have at most {GROUP_BYTES_MAX} bytes")));
+    }
+    // No token would have such a claim, and the groups' denials would not apply.
+    if name.starts_with(['"', '\'']) || name.contains(" #") {
+        return Err(ConfigError::new(
+            GROUPS_CLAIM,
+            "remove the quotes around the value, or the comment after it",
+        ));
+    }
+    let path = ClaimPath::parse(&name).map_err(|problem| ConfigError::new(GROUPS_CLAIM, problem))?;
+    if name.contains('.') && !name.contains(['[', ':', '/']) {
+        tracing::warn!(
+            listener,
+            "{GROUPS_CLAIM} names a top-level claim with a dot; write a nested one as ['a'].['b']"
+        );
+    }
+    Ok(Some(GroupsClaim { path, prefix }))
 }

@@ -58,7 +58,8 @@ impl Verifier {
                 if owner.expiry <= now {
                     return Err(reject("has expired"));
                 }
-                let identity = Identity { user: owner.user, is_token: true, expiry: Some(owner.expiry) };
+                let identity =
+                    Identity { is_token: true, expiry: Some(owner.expiry), ..Identity::user(owner.user) };
                 (self.token_credential(secret_key, &first.name, blocking).await?, identity)
             }
         };

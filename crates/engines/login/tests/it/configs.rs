@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use ottla_login::{CLIENT_CONFIGS, ClientLogin, SECRET_CONFIGS, SystemProperties};
+use ottla_login::{CLIENT_CONFIGS, ClientLogin, Origin, SECRET_CONFIGS, SystemProperties};
 use tempfile::TempDir;
 
 use crate::exchange::{OAUTH, PLAIN, SCRAM, assert_error, client, log_in, lookup, server};
@@ -56,8 +56,13 @@ async fn one_file_serves_the_listener_the_node_and_a_client_in_any_encoding() {
         let directory = TempDir::new().unwrap();
         let options = jaas_file(&directory, contents) + " -Dsecret=s";
         let listener = server("sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", &options).unwrap();
-        let node =
-            ClientLogin::for_node("EXTERNAL", "PLAIN", &lookup(""), &SystemProperties::parse(&options));
+        let node = ClientLogin::for_node(
+            "EXTERNAL",
+            "PLAIN",
+            &lookup(""),
+            &SystemProperties::parse(&options),
+            Origin::Operator,
+        );
         assert_eq!(log_in(&node.unwrap(), &listener).await.unwrap(), "node");
         assert_eq!(
             log_in(&client("sasl.mechanism=PLAIN", &options).unwrap(), &listener).await.unwrap(),

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::exchange::{OAUTH, Store, assert_error, client, exchange, log_in, now, server};
 use crate::provider::{Key, Provider, STORES, allow, validating_configs, validating_listener};
 
-async fn present(token: String, listener: &ServerLogin) -> Result<String, String> {
+pub async fn present(token: String, listener: &ServerLogin) -> Result<String, String> {
     let provider = move || Ok(OAuthToken::new(&token, SystemTime::now() + Duration::from_secs(3600)));
     let client = ClientLogin::for_client(&|_| None, &SystemProperties::default(), Some(Arc::new(provider)));
     log_in(&client.unwrap(), listener).await
@@ -231,4 +231,15 @@ fn keys_are_requested_under_their_own_media_type_too() {
     let request = provider.requests().remove(0);
     let accepted: Vec<_> = request.lines().filter_map(|line| line.strip_prefix("accept: ")).collect();
     assert_eq!(accepted, ["application/jwk-set+json, application/json, */*;q=0.1"]);
+}
+
+#[test]
+fn groups_claim_needs_signed_tokens_and_a_name_that_can_match() {
+    let claim = "sasl.oauthbearer.groups.claim.name";
+    let unsigned =
+        format!("sasl.enabled.mechanisms=OAUTHBEARER\noauthbearer.sasl.jaas.config={OAUTH};\n{claim}=groups");
+    assert_error(server(&unsigned, ""), "needs signed tokens");
+    for name in ["$.groups", "[a].[b]", "\"groups\"", "groups # of the provider"] {
+        assert_error(validating_listener("file:/unread", &format!("{claim}={name}")), claim);
+    }
 }

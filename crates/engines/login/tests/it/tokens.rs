@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_login::{ClientLogin, ClientStep, OAuthToken, SystemProperties};
+use ottla_login::{ClientLogin, ClientStep, OAuthToken, Origin, SystemProperties};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -158,7 +158,13 @@ async fn allow_list_always_applies_to_a_node_and_to_a_client_if_it_is_set() {
     let jaas = format!("sasl.jaas.config={OAUTH} clientId=a clientSecret=b;");
     let node = |options: &str| {
         let configs = lookup(&format!("oauthbearer.{HANDLER}\noauthbearer.{jaas}\n{url}"));
-        ClientLogin::for_node("INTERNAL", "OAUTHBEARER", &configs, &SystemProperties::parse(options))
+        ClientLogin::for_node(
+            "INTERNAL",
+            "OAUTHBEARER",
+            &configs,
+            &SystemProperties::parse(options),
+            Origin::Operator,
+        )
     };
     assert_error(node(""), "is not allowed");
     assert!(first_message(&node(&allow(&provider.url)).unwrap()).await.is_ok());

@@ -14,12 +14,17 @@ use super::name_map::NameMap;
 use super::patterns::Patterns;
 use super::vocabulary::{Operation, ResourceType, WILDCARD};
 
+/// The start of a principal that names a group of users.
+pub const GROUP_PREFIX: &str = "Group:";
+
 /// The sender of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Requester<'a> {
     /// `User`, unless a custom principal builder of Apache Kafka has created the principal.
     pub principal_type: &'a str,
     pub principal_name: &'a str,
+    /// The names of the sender's groups, without [`GROUP_PREFIX`].
+    pub groups: &'a [String],
     pub address: IpAddr,
 }
 
@@ -27,7 +32,13 @@ impl<'a> Requester<'a> {
     /// Returns the requester for a principal such as `User:alice`, or `None` if it has no colon.
     pub fn parse(principal: &'a str, address: IpAddr) -> Option<Self> {
         let (principal_type, principal_name) = principal.split_once(':')?;
-        Some(Self { principal_type, principal_name, address })
+        Some(Self { principal_type, principal_name, groups: &[], address })
+    }
+
+    /// Returns whether `principal` names one of the requester's groups. `Group:*` names none.
+    pub fn is_member_of(&self, principal: &str) -> bool {
+        let name = principal.strip_prefix(GROUP_PREFIX).filter(|name| *name != WILDCARD);
+        name.is_some_and(|name| self.groups.iter().any(|group| group == name))
     }
 }
 
@@ -53,7 +64,7 @@ pub fn parse_super_users(text: &str) -> Result<Vec<String>, String> {
 /// The outcome of [`AclIndex::decide`], with the rule that caused it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision<'a> {
-    /// Allowed, because the principal is in `super.users`.
+    /// Allowed, because the principal or one of its groups is in `super.users`.
     SuperUser,
     /// Allowed or denied, as the permission type of this ACL says. An ACL that denies takes precedence.
     Acl(&'a AclBinding),
@@ -151,10 +162,13 @@ impl AclIndex {
     }
 
     pub fn is_super_user(&self, requester: &Requester<'_>) -> bool {
-        self.policy.super_users.iter().any(|principal| {
+        let principals = &self.policy.super_users;
+        let is_own = |principal: &String| {
             let rest = principal.strip_suffix(requester.principal_name);
             rest.and_then(|rest| rest.strip_suffix(':')) == Some(requester.principal_type)
-        })
+        };
+        principals.iter().any(is_own)
+            || !requester.groups.is_empty() && principals.iter().any(|it| requester.is_member_of(it))
     }
 
     /// Decides whether `requester` may perform `operation` on the resource `name`.
@@ -232,11 +246,33 @@ impl Extend<AclBinding> for AclIndex {
 }
 
 impl TypeAcls {
-    /// Returns the ACLs of the requester's principal and those of `User:*`.
-    fn of(&self, requester: &Requester<'_>) -> impl Iterator<Item = &Patterns<Rules>> + use<'_> {
-        let of = |kind: &str, name: &str| self.principals.get(kind)?.get(name.as_bytes());
-        let own = of(requester.principal_type, requester.principal_name);
-        own.into_iter().chain(of("User", WILDCARD)).map(|patterns| &**patterns)
+    /// Returns the ACLs of the requester's principal, of `User:*`, and of each of its groups.
+    fn of<'a, 'r>(
+        &'a self,
+        requester: &Requester<'r>,
+    ) -> impl Iterator<Item = &'a Patterns<Rules>> + use<'a, 'r> {
+        let users = self.principals.get("User");
+        let peers = if requester.principal_type == "User" {
+            users
+        } else {
+            self.principals.get(requester.principal_type)
+        };
+        let mut own = peers.and_then(|names| names.get(requester.principal_name.as_bytes()));
+        let mut everyone = users.and_then(|names| names.get(WILDCARD.as_bytes()));
+        let mut groups = requester.groups;
+        std::iter::from_fn(move || match own.take().or_else(|| everyone.take()) {
+            Some(patterns) => Some(&**patterns),
+            None if groups.is_empty() => None,
+            None => self.of_next_group(&mut groups),
+        })
+    }
+
+    /// Returns the ACLs of the first group that has any, and removes the groups up to that one.
+    #[inline(never)]
+    fn of_next_group(&self, groups: &mut &[String]) -> Option<&Patterns<Rules>> {
+        let names = self.principals.get("Group")?;
+        let mut named = std::iter::from_fn(|| groups.split_off_first()).filter(|name| *name != WILDCARD);
+        named.find_map(|name| names.get(name.as_bytes())).map(|patterns| &**patterns)
     }
 
     /// Passes the rules that `binding` belongs to, and its own rule, to `change`. Does nothing if its principal or

@@ -302,3 +302,38 @@ proptest! {
         prop_assert_eq!(index.allows_any(&requester, Write, ResourceType::Topic), scan.allows_any_write());
     }
 }
+
+#[test]
+fn member_has_the_acls_of_all_its_groups_and_any_denial_wins() {
+    let index = index_of(&[
+        "ALLOW Group:dev READ PREFIXED dev- *",
+        "DENY User:alice READ LITERAL dev-secret *",
+        "ALLOW User:* READ LITERAL open *",
+        "DENY Group:temp READ LITERAL * *",
+        "ALLOW Group:* READ LITERAL * *",
+        "ALLOW Group:alice READ LITERAL * *",
+        "ALLOW User:dev READ LITERAL * *",
+    ]);
+    for (groups, expected) in [
+        ("unknown dev", &["dev-a", "open"][..]),
+        ("Dev *", &["open"]),
+        ("", &["open"]),
+        ("dev unknown temp", &[]),
+    ] {
+        let groups = Vec::from_iter(groups.split_whitespace().map(String::from));
+        let alice = Requester { groups: &groups, ..alice_at("10.1.2.3") };
+        let mut topics = vec!["dev-a", "dev-secret", "open", "other"];
+        topics.retain(|topic| index.decide(&alice, Read, ResourceType::Topic, topic).is_allowed());
+        assert_eq!(topics, expected, "{groups:?}");
+        assert_eq!(index.allows_any(&alice, Read, ResourceType::Topic), !expected.is_empty(), "{groups:?}");
+    }
+}
+
+#[test]
+fn super_users_may_name_a_group_but_not_all_groups() {
+    let super_users = parse_super_users("Group:ops;Group:*;User:dev;Group:alice").unwrap();
+    let index = AclIndex::new(&Policy { super_users, ..Policy::default() });
+    let is_super =
+        |group: &str| index.is_super_user(&Requester { groups: &[group.into()], ..alice_at("::1") });
+    assert_eq!(["ops", "*", "dev", "OPS"].map(is_super), [true, false, false, false]);
+}

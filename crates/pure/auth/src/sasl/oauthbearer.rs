@@ -3,14 +3,22 @@
 //! A server responds to a valid token with an empty message. For an invalid one it sends a JSON error, the client
 //! acknowledges that with [`ERROR_ACKNOWLEDGEMENT`], and then the login fails.
 
+mod claim_check;
+mod claim_path;
+mod groups;
 mod jwks;
 mod jwt;
 mod signed;
+mod strimzi;
 mod unsecured;
 
-pub use jwks::{KeySet, KeySetError};
+pub use claim_check::ClaimCheck;
+pub use claim_path::ClaimPath;
+pub use groups::{GROUP_BYTES_MAX, GROUPS_MAX, GroupsClaim};
+pub use jwks::{KeyRules, KeySet, KeySetError};
 pub use jwt::unverified_expiry;
 pub use signed::JwtValidator;
+pub use strimzi::StrimziValidator;
 pub use unsecured::{OptionError, UnsecuredLogin, UnsecuredValidator};
 
 use super::{ExchangeError, Identity, Rejection, split_gs2_header};

@@ -82,7 +82,7 @@ impl MirrorAccess {
             let values = provided.map(|(new, _)| new.trim()).filter(|value| !value.is_empty());
             values.fold(error, |error, value| error.replace(value, "[hidden]"))
         };
-        Ok((bootstrap, mirrors::load(&configs, &self.system).map_err(hide)?))
+        Ok((bootstrap, mirrors::load(&configs, &broker.config.static_broker, &self.system).map_err(hide)?))
     }
 }
 

@@ -130,7 +130,7 @@ impl<'a> Session<'a> {
         if is_exempt || response.is_for_replica() {
             self.throttle.exempt();
         } else {
-            let client = Client::new(&self.credentials.principal, self.client_id.as_ref());
+            let client = Client::new(&self.credentials.principal.name, self.client_id.as_ref());
             self.throttle.respond(client, api, bytes, &mut response);
         }
         if response.is_for_replica() {

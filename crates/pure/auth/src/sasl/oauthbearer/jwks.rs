@@ -15,7 +15,19 @@ const KEYS_MAX: usize = 1000;
 const SECRET_BYTES_MIN: usize = 32;
 
 /// The signature keys of an identity provider.
-pub struct KeySet(Vec<Key>);
+pub struct KeySet {
+    keys: Vec<Key>,
+    rules: KeyRules,
+}
+
+/// Which keys of a set may verify a token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyRules {
+    /// Any key that is not marked for another use. A token without a key id is tried with all of them.
+    Kafka,
+    /// The RSA and EC keys with exactly the token's key id. They need `"use": "sig"`, unless that is ignored.
+    Strimzi { ignores_use: bool },
+}
 
 /// A document that is not a usable key set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,17 +44,25 @@ struct Key {
 impl KeySet {
     /// Parses a key set. Keys for encryption and keys of unknown types are skipped, so the result may be empty.
     pub fn parse(json: &str) -> Result<Self, KeySetError> {
+        Self::parse_with(json, KeyRules::Kafka)
+    }
+
+    /// Parses a key set, and keeps the keys that `rules` admit.
+    pub fn parse_with(json: &str, rules: KeyRules) -> Result<Self, KeySetError> {
         let document: Value =
             serde_json::from_str(json).map_err(|error| KeySetError(format!("invalid JSON: {error}")))?;
         match document["keys"].as_array() {
-            Some(keys) if keys.len() <= KEYS_MAX => Ok(Self(keys.iter().filter_map(Key::parse).collect())),
+            Some(keys) if keys.len() <= KEYS_MAX => Ok(Self {
+                keys: keys.iter().filter(|jwk| rules.admit(jwk)).filter_map(Key::parse).collect(),
+                rules,
+            }),
             Some(_) => Err(KeySetError(format!("the key set has more than {KEYS_MAX} keys"))),
             None => Err(KeySetError("the document is not a JWKS: it has no array \"keys\"".into())),
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.keys.is_empty()
     }
 
     pub(super) fn verify(&self, jwt: &Jwt<'_>) -> Result<(), InvalidToken> {
@@ -56,9 +76,9 @@ impl KeySet {
             ));
         }
         let id = jwt.header.text("kid");
-        let fits =
-            |key: &&Key| key.algorithms.contains(&algorithm) && (id.is_none() || key.id.as_deref() == id);
-        let mut keys = self.0.iter().filter(fits).peekable();
+        let tries_all = id.is_none() && self.rules == KeyRules::Kafka;
+        let fits = |key: &&Key| key.algorithms.contains(&algorithm) && (tries_all || key.id.as_deref() == id);
+        let mut keys = self.keys.iter().filter(fits).peekable();
         if keys.peek().is_none() {
             let (id, algorithm) = (quote(id.unwrap_or_default()), quote(algorithm));
             let cause = format!("the JWKS has no key with the id {id} for the algorithm {algorithm}");
@@ -73,14 +93,24 @@ impl KeySet {
     }
 }
 
+impl KeyRules {
+    fn admit(self, jwk: &Value) -> bool {
+        let usage = jwk["use"].as_str();
+        match self {
+            Self::Kafka => {
+                usage.is_none_or(|usage| usage == "sig")
+                    && jwk["key_ops"].as_array().is_none_or(|uses| uses.iter().any(|name| name == "verify"))
+            }
+            Self::Strimzi { ignores_use } => {
+                (ignores_use || usage == Some("sig")) && matches!(jwk["kty"].as_str(), Some("RSA" | "EC"))
+            }
+        }
+    }
+}
+
 impl Key {
     fn parse(jwk: &Value) -> Option<Self> {
         let text = |name: &str| jwk[name].as_str();
-        let may_verify =
-            jwk["key_ops"].as_array().is_none_or(|uses| uses.iter().any(|name| name == "verify"));
-        if text("use").is_some_and(|usage| usage != "sig") || !may_verify {
-            return None;
-        }
         let bytes = |name: &str| BASE64.decode(text(name)?.replace('+', "-").replace('/', "_")).ok();
         // Providers written in Java often add a sign byte to a number, or drop its leading zeros.
         let number =

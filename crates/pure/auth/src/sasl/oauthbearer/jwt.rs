@@ -52,6 +52,16 @@ impl Members {
         serde_json::from_slice(&BASE64.decode(part).ok()?).ok().map(Self)
     }
 
+    #[cfg(test)]
+    pub fn of(object: Value) -> Self {
+        Self(serde_json::from_value(object).unwrap())
+    }
+
+    /// Returns a member, also if it is null.
+    pub fn nullable(&self, name: &str) -> Option<&Value> {
+        self.0.get(name)
+    }
+
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.0.get(name).filter(|value| !value.is_null())
     }

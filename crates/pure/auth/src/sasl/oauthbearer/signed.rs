@@ -2,6 +2,7 @@
 
 use ottla_model::Millis;
 
+use super::groups::GroupsClaim;
 use super::jwt::Jwt;
 use super::{InvalidToken, KeySet};
 use crate::quote;
@@ -16,6 +17,7 @@ pub struct JwtValidator {
     pub clock_skew_ms: i64,
     pub sub_claim: String,
     pub scope_claim: String,
+    pub groups: Option<GroupsClaim>,
 }
 
 impl JwtValidator {
@@ -56,7 +58,8 @@ impl JwtValidator {
             )));
         }
         let user = claims.user(&self.sub_claim)?.trim_matches(|c| c <= ' ');
-        Ok(Identity { expiry: Some(expiry), ..Identity::user(user) })
+        let groups = self.groups.as_ref().map_or(Ok(Vec::new()), |claim| claim.read(&claims))?;
+        Ok(Identity { expiry: Some(expiry), groups, ..Identity::user(user) })
     }
 }
 
@@ -82,6 +85,7 @@ mod tests {
             clock_skew_ms: 30_000,
             sub_claim: "sub".into(),
             scope_claim: "scope".into(),
+            groups: None,
         }
     }
 
@@ -198,7 +202,7 @@ mod tests {
 
     #[test]
     fn valid_claims_give_the_user_and_the_expiry() {
-        let expected = Identity { user: "ann".into(), is_token: false, expiry: Some(Millis(2_000_000)) };
+        let expected = Identity { expiry: Some(Millis(2_000_000)), ..Identity::user("ann") };
         for (name, value) in
             [("aud", json!("kafka")), ("nbf", json!(1030)), ("sub", json!(" ann ")), ("scope", Value::Null)]
         {

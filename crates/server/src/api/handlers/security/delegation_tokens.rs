@@ -46,6 +46,8 @@ pub async fn create(
     let owner = token_owner(&requester, &request);
     let access = Access::new(listener.node.broker(), context);
     let allowed = check_login(context).and_then(|()| match owner.as_ref().map_err(|error| *error)? {
+        // A token has no groups, so it would escape their denials.
+        _ if !context.principal.groups.is_empty() => Err(ErrorCode::DelegationTokenRequestNotAllowed),
         owner if *owner == requester => Ok(()),
         owner => access.check(Operation::CreateTokens, ResourceType::User, owner),
     });
