@@ -23,7 +23,8 @@ pub const SUBJECT: &str = "oauth-user";
 pub const FAULTY_CLIENTS: [&str; 4] = ["expired", "forged", "other-audience", "other-issuer"];
 
 const AUDIENCE: &str = "kafka";
-const ISSUER: &str = "https://issuer.example";
+/// The issuer of every valid token.
+pub const ISSUER: &str = "https://issuer.example";
 
 /// A running provider. The secret of each client is [`password_of`] its id.
 pub struct IdentityProvider {
@@ -60,7 +61,8 @@ impl IdentityProvider {
         format!("http://{}/token", self.address)
     }
 
-    fn jwks_url(&self) -> String {
+    /// Returns the URL of the keys. With the suffix `-without-use`, they lack the member `use`.
+    pub fn jwks_url(&self) -> String {
         format!("http://{}/jwks", self.address)
     }
 
@@ -87,7 +89,12 @@ impl IdentityProvider {
 
     /// Returns a token like those that this client gets from the token endpoint.
     pub fn token(&self, client: &str) -> Result<String> {
-        self.keys.token(client)
+        self.keys.token(client, &Value::Null)
+    }
+
+    /// Returns a token whose claims are those of a valid one with these `changes`. A null removes its claim.
+    pub fn token_with(&self, changes: &Value) -> Result<String> {
+        self.keys.token("valid", changes)
     }
 }
 
@@ -113,12 +120,16 @@ impl Keys {
         let request = head.first().context("read the request line")?;
         let (status, body) = if request.starts_with("GET /jwks ") {
             ("200 OK", self.jwks())
+        } else if request.starts_with("GET /jwks-without-use ") {
+            let mut jwks = self.jwks();
+            jwks["keys"][0].as_object_mut().and_then(|key| key.remove("use"));
+            ("200 OK", jwks)
         } else if !request.starts_with("POST /token ") || !form.contains("grant_type=client_credentials") {
             ("400 Bad Request", json!({"error": "unsupported_grant_type"}))
         } else if let Some(client) = header("authorization").and_then(authenticated_client) {
             (
                 "200 OK",
-                json!({"access_token": self.token(&client)?, "token_type": "Bearer", "expires_in": 3600}),
+                json!({"access_token": self.token(&client, &Value::Null)?, "token_type": "Bearer", "expires_in": 3600}),
             )
         } else {
             ("401 Unauthorized", json!({"error": "invalid_client"}))
@@ -136,17 +147,21 @@ impl Keys {
         json!({"keys": [{"kty": "RSA", "kid": "first", "use": "sig", "alg": "RS256", "n": modulus, "e": "AQAB"}]})
     }
 
-    fn token(&self, client: &str) -> Result<String> {
+    fn token(&self, client: &str, changes: &Value) -> Result<String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
         let issued = if client == "expired" { now - 7200 } else { now };
-        let claims = json!({
+        let mut claims = json!({
             "sub": SUBJECT,
             "iat": issued,
             "exp": issued + 3600,
             "aud": ["account", if client == "other-audience" { "other" } else { AUDIENCE }],
             "iss": if client == "other-issuer" { "https://other.example" } else { ISSUER },
             "scope": "kafka",
+            "typ": "Bearer",
         });
+        let members = claims.as_object_mut().context("the claims are an object")?;
+        members.extend(changes.as_object().cloned().unwrap_or_default());
+        members.retain(|_, value| !value.is_null());
         let header = json!({"alg": "RS256", "typ": "JWT", "kid": "first"});
         let signed = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         let key = if client == "forged" { &self.unpublished } else { &self.published };

@@ -16,17 +16,23 @@
 //! - `rotation`: a certificate is replaced through Apache's `kafka-configs` and by replacing its file. An invalid
 //!   update is rejected.
 //! - `kerberos`, `kerberos_apache`: Java and the `ottla` commands log in with tickets from MIT's KDC on loopback.
+//! - `iam_apache`, `strimzi_apache`, `user_groups`, `policies_*`: the features that replace Java classes.
 //! - `migration`: three nodes with `SASL_SSL` on every listener. After each step, every broker honours the SCRAM users,
 //!   ACLs, delegation tokens and quotas that either implementation created.
 
 mod clients;
 mod credentials;
+mod iam;
 mod kerberos;
 mod logins;
 mod migration;
 mod mistakes;
+mod policies;
 mod requests;
 mod rotation;
+mod site;
+mod strimzi;
+mod user_groups;
 
 use std::path::Path;
 use std::time::Duration;
@@ -57,6 +63,13 @@ pub const TESTS: &[Named] = &[
     ("gssapi_needs_its_feature", mistakes::gssapi_needs_its_feature),
     ("broken_node_files", mistakes::broken_node_files),
     ("misconfigured_clients", mistakes::misconfigured_clients),
+    ("iam_apache", iam::run),
+    ("strimzi_apache", strimzi::run),
+    ("user_groups", user_groups::run),
+    ("policies_admin", policies::admin),
+    ("policies_streams", policies::streams),
+    ("policies_mirror", policies::mirror),
+    ("policies_apache", policies::set_under_apache),
     ("rotation", rotation::run),
     ("migration", migration::run),
 ];

@@ -53,7 +53,7 @@ impl<'a> Credentials<'a> {
             Credentials::Password { mechanism, user, password } => {
                 sasl(*mechanism, jaas_config(mechanism, user, password))
             }
-            Credentials::Token { mechanism, token: Token { id, hmac } } => sasl(
+            Credentials::Token { mechanism, token: Token { id, hmac, .. } } => sasl(
                 mechanism,
                 format!("{SCRAM_MODULE} required username=\"{id}\" password=\"{hmac}\" tokenauth=\"true\";"),
             ),

@@ -1,5 +1,7 @@
 //! The raw requests with which the security tests prepare and inspect a node.
 
+use std::net::SocketAddr;
+
 use anyhow::{Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -16,6 +18,8 @@ pub enum Resource {
 /// A delegation token, as a SCRAM login uses it.
 #[derive(Clone, Debug)]
 pub struct Token {
+    /// The name of its user.
+    pub owner: String,
     pub id: String,
     /// In base64.
     pub hmac: String,
@@ -39,8 +43,8 @@ pub fn create_token(connection: &mut Connection) -> Result<Token> {
     let mut cursor = Cursor(&response);
     let error = cursor.i16()?;
     ensure!(error == 0, "CreateDelegationToken: error {error}");
-    let (_type, _owner, _timestamps) = (cursor.string()?, cursor.string()?, cursor.take(24)?);
-    Ok(Token { id: cursor.string()?, hmac: STANDARD.encode(cursor.bytes()?) })
+    let (_type, owner, _timestamps) = (cursor.string()?, cursor.string()?, cursor.take(24)?);
+    Ok(Token { owner, id: cursor.string()?, hmac: STANDARD.encode(cursor.bytes()?) })
 }
 
 /// Returns the undecoded response to DescribeConfigs version 1 for all configs of broker 1, with their synonyms.
@@ -57,4 +61,24 @@ pub fn produce(connection: &mut Connection, topic: &str, value: &[u8]) -> Result
     let (_topics, _name, _partitions_and_index) = (cursor.i32()?, cursor.string()?, cursor.take(8)?);
     let (error, _offset_and_time) = (cursor.i16()?, cursor.take(16)?);
     Ok((error, cursor.i32()?))
+}
+
+/// Connects to a `SASL_PLAINTEXT` listener with an OAuth token.
+pub fn connect_with_token(address: SocketAddr, token: &str) -> Result<Connection> {
+    let mut connection = Connection::open(address, super::TIMEOUT)?;
+    present_token(&mut connection, token).map(|()| connection)
+}
+
+/// Authenticates or re-authenticates with an OAuth token, by SaslHandshake and SaslAuthenticate version 1.
+pub fn present_token(connection: &mut Connection, token: &str) -> Result<()> {
+    let response = connection.query(&request(17, 1, 1, Header::Plain, Body::new().string("OAUTHBEARER")))?;
+    ensure!(Cursor(&response).i16()? == 0, "the listener does not have OAUTHBEARER");
+    let message = format!("n,,\x01auth=Bearer {token}\x01\x01");
+    let response =
+        connection.query(&request(36, 1, 1, Header::Plain, Body::new().bytes(message.as_bytes())))?;
+    let mut cursor = Cursor(&response);
+    let (error, message, challenge) =
+        (cursor.i16()?, cursor.string()?, String::from_utf8_lossy(cursor.bytes()?));
+    ensure!(error == 0 && challenge.is_empty(), "the token was rejected: {message}{challenge}");
+    Ok(())
 }
