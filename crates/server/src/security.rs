@@ -149,6 +149,15 @@ impl Security {
         reached.into_iter().chain(https).chain(served).collect()
     }
 
+    /// Returns the listeners that take signed tokens, each with whether it can verify them now.
+    pub fn usable_keys(&self) -> Vec<(String, bool)> {
+        let listeners = self.listeners.lock().clone();
+        listeners
+            .into_iter()
+            .filter_map(|(name, it)| Some((name, it.sasl.as_ref()?.has_usable_keys()?)))
+            .collect()
+    }
+
     /// Keeps the stores for a broker's connections to the controllers current, and with them their expiry, while those
     /// connections stay open. Listeners watch their own stores.
     pub fn watch_outbound_stores(&self) {
@@ -306,6 +315,7 @@ impl Security {
             match self.loaded(&endpoint) {
                 // Setting the same path again reloads the store, so it is validated too.
                 Some(open) if names_store || before != configs => {
+                    open.validate_login(&scope).map_err(|cause| format!("listener {name}: {cause}"))?;
                     configs.and_then(|_| open.validate_stores(&scope)).map_err(|cause| {
                         invalid_dynamic(&format!(
                             "Validation of dynamic config update of SSLFactory failed: {cause}"

@@ -26,6 +26,15 @@ const REGION: &str = "sasl.aws.region";
 const KEY_CONFIGS: [&str; 3] =
     ["sasl.aws.access.key.id", "sasl.aws.secret.access.key", "sasl.aws.session.token"];
 const KEY_VARIABLES: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
+/// The variables and system properties with which AWS's Java library would choose an identity that is not read here.
+const OTHER_IDENTITIES: [&str; 6] = [
+    "AWS_PROFILE",
+    "AWS_DEFAULT_PROFILE",
+    "AWS_SHARED_CREDENTIALS_FILE",
+    "AWS_ACCESS_KEY",
+    "aws.accessKeyId",
+    "aws.profile",
+];
 /// The JAAS options that choose no identity.
 const IGNORED_OPTIONS: [&str; 4] = ["awsDebugCreds", "awsMaxBackOffTimeMs", "awsMaxRetries", "awsStsRegion"];
 const EXPORT_KEYS: &str = "export temporary keys as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN \
@@ -103,6 +112,7 @@ impl ProcessIdentity {
 /// The rules for the connections of one IAM login.
 pub struct AwsLogin {
     hosts: Hosts,
+    signer: String,
     /// The number of pauses since the last successful login, and the end of the latest.
     backoff: Mutex<(u32, Option<Instant>)>,
 }
@@ -119,19 +129,40 @@ impl AwsLogin {
         check_login_classes(&Configs { lookup: &others, ..*configs })?;
         check_jaas(configs)?;
 
-        let mut login = Self { hosts: Hosts::Any, backoff: Mutex::default() };
+        let mut login =
+            Self { hosts: Hosts::Any, signer: "the token provider".to_owned(), backoff: Mutex::default() };
         let provider = match (provider, keys(KEY_CONFIGS, |name| configs.text(name))?) {
             (Some(provider), _) => provider,
-            (None, Some(keys)) => aws_tokens(&region(configs)?, move || Ok(keys.clone())),
+            (None, Some(keys)) => {
+                aws_tokens(&login.signs_with(KEY_CONFIGS[0], configs)?, move || Ok(keys.clone()))
+            }
             (None, None) => {
+                // An empty key is usually a template's variable that was not set.
+                if (configs.lookup)(KEY_CONFIGS[0]).or_else(|| configs.text("sasl.username")).is_some() {
+                    let problem =
+                        "has no value; to use the process's identity, remove it and any sasl.username";
+                    return Err(ConfigError::new(KEY_CONFIGS[0], problem));
+                }
                 login.hosts = process.hosts;
                 let checked = bootstrap_hosts(configs).iter().try_for_each(|host| login.check_host(host));
                 checked.map_err(|error| ConfigError::new("bootstrap.servers", error))?;
-                process_tokens(configs.system, &region(configs)?, process.roles)?
+                let has_keys = configs.system.nonblank_variable(KEY_VARIABLES[0]).is_some();
+                let identity = if has_keys { KEY_VARIABLES[0] } else { "the process's AWS role" };
+                process_tokens(configs.system, &login.signs_with(identity, configs)?, process.roles)?
             }
         };
         let failed = |error| LoginError::retriable(format!("cannot sign the IAM token: {error}"));
         Ok((login, Tokens::start(configs, Box::new(move || provider.token().map_err(failed)), Vec::new())?))
+    }
+
+    fn signs_with(&mut self, identity: &str, configs: &Configs<'_>) -> Result<Region, ConfigError> {
+        region(configs)
+            .inspect(|it| self.signer = format!("{identity}, its policy, and the region {}", it.as_str()))
+    }
+
+    /// Returns the kind of identity and the region, as what to check after a rejection.
+    pub fn signer(&self) -> &str {
+        &self.signer
     }
 
     /// Fails unless `host` may receive a token.
@@ -223,10 +254,11 @@ fn process_tokens(
     if let Some(keys) = keys(KEY_VARIABLES, |name| system.nonblank_variable(name))? {
         return Ok(aws_tokens(region, move || Ok(keys.clone())));
     }
-    if let Some(name) =
-        ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].into_iter().find(|it| system.nonblank_variable(it).is_some())
+    if let Some(name) = OTHER_IDENTITIES
+        .into_iter()
+        .find(|it| system.nonblank_variable(it).is_some() || system.get(it).is_some())
     {
-        return Err(ConfigError::new(name, format!("Ottla reads no profile; {EXPORT_KEYS}")));
+        return Err(ConfigError::new(name, format!("Ottla does not read this identity; {EXPORT_KEYS}")));
     }
     let without_roles = || Err("a role needs the program's own token provider".to_owned());
     roles.map_or_else(without_roles, |roles| roles(system, region)).map_err(|cause| {
@@ -271,7 +303,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn backoff_doubles_from_one_second_until_a_login_succeeds() {
-        let login = AwsLogin { hosts: Hosts::Any, backoff: Mutex::default() };
+        let login = AwsLogin { hosts: Hosts::Any, signer: String::new(), backoff: Mutex::default() };
         let pause_after = async |message| {
             let began = Instant::now();
             // Two connections fail together.

@@ -20,7 +20,7 @@ pub use client::{ClientExchange, ClientLogin};
 pub use configs::{CLIENT_CONFIGS, Lookup, Origin, SECRET_CONFIGS};
 pub use error::{ConfigError, LoginError};
 pub use kerberos::restart_if_kerberos_requires;
-pub use oauth::{OAuthToken, TokenProvider};
+pub use oauth::{OAuthToken, STRIMZI_CHECKS, TokenProvider};
 pub use ottla_auth::{CredentialStore, Identity, TokenOwner};
 pub use ottla_settings::SystemProperties;
 pub use server::{Phase, ServerExchange, ServerLogin};

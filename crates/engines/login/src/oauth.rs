@@ -13,7 +13,7 @@ use ottla_model::Millis;
 
 pub use keys::{JWKS_URL, Keys};
 pub use retriever::{TOKEN_URL, retriever};
-pub use strimzi::StrimziOptions;
+pub use strimzi::{STRIMZI_CHECKS, StrimziOptions};
 pub use tokens::{OAuthToken, Source, TokenProvider, Tokens};
 
 /// Returns the system's wall-clock time, by which an identity provider's tokens expire.

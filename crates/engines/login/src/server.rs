@@ -107,6 +107,30 @@ impl ServerLogin {
         &self.0.names
     }
 
+    /// Checks the JAAS entry for Strimzi's handler that a request sets, without using the network.
+    pub fn check_dynamic_entry(
+        listener: &str,
+        lookup: Lookup<'_>,
+        system: &SystemProperties,
+    ) -> Result<(), ConfigError> {
+        let (mechanism, listener) = (Mechanism::OAuthBearer, Some(listener));
+        oauth::Verifier::check_strimzi(&Configs {
+            lookup,
+            system,
+            mechanism,
+            listener,
+            origin: Origin::Request,
+        })
+    }
+
+    /// Returns whether signed tokens can be verified now, or `None` if the listener takes none.
+    pub fn has_usable_keys(&self) -> Option<bool> {
+        self.0.verifiers.iter().find_map(|(_, verifier)| match verifier {
+            Verifier::OAuth(verifier) => verifier.has_usable_keys(),
+            _ => None,
+        })
+    }
+
     /// Starts a login, or returns `None` if the mechanism is not enabled.
     pub fn start(&self, mechanism: &str, phase: Phase) -> Option<ServerExchange> {
         let index = self.0.names.iter().position(|name| name == mechanism)?;

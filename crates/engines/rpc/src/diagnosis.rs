@@ -160,7 +160,7 @@ pub(crate) fn check_sasl_authenticate(
     let message = response.error_message.as_deref().filter(|message| !message.is_empty());
     let message = message.map_or_else(|| code.to_string(), quoted);
     let (mechanism, remedy) = match login.aws() {
-        Some(_) => ("IAM", "the AWS keys, their policy and sasl.aws.region"),
+        Some(aws) => ("IAM", aws.signer()),
         None => (login.mechanism(), "sasl.jaas.config or its equivalent"),
     };
     Err(RpcError::Authentication(format!(

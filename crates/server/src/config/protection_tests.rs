@@ -150,6 +150,12 @@ fn misplaced_or_invalid_config_of_groups_policies_and_iam_stops_the_start() {
             "sasl_in.sasl.oauthbearer.groups.claim.name",
         ),
         ("sasl.oauthbearer.groups.prefx=a", "write sasl.oauthbearer.groups.prefix"),
+        (
+            "listener.name.sasl_in.oauth.check.audience=true\n\
+             listener.name.sasl_in.oauthbearer.sasl.server.callback.handler.class=\
+             io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler",
+            "move it into the listener's JAAS entry",
+        ),
         ("mirror.aws.allowed.host=a", "write mirror.aws.allowed.hosts"),
         ("mirror.aws.allowed.hosts=(", "invalid regular expression"),
         ("topic.policies.prod.delete=deny", "ottla configs set broker default"),

@@ -1,5 +1,6 @@
 //! The configs of a node that restrict access or choose where data is stored.
 
+use ottla_login::STRIMZI_CHECKS;
 use ottla_metadata::configs::split_listener_prefix;
 use ottla_metadata::topic_policies;
 use ottla_settings::Unapplied;
@@ -89,6 +90,17 @@ pub(super) fn static_policies(properties: &Properties) -> impl Iterator<Item = U
     const REMEDY: &str = "a topic policy is a dynamic config; remove it here, and set it with `ottla configs set broker default`";
     let policies = properties.iter().filter(|it| topic_policies::is_meant(&it.name));
     policies.map(|it| Unapplied::new(&it.place, &it.name, REMEDY))
+}
+
+/// Returns the checks of Strimzi's handler that are written as configs of a node that uses it.
+pub(super) fn misplaced_oauth_options(properties: &Properties) -> impl Iterator<Item = Unapplied> {
+    let is_used = properties.iter().any(|it| it.value.contains(".JaasServerOauthValidatorCallbackHandler"));
+    let options = properties
+        .iter()
+        .filter(move |it| is_used && STRIMZI_CHECKS.iter().any(|name| it.name.ends_with(name)));
+    options.map(|it| {
+        Unapplied::new(&it.place, &it.name, "has no effect here; move it into the listener's JAAS entry")
+    })
 }
 
 /// Returns whether setting `name` to `value` would turn off a check that a node with `properties` makes. Such a value

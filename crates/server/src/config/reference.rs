@@ -178,7 +178,10 @@ fn every_honoured_config_is_named_by_the_code_of_a_node() {
         read_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(directory), &mut code);
     }
     let between_quotes: BTreeSet<&str> = code.split('"').collect();
-    let is_named = |name: &str| between_quotes.contains(name);
+    let is_named = |name: &str| match name {
+        "topic.policies.<name>.<key>" => code.contains("TopicPolicies"),
+        name => between_quotes.contains(name),
+    };
     let is_default_of_named = |name: &str| {
         configs::all_topic()
             .chain(configs::all_group())

@@ -14,7 +14,9 @@ use ottla_settings::value::is_off;
 use super::listeners::SecurityProtocol;
 use super::node::ServerConfig;
 use super::properties::{Properties, Property};
-use super::protections::{ALIASES, ALLOW_LISTS, DIRECTORIES, is_protection, loosens, static_policies};
+use super::protections::{
+    ALIASES, ALLOW_LISTS, DIRECTORIES, is_protection, loosens, misplaced_oauth_options, static_policies,
+};
 use super::security::{listener_prefix, used_listeners};
 use super::support::has_effect;
 
@@ -39,7 +41,7 @@ pub(super) fn correct(
     warnings: &mut Vec<String>,
 ) -> Vec<Unapplied> {
     let mut problems = unsupported(config, properties);
-    problems.extend(static_policies(properties));
+    problems.extend(static_policies(properties).chain(misplaced_oauth_options(properties)));
     for (property, right, difference) in misspelt(config, properties) {
         let Property { name, place, value, .. } = &property;
         let spelling = property.spell(&right);

@@ -41,6 +41,11 @@ fn every_config_in_the_file_is_honoured_warned_about_or_rejected() {
             continue;
         }
         let expected = match def.support {
+            _ if name.starts_with(ottla_metadata::topic_policies::PREFIX) => {
+                let error = load(None, &[format!("{name}=1")]).unwrap_err();
+                assert!(error.to_string().contains("a topic policy is a dynamic config"), "{error}");
+                continue;
+            }
             Support::Honoured | Support::Partial(_) => vec![],
             Support::Ignored => vec![format!("--override: {name} is not supported and is ignored")],
             Support::JvmTuning => vec![format!("ignoring configs that only tune Apache Kafka's JVM: {name}")],

@@ -1,4 +1,4 @@
-//! The expiry of the certificates that are in use.
+//! The expiry of the certificates and the signing keys that are in use.
 
 use ottla_http::metrics::{Labels, Page};
 
@@ -14,5 +14,9 @@ pub fn write(page: &mut Page, security: &Security) {
                 .and("subject", &*expiry.subject);
             gauge.sample(&labels, expiry.time.as_secs());
         }
+    }
+    let mut gauge = page.gauge("ottla_jwks_usable", "Whether a listener has keys to verify OAuth tokens.");
+    for (listener, is_usable) in security.usable_keys() {
+        gauge.sample(&Labels::of("listener", &*listener), u64::from(is_usable));
     }
 }

@@ -82,12 +82,6 @@ impl ListenerSecurity {
 
     /// Checks that the stores of `scope` can replace the current ones.
     pub(super) fn validate_stores(&self, scope: &Scope) -> Result<(), String> {
-        // Accepting it would leave the operator believing that the groups' denials apply.
-        if self.sasl.is_some()
-            && let Some(name) = scope.configs()?.changed_groups_config(&self.configs)
-        {
-            return Err(format!("{name} cannot change on an open listener; set it in the properties file"));
-        }
         let Some(tls) = &self.tls else { return Ok(()) };
         // Accepting it would leave the operator believing that its certificates are rejected.
         let lists = scope.configs()?.get(CRL_LOCATION);
@@ -97,6 +91,20 @@ impl ListenerSecurity {
             ));
         }
         tls.validate_update(scope.tls_settings(&self.configs)?).map_err(text)
+    }
+
+    /// Checks the OAuth configs of `scope`, which are read only when the listener is opened again.
+    pub(super) fn validate_login(&self, scope: &Scope) -> Result<(), String> {
+        let (Some(_), Ok(configs)) = (&self.sasl, scope.configs()) else { return Ok(()) };
+        // Accepting it would leave the operator believing that the groups' denials apply.
+        if let Some(name) = configs.changed_groups_config(&self.configs) {
+            return Err(format!("{name} cannot change on an open listener; set it in the properties file"));
+        }
+        if scope.jaas_origin() == ottla_login::Origin::Operator {
+            return Ok(());
+        }
+        ServerLogin::check_dynamic_entry(&scope.listener, &|name| configs.get(name), &scope.sources.system)
+            .map_err(|error| scope.login_error(error))
     }
 
     /// Uses the stores of `scope` for later connections, if they pass [`Self::validate_stores`].

@@ -101,6 +101,11 @@ impl Keys {
         validate(&*self.current()?)
     }
 
+    /// Returns whether the keys have been loaded, have not expired, and include one for signatures.
+    pub fn are_usable(&self) -> bool {
+        self.current().is_ok_and(|keys| !keys.is_empty())
+    }
+
     fn current(&self) -> Result<Arc<KeySet>, InvalidToken> {
         let cause = match self.latest.load().as_deref() {
             Some(it) if it.expiry.is_none_or(|expiry| Instant::now() < expiry) => {

@@ -60,6 +60,9 @@ const HONOURED: &[&str] = &[
     "oauth.ssl.truststore.type",
 ];
 
+/// The options of Strimzi's validator without which a listener would start, and accept more tokens or other users.
+pub const STRIMZI_CHECKS: [&str; 5] = [CLAIM_CHECK, ISSUER, USER_CLAIM, USER_PREFIX, "oauth.check.audience"];
+
 /// The options that cause a warning. A name that ends with a dot is a prefix.
 const IGNORED: &[&str] = &[
     "oauth.config.id",
@@ -81,7 +84,10 @@ pub struct StrimziOptions<'a> {
 impl<'a> StrimziOptions<'a> {
     /// Collects the options. A `-D` option overrides a variable, and that overrides the JAAS entry.
     pub fn read(configs: &'a Configs<'a>, module: &'a LoginModule) -> Result<Self, ConfigError> {
-        let of_jaas = module.options.iter().filter(|(name, _)| name.to_lowercase().starts_with("oauth"));
+        let is_meant = |name: String| {
+            name.starts_with("oauth") || STRIMZI_CHECKS.iter().any(|it| name.ends_with(&it["oauth.".len()..]))
+        };
+        let of_jaas = module.options.iter().filter(|(name, _)| is_meant(name.to_lowercase()));
         let mut found: Vec<_> =
             of_jaas.map(|(name, value)| (&**name, name.clone(), value.expose(), configs.origin)).collect();
         // A mirror must not log in with the broker's own client secret.
@@ -118,6 +124,21 @@ impl<'a> StrimziOptions<'a> {
             );
         }
         Ok(Self { configs, values })
+    }
+
+    /// Returns whether any of the places that Strimzi reads has this option.
+    pub fn is_set(configs: &Configs<'_>, module: &LoginModule, option: &str) -> bool {
+        let variables = [option, &option.to_uppercase().replace('.', "_")];
+        module.option(option).is_some()
+            || configs.system.get(option).is_some()
+            || variables.iter().any(|name| configs.system.nonblank_variable(name).is_some())
+    }
+
+    /// Checks a listener's options without using the network.
+    pub fn check(&self) -> Result<(), ConfigError> {
+        self.validator(None)?;
+        self.key_settings()?;
+        self.text(TOKEN_URI).map_or(Ok(()), |_| self.endpoint(TOKEN_URI).map(drop))
     }
 
     /// Returns the requirements for a listener's tokens.
@@ -169,6 +190,10 @@ impl<'a> StrimziOptions<'a> {
 
     /// Loads a listener's keys, and starts their refresh.
     pub fn keys(&self) -> Result<Keys, ConfigError> {
+        Keys::start(self.key_settings()?)
+    }
+
+    fn key_settings(&self) -> Result<KeySettings, ConfigError> {
         const EXPIRY: &str = "oauth.jwks.expiry.seconds";
         let (interval, lifetime) =
             (self.seconds("oauth.jwks.refresh.seconds", 300)?, self.seconds(EXPIRY, 360)?);
@@ -176,7 +201,7 @@ impl<'a> StrimziOptions<'a> {
             return Err(ConfigError::new(EXPIRY, "must be above oauth.jwks.refresh.seconds"));
         }
         let credentials = self.text(CLIENT_ID).zip(self.text(CLIENT_SECRET));
-        Keys::start(KeySettings {
+        Ok(KeySettings {
             config: JWKS_URI,
             rules: KeyRules::Strimzi { ignores_use: self.flag("oauth.jwks.ignore.key.use", false)? },
             is_required: self.flag("oauth.fail.fast", true)?,

@@ -11,7 +11,7 @@ use ottla_model::Millis;
 use crate::ConfigError;
 use crate::configs::{Configs, KAFKA_PACKAGE, elements, standard_class};
 use crate::jaas::Jaas;
-use crate::oauth::{JWKS_URL, Keys, StrimziOptions};
+use crate::oauth::{JWKS_URL, Keys, STRIMZI_CHECKS, StrimziOptions};
 
 const SIGNED_HANDLER: &str = "oauthbearer.OAuthBearerValidatorCallbackHandler";
 const STRIMZI_HANDLER: &str = "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler";
@@ -36,6 +36,13 @@ impl Verifier {
     pub fn new(configs: &Configs<'_>, jaas: &Jaas, handler: Option<&str>) -> Result<Self, ConfigError> {
         let module = jaas.oauth_module()?;
         if handler == Some(SIGNED_HANDLER) {
+            for option in STRIMZI_CHECKS.into_iter().filter(|it| StrimziOptions::is_set(configs, module, it))
+            {
+                tracing::warn!(
+                    listener = configs.listener,
+                    "{option} is ignored: only Strimzi's handler reads it"
+                );
+            }
             return Ok(Self::Signed(jwt_validator(configs)?, Keys::load(configs, module)?));
         }
         if handler == Some(STRIMZI_HANDLER) {
@@ -63,7 +70,7 @@ impl Verifier {
         let unused = configs
             .text(JWKS_URL)
             .map(|_| JWKS_URL)
-            .or(options.into_iter().find(|it| module.option(it).is_some()));
+            .or(options.into_iter().find(|it| StrimziOptions::is_set(configs, module, it)));
         if let Some(name) = unused.filter(|_| handler.is_none()) {
             let class =
                 if name == JWKS_URL { &format!("{KAFKA_PACKAGE}{SIGNED_HANDLER}") } else { STRIMZI_HANDLER };
@@ -78,6 +85,23 @@ impl Verifier {
              set {config} to Kafka's OAuthBearerValidatorCallbackHandler"
         );
         Ok(Self::Unsecured(validator))
+    }
+
+    /// Checks the options of Strimzi's handler, if the configs select it.
+    pub fn check_strimzi(configs: &Configs<'_>) -> Result<(), ConfigError> {
+        match configs.prefixed(super::HANDLER_CONFIG).as_deref() {
+            Some(STRIMZI_HANDLER) => {
+                StrimziOptions::read(configs, Jaas::load(configs)?.oauth_module()?)?.check()
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub fn has_usable_keys(&self) -> Option<bool> {
+        match self {
+            Self::Signed(_, keys) | Self::Strimzi(_, keys) => Some(keys.are_usable()),
+            Self::Unsecured(_) => None,
+        }
     }
 
     /// Checks the client's first message. An invalid token is not yet a rejection: the client gets an error first.
@@ -156,6 +180,9 @@ fn groups_claim(configs: &Configs<'_>) -> Result<Option<GroupsClaim>, ConfigErro
             GROUPS_CLAIM,
             "remove the quotes around the value, or the comment after it",
         ));
+    }
+    if name.contains(',') && !name.starts_with('[') {
+        return Err(ConfigError::new(GROUPS_CLAIM, "expected one claim, not a list"));
     }
     let path = ClaimPath::parse(&name).map_err(|problem| ConfigError::new(GROUPS_CLAIM, problem))?;
     if name.contains('.') && !name.contains(['[', ':', '/']) {

@@ -78,7 +78,11 @@ fn identity_that_is_unavailable_never_falls_back_to_another() {
     for (configs, variables, expected) in [
         (&*jaas("awsRoleArn"), PROCESS_KEYS, "remove \"awsRoleArn\", and export temporary keys"),
         (&jaas("awsProfileName"), "", "remove \"awsProfileName\", and export temporary keys"),
-        ("", "AWS_PROFILE=dev", "AWS_PROFILE: Ottla reads no profile; export temporary keys"),
+        ("", "AWS_PROFILE=dev", "AWS_PROFILE: Ottla does not read this identity; export temporary keys"),
+        ("", "AWS_ACCESS_KEY=hunter2", "AWS_ACCESS_KEY: Ottla does not read"),
+        ("", "AWS_SHARED_CREDENTIALS_FILE=a", "AWS_SHARED_CREDENTIALS_FILE: Ottla does not read"),
+        ("sasl.aws.access.key.id=", PROCESS_KEYS, "sasl.aws.access.key.id: has no value"),
+        ("sasl.username=hunter2", "", "sasl.username"),
         ("sasl.aws.session.token=hunter2", PROCESS_KEYS, "sasl.aws.access.key.id: not set"),
         ("", "AWS_ACCESS_KEY_ID=hunter2", "AWS_SECRET_ACCESS_KEY: not set"),
         (&format!("sasl.jaas.config={PLAIN};"), "", "the IAM login needs"),
@@ -92,6 +96,7 @@ fn identity_that_is_unavailable_never_falls_back_to_another() {
             expected,
         );
     }
+    assert_error(client(BASE, "-Daws.accessKeyId=hunter2"), "aws.accessKeyId: Ottla does not read");
     assert_error(client(BASE, ""), "a role needs the program's own token provider");
     assert_error(server("sasl.enabled.mechanisms=AWS_MSK_IAM", ""), "unknown SASL mechanism");
 }

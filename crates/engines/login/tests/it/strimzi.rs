@@ -70,6 +70,8 @@ fn option_that_cannot_be_honoured_is_named_in_the_error() {
             "oauth.introspection.endpoint.uri: Ottla does not support",
         ),
         ("OAuth.check.audience=true", "did you mean oauth.check.audience?"),
+        ("oath.custom.claim.check=hunter2", "did you mean oauth.custom.claim.check?"),
+        ("check.audience=true", "check.audience: Ottla does not support"),
         ("oauth.check.audience=true", "oauth.client.id: not set"),
         ("oauth.check.audience=hunter2", "oauth.check.audience: expected true or false"),
         ("oauth.valid.issuer.uri=\"\"", "oauth.valid.issuer.uri: not set"),
@@ -80,6 +82,8 @@ fn option_that_cannot_be_honoured_is_named_in_the_error() {
     ] {
         assert_error(listener(&provider.url, options).map_err(ConfigError::without_jaas_text), expected);
     }
+    let list = listener_configs(&provider.url, "") + "sasl.oauthbearer.groups.claim.name=groups,roles";
+    assert_error(server(&list, ""), "expected one claim");
     assert_error(client(&client_configs("oauth.refresh.token=hunter2"), ""), "oauth.refresh.token");
 }
 
@@ -92,6 +96,7 @@ async fn keys_expire_without_a_refresh_and_return_with_the_next_one() {
     provider.respond(&[(503, "")]);
     provider.wait_for_refresh();
     assert_error(present(key.token("ann"), &listener).await, "the JWKS has expired");
+    assert_eq!(listener.has_usable_keys(), Some(false));
     provider.respond(&[(200, &key.jwks())]);
     provider.wait_for_refresh();
     assert_eq!(present(key.token("ann"), &listener).await.unwrap(), "ann");
@@ -105,6 +110,7 @@ async fn listener_starts_without_keys_only_if_it_need_not_fail_fast() {
     assert_error(present(key.token("ann"), &early).await, "has not been loaded yet");
     provider.respond(&[(200, &key.jwks())]);
     assert_eq!(present(key.token("ann"), &late).await.unwrap(), "ann");
+    assert_eq!(late.has_usable_keys(), Some(true));
 }
 
 #[tokio::test]
@@ -165,6 +171,16 @@ async fn request_needs_the_allow_lists_and_a_mirror_gets_no_option_of_the_broker
         mirror(&endpoint, &(allow(url) + " -Doauth.client.secret=hunter2")),
         "oauth.client.secret: not set",
     );
+    let check = |jaas, options: &str| {
+        ServerLogin::check_dynamic_entry(
+            "EXTERNAL",
+            &lookup(&listener_configs(url, jaas)),
+            &SystemProperties::parse(options),
+        )
+    };
+    assert_error(check("", ""), "allowed.urls");
+    assert_error(check("oauth.check.audience=true", &allow(url)), "oauth.client.id: not set");
+    check("", &allow(url)).unwrap();
     assert!(provider.requests().is_empty());
 
     fs::write(&file, key.token("ann") + "\n").unwrap();
@@ -173,5 +189,19 @@ async fn request_needs_the_allow_lists_and_a_mirror_gets_no_option_of_the_broker
     let allowed = format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.files={path}");
     for login in [mirror(&location, &allowed), client(&client_configs(&location), "")] {
         assert_eq!(log_in(&login.unwrap(), &dynamic(&allow(url)).unwrap()).await.unwrap(), "ann");
+    }
+}
+
+#[test]
+fn url_in_the_environment_without_the_handler_does_not_leave_unsigned_tokens_on() {
+    let configs =
+        lookup(&format!("sasl.enabled.mechanisms=OAUTHBEARER\noauthbearer.sasl.jaas.config={OAUTH};"));
+    let variable = |name| SystemProperties::default().with_variables([(name, "x")]);
+    for system in [
+        variable("OAUTH_JWKS_ENDPOINT_URI"),
+        variable("oauth.introspection.endpoint.uri"),
+        SystemProperties::parse("-Doauth.jwks.endpoint.uri=x"),
+    ] {
+        assert_error(ServerLogin::new("EXTERNAL", &configs, &system), "unsigned tokens would be accepted");
     }
 }

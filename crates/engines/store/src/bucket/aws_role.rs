@@ -73,7 +73,7 @@ impl AwsRole {
             return Err(format!("{} needs {}", set.to_uppercase(), missing.to_uppercase()));
         }
         let description = match ROLES.into_iter().find(|(name, _)| variable(name).is_some()) {
-            Some((_, description)) => description,
+            Some((name, description)) => check_token_file(name, variable).map(|()| description)?,
             None if variable("AWS_EC2_METADATA_DISABLED")
                 .is_some_and(|it| it.eq_ignore_ascii_case("true")) =>
             {
@@ -113,6 +113,23 @@ impl AwsRole {
     }
 }
 
+/// Checks the token file of the role that the variable `role` selects. The errors of a fetch would not name it.
+fn check_token_file(role: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<(), String> {
+    let (name, is_header) = match role {
+        "AWS_WEB_IDENTITY_TOKEN_FILE" => (role, false),
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI" => ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", true),
+        _ => return Ok(()),
+    };
+    let path = variable(name).unwrap_or_default();
+    match std::fs::read_to_string(&path) {
+        Err(error) => Err(format!("{name}={path} cannot be read: {error}")),
+        Ok(token) if is_header && token.contains(['\r', '\n']) => {
+            Err(format!("the token in {name}={path} must not have a line break"))
+        }
+        Ok(_) => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -133,10 +150,16 @@ mod tests {
         assert!(choose("AWS_EC2_METADATA_DISABLED=TRUE").contains("AWS_EC2_METADATA_DISABLED excludes"));
         assert_eq!(choose("AWS_ROLE_ARN=a"), "AWS_ROLE_ARN needs AWS_WEB_IDENTITY_TOKEN_FILE");
         assert!(choose(container).ends_with("needs AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"));
-        let complete =
-            format!("{container} AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=a AWS_EC2_METADATA_DISABLED=true");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().display();
+        let complete = format!(
+            "{container} AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE={path} AWS_EC2_METADATA_DISABLED=true"
+        );
         assert_eq!(choose(&complete), "the container's role");
-        let web = "AWS_ROLE_ARN=a AWS_WEB_IDENTITY_TOKEN_FILE=b AWS_ENDPOINT_URL_STS=https://127.0.0.1:1";
-        assert_eq!(choose(&format!("{complete} {web}")), "the web identity");
+        let web = "AWS_ROLE_ARN=a AWS_ENDPOINT_URL_STS=https://127.0.0.1:1 AWS_WEB_IDENTITY_TOKEN_FILE";
+        assert_eq!(choose(&format!("{complete} {web}={path}")), "the web identity");
+        assert!(choose(&format!("{web}={path}-missing")).contains("-missing cannot be read"));
+        std::fs::write(&file, "token\n").unwrap();
+        assert!(choose(&complete).ends_with("must not have a line break"));
     }
 }

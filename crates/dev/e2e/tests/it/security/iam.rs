@@ -198,7 +198,7 @@ impl Site<'_> {
         ensure!(Admin::new(&config)?.metadata()?.topic("orders").is_some());
         fails(
             finish(self.command("topics list -X sasl.aws.secret.access.key=wrong", &OWN_KEYS)?),
-            "Access denied",
+            "(check sasl.aws.access.key.id, its policy, and the region eu-west-1)",
         )?;
         fails(finish(self.command("topics list -X security.protocol=SSL", &OWN_KEYS)?), "needs SASL_SSL")?;
         let mut excluded = self.command("topics list", &[])?;

@@ -14,7 +14,7 @@ use ottla_e2e::security::{Protocol, Security, configs, listener_properties, pass
 use serde_json::{Value, json};
 
 use super::requests::{connect_with_token, create_token};
-use super::site::{add_plugins, administer, shape};
+use super::site::{add_plugins, administer, fails, shape};
 use super::{TIMEOUT, TOKEN_KEY};
 
 const PACKAGE: &str = "io.strimzi.kafka.oauth";
@@ -88,6 +88,9 @@ pub fn run() -> Result<()> {
         cluster.explained(
             check_verdicts(node, &provider).and_then(|()| check_cluster(node, &provider, round)),
         )?;
+        if broker == Ottla {
+            check_dynamic_entry(node, &provider)?;
+        }
         for id in [2, 1] {
             cluster.node_mut(id).stop()?;
         }
@@ -169,6 +172,16 @@ fn check_verdicts(node: &Node, provider: &IdentityProvider) -> Result<()> {
     }
     ensure!(differences.is_empty(), "{:?}:\n{}", node.implementation(), differences.join("\n"));
     Ok(())
+}
+
+/// An entry that would keep the listener closed after a restart is rejected.
+fn check_dynamic_entry(node: &Node, provider: &IdentityProvider) -> Result<()> {
+    let entry = format!(
+        "{MODULE}\trequired\toauth.check.issuer=false\toauth.jwks.endpoint.uri=\"{}\";",
+        provider.jwks_url()
+    );
+    let change = format!("configs set broker 2 listener.name.lax.oauthbearer.sasl.jaas.config={entry}");
+    fails(administer(node, &change), "allowed.urls")
 }
 
 /// Checks that the other implementation authorizes forwarded requests, and that both replicate from each other.
