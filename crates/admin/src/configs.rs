@@ -13,7 +13,7 @@ use ottla_protocol::ApiKey;
 pub use self::plan::{ConfigPlan, ValueChange};
 pub use self::redact::{redact_node, redact_topic};
 pub use self::risks::risks_of_new_topic;
-use crate::{Error, Result, selection};
+use crate::{Error, Result, selection, topic_policies};
 
 /// Which configs of a resource [`describe`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +67,7 @@ pub async fn alter(
     set: &[(String, String)],
     delete: &[String],
 ) -> Result<()> {
+    topic_policies::validate(resource, set)?;
     Ok(admin.alter_configs(resource, &changes(set, delete)).await?)
 }
 
@@ -77,6 +78,7 @@ pub async fn validate(
     set: &[(String, String)],
     delete: &[String],
 ) -> Result<()> {
+    topic_policies::validate(resource, set)?;
     Ok(admin.validate_configs(resource, &changes(set, delete)).await?)
 }
 

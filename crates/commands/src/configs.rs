@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use ottla_admin::configs::{self, ConfigPlan, Scope};
+use ottla_admin::topic_policies;
 use ottla_client::Admin;
 use ottla_client::admin::{ConfigEntry, ConfigResourceType, Resource};
 
@@ -164,6 +165,7 @@ pub async fn alter(
         unset.extend(delete.iter().filter(|name| own.iter().all(|config| config.name != **name)));
     }
     let plan = ConfigPlan::new(admin, resource, set, delete).await;
+    let caveats = topic_policies::caveats_of_change(admin, set).await;
     let explain = || {
         unset.iter().for_each(|name| note!("{name} was not set on {subject}"));
         let changes = plan.changes.iter().filter(|change| !unset.contains(&&change.name));
@@ -171,7 +173,7 @@ pub async fn alter(
         changes.for_each(|change| {
             print::labelled(if plan.risks.is_empty() { "note" } else { "warning" }, change)
         });
-        plan.risks.iter().for_each(|risk| warning!("{risk}"));
+        plan.risks.iter().chain(&caveats).for_each(|risk| warning!("{risk}"));
         warn_of_misspelt(resource, set);
     };
     let altered = if !consent.is_open() || (delete.is_empty() && plan.risks.is_empty()) {

@@ -116,6 +116,12 @@ pub(super) fn readable(name: &str, value: &str) -> String {
             format!("{value} ({})", amount(name, number))
         }
         _ if value.is_empty() => "empty".to_owned(),
+        // A regular expression must be fit to copy.
+        _ if name.starts_with(ottla_metadata::topic_policies::PREFIX)
+            && !value.contains(char::is_control) =>
+        {
+            value.to_owned()
+        }
         _ => value.escape_debug().to_string(),
     }
 }

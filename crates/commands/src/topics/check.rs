@@ -3,6 +3,7 @@
 use anyhow::Result;
 use ottla_admin::pattern::Glob;
 use ottla_admin::topic_policies;
+use ottla_admin::units::plural;
 use ottla_client::Admin;
 
 use crate::exit::{Reported, is_broken_pipe};
@@ -13,6 +14,12 @@ pub async fn run(admin: &Admin, topics: &[Glob], format: Format) -> Result<()> {
     let is_clean = report.violations.is_empty() && report.defects.is_empty();
     for defect in &report.defects {
         warning!("{defect}; the policy rejects all changes of its topics");
+    }
+    report.caveats.iter().for_each(|caveat| warning!("{caveat}"));
+    match (report.has_policies, report.topic_count) {
+        (true, 0) => warning!("no topic was checked: none matches, or this user may describe none"),
+        (true, count) => note!("checked {} that this user may describe", plural(count, "topic")),
+        (false, _) => {}
     }
     let mut table = Table::new(&["topic", "policy", "key", "value", "allowed"]);
     for it in report.violations {

@@ -205,7 +205,7 @@ impl<N: Node> Applier<'_, N> {
     async fn change(&self, mut changes: BTreeMap<&String, &TopicChange>) -> BTreeSet<String> {
         changes.retain(|topic, _| self.is_current(topic));
         let (metadata, mut copies, mut steps) = (self.admin.client().metadata(), Vec::new(), Vec::new());
-        for (topic, TopicChange { from, to, configs }) in &changes {
+        for (topic, TopicChange { from, to, configs, .. }) in &changes {
             // The source's configs may not suit this cluster, which must not keep the topic from changing its state.
             // Those of a stop are not the source's, and keep its records.
             let is_stopping = *from == MirrorState::Stopping;
@@ -220,8 +220,14 @@ impl<N: Node> Applier<'_, N> {
                 None => step,
             });
         }
-        let (copied, stepped) = (edit_topics(self.admin, copies).await, edit_topics(self.admin, steps).await);
-        for (topic, result) in copied.iter().chain(&stepped) {
+        let (copied, mut marks) = (edit_topics(self.admin, copies).await, Vec::new());
+        for (topic, change) in &changes {
+            if matches!(copied.get(*topic), Some(Err(it)) if it.code() == Some(ErrorCode::PolicyViolation)) {
+                marks.push(TopicEdit::new(topic, 0, change.if_rejected.clone().into_iter().collect()));
+            }
+        }
+        let (marked, stepped) = (edit_topics(self.admin, marks).await, edit_topics(self.admin, steps).await);
+        for (topic, result) in copied.iter().chain(&marked).chain(&stepped) {
             if let Some(error) = result.as_ref().err().filter(|_| self.is_current(topic)) {
                 self.findings.failed(format_args!("change the configs of topic {topic}"), error);
             }

@@ -7,7 +7,7 @@ use std::cell::{LazyCell, RefCell};
 use std::collections::BTreeSet;
 
 use ottla_metadata::configs::{ConfigDef, ConfigMap};
-use ottla_metadata::mirrors::{MirrorState, TopicMirror};
+use ottla_metadata::mirrors::{KEEPING, MirrorState, TopicMirror};
 use ottla_metadata::topic_policies::{self, Budget, POLICIES_MAX, Subject, TopicPolicies, resolve};
 use ottla_metadata::{ConfigResource, MetadataImage, broker_key};
 use ottla_model::ErrorCode;
@@ -93,13 +93,11 @@ impl PolicyControl<'_> {
         after: &ConfigMap,
         sets_state: bool,
     ) -> Result<(), Rejection> {
-        // A stopping mirror adds the configs that keep the topic's records. A policy must not block a failover.
+        // A stopping mirror sets the configs that keep the topic's records. A policy must not block a failover.
         let is_stopping =
             sets_state && TopicMirror::of(before).is_some_and(|it| it.state == MirrorState::Stopping);
         let keeps_records = |name: &str| {
-            is_stopping
-                && !before.contains_key(name)
-                && (name.starts_with("retention.") || name == "cleanup.policy")
+            is_stopping && after.get(name).is_some_and(|value| KEEPING.contains(&(name, &**value)))
         };
         let is_governed = |name: &str| !topic_policies::is_exempt_config(name) && !keeps_records(name);
         if !before
@@ -159,12 +157,7 @@ pub(crate) fn check_change(broker: &str, before: &ConfigMap, after: &ConfigMap) 
     }
     let set = after.iter().filter(|(name, value)| before.get(*name) != Some(*value));
     for (name, value) in set.filter(|(name, _)| topic_policies::is_meant(name)) {
-        if !broker.is_empty() {
-            return Err(invalid(format!(
-                "{name} applies to the whole cluster: set it as the default of all brokers, not for broker {broker}."
-            )));
-        }
-        topic_policies::check_config(name, value).map_err(invalid)?;
+        topic_policies::check_config(broker, name, value).map_err(invalid)?;
     }
     Ok(())
 }

@@ -41,6 +41,9 @@ pub const WRITABLE: &str = topic_key!("mirror.status.writable").name();
 pub const OFFSETS_PENDING: &str = topic_key!("mirror.status.offsets.pending").name();
 /// The topic config that lists the configs that keep all records, because the source's values are unknown.
 pub const UNKNOWN_CONFIGS: &str = topic_key!("mirror.status.unknown.configs").name();
+/// The values with which a topic deletes nothing.
+pub const KEEPING: [(&str, &str); 3] =
+    [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 
 /// The start of the ids of the groups in which mirrors record the offsets that they have committed.
 pub const RECEIPTS_PREFIX: &str = "__mirror_receipts.";

@@ -87,6 +87,18 @@ impl TopicPolicies {
         })
     }
 
+    /// Returns the policies whose `topics` matches none of these names.
+    pub fn unused(&self, topics: &[&str]) -> Vec<&str> {
+        let is_unused = |entry: &Entry| match &entry.rule {
+            Ok(Rule::Topics(pattern)) => {
+                topics.iter().all(|topic| matches!(pattern.matches(topic, &Budget::default()), Ok(false)))
+            }
+            _ => false,
+        };
+        let unused = self.0.iter().filter(|(_, entries)| entries.get(rule::TOPICS).is_some_and(is_unused));
+        unused.map(|(policy, _)| policy.as_str()).collect()
+    }
+
     /// Returns the violations of all policies that match `topic`. Each defect of such a policy counts as one, and a
     /// policy whose `topics` is invalid matches every topic.
     pub fn violations(
@@ -147,8 +159,14 @@ pub fn is_meant(name: &str) -> bool {
     name.starts_with(PREFIX) || is_misspelt()
 }
 
-/// Checks a config for which [`is_meant`] holds. The error is the message for INVALID_CONFIG.
-pub fn check_config(name: &str, value: &str) -> Result<(), String> {
+/// Checks a config for which [`is_meant`] holds, of a `broker` that is empty for all brokers. The error is the
+/// message for INVALID_CONFIG.
+pub fn check_config(broker: &str, name: &str, value: &str) -> Result<(), String> {
+    if !broker.is_empty() {
+        return Err(format!(
+            "{name} applies to the whole cluster: set it as the default of all brokers, not for broker {broker}."
+        ));
+    }
     match split_config_name(name).filter(|(policy, _)| crate::mirrors::is_valid_name(policy)) {
         Some((policy, key)) => {
             Rule::parse(key, value).map(drop).map_err(|cause| defect(policy, key, &cause) + ".")

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::configs;
-use ottla_metadata::mirrors::UNKNOWN_CONFIGS;
+use ottla_metadata::mirrors::{KEEPING, UNKNOWN_CONFIGS};
 
 use crate::patterns::Selection;
 use crate::snapshot::TopicConfigs;
@@ -21,9 +21,9 @@ pub const DELETING: [&str; 6] = [
     "retention.ms",
 ];
 
-/// The values with which a topic deletes nothing.
-const KEEPING: [(&str, &str); 3] =
-    [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+/// The entry of [`UNKNOWN_CONFIGS`] while a topic policy keeps one of [`DELETING`] from following the source. The
+/// edits of [`follow`] remove it.
+const REJECTED: &str = "rejected";
 
 /// The configs whose effective values are copied, because the two clusters' defaults can differ.
 const EFFECTIVE: [&str; 13] = [
@@ -130,8 +130,7 @@ pub fn follow(
         KEEPING.into_iter().filter(|it| !wanted.contains_key(it.0) && !selection.excludes_config(it.0));
     let unknown: Vec<_> = unknown.collect();
     // A value is the operator's only if it has been set since the source's became unknown.
-    let was_unknown =
-        |name: &str| local.get(UNKNOWN_CONFIGS).is_some_and(|all| all.split(',').any(|it| it == name));
+    let was_unknown = |name: &str| unknown_entries(local).any(|it| it == name);
     let replaced = unknown.iter().filter(|(name, _)| !local.contains_key(*name) || !was_unknown(name));
     wanted.extend(replaced.map(|(name, value)| (*name, Some((*value).to_owned()))));
     let names = (!unknown.is_empty()).then(|| Vec::from_iter(unknown.iter().map(|it| it.0)).join(","));
@@ -143,12 +142,32 @@ pub fn follow(
     followed
 }
 
-/// Returns the edits with which a topic leaves none of its records to the destination's defaults.
+fn unknown_entries(local: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    local.get(UNKNOWN_CONFIGS).into_iter().flat_map(|all| all.split(','))
+}
+
+/// Returns the edits to make instead of those of [`follow`], if a topic policy rejects them.
+pub fn if_rejected(
+    edits: &BTreeMap<String, Option<String>>,
+    local: &BTreeMap<String, String>,
+) -> BTreeMap<String, Option<String>> {
+    let mark = DELETING.iter().any(|name| edits.contains_key(*name)).then_some(REJECTED);
+    let entries = Vec::from_iter(unknown_entries(local).filter(|it| *it != REJECTED).chain(mark));
+    let value = (!entries.is_empty()).then(|| entries.join(","));
+    BTreeMap::from_iter(
+        (local.get(UNKNOWN_CONFIGS) != value.as_ref()).then(|| (UNKNOWN_CONFIGS.to_owned(), value)),
+    )
+}
+
+/// Returns the edits with which a topic leaves none of its records to the destination's defaults, or to values that
+/// a topic policy has kept from following the source.
 pub fn without_defaults(
     selection: &Selection,
     local: &BTreeMap<String, String>,
 ) -> BTreeMap<String, Option<String>> {
-    let unset =
-        KEEPING.iter().filter(|(name, _)| !local.contains_key(*name) && !selection.excludes_config(name));
+    let is_outdated = unknown_entries(local).any(|it| it == REJECTED);
+    let unset = KEEPING.iter().filter(|(name, value)| {
+        local.get(*name).is_none_or(|own| is_outdated && own != value) && !selection.excludes_config(name)
+    });
     unset.map(|(name, value)| (name.to_string(), Some(value.to_string()))).collect()
 }

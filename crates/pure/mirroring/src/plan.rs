@@ -13,7 +13,7 @@ use ottla_auth::acl::AclBinding;
 use ottla_metadata::mirrors::{self, MirrorConfigs, MirrorState, PartitionSet};
 use ottla_model::{Millis, TopicPartition};
 
-use crate::configs::without_defaults;
+use crate::configs::{if_rejected, without_defaults};
 use crate::patterns::{self, Patterns, Selection};
 use crate::receipts::Receipt;
 use crate::snapshot::{Destination, GroupOffset, LocalTopic, Reading, Source, SourceTopic};
@@ -127,6 +127,8 @@ pub struct TopicChange {
     pub to: Option<MirrorState>,
     /// The other configs to set, or with `None` to remove.
     pub configs: BTreeMap<String, Option<String>>,
+    /// The edits to make if a topic policy rejects the source's configs.
+    pub if_rejected: BTreeMap<String, Option<String>>,
 }
 
 /// Returns the changes for the mirror `name`. `source` is `None` if the source has not responded.
@@ -271,8 +273,10 @@ impl Planner<'_> {
     /// Plans the partitions, the configs and the next state of one of the mirror's topics.
     fn update(&mut self, own: &OwnTopic<'_>, memory: &Memory) {
         let OwnTopic { name, state, local, .. } = *own;
-        let (mut change, original) =
-            (TopicChange { from: state, to: None, configs: BTreeMap::new() }, own.original());
+        let (mut change, original) = (
+            TopicChange { from: state, to: None, configs: BTreeMap::new(), if_rejected: BTreeMap::new() },
+            own.original(),
+        );
         let mut followed = None;
         if let Some(remote) = original.filter(|_| state != MirrorState::Stopping) {
             if remote.partition_count as usize > local.partitions.len() {
@@ -284,7 +288,10 @@ impl Planner<'_> {
             }
         }
         let may_be_compacted = followed.as_ref().map(|it| it.may_be_compacted);
-        change.configs = followed.map(|it| it.edits).unwrap_or_default();
+        if let Some(followed) = followed {
+            change.if_rejected = if_rejected(&followed.edits, &local.configs);
+            change.configs = followed.edits;
+        }
         if self.scope.verifies(name, state) && (may_be_compacted.is_none() || !change.configs.is_empty()) {
             self.plan.verification.differences.push(format!("the configs of {name} differ or are unknown"));
         }

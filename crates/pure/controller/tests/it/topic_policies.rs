@@ -252,7 +252,8 @@ fn invalid_policy_is_rejected_with_the_name_of_its_config() {
         p.partitions=1-3 p.partitions=-1 p.partitions=1.5 p.topics=( p.topics= p.topics='a' \
         p.delete=no p.config.retention=1 p.config.retention.ms=-1..9 p.config.retention.ms=1|2 \
         p.config.cleanup.policy=delete| p.config.compression.type=zip p.config.mirror.state=PAUSED \
-        p.config.min.cleanable.dirty.ratio=0...5 p.name.pattern=((ab){999}){999}";
+        p.config.min.cleanable.dirty.ratio=0...5 p.name.pattern=((ab){999}){999} p.topics=a,b p.topics=/a/ \
+        p.topics=a\\\\..*";
     for config in invalid.split(' ') {
         assert_says(site.set(config), &format!("topic.policies.{} ", config.split_once('=').unwrap().0));
     }
@@ -302,7 +303,8 @@ fn invalid_stored_policy_fails_the_requests_for_its_topics_until_it_is_repaired(
 #[test]
 fn stopping_mirror_may_keep_its_records_against_a_policy() {
     let mut site = Site::with("p.config.retention.bytes=..9");
-    site.store(TOPIC, "old", "mirror.name=east mirror.state=STOPPING");
+    site.store(TOPIC, "old", "mirror.name=east mirror.state=STOPPING retention.bytes=5");
+    assert_says(site.alter(TOPIC, "old", "retention.bytes=10 mirror.state=STOPPING->STOPPED"), "at most 9");
     assert_says(site.alter(TOPIC, "old", "retention.bytes=-1"), "unlimited");
     assert_eq!(site.alter(TOPIC, "old", "retention.bytes=-1 mirror.state=STOPPING->STOPPED"), "");
 }

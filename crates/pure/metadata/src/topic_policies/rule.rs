@@ -91,10 +91,31 @@ impl Rule {
     }
 }
 
+/// Finds the signs of a list, of slashes around an expression, and of doubled backslashes.
+fn impossible_literal(text: &str) -> Option<char> {
+    // Flags and negations can give such a character a purpose.
+    let plain = text.split("(?").next()?;
+    let (mut depth, mut chars) = (0, plain.chars());
+    while let Some(next) = chars.next() {
+        match (next == '\\', if next == '\\' { chars.next()? } else { next }) {
+            (false, '[' | '{') => depth += 1,
+            (false, ']' | '}') => depth -= 1,
+            (_, literal @ (',' | ';' | '/' | ' ' | '\\')) if depth == 0 => return Some(literal),
+            _ => {}
+        }
+    }
+    None
+}
+
 fn pattern(text: &str) -> Result<Pattern, String> {
     // Such a `topics` would turn its policy off without a sign.
     if text.is_empty() || text.starts_with(['\'', '"']) {
         return Err("expected a regular expression, without quotes around it".to_owned());
+    }
+    if let Some(literal) = impossible_literal(text) {
+        return Err(format!(
+            r"no topic's name contains '{literal}'; expected one expression, such as a|b\..*"
+        ));
     }
     Pattern::compile(text, Dialect::Java, &Budget::new(PATTERN_STEPS_MAX, PATTERN_BYTES_MAX)).map_err(
         |error| match error {

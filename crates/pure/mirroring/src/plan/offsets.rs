@@ -310,7 +310,12 @@ impl Planner<'_> {
                 change.configs.insert(name, Some("true".to_owned()));
             }
             None if topic.state == MirrorState::Stopped && is_settled => {
-                let change = TopicChange { from: topic.state, to: None, configs: [(name, None)].into() };
+                let change = TopicChange {
+                    from: topic.state,
+                    to: None,
+                    configs: [(name, None)].into(),
+                    if_rejected: [].into(),
+                };
                 self.plan.changes.insert(topic.name.to_owned(), change);
             }
             _ => {}

@@ -63,3 +63,25 @@ fn copied_retention_is_replaced_when_it_becomes_unknown_but_a_later_one_stays() 
     world.set("mirror.status.unknown.configs", "retention.ms");
     assert_eq!(edits(&world.plan()).len(), 0);
 }
+
+#[test]
+fn stop_keeps_all_records_while_a_policy_rejects_the_retention_of_the_source() {
+    const MARK: &str = "mirror.status.unknown.configs";
+    let if_rejected =
+        |world: &mut World| Vec::from_iter(world.plan().changes.into_values().flat_map(|it| it.if_rejected));
+    let mut world = World::new("MIRRORING");
+    world.remote_configs(&[("retention.ms", "77")]);
+    assert_eq!(if_rejected(&mut world), [(MARK.to_owned(), Some("rejected".to_owned()))]);
+    world.set(MARK, "rejected");
+    assert_eq!(if_rejected(&mut world), []);
+    assert_eq!(edits(&world.plan()), [&*format!("{MARK}=(removed)"), "retention.ms=77"]);
+    world.remote_configs(&[("segment.ms", "77")]);
+    assert_eq!(if_rejected(&mut world), [(MARK.to_owned(), None)]);
+
+    let mut world = World::new("STOPPING");
+    world.report().is_step_done = true;
+    world.set("retention.ms", 5);
+    assert_eq!(edits(&world.plan()).len(), 0);
+    world.set(MARK, "rejected");
+    assert_eq!(edits(&world.plan()), KEEPING[2..]);
+}

@@ -3,6 +3,9 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
+use ottla_client::ClientConfig;
+use ottla_client::admin::{ConfigChange, ConfigResourceType, Resource};
+use ottla_client::blocking::Admin;
 use ottla_e2e::artifacts;
 use ottla_e2e::cluster::{Cluster, Shape, eventually_within};
 use ottla_e2e::node::Implementation;
@@ -42,20 +45,26 @@ pub fn admin() -> Result<()> {
     administer(node, &format!("{SET} topic.policies.prod.config.retention.ms=1h..1d"))?;
     await_output(node, "configs describe broker default", "3600000..86400000")?;
     let found = eventually_within(TIMEOUT, || {
-        administer(node, "topics check --output json").err().context("no violation")
+        administer(node, "topics check --output json --quiet").err().context("no violation")
     })?;
     let found: Value = serde_json::from_str(found.to_string().trim_start_matches("exit status: 1: "))?;
     let key = "config.retention.ms";
     let expected = json!([{"topic": "prod.a", "policy": "prod", "key": key, "value": "1000000", "allowed": "3600000..86400000"}]);
     ensure!(found == expected, "{found}");
-    administer(node, "topics check Other").map(drop)
+    says(&administer(node, "topics check Other")?, "checked 1 topic")?;
+    says(&administer(node, "topics check none*")?, "no topic was checked")?;
+    let unused = "topic.policies.glob.topics matches no existing topic";
+    let set = administer(node, &format!(r"{SET} topic.policies.glob.topics=prod\.*"))?;
+    says(&set, unused).and(says(&set, r"becomes prod\.*"))?;
+    await_output(node, "topics check", unused)
 }
 
 pub fn streams() -> Result<()> {
-    let cluster = Cluster::start(&shape(&[Combined], None, ""))?;
+    let cluster = Cluster::start(&shape(&[Combined], None, "log.retention.hours=24"))?;
     let node = cluster.node(1);
     administer(node, &format!("{SET} topic.policies.all.config.retention.ms=..30d"))?;
     administer(node, "topics create input output")?;
+    says(&administer(node, "topics check")?, "the default of retention.ms is a broker's own")?;
     let mut java = program::java(&artifacts::framework_jars("streams")?, "WordCount")?;
     java.args([&node.bootstrap(), "count", "input", "output"]).arg(node.home().join("state"));
     let violation = "count-words-repartition violates policy all: config.retention.ms is -1";
@@ -92,16 +101,29 @@ pub fn mirror() -> Result<()> {
     })?;
     administer(source, "topics grow early -p 2")?;
     await_output(node, "mirrors describe east", "early violates policy all: partitions is 2")?;
-    administer(node, "mirrors stop east --force --yes").map(drop)
+
+    // The last copied retention must not delete records that the source keeps.
+    administer(node, "mirrors set east topic.properties.exclude=none")?;
+    await_output(node, "mirrors describe east", "early violates policy all: config.retention.ms")?;
+    administer(node, "mirrors stop east --force --yes")?;
+    let configs: Vec<Value> =
+        serde_json::from_str(&administer(node, "configs describe topic early --output json")?)?;
+    ensure!(configs.iter().any(|it| it["name"] == "retention.ms" && it["value"] == "-1"), "{configs:?}");
+    Ok(())
 }
 
 /// Policies that Apache Kafka's controller has stored, and an Ottla broker whose file still has a policy class.
 pub fn set_under_apache() -> Result<()> {
     let mut cluster = Cluster::formatted(&shape(&[Controller, Broker], None, ""))?;
     cluster.launch_as(&[1, 2], Implementation::Apache)?;
-    let policies = "prod.topics=prod.* prod.partitions=2.. bad.topics=bad.* bad.partitions=many";
+    let policies = "prod.topics=prod.* prod.partitions=2.. bad.topics=bad.*";
     let policies = Vec::from_iter(policies.split(' ').map(|it| format!("topic.policies.{it}"))).join(" ");
     administer(cluster.node(2), &format!("{SET} {policies}"))?;
+    let bad = "topic.policies.bad.partitions";
+    fails(administer(cluster.node(2), &format!("{SET} {bad}=many")), "expected a range")?;
+    let (config, _) = ClientConfig::load([("bootstrap.servers".to_owned(), cluster.bootstrap())], &[])?;
+    let all_brokers = Resource { kind: ConfigResourceType::Broker, name: String::new() };
+    Admin::new(&config)?.alter_configs(&all_brokers, &[(bad.into(), ConfigChange::Set("many".into()))])?;
     administer(cluster.node(2), "topics create prod-old")?;
     await_output(cluster.node(2), "topics check", "all brokers hide their values")?;
 

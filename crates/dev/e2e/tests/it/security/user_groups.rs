@@ -115,6 +115,7 @@ impl Site<'_> {
             ensure!(found == expected, "{groups}: {found:?}");
         }
         await_log(self.broker, "idp/g8, idp/g9 and 246 more")?;
+        says(&administer(self.broker, "acls add group:low --deny -o all --topic low")?, "write Group:")?;
         let check = "acls check ann -o write --topic dev-a --member-of idp/dev";
         says(&administer(self.broker, check)?, "allowed: ACL ALLOW Group:idp/dev")?;
         await_output(
@@ -125,6 +126,10 @@ impl Site<'_> {
     }
 
     fn check_logins(&self) -> Result<()> {
+        says(
+            &http(&format!("http://{}/metrics", self.console), &[], "")?.2,
+            "ottla_jwks_usable{listener=\"CLIENT\"} 1",
+        )?;
         for claims in [
             json!({"_claim_names": {"groups": "src1"}}),
             json!({"groups": ["dev", 7]}),

@@ -65,7 +65,7 @@ impl Rounds {
                 .extend(it.confirmations.keys().filter(|_| result.is_err()).map(|of| of.topic.to_string()));
         }
         let (current, mut copies, mut steps) = (basis.current_topics(), Vec::new(), Vec::new());
-        for (topic, TopicChange { from, to, configs }) in &plan.changes {
+        for (topic, TopicChange { from, to, configs, .. }) in &plan.changes {
             if !current.contains(topic) || *from == MirrorState::LogAlignment && uncorrected.contains(topic) {
                 continue;
             }
