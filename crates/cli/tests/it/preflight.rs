@@ -80,11 +80,11 @@ fn copy_of_a_file_shows_all_plugins_and_no_secret_and_needs_no_key_store() {
     };
     assert_has(&check("", true), "unchecked: /", "cannot be read on this machine");
     let found = check(
-        "authorizer.class.name=com.example.Authorizer\nno.such=1\n\
+        "hunter2continued\nauthorizer.class.name=com.example.Authorizer\nno.such=1\n\
          listener.name.plaintext.plain.sasl.jaas.config=com.example.Module required password=\"hunter2\";",
         false,
     );
-    assert_has(&found, "blocker: /", "line 12: authorizer.class.name");
+    assert_has(&found, "blocker: /", "line 13: authorizer.class.name");
     assert_has(&found, "blocker: /", "com.example.Module");
     assert_has(&found, "warning: /", "no.such");
 

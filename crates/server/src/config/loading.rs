@@ -91,6 +91,7 @@ pub(super) fn complete(
 /// Reads a node's file for a tool that needs only some of its configs. Validates nothing and uses no providers.
 pub fn read_unchecked(file: &Path) -> Result<Properties, ServerConfigError> {
     let mut properties = parse_file(file)?;
+    fragments::remove(&mut properties, &mut Vec::new());
     encoding::keep_utf8_directories(&mut properties, &mut Vec::new());
     directories::correct(&mut properties, &mut Vec::new());
     Ok(properties)

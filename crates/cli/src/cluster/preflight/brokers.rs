@@ -38,6 +38,8 @@ fn judge(id: NodeId, entries: &[ConfigEntry], releases: &Releases, report: &mut 
             match (*source, value.as_ref().filter(|value| !value.contains("${"))) {
                 ("DEFAULT_CONFIG", _) => {}
                 ("STATIC_BROKER_CONFIG", Some(value)) => properties.set(subject, name, value),
+                // This may be a line of a key whose previous line lacks its backslash.
+                ("STATIC_BROKER_CONFIG", None) if !name.contains('.') && name != "listeners" => {}
                 ("STATIC_BROKER_CONFIG", None) => hidden.push(name.clone()),
                 (_, value) => dynamic.push((name, value)),
             }
