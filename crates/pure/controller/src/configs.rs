@@ -352,6 +352,13 @@ impl ConfigControl<'_> {
         before: &ConfigMap,
         after: &ConfigMap,
     ) -> Result<(), Rejection> {
+        if let Some(kind) = ConfigResourceType::from_number(resource_type).filter(|_| !after.is_empty())
+            && let Some(needed) = self.state.image.features.missing_for_configs(kind)
+        {
+            let message =
+                format!("Configs of this resource type require metadata.version {needed} or later.");
+            return Err(Rejection::new(ErrorCode::InvalidRequest, message));
+        }
         let checked = match resource_type {
             TOPIC => configs::check_topic(before, after, &self.state.layers()),
             GROUP => configs::check_group(after, &self.state.layers()),

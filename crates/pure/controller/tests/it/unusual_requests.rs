@@ -107,3 +107,24 @@ fn registration_is_rejected_if_other_nodes_could_not_use_it() {
     let registered = cluster.controller.image().cluster.broker(NodeId(1)).unwrap();
     assert_eq!(registered.listener("PLAINTEXT").unwrap().port, 9093, "the last listener of a name wins");
 }
+
+#[test]
+fn configs_are_rejected_while_a_node_may_not_know_their_resource_type() {
+    use ottla_protocol::api::alter_configs::{AlterConfigsRequest, AlterConfigsResource, AlterableConfig};
+    for (features, expected) in [
+        (&[("metadata.version", 14)][..], [42, 42]),
+        (&[("metadata.version", 21)], [0, 42]),
+        (&[("metadata.version", 21), ("group.version", 1)], [0, 0]),
+        (&[("metadata.version", 22)], [0, 0]),
+    ] {
+        let codes =
+            [(16, "interval.ms"), (32, "consumer.session.timeout.ms")].map(|(resource_type, name)| {
+                let configs = vec![AlterableConfig { name: name.into(), value: Some("50000".into()) }];
+                let resources =
+                    vec![AlterConfigsResource { resource_type, resource_name: "a".into(), configs }];
+                let request = AlterConfigsRequest { resources, validate_only: false };
+                Cluster::new(features).controller.alter_configs(&request).response.responses[0].error_code
+            });
+        assert_eq!(codes, expected, "{features:?}");
+    }
+}
