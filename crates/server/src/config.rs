@@ -45,13 +45,14 @@ pub use http::{
 };
 pub use ignored::{ignored_dynamic_configs, is_ignored_on_broker};
 pub use listeners::{Endpoint, SecurityProtocol};
-pub use loading::{DEFAULT_PROPERTIES, Review, load, read_unchecked};
+pub use loading::{DEFAULT_PROPERTIES, Review, load, load_parsed, parse_file, read_unchecked, unchecked};
 pub use node::{
     BrokerLifecycleConfig, FetchConfig, GroupCoordinatorConfig, LogManagerConfig, MetadataLogConfig,
     NetworkConfig, OffsetsConfig, QuorumConfig, QuorumVoter, ReplicationConfig, Roles, ServerConfig,
     ShareCoordinatorConfig, TopicDefaults, TransactionConfig,
 };
 pub use properties::{Properties, Property};
+pub use protections::is_protection;
 pub use resources::{MemoryBudgets, ResourceConfig};
 pub use telemetry::TelemetryConfig;
 pub use tiering::TieringConfig;

@@ -47,7 +47,9 @@ async fn check_cluster(admin: &Admin, metadata: &Metadata, files: &[files::NodeF
     let Some(releases) = release::check(admin, metadata, report).await else { return };
     let with_file: BTreeSet<_> = files.iter().filter_map(|file| file.node_id).collect();
     for id in releases.brokers.keys() {
-        let hidden = brokers::check_configs(admin, *id, &releases, report).await;
+        let Some(configs) = brokers::describe(admin, *id, report).await else { continue };
+        let hidden = brokers::judge(*id, &configs, &releases, report);
+        files.iter().filter(|file| file.node_id == Some(*id)).for_each(|file| file.compare(&configs, report));
         if !with_file.contains(id) {
             brokers::note_missing_file(*id, &hidden, report);
         }

@@ -7,11 +7,12 @@ use ottla_model::{LeaderEpoch, Millis, Offset};
 use ottla_protocol::ApiKey;
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use ottla_server::quorum::batches::metadata_batch;
-use ottla_testing::{ErrorCode, Fault};
+use ottla_testing::{ErrorCode, Fault, TestCluster};
 use serde_json::Value;
 
 use crate::balancer::cluster;
 use crate::commands::{broker, file, prints, run};
+use crate::node::Home;
 use crate::server_check::{PROPERTIES, contents, formatted};
 use crate::{stderr, stdout};
 
@@ -50,7 +51,7 @@ fn cluster_is_ready_until_a_replica_is_missing() {
     assert!(prints(&at, "cluster preflight").contains("\nready to migrate (blockers: 0"));
 
     block_on(cluster.broker(3).stop());
-    assert_has(&findings(&at, "", false), "blocker: topic orders", "under-replicated");
+    assert_has(&findings(&at, "", false), "blocker: topic orders", "under-replicated without broker 3");
 }
 
 #[test]
@@ -97,6 +98,21 @@ fn copy_of_a_file_shows_all_plugins_and_no_secret_and_needs_no_key_store() {
         "blocker: /absent",
         "cannot read",
     );
+}
+
+#[test]
+fn piped_file_that_lacks_a_protection_of_the_running_broker_is_a_blocker() {
+    let cluster = block_on(TestCluster::of(1, |_, it| it.property("max.connections.per.ip", 500)));
+    let (copy, home) = (file(PROPERTIES), Home::new());
+    let (at, path) = (cluster.bootstrap_servers(), copy.path().display());
+    let output =
+        home.shell(&format!("cat {path} | ottla cluster preflight -b {at} --config /dev/stdin")).output();
+    let report = stdout(output.as_ref().unwrap());
+    assert!(
+        report.contains("blocker: /dev/stdin: the running broker has max.connections.per.ip"),
+        "{report}"
+    );
+    assert!(report.contains("another value of listeners") && !report.contains("is not set"), "{report}");
 }
 
 #[test]

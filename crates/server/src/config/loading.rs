@@ -33,10 +33,18 @@ pub fn load(
     file: Option<&Path>,
     overrides: &[String],
 ) -> Result<(ServerConfig, Vec<String>), ServerConfigError> {
-    let mut properties = match file {
+    let properties = match file {
         None => Properties::parse(BUILT_IN, DEFAULT_PROPERTIES)?,
         Some(path) => parse_file(path)?,
     };
+    load_parsed(properties, overrides)
+}
+
+/// Like [`load`], for a file that has been [parsed](parse_file).
+pub fn load_parsed(
+    mut properties: Properties,
+    overrides: &[String],
+) -> Result<(ServerConfig, Vec<String>), ServerConfigError> {
     let mut warnings = Vec::new();
     fragments::remove(&mut properties, &mut warnings);
     apply_overrides(&mut properties, overrides)?;
@@ -90,14 +98,19 @@ pub(super) fn complete(
 
 /// Reads a node's file for a tool that needs only some of its configs. Validates nothing and uses no providers.
 pub fn read_unchecked(file: &Path) -> Result<Properties, ServerConfigError> {
-    let mut properties = parse_file(file)?;
+    parse_file(file).map(unchecked)
+}
+
+/// Like [`read_unchecked`], for a file that has been [parsed](parse_file).
+pub fn unchecked(mut properties: Properties) -> Properties {
     fragments::remove(&mut properties, &mut Vec::new());
     encoding::keep_utf8_directories(&mut properties, &mut Vec::new());
     directories::correct(&mut properties, &mut Vec::new());
-    Ok(properties)
+    properties
 }
 
-pub(super) fn parse_file(path: &Path) -> Result<Properties, ServerConfigError> {
+/// Reads the properties of a file as they are written.
+pub fn parse_file(path: &Path) -> Result<Properties, ServerConfigError> {
     let name = path.display().to_string();
     let bytes = std::fs::read(path)
         .map_err(|error| ServerConfigError::one(format!("cannot read {name}: {error}")))?;

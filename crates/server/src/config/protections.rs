@@ -72,7 +72,7 @@ pub(super) const ALIASES: [(&str, &str); 14] = [
 ];
 
 /// Returns whether a config, with any listener and mechanism prefix, is a protection.
-pub(super) fn is_protection(name: &str) -> bool {
+pub fn is_protection(name: &str) -> bool {
     let ends_with = |base: &&str| name.strip_suffix(base).is_some_and(|prefix| prefix.ends_with('.'));
     match split_listener_prefix(name) {
         (Some(_), _) => RESTRICTIONS.iter().any(ends_with),

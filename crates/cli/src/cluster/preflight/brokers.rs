@@ -1,5 +1,7 @@
 //! Checks what a broker describes of itself: its configs and its log directories.
 
+use std::time::Duration;
+
 use anyhow::anyhow;
 use ottla_client::Admin;
 use ottla_client::admin::{ConfigEntry, ConfigResourceType, Resource};
@@ -14,22 +16,18 @@ use super::files::ADD_FILE;
 use super::release::Releases;
 use super::report::{CLUSTER, Report};
 
+const TIMEOUT: Duration = Duration::from_secs(15);
 const FUTURE_LIMIT: &str = "log.message.timestamp.after.max.ms";
 
-/// Checks a broker's configs, and returns the names of those whose values it hides.
-pub async fn check_configs(
-    admin: &Admin,
-    id: NodeId,
-    releases: &Releases,
-    report: &mut Report,
-) -> Vec<String> {
+/// Returns a broker's configs. Gives up early, because the metadata lists a dead broker until it is fenced.
+pub async fn describe(admin: &Admin, id: NodeId, report: &mut Report) -> Option<Vec<ConfigEntry>> {
     let resource = Resource { kind: ConfigResourceType::Broker, name: id.to_string() };
-    let entries =
-        report.require(&format!("broker {id}"), "the configs", admin.describe_configs(&resource).await);
-    entries.map(|entries| judge(id, &entries, releases, report)).unwrap_or_default()
+    let described = admin.client().within(TIMEOUT, "DescribeConfigs", admin.describe_configs(&resource));
+    report.require(&format!("broker {id}"), "the configs", described.await)
 }
 
-fn judge(id: NodeId, entries: &[ConfigEntry], releases: &Releases, report: &mut Report) -> Vec<String> {
+/// Checks a broker's configs, and returns the names of those whose values it hides.
+pub fn judge(id: NodeId, entries: &[ConfigEntry], releases: &Releases, report: &mut Report) -> Vec<String> {
     let subject = &format!("broker {id}");
     let (mut properties, mut dynamic, mut hidden) = (Properties::default(), Vec::new(), Vec::new());
     for entry in entries {
@@ -56,6 +54,11 @@ fn judge(id: NodeId, entries: &[ConfigEntry], releases: &Releases, report: &mut 
             None if is_ignored_on_broker(name) => {
                 report.warning(subject, format!("the dynamic config {name} is ignored"), CHECK_USE);
             }
+            None if name.starts_with("topic.policies.") => report.unchecked(
+                subject,
+                format!("the value of the dynamic config {name} is hidden"),
+                "run `ottla topics check` after the first broker has migrated",
+            ),
             None => report.unchecked(
                 subject,
                 format!("the value of the dynamic config {name} is hidden"),
@@ -234,6 +237,15 @@ mod tests {
             ("4.0", "+metric.reporters=a.CruiseControlMetricsReporter", "self-healing"),
             ("3.9", "+log.segment.bytes=1000", "warning: broker 1: a dynamic config is ignored"),
             ("3.9", "", FUTURE_LIMIT),
+            ("4.0", "+topic.policies.prod.delete", "ottla topics check"),
+            (
+                "4.0",
+                "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER listener.name.b.oauthbearer.sasl.jaas.config \
+                 principal.builder.class=io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder \
+                 listener.name.b.oauthbearer.sasl.server.callback.handler.class=\
+                 io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler",
+                "(blockers: 0",
+            ),
         ] {
             let text = report(release, configs);
             assert!(text.contains(expected) && text.contains("\nready"), "{configs}: {text}");

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use ottla_client::admin::ConfigEntry;
 use ottla_commit_log::{MetaProperties, RealDisk, read_meta_properties};
 use ottla_model::NodeId;
 use ottla_server::config::{self, Properties, Review, ServerConfig};
@@ -13,6 +14,7 @@ use ottla_server::environment::{Environment, SystemProperties};
 use ottla_server::security::check_plugins;
 use ottla_server::{node, storage};
 use ottla_settings::Program;
+use ottla_settings::value::is_off;
 
 use super::configs::{self, CHANGE_CONFIG, CHECK_ON_NODE, CHECK_USE, without_subject};
 use super::report::Report;
@@ -25,9 +27,44 @@ pub struct NodeFile {
     subject: String,
     pub node_id: Option<NodeId>,
     cluster_id: Option<String>,
+    properties: Properties,
 }
 
 impl NodeFile {
+    /// Reports the static configs of the running broker that the file lacks or changes. The file may be out of date, or
+    /// the broker may have overrides.
+    pub fn compare(&self, described: &[ConfigEntry], report: &mut Report) {
+        const REMEDY: &str =
+            "check the file that the broker has started with, and add its --override options to it";
+        let folded = |value: &str| value.replace(char::is_whitespace, "").to_lowercase();
+        let running = described
+            .iter()
+            .flat_map(|entry| entry.synonyms.iter().filter(|(_, name, _)| *name == entry.name));
+        for (_, name, value) in running.filter(|(source, ..)| *source == "STATIC_BROKER_CONFIG") {
+            // Apache Kafka derives each id from the other. A hidden name without a dot may be a line of a key.
+            if ["broker.id", "node.id"].contains(&name.as_str()) || value.is_none() && !name.contains('.') {
+                continue;
+            }
+            let (written, value) = (self.properties.value(name), value.as_deref());
+            let differs = |written: &str| {
+                !written.contains("${") && value.is_some_and(|it| folded(it) != folded(written))
+            };
+            if config::is_protection(name) && written.is_none_or(is_off) && !value.is_some_and(is_off) {
+                report.blocker(
+                    &self.subject,
+                    format!("the running broker has {name}, but the file does not"),
+                    REMEDY,
+                );
+            } else if written.is_none_or(differs) {
+                report.warning(
+                    &self.subject,
+                    format!("the running broker has another value of {name}"),
+                    REMEDY,
+                );
+            }
+        }
+    }
+
     /// Reports a file that says nothing about the cluster with this id and these nodes.
     pub fn check_membership(&self, cluster_id: Option<&str>, nodes: &BTreeSet<NodeId>, report: &mut Report) {
         const REMEDY: &str = "check that --bootstrap and --config name the same cluster";
@@ -53,14 +90,24 @@ impl NodeFile {
 pub fn check(path: &Path, report: &mut Report) -> Option<NodeFile> {
     let subject = path.display().to_string();
     let unreadable = |error| report.blocker(&subject, error, "name a node's server.properties");
-    let properties = config::read_unchecked(path).map_err(unreadable).ok()?;
+    // A pipe can be read only once.
+    let parsed = config::parse_file(path).map_err(unreadable).ok()?;
+    let properties = config::unchecked(parsed.clone());
+    if properties.get("bootstrap.servers").is_some() && properties.get("process.roles").is_none() {
+        report.blocker(
+            &subject,
+            "this is the file of a client, not of a node",
+            "pass a client's file with -c",
+        );
+        return None;
+    }
     configs::check_ignored(&subject, &properties, &[], report);
-    let (config, warnings) = match config::load(Some(path), &[]) {
+    let (config, warnings) = match config::load_parsed(parsed, &[]) {
         Ok(loaded) => loaded,
         Err(error) => {
             let id = properties.value("node.id").and_then(|id| id.trim().parse().ok());
-            report_invalid(&subject, properties, &error.problems, report);
-            return Some(NodeFile { subject, node_id: id.map(NodeId), cluster_id: None });
+            report_invalid(&subject, properties.clone(), &error.problems, report);
+            return Some(NodeFile { subject, node_id: id.map(NodeId), cluster_id: None, properties });
         }
     };
     warnings.iter().for_each(|text| report.warning(&subject, without_subject(text, &subject), CHECK_USE));
@@ -69,11 +116,16 @@ pub fn check(path: &Path, report: &mut Report) -> Option<NodeFile> {
         check_on_node(&subject, &config, report);
     } else {
         check_plugins(&config).iter().for_each(|problem| report.blocker(&subject, problem, CHANGE_CONFIG));
-        let message = "the node's log directories cannot be read on this machine, so neither they nor its key \
-                       stores, JAAS file and KAFKA_OPTS were checked";
+        let message = "the node's log directories cannot be read on this machine or belong to another node, so \
+                       neither they nor its key stores, JAAS file and KAFKA_OPTS were checked";
         report.unchecked(&subject, message, CHECK_ON_NODE);
     }
-    Some(NodeFile { subject, node_id: Some(config.node_id), cluster_id: identity.map(|it| it.cluster_id) })
+    Some(NodeFile {
+        subject,
+        node_id: Some(config.node_id),
+        cluster_id: identity.map(|it| it.cluster_id),
+        properties,
+    })
 }
 
 /// Returns the node's `meta.properties`, if this is its machine. Other nodes often have the same paths.

@@ -1,5 +1,7 @@
 //! Checks that every topic can spare one replica at a time, and that Ottla honours its configs.
 
+use std::collections::BTreeSet;
+
 use anyhow::Context;
 use ottla_client::metadata::{Metadata, TopicMetadata};
 use ottla_client::protocol::api::describe_configs::{
@@ -51,7 +53,15 @@ fn check_replicas(topic: &TopicMetadata, report: &mut Report) {
     } else if topic.partitions.iter().any(|partition| partition.leader.is_none()) {
         report.blocker(&subject(topic), "partitions are offline", REMEDY);
     } else if topic.partitions.iter().any(|partition| partition.isr.len() < partition.replicas.len()) {
-        report.blocker(&subject(topic), "partitions are under-replicated", REMEDY);
+        let missing =
+            topic.partitions.iter().flat_map(|it| it.replicas.iter().filter(|id| !it.isr.contains(id)));
+        for id in BTreeSet::from_iter(missing) {
+            report.blocker(
+                &subject(topic),
+                format!("partitions are under-replicated without broker {id}"),
+                REMEDY,
+            );
+        }
     }
 }
 
