@@ -123,6 +123,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.subject }} in the {{ $labels.store }} store of {{ $labels.listener }} on {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
+      - alert: OttlaSigningKeysUnusable
+        expr: ottla_jwks_usable == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Every OAuth login fails on {{ $labels.listener }} of {{ $labels.instance }}, which has no key of its identity provider."
       - alert: OttlaTierStoreUnavailable
         expr: ottla_tier_store_available == 0
         for: 5m

@@ -276,8 +276,10 @@ fn check_dashboard(prometheus: &Prometheus, nodes: &[Monitored]) -> Result<()> {
     // A rule that reads a misspelled series would never fire.
     let rules = fs::read_to_string(packaged("alerts.yml"))?;
     // The series of mirrors need a second cluster. The test of `ottla mirrors` checks their names.
+    // That of signing keys needs an identity provider, and `security::user_groups` checks it.
+    let is_elsewhere = |name: &str| name.starts_with("ottla_mirror_") || name == "ottla_jwks_usable";
     let names = Regex::new(r"\b(kafka|ottla)_\w+")?;
-    for name in names.find_iter(&rules).filter(|name| !name.as_str().starts_with("ottla_mirror_")) {
+    for name in names.find_iter(&rules).filter(|name| !is_elsewhere(name.as_str())) {
         prometheus.await_result(name.as_str(), |all| !all.is_empty())?;
     }
     Ok(())
