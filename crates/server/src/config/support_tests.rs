@@ -123,8 +123,10 @@ fn every_dynamic_config_without_effect_is_warned_about() {
             Broker => !support.takes_effect() || READ_AT_START.contains(name),
             _ => support.is_ignored(),
         };
-        let warning = format!("{word} 1: the dynamic config {name} is not supported and is ignored");
-        assert_eq!(dynamic_warnings(kind, &["1"], name), Vec::from_iter(is_ignored.then_some(warning)));
+        let is_invalid = kind == Topic && configs::topic(name).unwrap().parse("secret").is_err();
+        let why = is_ignored.then_some("is not supported").or(is_invalid.then_some("has an invalid value"));
+        let warning = why.map(|why| format!("{word} 1: the dynamic config {name} {why} and is ignored"));
+        assert_eq!(dynamic_warnings(kind, &["1"], name), Vec::from_iter(warning));
     }
 }
 
