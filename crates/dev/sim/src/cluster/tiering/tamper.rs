@@ -59,5 +59,7 @@ pub fn checkpoint_local_starts(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         *start = first.unwrap_or(Offset::ZERO).max(*start);
     }
     let text = format_offsets(starts.iter().map(|(partition, start)| (partition, *start)));
-    write_file_atomically(disk, &path, text.as_bytes())
+    write_file_atomically(disk, &path, text.as_bytes())?;
+    // The node would correct the checkpoint from this file.
+    disk.remove_file(&dir.join(names::CHECKS))
 }
