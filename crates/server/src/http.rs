@@ -17,11 +17,12 @@ use bytes::Bytes;
 use ottla_http::header::{ALLOW, HeaderValue};
 use ottla_http::metrics::Page;
 use ottla_http::{Handler, Limits, ListenError, Method, Request, Response, StatusCode, text};
+use ottla_runtime::loops::run_blocking;
 use ottla_tls::ServerTls;
 use ottla_transport::{FairPermit, FairSemaphore, Holder};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
@@ -270,7 +271,7 @@ impl Routes {
             );
         };
         let render = Arc::clone(&self).renderer().await;
-        match spawn_blocking(move || SentPage { text: render(), permit }).await {
+        match run_blocking(move || SentPage { text: render(), permit }).await {
             Ok(page) => {
                 page.permit.set_evictable(PAGE_PROTECTION);
                 ottla_http::response(StatusCode::OK, metrics::CONTENT_TYPE, Bytes::from_owner(page))
@@ -296,6 +297,6 @@ impl Routes {
 
 impl MetricsSource for Routes {
     fn page(self: Arc<Self>) -> Pin<Box<dyn Future<Output = String> + Send>> {
-        Box::pin(async move { spawn_blocking(self.renderer().await).await.unwrap_or_default() })
+        Box::pin(async move { run_blocking(self.renderer().await).await.unwrap_or_default() })
     }
 }

@@ -85,6 +85,13 @@ pub async fn run_long<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     if is_one_thread(&Handle::current()) {
         return Ok(work());
     }
+    run_blocking(work).await
+}
+
+/// Runs work on a blocking thread of any runtime, with this thread's clock. It may wait for the runtime's tasks.
+pub async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
     let clock = clock::of_thread();
     tokio::task::spawn_blocking(move || {
         clock::set_for_thread(clock);
