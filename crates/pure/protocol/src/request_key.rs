@@ -63,6 +63,7 @@ private_keys! {
     WatchBroker = 20007: watch_broker::{WatchBrokerRequest, WatchBrokerResponse};
     RebuildTier = 20008: rebuild_tier::{RebuildTierRequest, RebuildTierResponse};
     AdoptStore = 20009: adopt_store::{AdoptStoreRequest, AdoptStoreResponse};
+    DescribeDelivery = 20010: describe_delivery::{DescribeDeliveryRequest, DescribeDeliveryResponse};
 }
 
 impl PrivateKey {

@@ -2,6 +2,8 @@
 //!
 //! A request selects sections, and the response leaves the others empty. Counters only grow while a node runs, so a
 //! client derives rates from two responses. Times are milliseconds since the epoch, or -1 if they are unknown.
+//!
+//! Version 1 has the same fields. A broker that advertises it honours `delivery.delay.ms` and `delivery.mode`.
 
 use bytes::Bytes;
 use ottla_model::Uuid;
@@ -10,7 +12,7 @@ use crate::{Message, Str};
 
 /// Describes one node's clients, load, history, events, consumer lag, metrics or certificates.
 #[derive(Message, Clone, Debug, PartialEq)]
-#[message(request, key = 20001, versions = "0", flexible = "0+")]
+#[message(request, key = 20001, versions = "0-1", flexible = "0+")]
 pub struct DiagnoseRequest {
     pub clients: bool,
     pub load: bool,
@@ -38,7 +40,7 @@ pub struct NextRecordQuery {
 
 /// The response to [`DiagnoseRequest`]. It omits the topics and groups that the sender may not describe.
 #[derive(Message, Clone, Debug, PartialEq)]
-#[message(response, key = 20001, versions = "0", flexible = "0+")]
+#[message(response, key = 20001, versions = "0-1", flexible = "0+")]
 pub struct DiagnoseResponse {
     pub throttle_time_ms: i32,
     /// CLUSTER_AUTHORIZATION_FAILED without DESCRIBE on the cluster.
@@ -179,7 +181,7 @@ pub struct PartitionLag {
     /// The high watermark, or -1.
     #[field(default = -1)]
     pub end_offset: i64,
-    /// The timestamp of the first record at or after the committed offset.
+    /// The timestamp of the first record at or after the committed offset, plus the topic's `delivery.delay.ms`.
     #[field(default = -1)]
     pub record_timestamp_ms: i64,
     /// The age of that record: 0 if there is none, and -1 if it is unknown.

@@ -1,7 +1,7 @@
-//! Fetch with the two tagged fields of remote replication, which only Ottla's brokers exchange.
+//! Fetch with Ottla's tagged fields: those of remote replication, and the one that lifts a topic's delay.
 //!
-//! These messages are [Fetch](super::fetch) on the wire: without the tag 10000 they have the same bytes, and Apache
-//! Kafka skips that tag. They are types of their own so that Kafka's structs keep exactly Kafka's fields.
+//! These messages are [Fetch](super::fetch) on the wire: without the tags from 10000 on they have the same bytes, and
+//! Apache Kafka skips those. They are types of their own so that Kafka's structs keep exactly Kafka's fields.
 
 use ottla_model::Uuid;
 
@@ -11,33 +11,53 @@ use super::fetch::{
 };
 use crate::{ApiKey, Message, Records, Request, Str};
 
-/// A [`FetchRequest`] whose sender may accept extents instead of records.
-#[derive(Message, Clone, Debug, PartialEq)]
-#[message(request, key = 1, versions = "4-18", flexible = "12+")]
-pub struct TaggedFetchRequest {
-    #[field(versions = "12+", tag = 0, ignorable)]
-    pub cluster_id: Option<Str>,
-    #[field(versions = "0-14", default = -1)]
-    pub replica_id: i32,
-    #[field(versions = "15+", tag = 1)]
-    pub replica_state: ReplicaState,
-    pub max_wait_ms: i32,
-    pub min_bytes: i32,
-    #[field(default = i32::MAX)]
-    pub max_bytes: i32,
-    pub isolation_level: i8,
-    #[field(versions = "7+", ignorable)]
-    pub session_id: i32,
-    #[field(versions = "7+", default = -1, ignorable)]
-    pub session_epoch: i32,
-    pub topics: Vec<FetchTopic>,
-    #[field(versions = "7+")]
-    pub forgotten_topics_data: Vec<ForgottenTopic>,
-    #[field(versions = "11+", ignorable)]
-    pub rack_id: Str,
-    /// A hash of the URL of the follower's object store, or 0 if it accepts no extents.
-    #[field(versions = "15+", tag = 10000, ignorable)]
-    pub store_hash: i64,
+/// Defines a request with further fields. Programs construct the existing structs, so those cannot gain any.
+macro_rules! tagged_request {
+    ($(#[$doc:meta])* $name:ident { $($more:tt)* }) => {
+        $(#[$doc])*
+        #[derive(Message, Clone, Debug, PartialEq)]
+        #[message(request, key = 1, versions = "4-18", flexible = "12+")]
+        pub struct $name {
+            #[field(versions = "12+", tag = 0, ignorable)]
+            pub cluster_id: Option<Str>,
+            #[field(versions = "0-14", default = -1)]
+            pub replica_id: i32,
+            #[field(versions = "15+", tag = 1)]
+            pub replica_state: ReplicaState,
+            pub max_wait_ms: i32,
+            pub min_bytes: i32,
+            #[field(default = i32::MAX)]
+            pub max_bytes: i32,
+            pub isolation_level: i8,
+            #[field(versions = "7+", ignorable)]
+            pub session_id: i32,
+            #[field(versions = "7+", default = -1, ignorable)]
+            pub session_epoch: i32,
+            pub topics: Vec<FetchTopic>,
+            #[field(versions = "7+")]
+            pub forgotten_topics_data: Vec<ForgottenTopic>,
+            #[field(versions = "11+", ignorable)]
+            pub rack_id: Str,
+            /// A hash of the URL of the follower's object store, or 0 if it accepts no extents.
+            #[field(versions = "15+", tag = 10000, ignorable)]
+            pub store_hash: i64,
+            $($more)*
+        }
+    };
+}
+
+tagged_request! {
+    /// A [`FetchRequest`] whose sender may accept extents instead of records.
+    TaggedFetchRequest {}
+}
+
+tagged_request! {
+    /// A [`FetchRequest`] with all of Ottla's tagged fields, as a broker decodes it.
+    ExtendedFetchRequest {
+        /// Whether a consumer also reads the records of a delayed or scheduled topic that are not due.
+        #[field(versions = "12+", tag = 10001, ignorable)]
+        pub include_delayed: bool,
+    }
 }
 
 /// The response to [`TaggedFetchRequest`].
@@ -106,25 +126,41 @@ impl Request for TaggedFetchRequest {
     type Response = TaggedFetchResponse;
 }
 
+impl Request for ExtendedFetchRequest {
+    const KEY: ApiKey = ApiKey::Fetch;
+    type Response = FetchResponse;
+}
+
+impl ExtendedFetchRequest {
+    /// Returns a consumer's request that also reads the records that are not due.
+    pub fn with_delayed(plain: FetchRequest) -> Self {
+        Self::new(plain, 0, true)
+    }
+}
+
 /// Converts between a struct and its tagged twin. The lists are exhaustive, so a new field cannot be forgotten.
 macro_rules! twins {
-    ($plain:ident, $tagged:ident, $extra:ident: $type:ty, [$($field:ident),*]) => {
+    ($plain:ident, $tagged:ident, $($extra:ident: $type:ty,)+ [$($field:ident),*]) => {
         impl $tagged {
-            /// Adds the tagged field to Kafka's struct.
-            pub fn new(plain: $plain, $extra: $type) -> Self {
-                Self { $($field: plain.$field,)* $extra }
+            /// Adds the tagged fields to Kafka's struct.
+            pub fn new(plain: $plain, $($extra: $type),+) -> Self {
+                Self { $($field: plain.$field,)* $($extra),+ }
             }
 
-            /// Returns Kafka's struct and the tagged field.
+            /// Returns Kafka's struct and the tagged fields.
             #[inline]
-            pub fn split(self) -> ($plain, $type) {
-                ($plain { $($field: self.$field),* }, self.$extra)
+            pub fn split(self) -> ($plain, $($type),+) {
+                ($plain { $($field: self.$field),* }, $(self.$extra),+)
             }
         }
     };
 }
 
 twins!(FetchRequest, TaggedFetchRequest, store_hash: i64, [
+    cluster_id, replica_id, replica_state, max_wait_ms, min_bytes, max_bytes, isolation_level, session_id,
+    session_epoch, topics, forgotten_topics_data, rack_id
+]);
+twins!(FetchRequest, ExtendedFetchRequest, store_hash: i64, include_delayed: bool, [
     cluster_id, replica_id, replica_state, max_wait_ms, min_bytes, max_bytes, isolation_level, session_id,
     session_epoch, topics, forgotten_topics_data, rack_id
 ]);
@@ -170,9 +206,9 @@ mod tests {
     use super::*;
     use crate::schema::{StructSchema, Type};
 
-    /// Describes all fields of a struct and of its nested structs, except those with the tag 10000.
+    /// Describes all fields of a struct and of its nested structs, except those with Ottla's tags.
     fn kafkas_fields(schema: &StructSchema) -> Vec<String> {
-        let fields = schema.fields.iter().filter(|field| field.tag != Some(10000)).map(|field| {
+        let fields = schema.fields.iter().filter(|field| field.tag < Some(10000)).map(|field| {
             let kind = match field.ty {
                 Type::Array(Type::Struct(nested)) => format!("{:?}", kafkas_fields(nested)),
                 ref other => format!("{other:?}"),
@@ -187,6 +223,7 @@ mod tests {
     fn tagged_messages_have_kafkas_schema_except_for_the_tag() {
         for (tagged, plain) in [
             (TaggedFetchRequest::SCHEMA, FetchRequest::SCHEMA),
+            (ExtendedFetchRequest::SCHEMA, FetchRequest::SCHEMA),
             (TaggedFetchResponse::SCHEMA, FetchResponse::SCHEMA),
         ] {
             assert_eq!((tagged.versions, tagged.flexible), (plain.versions, plain.flexible));
@@ -201,6 +238,16 @@ mod tests {
         assert!(bytes.ends_with(&[0x90, 0x4e, 8, 0, 0, 0, 0, 0, 0, 0, 5]), "{bytes:?}");
         assert_eq!(FetchRequest::decode_all(bytes.clone(), 17).unwrap(), plain);
         assert_eq!(TaggedFetchRequest::decode_all(bytes, 17).unwrap().split(), (plain, 5));
+    }
+
+    #[test]
+    fn request_for_delayed_records_differs_only_by_its_tag_from_version_12_on() {
+        let (plain, delayed) =
+            (FetchRequest::default(), ExtendedFetchRequest::with_delayed(Default::default()));
+        assert_eq!(delayed.encode_to_bytes(11).unwrap(), plain.encode_to_bytes(11).unwrap());
+        let bytes = delayed.encode_to_bytes(12).unwrap();
+        assert!(bytes.ends_with(&[1, 0x91, 0x4e, 1, 1]), "{bytes:?}");
+        assert_eq!(FetchRequest::decode_all(bytes, 12).unwrap(), plain);
     }
 
     #[test]
