@@ -11,7 +11,7 @@ use ottla_record::crc::crc32c;
 use ottla_record::legacy::LegacyEntry;
 use ottla_record::{
     Batch, BatchBuilder, BatchError, BatchHeader, Codec, Compression, ProduceRules, Record, TimestampType,
-    validate,
+    Timestamps, validate,
 };
 
 /// Larger batches are not validated: their memory is bounded by limits far above what a fuzzer allows.
@@ -86,7 +86,11 @@ fn records(batch: &Batch) -> Result<Vec<Record>, BatchError> {
 fn stored_records(bytes: &Bytes) -> Vec<Record> {
     let batch = Batch::parse(bytes).expect("a stored batch parses");
     batch.verify_crc().expect("a stored batch has a valid checksum");
-    batch.records().and_then(Iterator::collect).expect("a stored batch decodes")
+    let records: Vec<Record> = batch.records().and_then(Iterator::collect).expect("a stored batch decodes");
+    let walked: Result<Vec<_>, _> =
+        Timestamps::new(&batch.header, &batch.payload()).and_then(Iterator::collect);
+    assert_eq!(walked, Ok(records.iter().map(|record| (record.offset, record.timestamp)).collect()));
+    records
 }
 
 fn check_produce(bytes: &Bytes, rules: &ProduceRules, sent: Result<Vec<Record>, BatchError>) {

@@ -21,6 +21,7 @@ mod error;
 mod header;
 pub mod legacy;
 mod record;
+mod timestamps;
 pub mod validate;
 pub mod varint;
 
@@ -31,4 +32,5 @@ pub use encode::encode_record;
 pub use error::BatchError;
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType, last_sequence};
 pub use record::{Headers, Record, RecordIter, RecordView};
+pub use timestamps::Timestamps;
 pub use validate::{InvalidBatch, ProduceRules, RecordError, ValidBatch};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId};
-use ottla_record::{Batch, BatchBuilder, Codec, Compression, Record, compression};
+use ottla_record::{Batch, BatchBuilder, Codec, Compression, Record, Timestamps, compression};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -53,6 +53,8 @@ proptest! {
         prop_assert_eq!(batch.header.max_timestamp, records.iter().map(|r| r.timestamp).max().unwrap().max(Millis::NONE));
         prop_assert!(batch.header.is_transactional() && !batch.header.is_control());
         let read: Vec<Record> = batch.records().unwrap().map(Result::unwrap).collect();
+        let walked: Vec<_> = Timestamps::new(&batch.header, &batch.payload()).unwrap().map(Result::unwrap).collect();
+        prop_assert_eq!(walked, Vec::from_iter(records.iter().map(|r| (r.offset, r.timestamp))));
         prop_assert_eq!(read, records);
     }
 
