@@ -42,6 +42,7 @@ mod segment_writer;
 mod stored_indexes;
 mod tail;
 mod text_file;
+mod time_limit;
 mod verified_read;
 mod view;
 
@@ -73,4 +74,5 @@ pub use reserve::Priority;
 pub use scrub::ScrubJob;
 pub use segment::{Segment, first_record_at};
 pub use tail::TailBudget;
+pub use time_limit::TimeLimit;
 pub use view::{DamagedSegment, FirstBatch, LogStatus, LogView, ReadLimit, ReadPart, ReadPlan};

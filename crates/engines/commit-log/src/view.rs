@@ -651,6 +651,23 @@ impl ReadPlan {
         headers.try_fold(Offset::NONE, |_, header| Some(header?.next_offset()))
     }
 
+    /// Keeps only these bytes of the part. They begin with the batch at `base_offset`.
+    pub fn narrow(&mut self, bytes: Range<usize>, base_offset: Offset) {
+        assert!(
+            bytes.end <= self.size_bytes,
+            "bytes {bytes:?} are not within the read of {}",
+            self.size_bytes
+        );
+        (self.size_bytes, self.found_bytes, self.base_offset) = (bytes.len(), bytes.len(), Some(base_offset));
+        match &mut self.part {
+            None => {}
+            Some(ReadPart::Memory(all)) => *all = all.slice(bytes),
+            Some(ReadPart::File { position, len, .. }) => {
+                (*position, *len) = (*position + bytes.start as u64, bytes.len())
+            }
+        }
+    }
+
     /// Returns the bytes, and reads them if they are in a file.
     pub fn to_bytes(&self) -> Result<Bytes, std::io::Error> {
         match &self.part {

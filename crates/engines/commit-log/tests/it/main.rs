@@ -18,6 +18,7 @@ mod model;
 mod retries;
 mod support;
 mod tiering;
+mod time_limits;
 mod topic_ids;
 mod transaction_model;
 mod transactions;
