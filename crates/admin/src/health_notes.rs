@@ -2,13 +2,14 @@
 //!
 //! A note never changes the status. It ends with its remedy, which is a command where one exists.
 
+mod delays;
 mod mirrors;
 mod voters;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all, join3};
+use futures_util::future::{join_all, join3};
 use ottla_client::admin::{ConfigResourceType, LogDir, VoterEndpoint};
 use ottla_client::{Admin, CallOptions, Client, Peers, Target};
 use ottla_model::NodeId;
@@ -79,7 +80,9 @@ async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<St
             let up: Vec<_> =
                 health.metadata.brokers.keys().copied().filter(|id| is_up(health, *id)).collect();
             let of_mirrors = mirrors::notes(admin.client(), &up, timeout);
-            let (details, of_mirrors) = join(Details::fetch(admin, health, timeout), of_mirrors).await;
+            let of_delays = delays::notes(admin.client(), &health.metadata, &up, timeout);
+            let (details, of_mirrors, of_delays) =
+                join3(Details::fetch(admin, health, timeout), of_mirrors, of_delays).await;
             let mut notes = voters::notes(health, view, |id| Some(&details.configs.get(&id)?.values));
             notes.extend(displaced_leaders(health));
             notes.extend(details.reassignments());
@@ -87,7 +90,7 @@ async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<St
                 notes.extend(directories.iter().filter_map(|directory| log_directory(*id, directory)));
             }
             notes.extend(details.unused_brokers(health));
-            notes.extend(of_mirrors);
+            notes.extend(of_mirrors.into_iter().chain(of_delays));
             notes.extend(details.unchecked());
             notes
         }

@@ -11,6 +11,7 @@ pub mod balancer;
 pub mod certificates;
 pub mod configs;
 pub mod decode;
+pub mod delivery;
 pub mod envelope;
 mod error;
 pub mod filter;

@@ -5,6 +5,7 @@
 //! holds one coordinator's lock at a time. `docs/operations/monitoring.md` lists the series.
 
 mod certificates;
+mod delivery;
 mod groups;
 mod journal;
 mod limits;
@@ -26,7 +27,7 @@ use std::time::Duration;
 use ottla_commit_log::LogContext;
 pub use ottla_http::metrics::CONTENT_TYPE;
 use ottla_http::metrics::{Labels, Page, process};
-use tokio::task::spawn_blocking;
+use ottla_runtime::loops::run_blocking;
 use tokio::time::timeout;
 
 use self::limits::{Limits, WhenFull};
@@ -135,6 +136,7 @@ impl Sources {
         limits.add_fullest("transaction_queue", summaries.iter().map(|(_, it)| it.queue_usage));
         if is_current {
             mirrors::write(page, &broker.mirrors);
+            delivery::write(page, broker);
             groups::write(page, broker, &image, &self.leaders);
         }
     }
@@ -152,7 +154,7 @@ impl MetricsSource for Sources {
                 limits.write(&mut page);
                 page.finish()
             };
-            spawn_blocking(render).await.unwrap_or_default()
+            run_blocking(render).await.unwrap_or_default()
         })
     }
 }

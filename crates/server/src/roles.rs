@@ -48,7 +48,7 @@ pub struct Capacity {
     /// The threads for small offloaded requests, which therefore never queue behind large ones.
     pub threads: Offload,
     pub large_threads: Offload,
-    /// The thread for batches whose schema validation takes long, or much memory.
+    /// The thread for batches whose schema validation or search for delivery times takes long, or much memory.
     pub costly_thread: Offload,
     /// The one place at that thread, for which users take turns.
     pub costly_turns: FairQueue,

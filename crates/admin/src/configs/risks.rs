@@ -1,14 +1,18 @@
-//! The config changes that can delete records or make writes fail. A value that is unknown counts as the worst case.
+//! The config changes that can delete records, deliver them early or make writes fail. A value that is unknown counts
+//! as the worst case.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::NewTopic;
+use ottla_metadata::configs::delivery::{DELAY_MS, MODE, Timing};
 
 use crate::topics::{PartitionView, TopicView};
 use crate::{tiering, units};
 
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
+const RETENTION_BYTES: &str = "retention.bytes";
+const NOT_DUE_DELETED: &str = "retention.bytes will also delete records that are not due yet";
 const POLICY: &str = "cleanup.policy";
 /// The most topics that a risk names.
 const NAMED_MAX: usize = 5;
@@ -81,10 +85,33 @@ impl Transition {
         {
             add(tiering::ENABLE, "the records that are only in the object store will be deleted");
         }
+        for consequence in self.delivery_risks().into_iter().flatten().filter(|_| topic.is_some()) {
+            add(MODE.name(), consequence);
+        }
         if let Some(min) = limit(&self.new, MIN_ISR).filter(|new| Some(*new) > limit(&self.old, MIN_ISR)) {
             risks.extend(min_isr_risks(min as usize, topics));
         }
         risks
+    }
+
+    /// Describes how a topic's change could deliver records early, or delete them before they are due.
+    fn delivery_risks(&self) -> [Option<&'static str>; 2] {
+        let (old, new) = (timing(&self.old), timing(&self.new));
+        let is_unknown =
+            self.old.is_empty() && [DELAY_MS.name(), MODE.name()].iter().any(|it| self.changed.contains(*it));
+        let early = match (old, new) {
+            (Timing::Immediate, _) if !is_unknown => None,
+            (_, Timing::Immediate) | (Timing::Delayed(_), Timing::Scheduled) => {
+                Some("the records that are not due yet will be delivered at once")
+            }
+            (Timing::Delayed(old), Timing::Delayed(new)) if new < old => {
+                Some("the shorter delay also applies to the stored records that are not due yet")
+            }
+            _ => None,
+        };
+        let is_lowered = limit(&self.new, RETENTION_BYTES) < limit(&self.old, RETENTION_BYTES);
+        let deletes = deletes_waiting(&self.new) && (is_lowered || !deletes_waiting(&self.old));
+        [early, deletes.then_some(NOT_DUE_DELETED)]
     }
 
     /// Returns whether the change may give a config this value or list entry, which it does not have now.
@@ -93,6 +120,16 @@ impl Transition {
             && has(&self.old, name, value) != Some(true)
             && has(&self.new, name, value) != Some(false)
     }
+}
+
+fn timing(values: &Values) -> Timing {
+    values.iter().find_map(|(name, value)| Timing::set_by(name, value)).unwrap_or_default()
+}
+
+/// Returns whether a topic has both a limit on its size and records that wait.
+fn deletes_waiting(values: &Values) -> bool {
+    timing(values) != Timing::Immediate
+        && limit(values, RETENTION_BYTES).is_some_and(|bytes| bytes < i64::MAX)
 }
 
 /// Returns a limit, with `i64::MAX` for the negative values that mean unlimited.
@@ -160,6 +197,9 @@ pub fn risks_of_new_topic(topic: &NewTopic) -> Vec<String> {
             risks.push(format!("in {}, {}", topic.name, consequence.replace("{}", &amount(name, small))));
         }
     }
+    if deletes_waiting(&values) {
+        risks.push(format!("in {}, {NOT_DUE_DELETED}", topic.name));
+    }
     let replicas =
         topic.assignments.first().map(|ids| ids.len() as i64).or(topic.replication_factor.map(i64::from));
     if let Some((min, _)) = limit(&values, MIN_ISR).zip(replicas).filter(|(min, replicas)| min > replicas) {
@@ -202,6 +242,14 @@ mod tests {
             ("remote.log.delete.on.disable=false", "remote.storage.enable=false", &[]),
             ("", "unclean.leader.election.enable=TRUE", &["can lose"]),
             ("", "max.message.bytes=100", &["larger than 100 B"]),
+            ("", "delivery.delay.ms=5", &[]),
+            ("delivery.delay.ms=5", "delivery.delay.ms=6", &[]),
+            ("delivery.delay.ms=5", "delivery.delay.ms=4", &["shorter delay"]),
+            ("delivery.delay.ms=5", "delivery.delay.ms=0", &["delivered at once"]),
+            ("delivery.mode=scheduled", "delivery.mode=immediate", &["delivered at once"]),
+            ("delivery.mode=scheduled", "retention.bytes=1024", &["beyond 1 KiB", "not due"]),
+            ("retention.bytes=1024", "delivery.delay.ms=5", &["not due"]),
+            ("retention.bytes=1024 delivery.delay.ms=5", "retention.bytes=2048", &[]),
             ("", "min.insync.replicas=2", &[]),
             ("", "min.insync.replicas=3", &["fewer than 3"]),
             ("", "min.insync.replicas=5", &["exceeds the replication factor", "fewer than 5"]),

@@ -1,9 +1,9 @@
-//! Derives the lag in time from Kafka's protocol alone: ListOffsets, and a Fetch of each next record.
+//! Derives the lag in time without the coordinator's help: ListOffsets, and a Fetch of each next record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use ottla_client::admin::OffsetSpec;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Client, Lane, Target};
@@ -11,6 +11,7 @@ use ottla_lag::{Activity, Cause, DEFAULT_THRESHOLD_MS, FetchSearch, Outcome, Pos
 use ottla_model::{Millis, NodeId, Offset, TopicPartition, Uuid};
 
 use super::{GroupTimeLag, PartitionTimeLag, Subject};
+use crate::delivery::Deliveries;
 use crate::survey;
 use crate::utc::Timestamp;
 
@@ -50,9 +51,11 @@ pub async fn add_unknown(admin: &Admin, groups: &[Subject], lags: &mut [GroupTim
         row.lag.ms.is_none()
     });
     let behind = topics(&unknown);
-    let (starts, stables) = join(
+    let partitions = Vec::from_iter(unknown.iter().map(|row| row.partition.clone()));
+    let (starts, stables, Deliveries { timings, .. }) = join3(
         survey::offsets(admin, &metadata, &behind, OffsetSpec::Earliest, timeout),
         survey::stable_offsets(admin, &metadata, &behind, timeout),
+        Deliveries::of_partitions(client, &partitions, timeout),
     )
     .await;
 
@@ -71,7 +74,9 @@ pub async fn add_unknown(admin: &Admin, groups: &[Subject], lags: &mut [GroupTim
             continue;
         };
         let (activity, last_progress) = (row.activity, row.lag.last_progress_ms.map(Millis));
-        let position = Position { activity, next_record, last_stable: Offset(*last_stable), last_progress };
+        let delay_ms = timings.get(&*row.partition.topic).map_or(0, |timing| timing.delay_ms());
+        let position =
+            Position { activity, next_record, last_stable: Offset(*last_stable), last_progress, delay_ms };
         let Some(lag) = position.lag(now, DEFAULT_THRESHOLD_MS) else { continue };
         (row.lag.ms, row.lag.cause, row.lag.measured_ms) = (Some(lag.ms), lag.cause, now.0);
         if lag.cause == Some(Cause::OpenTransaction) {

@@ -110,7 +110,7 @@ impl Portable for api::describe_transactions::DescribeTransactionsRequest {}
 impl Portable for api::describe_user_scram_credentials::DescribeUserScramCredentialsRequest {}
 impl Portable for api::end_txn::EndTxnRequest {}
 impl Portable for api::expire_delegation_token::ExpireDelegationTokenRequest {}
-impl Portable for api::fetch::FetchRequest {}
+impl Portable for api::fetch_references::ExtendedFetchRequest {}
 impl Portable for api::incremental_alter_configs::IncrementalAlterConfigsRequest {}
 impl Portable for api::list_partition_reassignments::ListPartitionReassignmentsRequest {}
 impl Portable for api::offset_delete::OffsetDeleteRequest {}

@@ -233,6 +233,7 @@ pub const CONSUMER: &[Setting] = &[
     row("check.crcs", Bool, "true", "whether to verify the checksums of fetched batches"),
     row("enable.auto.commit", Bool, "true", "whether to commit positions automatically"),
     row("exclude.internal.topics", Bool, "true", "whether pattern subscriptions skip internal topics"),
+    row("fetch.include.delayed", Bool, "false", "whether to also read the records of a delayed or scheduled topic that are not due"),
     row("fetch.max.bytes", Int(0, INT), "52428800", "maximum size of a fetch response in bytes"),
     row("fetch.max.wait.ms", Int(0, INT), "500", "how long a broker waits for fetch.min.bytes to become available"),
     row("fetch.min.bytes", Int(0, INT), "1", "minimum number of bytes that a broker waits for before it responds to a fetch"),
@@ -265,6 +266,7 @@ pub(crate) const OF_ONE_PROTOCOL: &[(&str, &str, &str)] = &[
 pub(crate) const NOT_FOR_SHARE_GROUPS: &[(&str, &str)] = &[
     ("auto.offset.reset", "in a share group, the group config share.auto.offset.reset applies"),
     ("enable.auto.commit", "a share consumer has no offsets to commit; use share.acknowledgement.mode"),
+    ("fetch.include.delayed", "a share group gets each record when it is due"),
     ("group.instance.id", "share groups have no static members"),
     ("group.protocol", "share groups have only one protocol"),
     ("group.remote.assignor", "the members of a share group cannot choose an assignor"),

@@ -30,6 +30,7 @@ pub(super) struct ConsumerConfig {
     /// `None` if automatic commits are disabled.
     pub auto_commit_interval: Option<Duration>,
     pub read_committed: bool,
+    pub include_delayed: bool,
     pub check_crcs: bool,
     pub max_poll_records: usize,
     pub fetch_max_bytes: i32,
@@ -114,6 +115,7 @@ impl ConsumerConfig {
             reset,
             auto_commit_interval: commits.then(|| config.millis("auto.commit.interval.ms")),
             read_committed: config.text("isolation.level") == "read_committed",
+            include_delayed: config.bool("fetch.include.delayed"),
             check_crcs: config.bool("check.crcs"),
             max_poll_records: config.int("max.poll.records") as usize,
             // The broker returns the first batch regardless of the limit.

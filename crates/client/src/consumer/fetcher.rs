@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
-use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse, PartitionData};
+use ottla_protocol::api::fetch::{FetchPartition, FetchResponse, PartitionData};
+use ottla_protocol::api::fetch_references::ExtendedFetchRequest;
 use tokio::time::Instant;
 
 use super::config::ConsumerConfig;
@@ -161,7 +162,7 @@ impl Fetcher {
     async fn close_session(&self, mut session: FetchSession) {
         let Some(part) = session.close() else { return };
         let (session_id, session_epoch) = (part.session_id, part.session_epoch);
-        let request = FetchRequest { session_id, session_epoch, ..Default::default() };
+        let request = ExtendedFetchRequest { session_id, session_epoch, ..Default::default() };
         let options =
             CallOptions { lane: self.own_lane(), timeout: Some(CLOSE_TIMEOUT), ..Default::default() };
         if let Err(error) = self.shared.client.request_with(Target::Node(self.node), request, options).await {
@@ -250,7 +251,7 @@ impl Fetcher {
 
     async fn fetch(&self, part: SessionPart, max_wait_ms: i32, lane: Lane) -> Result<FetchResponse> {
         let config = &self.shared.config;
-        let request = FetchRequest {
+        let request = ExtendedFetchRequest {
             max_wait_ms,
             min_bytes: config.fetch_min_bytes,
             max_bytes: config.fetch_max_bytes,
@@ -260,6 +261,7 @@ impl Fetcher {
             topics: part.topics,
             forgotten_topics_data: part.forgotten,
             rack_id: config.rack.clone(),
+            include_delayed: config.include_delayed,
             ..Default::default()
         };
         let wait = Duration::from_millis(max_wait_ms.max(0) as u64);

@@ -20,11 +20,11 @@ use ottla_protocol::records::metadata::{
     ClearElrRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord,
 };
 
+use crate::admitted_configs::AdmittedConfigs;
 use crate::balancer_configs::{BrokerList, check_balancer_config, is_balancer_config};
 use crate::outcome::{code_and_message, each_once};
 use crate::policies::{self, PolicyControl};
-use crate::tier_guard::TierGuard;
-use crate::{Outcome, Rejection, State, mirror_configs, topic_names};
+use crate::{Outcome, Rejection, State, delivery_guard, mirror_configs, tier_guard, topic_names};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -67,14 +67,20 @@ impl ConfigControl<'_> {
         policies: &PolicyControl<'_>,
     ) -> Outcome<IncrementalAlterConfigsResponse> {
         let (mut records, mut responses) = (Vec::new(), Vec::with_capacity(request.resources.len()));
-        let mut guard = TierGuard::new(self.state);
+        let mut admitted = AdmittedConfigs::new(self.state);
         let key = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
         for (resource, is_once) in
             each_once(&request.resources, key, "Each resource must appear at most once.")
         {
             let (resource_type, resource_name) = key(resource);
             let result = is_once.and_then(|()| read_changes(&resource.configs)).and_then(|changes| {
-                self.alter(resource_type, &resource_name, &changes, Resource::Existing(policies), &mut guard)
+                self.alter(
+                    resource_type,
+                    &resource_name,
+                    &changes,
+                    Resource::Existing(policies),
+                    &mut admitted,
+                )
             });
             let (error_code, error_message) = code_and_message(&result);
             responses.push(AlterConfigsResourceResponse {
@@ -139,7 +145,7 @@ impl ConfigControl<'_> {
         topic: &Str,
         changes: &[ConfigChange],
     ) -> Result<Vec<MetadataRecord>, Rejection> {
-        self.alter(TOPIC, topic, changes, Resource::New, &mut TierGuard::new(self.state))
+        self.alter(TOPIC, topic, changes, Resource::New, &mut AdmittedConfigs::new(self.state))
     }
 
     /// Returns the records that remove a broker from the balancer's lists, so that they do not apply to a later broker
@@ -176,7 +182,7 @@ impl ConfigControl<'_> {
         name: &Str,
         changes: &[ConfigChange],
         resource: Resource<'_>,
-        guard: &mut TierGuard<'_>,
+        admitted: &mut AdmittedConfigs<'_>,
     ) -> Result<Vec<MetadataRecord>, Rejection> {
         let current = match resource {
             Resource::Existing(_) => self.state.configs(resource_type, name),
@@ -212,7 +218,7 @@ impl ConfigControl<'_> {
             }
         }
         self.check_resource(resource_type, name, resource)?;
-        self.check_values(resource_type, &current, &after)?;
+        self.check_values(resource_type, name, &current, &after)?;
         self.check_min_isr(resource_type, name, changes, &after)?;
         match resource_type {
             TOPIC => records.extend(mirror_configs::change_topic(self.state, name, &current, &after)?),
@@ -228,7 +234,11 @@ impl ConfigControl<'_> {
             _ => {}
         }
         if let Some(kind) = ConfigResourceType::from_number(resource_type) {
-            guard.admit(ConfigResource::new(kind, name), &after)?;
+            let resource = ConfigResource::new(kind, name);
+            tier_guard::check_configs(admitted, &resource, &after)
+                .and_then(|()| delivery_guard::check_configs(admitted, &resource, &after))
+                .map_err(|message| Rejection::new(ErrorCode::InvalidConfig, message))?;
+            admitted.admit(resource, &after);
         }
         if after.get(MIN_INSYNC_REPLICAS) != current.get(MIN_INSYNC_REPLICAS) && self.state.elr_enabled() {
             let topic_name = if resource_type == TOPIC { name.clone() } else { Str::default() };
@@ -349,6 +359,7 @@ impl ConfigControl<'_> {
     fn check_values(
         &self,
         resource_type: i8,
+        name: &str,
         before: &ConfigMap,
         after: &ConfigMap,
     ) -> Result<(), Rejection> {
@@ -360,7 +371,7 @@ impl ConfigControl<'_> {
             return Err(Rejection::new(ErrorCode::InvalidRequest, message));
         }
         let checked = match resource_type {
-            TOPIC => configs::check_topic(before, after, &self.state.layers()),
+            TOPIC => configs::check_topic(name, before, after, &self.state.layers()),
             GROUP => configs::check_group(after, &self.state.layers()),
             CLIENT_METRICS => configs::check_client_metrics(after),
             _ => Ok(()),

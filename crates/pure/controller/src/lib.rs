@@ -12,12 +12,14 @@
 //! - Error codes and messages are Apache Kafka's.
 
 mod acls;
+mod admitted_configs;
 mod balancer_configs;
 mod bootstrap;
 mod client_quotas;
 mod cluster;
 mod configs;
 mod controller;
+mod delivery_guard;
 mod directories;
 mod exits;
 mod features;

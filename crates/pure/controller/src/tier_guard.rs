@@ -4,12 +4,11 @@
 //! compaction. A change is compared with the state before it, so a cluster that already breaks a rule can still be
 //! configured and repaired.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use ottla_metadata::configs::{self, BrokerTarget, ConfigMap, ConfigSource, Layers, TopicKey};
+use ottla_metadata::configs::{self, ConfigMap, ConfigSource, Layers, TopicKey};
 use ottla_metadata::{ConfigResource, ConfigsImage, broker_key, topic_key};
 use ottla_model::{ConfigResourceType, ErrorCode};
 
+use crate::admitted_configs::AdmittedConfigs;
 use crate::{Rejection, State};
 
 const METADATA_TOPIC: &str = "__remote_log_metadata";
@@ -45,31 +44,26 @@ fn check_unlisted(state: State<'_>, topic: &str, action: &str, consequence: &str
     Err(Rejection::new(ErrorCode::PolicyViolation, message))
 }
 
-/// The checks of the config changes in one request. Two changes that are harmless alone can break a rule together, so
-/// each is checked against the result of the earlier ones.
-pub(crate) struct TierGuard<'a> {
-    state: State<'a>,
-    admitted: BTreeMap<ConfigResource, ConfigMap>,
+/// Checks that a resource may have the configs `after`. Returns the message of the first violation.
+pub(crate) fn check_configs(
+    admitted: &AdmittedConfigs<'_>,
+    resource: &ConfigResource,
+    after: &ConfigMap,
+) -> Result<(), String> {
+    let (guard, before) = (TierGuard { state: admitted.state, admitted }, admitted.configs(resource));
+    match resource.kind {
+        ConfigResourceType::Topic => guard.check_topic(resource, &before, after),
+        ConfigResourceType::Broker => guard.check_defaults(resource, &before, after),
+        _ => Ok(()),
+    }
 }
 
-impl<'a> TierGuard<'a> {
-    pub fn new(state: State<'a>) -> Self {
-        Self { state, admitted: BTreeMap::new() }
-    }
+struct TierGuard<'a> {
+    state: State<'a>,
+    admitted: &'a AdmittedConfigs<'a>,
+}
 
-    /// Checks that a resource may have the configs `after`, and assumes them from then on. Errors: INVALID_CONFIG.
-    pub fn admit(&mut self, resource: ConfigResource, after: &ConfigMap) -> Result<(), Rejection> {
-        let before = self.configs(&resource);
-        let checked = match resource.kind {
-            ConfigResourceType::Topic => self.check_topic(&resource, &before, after),
-            ConfigResourceType::Broker => self.check_defaults(&resource, &before, after),
-            _ => Ok(()),
-        };
-        checked.map_err(|message| Rejection::new(ErrorCode::InvalidConfig, message))?;
-        self.admitted.insert(resource, after.clone());
-        Ok(())
-    }
-
+impl TierGuard<'_> {
     fn check_topic(
         &self,
         topic: &ConfigResource,
@@ -80,8 +74,8 @@ impl<'a> TierGuard<'a> {
         if !is_listing && !is_tiered(topic, after) {
             return Ok(());
         }
-        self.brokers().iter().try_for_each(|broker| {
-            let layers = self.layers(broker, None);
+        self.admitted.brokers().iter().try_for_each(|broker| {
+            let layers = self.admitted.layers(broker, None);
             let [before, after] = [before, after].map(|own| Effective { layers: &layers, own });
             if is_listing {
                 self.check_records_stay(before, after)
@@ -105,11 +99,13 @@ impl<'a> TierGuard<'a> {
         if defaults.iter().all(|name| before.get(*name) == after.get(*name)) {
             return Ok(());
         }
-        let listing =
-            self.guards_metadata_topic().then(|| self.configs(&ConfigResource::topic(METADATA_TOPIC)));
-        let brokers = if target.name.is_empty() { self.brokers() } else { [target.clone()].into() };
+        let listing = self
+            .guards_metadata_topic()
+            .then(|| self.admitted.configs(&ConfigResource::topic(METADATA_TOPIC)));
+        let brokers = if target.name.is_empty() { self.admitted.brokers() } else { [target.clone()].into() };
         for broker in &brokers {
-            let layers = [self.layers(broker, None), self.layers(broker, Some((target, after)))];
+            let layers =
+                [self.admitted.layers(broker, None), self.admitted.layers(broker, Some((target, after)))];
             for (topic, own) in self.tiered_topics() {
                 let [before, after] = layers.each_ref().map(|layers| Effective { layers, own });
                 check_tier_stays(topic, before, after)?;
@@ -158,40 +154,8 @@ impl<'a> TierGuard<'a> {
         self.state.topic(METADATA_TOPIC).is_some() && self.tiered_topics().next().is_some()
     }
 
-    fn configs(&self, resource: &ConfigResource) -> ConfigMap {
-        self.admitted.get(resource).cloned().unwrap_or_else(|| self.state.image.configs.of(resource))
-    }
-
-    fn of_kind(&self, kind: ConfigResourceType) -> impl Iterator<Item = (&ConfigResource, &ConfigMap)> {
-        let unchanged =
-            self.state.image.configs.of_kind(kind).filter(|(it, _)| !self.admitted.contains_key(it));
-        unchanged.chain(self.admitted.iter().filter(move |(it, _)| it.kind == kind))
-    }
-
     fn tiered_topics(&self) -> impl Iterator<Item = (&ConfigResource, &ConfigMap)> {
-        self.of_kind(ConfigResourceType::Topic).filter(|(topic, own)| is_tiered(topic, own))
-    }
-
-    /// Returns the brokers that have dynamic configs of their own, and the resource of all brokers for the others.
-    fn brokers(&self) -> BTreeSet<ConfigResource> {
-        let known = self.of_kind(ConfigResourceType::Broker).map(|(broker, _)| broker.clone());
-        known.chain([ConfigResource::default_broker()]).collect()
-    }
-
-    /// Returns the configs of one of [`Self::brokers`], after an optional change of one resource.
-    fn layers(&self, broker: &ConfigResource, change: Option<(&ConfigResource, &ConfigMap)>) -> Layers {
-        let applied = |target, resource: &ConfigResource| {
-            let changed = change.filter(|(changed, _)| *changed == resource).map(|(_, after)| after.clone());
-            configs::without_ignored(target, changed.unwrap_or_else(|| self.configs(resource)))
-        };
-        Layers {
-            dynamic_broker: match broker.name.is_empty() {
-                true => ConfigMap::new(),
-                false => applied(BrokerTarget::ThisBroker, broker),
-            },
-            dynamic_default: applied(BrokerTarget::AllBrokers, &ConfigResource::default_broker()),
-            static_broker: self.state.config.static_broker.clone(),
-        }
+        self.admitted.of_kind(ConfigResourceType::Topic).filter(|(topic, own)| is_tiered(topic, own))
     }
 }
 

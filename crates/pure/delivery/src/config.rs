@@ -1,7 +1,12 @@
 //! The configs of a share group that govern delivery.
 
-/// The current values of a group's configs. They may differ from one call to the next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+use crate::backoff::RedeliveryBackoff;
+
+/// The number of spans at which a window with waiting records admits no further offsets.
+pub const SPANS_MAX: usize = 10_000;
+
+/// The current values of the configs of a group and a topic. They may differ from one call to the next.
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct DeliveryConfig {
     /// `share.record.lock.duration.ms`
     pub lock_duration_ms: i32,
@@ -13,6 +18,11 @@ pub struct DeliveryConfig {
     pub allows_renewal: bool,
     /// Whether rejected records and those that reach the delivery limit go to a dead-letter topic.
     pub has_dead_letter_topic: bool,
+    pub backoff: RedeliveryBackoff,
+    /// Whether the topic's `delivery.mode` is `scheduled`.
+    pub is_scheduled: bool,
+    /// [`SPANS_MAX`], or fewer if the broker lacks the memory. At least 2.
+    pub spans_max: usize,
 }
 
 impl Default for DeliveryConfig {
@@ -24,6 +34,9 @@ impl Default for DeliveryConfig {
             in_flight_max: 2_000,
             allows_renewal: true,
             has_dead_letter_topic: false,
+            backoff: RedeliveryBackoff::OFF,
+            is_scheduled: false,
+            spans_max: SPANS_MAX,
         }
     }
 }

@@ -13,6 +13,9 @@
 //!                               └──> Archiving, if there is a dead-letter topic ─┘
 //! ```
 //!
+//! With a back-off, a failed record is *waiting* before it is available again. So is a record of a scheduled topic
+//! until it is due. Both are stored as available.
+//!
 //! Invariants:
 //! - An acknowledgement takes effect only when its write has succeeded. Until then its records cannot be acquired.
 //! - At most one write is in flight, so the coordinator receives the states of a record in order.
@@ -20,13 +23,18 @@
 //! - The start offset only grows, and passes only records whose delivery is complete.
 
 mod acknowledgement;
+mod backoff;
 mod config;
 mod partition;
 mod stored;
 mod window;
 
 pub use acknowledgement::{AcknowledgeError, Acknowledgements, Renewals};
-pub use config::DeliveryConfig;
-pub use partition::{ACQUIRED_MAX, AcquireMode, Acquired, Acquisition, DeadLetters, Read, SharePartition};
+pub use backoff::RedeliveryBackoff;
+pub use config::{DeliveryConfig, SPANS_MAX};
+pub use partition::{
+    ACQUIRED_MAX, AcquireMode, Acquired, Acquisition, DeadLetters, NotDue, Pauses, Read, SharePartition,
+    Waiting,
+};
 pub use stored::{StateBatch, StateWrite, StoredState, StoredStatus};
-pub use window::{Cause, MemberId};
+pub use window::{Cause, MemberId, SPAN_BYTES};

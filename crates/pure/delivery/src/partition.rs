@@ -1,14 +1,19 @@
 //! The state machine of one share-partition.
 
+mod upkeep;
+mod waiting;
+mod wide;
+
 use std::ops::Range;
 use std::slice;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 
+pub use self::waiting::{Pauses, Waiting};
 use crate::acknowledgement::{AcknowledgeError, AcknowledgeType, Acknowledgements};
 use crate::config::DeliveryConfig;
 use crate::stored::{StateBatch, StateWrite, StoredState, StoredStatus};
-use crate::window::{Cause, MemberId, RecordState, Status, Storage, Window};
+use crate::window::{Cause, MemberId, RecordState, Span, Status, Storage, Window};
 
 /// The most offsets that one acquisition spans, even in the middle of a batch. It bounds the window, and keeps its
 /// stored form within one batch of the state topic.
@@ -18,8 +23,10 @@ const DEAD_LETTERS_MAX: i64 = 1_000;
 /// The time after which a change that no member waits for is written, if it has failed or concerns only the lag. An
 /// acknowledgement usually takes it along before that.
 const WRITE_DELAY_MS: i64 = 500;
+/// The precision of delivery times.
+const DUE_STEP_MS: i64 = 100;
 
-/// A share group's delivery state in one partition. All times are on the monotonic clock.
+/// A share group's delivery state in one partition. Times are on the monotonic clock, except delivery times.
 ///
 /// After each call that changes it, the caller polls [`Self::take_write`], [`Self::take_dead_letters`] and
 /// [`Self::next_deadline`].
@@ -30,10 +37,16 @@ pub struct SharePartition {
     window: Window,
     /// The end of the last batch that a member has received. A limit on records can end the window before it.
     sent_end: Offset,
+    /// The start offset of the last write, or of the stored state.
+    written_start: Offset,
+    /// The end of the window at the last [`Self::maintain`].
+    covered_end: Offset,
     /// When the next write starts, if the stored state is out of date.
     write_due: Option<Millis>,
     is_writing: bool,
     is_dead_lettering: bool,
+    /// The wall clock minus the monotonic clock, as of [`Self::end_waits`].
+    wall_ahead_ms: i64,
 }
 
 /// What a member requests in a ShareFetch.
@@ -61,6 +74,28 @@ pub struct Read {
     pub batches: Range<Offset>,
     /// The batches among them that must not be delivered, in ascending order.
     pub aborted: Vec<Range<Offset>>,
+    /// On a scheduled topic, all records among them that are not due, in ascending order.
+    pub not_due: Vec<NotDue>,
+}
+
+/// Consecutive records with the same delivery time, which is on the wall clock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotDue {
+    pub offsets: Range<Offset>,
+    pub due: Millis,
+}
+
+impl Read {
+    /// Adds the next records that are not due. Their time is rounded up, so that neighbours share a span.
+    pub fn hold(&mut self, offsets: Range<Offset>, due: Millis) {
+        let due = due + (DUE_STEP_MS - due.0.rem_euclid(DUE_STEP_MS)) % DUE_STEP_MS;
+        match self.not_due.last_mut() {
+            Some(last) if (last.offsets.end, last.due) == (offsets.start, due) => {
+                last.offsets.end = offsets.end
+            }
+            _ => self.not_due.push(NotDue { offsets, due }),
+        }
+    }
 }
 
 /// Records that a member has acquired.
@@ -87,6 +122,7 @@ struct Selection {
 
 impl SharePartition {
     /// Returns the state that the leader in `leader_epoch` starts with. Records that were acquired are available.
+    /// [`Self::resume_pauses`] must follow.
     pub fn load(stored: StoredState, leader_epoch: LeaderEpoch, config: &DeliveryConfig) -> Self {
         let mut window = Window::new(stored.start_offset);
         for StateBatch { offsets, status, delivery_count } in stored.batches {
@@ -112,9 +148,12 @@ impl SharePartition {
             leader_epoch,
             window,
             sent_end: Offset::NONE,
+            written_start: stored.start_offset,
+            covered_end: stored.start_offset,
             write_due: None,
             is_writing: false,
             is_dead_lettering: false,
+            wall_ahead_ms: 0,
         }
     }
 
@@ -135,16 +174,16 @@ impl SharePartition {
 
     /// Returns whether the state may be dropped, because the share coordinator has all of it.
     pub fn is_idle(&self) -> bool {
-        let is_settled = |status: &Status| *status == Status::Available || status.is_complete();
+        let is_settled = |status: &Status| status.is_pending() || status.is_complete();
         self.write_due.is_none()
             && !self.is_writing
             && self.window.spans().iter().all(|span| is_settled(&span.state.status))
     }
 
-    /// Returns when [`Self::expire_locks`] or [`Self::take_write`] will next have work.
+    /// Returns when [`Self::expire_locks`], [`Self::end_waits`] or [`Self::take_write`] will next have work.
     pub fn next_deadline(&self) -> Option<Millis> {
-        let locks = self.window.spans().iter().filter_map(|span| span.state.lock_deadline());
-        locks.chain(self.write_due.filter(|_| !self.is_writing)).min()
+        let write = self.write_due.filter(|_| !self.is_writing);
+        [self.window.summary().lock_deadline, self.next_wait_end(), write].into_iter().flatten().min()
     }
 
     /// Notes that the stored state is out of date, and moves the start offset if possible.
@@ -159,12 +198,18 @@ impl SharePartition {
     /// Returns the offsets to read for an acquisition of `records_max` records, or `None` if the window is full and has
     /// no available record. The log may end before them.
     pub fn next_fetch(&self, records_max: i64, config: &DeliveryConfig) -> Option<Range<Offset>> {
+        if self.is_wide(config) {
+            let all = self.window.start()..Offset::MAX;
+            let selected = self.select_wide(all, records_max, AcquireMode::RecordLimit, config);
+            return Some(selected.first()?.start..selected.last()?.end);
+        }
         self.select(self.window.start(), records_max, config).map(|selection| selection.offsets)
     }
 
     /// Locks the available records of `read` for a member, and returns them in ascending order.
     ///
-    /// The result is empty if the read has only aborted records, or if another member has acquired them meanwhile.
+    /// The result is empty if the records of the read are aborted or not due, or if another member has acquired them
+    /// meanwhile. A request for no records only notes the former.
     pub fn acquire(
         &mut self,
         now: Millis,
@@ -173,6 +218,11 @@ impl SharePartition {
         config: &DeliveryConfig,
     ) -> Vec<Acquired> {
         self.skip(now, slice::from_ref(&(read.from..read.batches.start)));
+        if self.is_wide(config) || !read.not_due.is_empty() {
+            let admitted = read.batches.start..self.admit(now, read, config);
+            let selected = self.select_wide(admitted, request.records_max, request.mode, config);
+            return self.lock(now, request, read, &selected, config);
+        }
         self.skip(now, &read.aborted);
         let Some(Selection { offsets, bound }) = self.select(read.batches.start, request.records_max, config)
         else {
@@ -180,13 +230,24 @@ impl SharePartition {
         };
         let end = if request.mode == AcquireMode::BatchOptimized { bound } else { offsets.end };
         let end = end.min(read.batches.end).min(plus(offsets.start, ACQUIRED_MAX));
+        self.lock(now, request, read, slice::from_ref(&(offsets.start..end)), config)
+    }
+
+    /// Locks the available and new records in the ascending ranges of `selected`.
+    fn lock(
+        &mut self,
+        now: Millis,
+        request: &Acquisition,
+        read: &Read,
+        selected: &[Range<Offset>],
+        config: &DeliveryConfig,
+    ) -> Vec<Acquired> {
+        let Some(last) = selected.last().filter(|last| !last.is_empty()) else { return Vec::new() };
         let deadline = now + i64::from(config.lock_duration_ms);
         let mut acquired: Vec<Acquired> = Vec::new();
-        if offsets.start < end {
-            self.window.extend(end, RecordState::default());
-            self.sent_end = self.sent_end.max(read.batches.end);
-        }
-        self.window.edit([(offsets.start..end, ())], |offsets, state, ()| {
+        self.window.extend(last.end, RecordState::default());
+        self.sent_end = self.sent_end.max(read.batches.end);
+        self.window.edit(selected.iter().map(|range| (range.clone(), ())), |offsets, state, ()| {
             if state.status != Status::Available {
                 return;
             }
@@ -209,7 +270,7 @@ impl SharePartition {
 
     /// Selects available records from `from` on, and then new ones while the window has room.
     fn select(&self, from: Offset, records_max: i64, config: &DeliveryConfig) -> Option<Selection> {
-        let (window_end, room) = (self.window.end(), config.in_flight_max - self.window.in_flight());
+        let (window_end, room) = (self.window.end(), config.in_flight_max - self.window.summary().in_flight);
         let mut bound = if room > 0 { Offset::MAX } else { window_end };
         let (mut first, mut end, mut left) = (None, from, records_max);
         for span in self.window.spans_from(from).iter().filter(|span| span.state.status == Status::Available)
@@ -236,18 +297,18 @@ impl SharePartition {
         Some(Selection { offsets: first?..end, bound })
     }
 
-    /// Archives the available records below the log start offset. Acquired ones can still be acknowledged.
+    /// Archives the available and waiting records below the log start offset. Acquired ones can still be acknowledged.
     pub fn skip_deleted(&mut self, now: Millis, log_start: Offset) {
         self.skip(now, slice::from_ref(&(self.window.start()..log_start)));
     }
 
-    /// Archives the offsets in ascending `ranges` that are available or were never delivered.
+    /// Archives the offsets in ascending `ranges` that are available, wait or were never delivered.
     fn skip(&mut self, now: Millis, ranges: &[Range<Offset>]) {
         let Some(last) = ranges.last().filter(|last| !last.is_empty()) else { return };
         self.window.extend(last.end, RecordState::default());
         let mut is_changed = false;
         self.window.edit(ranges.iter().map(|range| (range.clone(), ())), |_, state, ()| {
-            if state.status == Status::Available {
+            if state.status.is_pending() {
                 state.change(Status::Skipped);
                 is_changed = true;
             }
@@ -292,7 +353,7 @@ impl SharePartition {
             state.acknowledged = Some(match kind {
                 AcknowledgeType::Gap => Status::Archived,
                 AcknowledgeType::Accept => Status::Acknowledged,
-                AcknowledgeType::Release => Status::released(state.delivery_count, config),
+                AcknowledgeType::Release => Status::released(now, state.delivery_count, config),
                 AcknowledgeType::Reject => Status::given_up(Cause::Rejected, config),
                 AcknowledgeType::Renew => return *deadline = now + i64::from(config.lock_duration_ms),
             });
@@ -346,6 +407,10 @@ impl SharePartition {
             }
         });
         self.expire_locks(now, config);
+        // The state must be gone before an offset reset can take effect.
+        if self.write_due.is_some() && self.is_wide(config) {
+            self.changed(now);
+        }
     }
 
     /// Releases the records whose locks have expired. That takes effect at once, and is not undone if its write fails.
@@ -357,11 +422,11 @@ impl SharePartition {
 
     fn release_expired(&mut self, now: Millis, config: &DeliveryConfig) -> bool {
         let is_expired = |state: &RecordState| state.lock_deadline().is_some_and(|deadline| deadline <= now);
-        let any = self.window.spans().iter().any(|span| is_expired(&span.state));
+        let any = self.window.summary().lock_deadline.is_some_and(|deadline| deadline <= now);
         if any {
             self.window.edit_all(|state| {
                 if is_expired(state) {
-                    state.change(Status::released(state.delivery_count, config));
+                    state.change(Status::released(now, state.delivery_count, config));
                 }
             });
         }
@@ -377,17 +442,16 @@ impl SharePartition {
     /// reported as failed may still have been stored, and the stored start offset never moves back.
     pub fn take_write(&mut self, now: Millis) -> Option<StateWrite> {
         self.write_due.take_if(|due| *due <= now && !self.is_writing)?;
-        self.is_writing = true;
+        (self.is_writing, self.written_start) = (true, self.window.start());
         let (mut batches, mut complete) = (Vec::<StateBatch>::new(), 0);
-        self.window.edit([(self.window.start()..Offset::MAX, ())], |offsets, state, ()| {
+        for Span { offsets, state } in self.window.spans() {
             let (status, delivery_count) = state.to_stored();
             if status.is_complete() {
                 complete += offsets.end - offsets.start;
             }
             if state.storage != Storage::Unwritten {
-                return;
+                continue;
             }
-            state.storage = Storage::Writing;
             match batches.last_mut() {
                 Some(last)
                     if (last.offsets.end, last.status, last.delivery_count)
@@ -395,7 +459,12 @@ impl SharePartition {
                 {
                     last.offsets.end = offsets.end;
                 }
-                _ => batches.push(StateBatch { offsets, status, delivery_count }),
+                _ => batches.push(StateBatch { offsets: offsets.clone(), status, delivery_count }),
+            }
+        }
+        self.window.edit_all(|state| {
+            if state.storage == Storage::Unwritten {
+                state.storage = Storage::Writing;
             }
         });
         Some(StateWrite {

@@ -3,7 +3,7 @@
 //! Invariants: the spans cover the offsets from the start to the end without a hole, none is empty, and neighbours
 //! differ. A consumer that acknowledges what it fetched in one piece therefore costs one span.
 
-use std::mem;
+use std::cell::OnceCell;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,14 +12,38 @@ use ottla_model::{Millis, Offset};
 use crate::config::DeliveryConfig;
 use crate::stored::StoredStatus;
 
+/// The memory of one span, including the spare capacity of their list.
+pub const SPAN_BYTES: usize = 2 * size_of::<Span>();
+/// The capacity that an empty window keeps.
+const SPARE_SPANS: usize = 8;
+
 /// The id of a member of a share group.
 pub type MemberId = Arc<str>;
 
-/// The offsets from the share-partition start offset up to the first one that was never delivered.
+/// The offsets from the share-partition start offset up to the first one that was never delivered or held back.
 #[derive(Clone, Debug)]
 pub(crate) struct Window {
     start: Offset,
     spans: Vec<Span>,
+    /// Computed on first use after a change, so that a request that changes nothing visits no span.
+    summary: OnceCell<Summary>,
+}
+
+/// The totals and the earliest times of a window.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Summary {
+    /// The offsets that count against the limit on records in flight in Apache Kafka.
+    pub in_flight: i64,
+    /// The records that were delivered and are not complete.
+    pub unfinished: i64,
+    pub backoff_records: i64,
+    pub scheduled_records: i64,
+    /// The complete spans that follow another.
+    pub mergeable: usize,
+    pub first_available: Option<Offset>,
+    pub lock_deadline: Option<Millis>,
+    pause_end: Option<Millis>,
+    due: Option<Millis>,
 }
 
 #[derive(Clone, Debug)]
@@ -44,6 +68,7 @@ pub(crate) struct RecordState {
 pub(crate) enum Status {
     #[default]
     Available,
+    Waiting(Wait),
     Acquired {
         member: MemberId,
         deadline: Millis,
@@ -54,6 +79,15 @@ pub(crate) enum Status {
     Archived,
     /// Archived without a consumer, because the record is deleted or aborted. It takes no room in the window.
     Skipped,
+}
+
+/// Why a record cannot be acquired yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wait {
+    /// The pause after a failed delivery, on the monotonic clock.
+    Backoff { until: Millis },
+    /// The delivery time, on the wall clock.
+    Schedule { due: Millis },
 }
 
 /// Why a record goes to the dead-letter topic.
@@ -80,12 +114,25 @@ impl Status {
         if config.has_dead_letter_topic { Self::Archiving(cause) } else { Self::Archived }
     }
 
-    /// Returns the status of a record whose `delivery_count`th delivery has failed.
-    pub fn released(delivery_count: i16, config: &DeliveryConfig) -> Self {
+    /// Returns the status of a record whose `delivery_count`th delivery has failed at `now`.
+    pub fn released(now: Millis, delivery_count: i16, config: &DeliveryConfig) -> Self {
         match delivery_count < config.delivery_count_max {
-            true => Self::Available,
+            true => Self::paused(now, delivery_count, config),
             false => Self::given_up(Cause::DeliveryLimit, config),
         }
+    }
+
+    /// Returns the status of a record whose pause after its `delivery_count`th delivery began at `since`.
+    pub fn paused(since: Millis, delivery_count: i16, config: &DeliveryConfig) -> Self {
+        match config.backoff.is_on() {
+            true => Self::Waiting(Wait::Backoff { until: since + config.backoff.pause_ms(delivery_count) }),
+            false => Self::Available,
+        }
+    }
+
+    /// Returns whether the record awaits a delivery, now or later.
+    pub fn is_pending(&self) -> bool {
+        matches!(self, Self::Available | Self::Waiting(_))
     }
 
     pub fn is_complete(&self) -> bool {
@@ -102,6 +149,13 @@ impl RecordState {
         }
     }
 
+    /// Drops what only a further delivery needs, so that complete neighbours merge.
+    fn forget_if_complete(&mut self) {
+        if self.status.is_complete() {
+            self.first_len = 0;
+        }
+    }
+
     /// Changes the status at once, and includes the record in the next write.
     pub fn change(&mut self, status: Status) {
         (self.status, self.storage) = (status, Storage::Unwritten);
@@ -110,7 +164,7 @@ impl RecordState {
     /// Returns the status and the delivery count to store. A delivery that is in progress is left out.
     pub fn to_stored(&self) -> (StoredStatus, i16) {
         match self.acknowledged.as_ref().unwrap_or(&self.status) {
-            Status::Available => (StoredStatus::Available, self.delivery_count),
+            Status::Available | Status::Waiting(_) => (StoredStatus::Available, self.delivery_count),
             Status::Acquired { .. } => (StoredStatus::Available, self.delivery_count - 1),
             Status::Acknowledged => (StoredStatus::Acknowledged, self.delivery_count),
             Status::Archiving(_) => (StoredStatus::Archiving, self.delivery_count),
@@ -125,9 +179,45 @@ impl Span {
     }
 }
 
+impl Summary {
+    fn of(spans: &[Span]) -> Self {
+        let lower =
+            |known: &mut Option<Millis>, time: Millis| *known = Some(known.map_or(time, |it| it.min(time)));
+        let mergeable =
+            spans.windows(2).filter(|pair| pair.iter().all(|it| it.state.status.is_complete())).count();
+        let mut sum = Self { mergeable, ..Self::default() };
+        for span in spans.iter().filter(|span| span.state.status != Status::Skipped) {
+            sum.in_flight += span.len();
+            if span.state.delivery_count > 0 && !span.state.status.is_complete() {
+                sum.unfinished += span.len();
+            }
+            match (&span.state.status, span.state.lock_deadline()) {
+                (Status::Available, _) => _ = sum.first_available.get_or_insert(span.offsets.start),
+                (Status::Waiting(Wait::Backoff { until }), _) => {
+                    sum.backoff_records += span.len();
+                    lower(&mut sum.pause_end, *until);
+                }
+                (Status::Waiting(Wait::Schedule { due }), _) => {
+                    sum.scheduled_records += span.len();
+                    lower(&mut sum.due, *due);
+                }
+                (_, Some(deadline)) => lower(&mut sum.lock_deadline, deadline),
+                (_, None) => {}
+            }
+        }
+        sum
+    }
+
+    /// Returns the wait of each kind that ends first.
+    pub fn first_waits(&self) -> impl Iterator<Item = Wait> + use<> {
+        let pause = self.pause_end.map(|until| Wait::Backoff { until });
+        pause.into_iter().chain(self.due.map(|due| Wait::Schedule { due }))
+    }
+}
+
 impl Window {
     pub fn new(start: Offset) -> Self {
-        Self { start, spans: Vec::new() }
+        Self { start, spans: Vec::new(), summary: OnceCell::new() }
     }
 
     pub fn start(&self) -> Offset {
@@ -147,22 +237,20 @@ impl Window {
         &self.spans[self.spans.partition_point(|span| span.offsets.end <= offset)..]
     }
 
-    /// Returns the number of offsets that count against the limit on records in flight.
-    pub fn in_flight(&self) -> i64 {
-        self.spans.iter().filter(|span| span.state.status != Status::Skipped).map(Span::len).sum()
+    pub fn summary(&self) -> &Summary {
+        self.summary.get_or_init(|| Summary::of(&self.spans))
     }
 
     /// Extends the window up to `end` with records in `state`. Does nothing if it already reaches that far.
     pub fn extend(&mut self, end: Offset, mut state: RecordState) {
         let start = self.end();
-        if state.status.is_complete() {
-            state.first_len = 0;
-        }
+        state.forget_if_complete();
         match self.spans.last_mut() {
-            _ if end <= start => {}
+            _ if end <= start => return,
             Some(last) if last.state == state => last.offsets.end = end,
             _ => self.spans.push(Span { offsets: start..end, state }),
         }
+        self.summary.take();
     }
 
     /// Calls `apply` for each part of a span that an edit covers. The edits are ascending and do not overlap.
@@ -172,10 +260,16 @@ impl Window {
         mut apply: impl FnMut(Range<Offset>, &mut RecordState, &E),
     ) {
         let mut edits = edits.into_iter().peekable();
-        let capacity = self.spans.len() + 2;
-        for span in mem::replace(&mut self.spans, Vec::with_capacity(capacity)) {
-            while self.end() < span.offsets.end {
-                let (at, mut state) = (self.end(), span.state.clone());
+        let Some((first, _)) = edits.peek().filter(|(first, _)| first.start < self.end()) else { return };
+        // Only the edited spans are rebuilt, with a neighbour on each side that they may merge with.
+        let from = self.spans.partition_point(|span| span.offsets.end < first.start);
+        let Some(mut rebuilt) = self.spans.get(from).map(|span| Self::new(span.offsets.start)) else {
+            return;
+        };
+        let mut to = from;
+        for span in &self.spans[from..] {
+            while rebuilt.end() < span.offsets.end {
+                let (at, mut state) = (rebuilt.end(), span.state.clone());
                 while edits.next_if(|(offsets, _)| offsets.end <= at).is_some() {}
                 let end = match edits.peek() {
                     Some((offsets, edit)) if offsets.start <= at => {
@@ -186,14 +280,27 @@ impl Window {
                     Some((offsets, _)) => offsets.start.min(span.offsets.end),
                     None => span.offsets.end,
                 };
-                self.extend(end, state);
+                rebuilt.extend(end, state);
+            }
+            to += 1;
+            if edits.peek().is_none() {
+                break;
             }
         }
+        self.spans.splice(from..to, rebuilt.spans);
+        self.summary.take();
     }
 
     /// Calls `apply` for each span.
     pub fn edit_all(&mut self, mut apply: impl FnMut(&mut RecordState)) {
-        self.edit([(self.start..Offset::MAX, ())], |_, state, ()| apply(state));
+        for span in &mut self.spans {
+            apply(&mut span.state);
+            span.state.forget_if_complete();
+        }
+        self.spans.dedup_by(|next, span| {
+            (span.state == next.state).then(|| span.offsets.end = next.offsets.end).is_some()
+        });
+        self.summary.take();
     }
 
     /// Moves the start past the records whose delivery is complete.
@@ -201,6 +308,10 @@ impl Window {
         let complete = self.spans.iter().take_while(|span| span.state.status.is_complete()).count();
         if let Some(last) = self.spans.drain(..complete).next_back() {
             self.start = last.offsets.end;
+            self.summary.take();
+        }
+        if self.spans.capacity() > 3 * self.spans.len() + SPARE_SPANS {
+            self.spans.shrink_to(self.spans.len() + SPARE_SPANS);
         }
     }
 }

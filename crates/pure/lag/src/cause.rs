@@ -77,6 +77,8 @@ pub struct Position {
     pub last_stable: Offset,
     /// When the committed offset last changed. Only an Ottla coordinator knows that.
     pub last_progress: Option<Millis>,
+    /// The topic's `delivery.delay.ms`. A record's age counts from when it is due.
+    pub delay_ms: i64,
 }
 
 /// The lag in one partition.
@@ -93,7 +95,7 @@ impl Position {
     pub fn lag(&self, now: Millis, threshold_ms: i64) -> Option<TimeLag> {
         let Some(record) = self.next_record else { return Some(TimeLag::default()) };
         let since = |time: Millis| now.0.saturating_sub(time.0).max(0);
-        let ms = (record.timestamp.0 >= 0).then(|| since(record.timestamp))?;
+        let ms = (record.timestamp.0 >= 0).then(|| since(record.timestamp + self.delay_ms))?;
         let cause = match self.activity {
             _ if ms < threshold_ms => None,
             Activity::Empty => Some(Cause::NoMembers),
@@ -123,6 +125,7 @@ mod tests {
             }),
             last_stable: Offset(last_stable),
             last_progress: last_progress.map(Millis),
+            delay_ms: 0,
         }
     }
 
@@ -143,6 +146,15 @@ mod tests {
             assert_eq!(cause.map(Cause::name), expected, "{position:?}");
             assert_eq!(expected.and_then(Cause::from_name), cause);
         }
+    }
+
+    #[test]
+    fn lag_on_a_delayed_topic_counts_from_the_due_time() {
+        let lag =
+            |delay_ms| Position { delay_ms, ..position("Stable", 100, 6, Some(0)) }.lag(NOW, 100).unwrap();
+        assert_eq!(lag(i64::MAX), TimeLag::default());
+        assert_eq!(lag(850), TimeLag { ms: 50, cause: None });
+        assert_eq!(lag(800), TimeLag { ms: 100, cause: Some(Cause::Stuck) });
     }
 
     #[test]

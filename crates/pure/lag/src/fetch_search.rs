@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use ottla_model::{ErrorCode, Offset, Uuid};
-use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData};
+use ottla_protocol::api::fetch::{FetchPartition, FetchResponse, FetchTopic, PartitionData};
+use ottla_protocol::api::fetch_references::ExtendedFetchRequest;
 use ottla_protocol::{Records, Str};
 
 use crate::scan::{FirstRecord, Scan, Scanner};
@@ -69,7 +70,7 @@ impl<'a> FetchSearch<'a> {
     }
 
     /// Returns the next request, or `None` if the search has ended.
-    pub fn request(&self) -> Option<FetchRequest> {
+    pub fn request(&self) -> Option<ExtendedFetchRequest> {
         let (mut topics, mut bytes) = (Vec::<FetchTopic>::new(), 0);
         for pending in self.pending.values().filter_map(|of_partition| of_partition.last()) {
             bytes += pending.max_bytes;
@@ -84,17 +85,18 @@ impl<'a> FetchSearch<'a> {
                 None => topics.push(FetchTopic { topic, topic_id, partitions: vec![entry] }),
             }
         }
-        (!topics.is_empty()).then(|| FetchRequest {
+        (!topics.is_empty()).then(|| ExtendedFetchRequest {
             max_wait_ms: WAIT_MS,
             min_bytes: 1,
             max_bytes: REQUEST_BYTES_MAX,
             topics,
+            include_delayed: true,
             ..Default::default()
         })
     }
 
     /// Applies the response to `request`, which is the last one that [`Self::request`] has returned.
-    pub fn receive(&mut self, request: &FetchRequest, response: &FetchResponse) {
+    pub fn receive(&mut self, request: &ExtendedFetchRequest, response: &FetchResponse) {
         let (mut scanner, mut is_first) = (Scanner::default(), true);
         for topic in &request.topics {
             let returned = response.responses.iter().filter(|it| match it.topic_id.is_zero() {

@@ -10,6 +10,7 @@ mod broker;
 mod check;
 mod client_metrics;
 mod def;
+pub mod delivery;
 mod dynamic;
 mod effective;
 mod group;
@@ -58,7 +59,7 @@ pub fn topic(name: &str) -> Option<&'static ConfigDef> {
 
 /// The definition of a group's config.
 pub fn group(name: &str) -> Option<&'static ConfigDef> {
-    find(&group::GROUP, name)
+    find(&group::GROUP, name).or_else(|| find(&group::OTTLA_GROUP, name))
 }
 
 /// The definition of a config of a client-metrics subscription.
@@ -96,9 +97,14 @@ pub fn all_topic() -> impl Iterator<Item = &'static ConfigDef> {
     topic::TOPIC.iter().chain(&topic::OTTLA_TOPIC)
 }
 
-/// Every config of a group.
+/// Returns the group configs that Apache Kafka does not have.
+pub fn ottla_group() -> &'static [ConfigDef] {
+    &group::OTTLA_GROUP
+}
+
+/// Every config of a group, Ottla's own last.
 pub fn all_group() -> impl Iterator<Item = &'static ConfigDef> {
-    group::GROUP.iter()
+    group::GROUP.iter().chain(&group::OTTLA_GROUP)
 }
 
 /// Every config of a client-metrics subscription.
@@ -119,10 +125,11 @@ mod tests {
     fn tables_are_sorted_complete_and_their_defaults_valid() {
         for (table, len) in [
             (&broker::BROKER[..], 382),
-            (&broker::OTTLA_BROKER[..], 57),
+            (&broker::OTTLA_BROKER[..], 60),
             (&topic::TOPIC[..], 38),
-            (&topic::OTTLA_TOPIC[..], 18),
+            (&topic::OTTLA_TOPIC[..], 20),
             (&group::GROUP[..], 27),
+            (&group::OTTLA_GROUP[..], 3),
             (&client_metrics::CLIENT_METRICS[..], 3),
         ] {
             assert_eq!(table.len(), len);

@@ -43,11 +43,13 @@ const EFFECTIVE: [&str; 13] = [
 ];
 
 /// The configs that are copied only while the source's topic sets them itself.
-const OVERRIDES: [&str; 13] = [
+const OVERRIDES: [&str; 15] = [
     "compression.gzip.level",
     "compression.lz4.level",
     "compression.type",
     "compression.zstd.level",
+    "delivery.delay.ms",
+    "delivery.mode",
     "errors.deadletterqueue.group.enable",
     "file.delete.delay.ms",
     "flush.messages",

@@ -8,7 +8,7 @@ use ottla_protocol::AnyMessage;
 use ottla_protocol::api::alter_configs::AlterConfigsRequest;
 use ottla_protocol::api::assign_replicas_to_dirs::AssignReplicasToDirsRequest;
 use ottla_protocol::api::fetch::FetchRequest;
-use ottla_protocol::api::fetch_references::TaggedFetchRequest;
+use ottla_protocol::api::fetch_references::ExtendedFetchRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use ottla_protocol::api::share_fetch::ShareFetchRequest;
 
@@ -48,7 +48,7 @@ pub fn extra_entries(request: &AnyMessage) -> usize {
 #[inline]
 pub fn session_entries(listener: &ListenerContext, request: &dyn Any) -> usize {
     // A broker's handler decodes the tagged form, and the count of an offloaded request decodes Kafka's.
-    if let Some(fetch) = request.downcast_ref::<TaggedFetchRequest>()
+    if let Some(fetch) = request.downcast_ref::<ExtendedFetchRequest>()
         && fetch.replica_id.max(fetch.replica_state.replica_id) < 0
     {
         return listener.node.broker().consumer_sessions.partitions_if_large(fetch.session_id);

@@ -5,6 +5,8 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
+use ottla_model::Millis;
+use ottla_runtime::clock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
@@ -41,10 +43,11 @@ impl<'a> Wait<'a> {
         self.now >= self.deadline
     }
 
-    /// Waits for a change or the deadline, after which the caller reads again. Returns `false` at once if the time was
-    /// already over. A follower ends its time by sending another request.
-    pub async fn for_change(&mut self, waiter: &Waiter) -> bool {
-        let (deadline, changed) = (self.deadline, waiter.changed(1));
+    /// Waits for a change, the deadline or the wall-clock time `due`, after which the caller reads again. Returns
+    /// `false` at once if the time was already over. A follower ends its time by sending another request.
+    pub async fn for_change(&mut self, waiter: &Waiter, due: Millis) -> bool {
+        let deadline = if due == Millis::MAX { self.deadline } else { self.deadline.min(instant_of(due)) };
+        let changed = waiter.changed(1);
         match self.long_poll {
             _ if self.is_over() => return false,
             None => _ = Box::pin(timeout_at(deadline, changed)).await,
@@ -58,6 +61,12 @@ impl<'a> Wait<'a> {
         self.now = Instant::now();
         true
     }
+}
+
+#[cold]
+fn instant_of(due: Millis) -> Instant {
+    let left = Duration::from_millis((due - clock::now()).max(1) as u64);
+    Instant::now() + left.min(WAIT_MAX)
 }
 
 /// A connection's timer and signal, for one fetch at a time.

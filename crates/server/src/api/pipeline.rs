@@ -29,6 +29,7 @@ use super::access::{Access, Acl};
 use super::context::RequestContext;
 use super::handlers::cluster::api_versions;
 use super::handlers::records::produce::{self, PendingProduce};
+use super::handlers::topics::create_topics;
 use super::hook::Intervention;
 use super::limits::{self, INLINE_BYTES_MAX, Limits, Placement};
 use super::listener::ListenerContext;
@@ -261,6 +262,12 @@ async fn forward(
 ) -> Result<EncodedResponse, Rejected> {
     let node = &listener.node;
     if node.controller().active_epoch().is_none() {
+        if context.api_key == ApiKey::CreateTopics
+            && let Some(response) =
+                Box::pin(create_topics::before_forwarding(node, context, body.rest())).await
+        {
+            return stages::respond(context, response.into_reply());
+        }
         let envelope = envelope::seal(context, &body.rest())?;
         let controller = &node.broker().context.controller;
         if let Some(response) = controller.forward(&envelope).await {

@@ -335,6 +335,7 @@ api_table! {
     RebuildTier: [Alter Cluster], offloaded(1_000, MIB), local(rebuild_tier::handle), none;
     AdoptStore: [Alter Cluster], offloaded(1_000, MIB), local(adopt_store::handle), none;
     DescribeBackup: [Describe Cluster], offloaded(1_000, MIB), local(describe_backup::handle), none;
+    DescribeDelivery: filtered, offloaded(250_000, 32 * MIB), local(describe_delivery::handle), none;
     CallerAddress: open, inline(1_000, MIB), local(caller_address::handle), none;
     ReportLogs: [ClusterAction Cluster], offloaded(100_000, 16 * MIB), none, local(report_logs::handle);
     WatchBroker: [ClusterAction Cluster], inline(1_000, MIB), none, local(watch_broker::handle);

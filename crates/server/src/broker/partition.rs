@@ -6,6 +6,7 @@
 mod append;
 mod committer;
 mod damage;
+mod delivery_limit;
 mod follower;
 mod follower_task;
 mod leadership;

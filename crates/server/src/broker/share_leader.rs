@@ -10,10 +10,14 @@
 
 mod dead_letters;
 mod group;
+mod kept_pauses;
 mod led_partition;
 mod load;
 mod persister;
+mod report;
+mod schedule;
 mod session;
+mod span_budget;
 mod turn;
 
 use std::collections::BTreeMap;
@@ -37,8 +41,11 @@ pub use group::PartitionKey;
 use led_partition::Services;
 pub use led_partition::{LedPartition, PendingAcknowledgement};
 use persister::Persister;
+pub use report::REPORT_TIMEOUT;
+pub use schedule::Effort;
 use session::PartitionBudget;
 pub use session::{FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
+use span_budget::SpanBudget;
 pub use turn::{Delivery, Turn};
 
 /// The memory of a loaded share-partition with its task.
@@ -86,12 +93,14 @@ impl ShareLeader {
         state: Arc<ShareState>,
     ) -> Self {
         let sessions_max = broker.layers().get(broker_key!("group.share.max.share.sessions")) as usize;
+        let bytes_max = broker.config.resources.share_partitions_bytes();
         let services = Services {
+            spans: SpanBudget::new(bytes_max),
+            kept_pauses: Mutex::default(),
             persister: Persister::new(&broker, network.clone(), state),
             dead_letters: DeadLetterWriter::new(broker.clone(), network.clone(), partitions.clone()),
             partitions,
         };
-        let bytes_max = broker.config.resources.share_partitions_bytes();
         Self {
             broker,
             services: Arc::new(services),
@@ -102,13 +111,15 @@ impl ShareLeader {
         }
     }
 
-    /// Returns the number and the limit of the sessions, of the partitions in them, and of the share-partitions.
-    pub fn usage(&self) -> [(usize, usize); 3] {
+    /// Returns the number and the limit of the sessions, of the partitions in them, of the share-partitions, and of
+    /// their spans.
+    pub fn usage(&self) -> [(usize, usize); 4] {
         let table = self.table.lock();
         [
             (table.session_count, self.sessions_max),
             self.session_partitions.usage(),
             (table.partition_count, self.partitions_max),
+            self.services.spans.usage(),
         ]
     }
 

@@ -22,7 +22,11 @@ fn reference() -> String {
          ```properties\n{DEFAULT_PROPERTIES}```\n\n## Ottla's own configs\n\n\
          | Config | Set on | Type | Default | Meaning |\n|---|---|---|---|---|\n"
     );
-    for (resource, table) in [("broker", configs::ottla_broker()), ("topic", configs::ottla_topic())] {
+    for (resource, table) in [
+        ("broker", configs::ottla_broker()),
+        ("topic", configs::ottla_topic()),
+        ("group", configs::ottla_group()),
+    ] {
         for def in table {
             let default = match def.synonyms.first() {
                 Some(synonym) => format!("the broker's `{}`", synonym.name),

@@ -109,10 +109,11 @@ impl Limits {
         self.add_in("consumers", "fetch_session_bytes", Evict, bytes_of(broker.consumer_sessions.budget()));
         self.add_in("followers", "fetch_session_bytes", Evict, bytes_of(broker.follower_sessions.budget()));
         self.add("pending_verifications", Reject, broker.verifier.usage());
-        let [sessions, session_partitions, partitions] = broker.share_leader.usage();
+        let [sessions, session_partitions, partitions, spans] = broker.share_leader.usage();
         self.add("share_sessions", Reject, sessions);
         self.add("share_session_partitions", Reject, session_partitions);
         self.add("share_partitions", Reject, partitions);
+        self.add("share_spans", Wait, spans);
         let states = broker.share_state.coordinators.inspect(|it| (it.memory_usage(), it.queue_usage()));
         let (memories, queues): (Vec<_>, Vec<_>) = states.map(|(_, usages)| usages).unzip();
         self.add_fullest("share_state_bytes", memories.into_iter());

@@ -5,6 +5,7 @@ mod dead_letters;
 mod delivery;
 mod replicated;
 mod sessions;
+mod waiting;
 
 use std::ops::Range;
 

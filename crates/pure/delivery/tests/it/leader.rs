@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_delivery::{
-    AcknowledgeError, Acknowledgements, AcquireMode, Acquisition, DeliveryConfig, Read, Renewals,
+    AcknowledgeError, Acknowledgements, AcquireMode, Acquisition, DeliveryConfig, Pauses, Read, Renewals,
     SharePartition, StateBatch, StateWrite, StoredState, StoredStatus,
 };
 use ottla_model::{LeaderEpoch, Millis, Offset};
@@ -26,6 +26,7 @@ pub fn offsets(range: Range<i64>) -> Range<Offset> {
 #[derive(Clone, Debug, Default)]
 pub struct Coordinator {
     pub start: i64,
+    resets: i32,
     pub records: BTreeMap<i64, (i16, StoredStatus)>,
 }
 
@@ -41,7 +42,11 @@ impl Coordinator {
         self.records = self.records.split_off(&self.start);
     }
 
-    fn read(&self) -> StoredState {
+    pub fn reset(&mut self, start: i64) {
+        *self = Self { start, resets: self.resets + 1, records: BTreeMap::new() };
+    }
+
+    pub fn read(&self) -> StoredState {
         let mut batches: Vec<StateBatch> = Vec::new();
         for (&offset, &(delivery_count, status)) in &self.records {
             match batches.last_mut() {
@@ -56,7 +61,7 @@ impl Coordinator {
                 }
             }
         }
-        StoredState { state_epoch: 7, start_offset: Offset(self.start), batches }
+        StoredState { state_epoch: 7 + self.resets, start_offset: Offset(self.start), batches }
     }
 }
 
@@ -66,6 +71,10 @@ pub struct Leader {
     pub config: DeliveryConfig,
     pub mode: AcquireMode,
     pub now: Millis,
+    pub wall: Millis,
+    leader_since: Millis,
+    /// The delivery times of a scheduled topic.
+    pub timestamps: BTreeMap<i64, Millis>,
     pub log_start: i64,
     pub batches: Vec<Range<i64>>,
     pub aborted: Vec<Range<i64>>,
@@ -81,15 +90,30 @@ impl Leader {
             config,
             mode: AcquireMode::BatchOptimized,
             now: Millis(1_000),
+            wall: Millis(1_700_000_000_000),
+            leader_since: Millis(1_000),
+            timestamps: BTreeMap::new(),
             log_start: 0,
             batches: (0..count).map(|at| at * len..(at + 1) * len).collect(),
             aborted: Vec::new(),
         }
     }
 
-    /// Replaces the partition's state with the stored one.
+    /// Replaces the partition's state with the stored one, as a new leader does.
     pub fn reload(&mut self) {
+        self.leader_since = self.now;
+        self.load(None);
+    }
+
+    /// Does the same between two sessions on one leader.
+    pub fn drop_and_load(&mut self) {
+        self.load(self.partition.pauses().as_ref());
+    }
+
+    fn load(&mut self, kept: Option<&Pauses>) {
         self.partition = SharePartition::load(self.coordinator.read(), LeaderEpoch(3), &self.config);
+        self.partition.resume_pauses(self.leader_since, kept, &self.config);
+        self.wait(0);
     }
 
     /// Returns what the log holds for a fetch of `records_max` records.
@@ -101,7 +125,12 @@ impl Leader {
         let end = rest.take_while(|batch| batch.start < wanted.end.0).last().unwrap_or(first).end;
         let aborted = self.aborted.iter().filter(|batch| (first.start..end).contains(&batch.start));
         let aborted = aborted.cloned().map(offsets).collect();
-        Some(Read { from: wanted.start, batches: offsets(first.start..end), aborted })
+        let mut read =
+            Read { from: wanted.start, batches: offsets(first.start..end), aborted, not_due: Vec::new() };
+        for (&offset, &due) in self.timestamps.range(first.start..end).filter(|(_, due)| **due > self.wall) {
+            read.hold(offsets(offset..offset + 1), due);
+        }
+        Some(read)
     }
 
     pub fn acquire(&mut self, member: &str, records_max: i64, read: &Read) -> Vec<Delivery> {
@@ -134,14 +163,24 @@ impl Leader {
 
     /// Stores the write that is due.
     pub fn write(&mut self) -> Option<StateWrite> {
+        self.maintain();
         let write = self.partition.take_write(self.now)?;
         self.coordinator.store(&write);
         self.partition.write_succeeded();
+        self.maintain();
         Some(write)
     }
 
+    pub fn maintain(&mut self) {
+        if self.partition.is_wide(&self.config) {
+            self.partition.maintain(self.now, &self.config);
+        }
+    }
+
     pub fn wait(&mut self, ms: i64) {
-        self.now = self.now + ms;
+        (self.now, self.wall) = (self.now + ms, self.wall + ms);
+        self.maintain();
+        self.partition.end_waits(self.now, self.wall, &self.config);
         self.partition.expire_locks(self.now, &self.config);
     }
 

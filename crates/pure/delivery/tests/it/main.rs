@@ -5,3 +5,4 @@ mod acquiring;
 mod leader;
 mod random_walk;
 mod storing;
+mod waiting;

@@ -1,12 +1,14 @@
-//! Random schedules of members, timeouts, compaction, failed and late writes, and crashes of the leader.
+//! Random schedules of members, timeouts, compaction, failed and late writes, reloads, resets, and crashes of the
+//! leader. Some have a back-off, scheduled records, or both.
 //!
-//! No record is delivered while it is locked, or after its acceptance or rejection was confirmed. In the end, each
+//! No record is delivered while it is locked, before its time or the end of its pause, or after its acceptance or
+//! rejection was confirmed. No confirmed failure is forgotten, and the window stays within its limits. In the end, each
 //! record is accepted, or was given up for a reason and is in the dead-letter topic if there is one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use ottla_delivery::{AcquireMode, DeadLetters, Read, StateWrite};
+use ottla_delivery::{AcquireMode, DeadLetters, Read, RedeliveryBackoff, StateWrite};
 use ottla_model::Millis;
 use ottla_model::random::Random;
 
@@ -20,10 +22,21 @@ struct History {
     /// The member that holds the record, and until when.
     lock: Option<(&'static str, Millis)>,
     delivery_count_max: i16,
+    /// The count of the last delivery, and the earliest time of the next one under the same leader.
+    last: Option<(i16, Millis)>,
+    /// The same for the last release that was confirmed, under any leader.
+    released: Option<(i16, Millis)>,
     /// The types that members have sent, and those that were confirmed.
     sent: BTreeSet<i8>,
     confirmed: BTreeSet<i8>,
     is_dead_letter: bool,
+}
+
+impl History {
+    /// Notes that the last delivery may have failed at `now`.
+    fn fails_by(&mut self, now: Millis, backoff: RedeliveryBackoff) {
+        self.last = self.last.map(|(count, next)| (count, next.min(now + backoff.pause_ms(count))));
+    }
 }
 
 struct Walk {
@@ -54,6 +67,13 @@ impl Walk {
         leader.config.in_flight_max = 5 + random.below(40) as i64;
         leader.config.delivery_count_max = 2 + random.below(5) as i16;
         leader.config.has_dead_letter_topic = random.below(2) == 0;
+        leader.config.spans_max = 2 + random.below(40) as usize;
+        leader.config.backoff.first_ms = (seed & 1) as i64 * (1 + random.below(20_000) as i64);
+        leader.config.is_scheduled = seed & 2 != 0;
+        for offset in (0..end).filter(|_| leader.config.is_scheduled) {
+            let after_ms = [0, 0, 40_000, random.below(200_000) as i64][random.below(4) as usize];
+            leader.timestamps.insert(offset, leader.wall + after_ms);
+        }
         let offsets = (0..end).map(|offset| (offset, History::default())).collect();
         let (held, staged, late, letters) = Default::default();
         Self { random, leader, offsets, held, read: None, staged, in_flight: None, late, letters }
@@ -69,7 +89,7 @@ impl Walk {
 
     fn step(&mut self) {
         let member = MEMBERS[self.random.below(3) as usize];
-        match self.random.below(100) {
+        match self.random.below(106) {
             0..25 => self.fetch(member),
             25..28 => self.read = self.leader.read(10),
             28..53 => self.acknowledge(&[ACCEPT, ACCEPT, ACCEPT, RELEASE, RELEASE, REJECT, RENEW]),
@@ -80,16 +100,51 @@ impl Walk {
             88..94 => self.leader.wait(self.random.below(20_000) as i64),
             94..96 => {
                 self.leader.partition.release_member(self.leader.now, member, &self.leader.config);
-                self.offsets.values_mut().for_each(|it| _ = it.lock.take_if(|lock| lock.0 == member));
+                let (now, backoff) = (self.leader.now, self.leader.config.backoff);
+                for history in self.offsets.values_mut() {
+                    if history.lock.take_if(|lock| lock.0 == member).is_some() {
+                        history.fails_by(now, backoff);
+                    }
+                }
             }
             96 if self.leader.batches.len() > 10 => {
                 let removed = self.leader.batches.remove(self.random.below(10) as usize);
                 self.leader.aborted.retain(|batch| *batch != removed);
             }
             97 => self.leader.log_start += self.random.below(5) as i64,
-            _ => self.crash(),
+            98..100 => self.crash(),
+            100 => {
+                (self.leader.wall, self.read) =
+                    (self.leader.wall + (self.random.below(60_000) as i64 - 40_000), None)
+            }
+            _ if self.leader.partition.is_idle() => self.end_sessions(),
+            _ => {}
         }
         self.start_writes();
+        self.check_size();
+    }
+
+    /// Drops the state of an idle group and loads it again, sometimes after a reset of its offsets.
+    fn end_sessions(&mut self) {
+        (self.read, self.late) = Default::default();
+        if self.random.below(8) == 0 {
+            self.leader.coordinator.reset(0);
+            self.offsets.values_mut().for_each(|history| *history = History::default());
+            self.held.clear();
+        }
+        self.leader.drop_and_load();
+    }
+
+    /// Checks the bound of a wide window: that of a crowded one, plus the unfinished records and one read.
+    fn check_size(&self) {
+        let (config, spans) = (self.leader.config, self.leader.partition.span_count());
+        let stored = self.leader.coordinator.read().batches;
+        let stored = stored.iter().filter(|batch| batch.offsets.end.0 > self.leader.start()).count();
+        let bound = config.spans_max * 3 / 2 + config.in_flight_max as usize + 16;
+        assert!(
+            !self.leader.partition.is_wide(&config) || spans.max(stored) <= bound,
+            "{spans}, {stored} > {bound}"
+        );
     }
 
     fn fetch(&mut self, member: &'static str) {
@@ -106,7 +161,14 @@ impl Walk {
                     !self.leader.aborted.iter().any(|batch| batch.contains(&offset)),
                     "{offset} is aborted"
                 );
+                assert!(self.leader.timestamps.get(&offset) <= Some(&self.leader.wall), "{offset} is early");
+                let next = now + 30_000 + self.leader.config.backoff.pause_ms(delivery_count);
                 let history = self.history(offset);
+                for (count, earliest) in
+                    [history.last.replace((delivery_count, next)), history.released].into_iter().flatten()
+                {
+                    assert!(delivery_count > count && now >= earliest, "{offset} at {now:?}: {history:?}");
+                }
                 let is_finished = [ACCEPT, REJECT, GAP].iter().any(|kind| history.confirmed.contains(kind));
                 let is_locked = history.lock.is_some_and(|(_, deadline)| now < deadline);
                 assert!(!is_finished && !is_locked && !history.is_dead_letter, "{offset}: {history:?}");
@@ -133,7 +195,7 @@ impl Walk {
             let kind = choices[self.random.below(choices.len() as u64) as usize];
             types.push(if self.has_record(offset) { kind } else { GAP });
         }
-        let (now, start) = (self.leader.now, self.leader.start());
+        let (now, start, backoff) = (self.leader.now, self.leader.start(), self.leader.config.backoff);
         if self.leader.stage(member, first, last, &types).is_err() {
             return;
         }
@@ -151,12 +213,14 @@ impl Walk {
                 *deadline = now + 30_000;
             } else {
                 history.sent.insert(kind);
+                history.fails_by(now, backoff);
                 self.staged.push((offset, kind));
             }
         }
     }
 
     fn start_writes(&mut self) {
+        self.leader.maintain();
         if let Some(write) = self.leader.partition.take_write(self.leader.now) {
             assert!(self.in_flight.replace((write, mem::take(&mut self.staged))).is_none());
         }
@@ -171,6 +235,7 @@ impl Walk {
         for (offset, kind) in acknowledged {
             self.history(offset).confirmed.insert(kind);
             self.history(offset).lock = None;
+            self.history(offset).released = self.history(offset).last;
         }
     }
 
@@ -196,7 +261,7 @@ impl Walk {
             self.leader.coordinator.store(&write);
         }
         (self.read, self.staged, self.late, self.letters) = Default::default();
-        self.offsets.values_mut().for_each(|history| history.lock = None);
+        self.offsets.values_mut().for_each(|history| (history.lock, history.last) = (None, None));
         self.leader.reload();
     }
 
@@ -239,8 +304,8 @@ impl Walk {
 }
 
 #[test]
-fn every_record_ends_accepted_or_archived_and_none_is_delivered_after_its_confirmation() {
-    let seeds = std::env::var("DELIVERY_SEEDS").map_or(200, |seeds| seeds.parse().unwrap());
+fn every_record_ends_accepted_or_archived_and_none_is_delivered_early_or_after_its_confirmation() {
+    let seeds = std::env::var("DELIVERY_SEEDS").map_or(800, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut walk = Walk::new(seed);

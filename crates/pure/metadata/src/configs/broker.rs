@@ -43,6 +43,9 @@ config_table! {
     Boolean "broker.fast.failover.enable" = "true", Any, ReadOnly internal, Honoured, "Whether the controller fences this broker as soon as its process has exited, without waiting for its session to expire.";
     Long "diagnosis.lag.threshold.ms" = "60000", AtLeast(0), ReadOnly internal, Honoured, "The lag in time from which a group's partition is reported with a cause.";
     Long "diagnosis.sample.interval.ms" = "60000", AtLeast(1), ReadOnly internal, Honoured, "Time between the samples of a node's load. It keeps the last 1440 for `ottla cluster history`.";
+    Long "group.share.redelivery.backoff.max.ms" = "900000", Between(0, 43_200_000), ClusterWide, Honoured, "The default of `share.redelivery.backoff.max.ms` for all share groups.";
+    Long "group.share.redelivery.backoff.ms" = "0", Between(0, 43_200_000), ClusterWide, Honoured, "The default of `share.redelivery.backoff.ms` for all share groups.";
+    Double "group.share.redelivery.backoff.multiplier" = "2.0", Factor(10.0), ClusterWide, Honoured, "The default of `share.redelivery.backoff.multiplier` for all share groups.";
     String "http.console.cluster.name" = none, Any, ReadOnly internal, Honoured, "The name of the cluster in the console's navigation and page titles. Default: only the cluster id is shown.";
     List "http.console.hosts" = "", List, ReadOnly internal, Honoured, "The host names under which browsers reach the console, besides `localhost`, IP addresses and the advertised hosts.";
     String "http.console.listener" = none, Any, ReadOnly internal, Honoured, "The broker listener to which the console connects. Default: one with SASL, else one with TLS, else the inter-broker listener.";

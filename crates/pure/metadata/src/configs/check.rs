@@ -4,7 +4,7 @@ use ottla_model::ErrorCode;
 
 use super::def::ConfigDef;
 use super::effective::{ConfigMap, Layers};
-use super::{client_metrics, group, tiered, topic};
+use super::{client_metrics, delivery, group, tiered, topic};
 use crate::{broker_key, group_key, topic_key};
 
 /// An error code and the message for the client.
@@ -12,7 +12,12 @@ pub type Rejection = (ErrorCode, String);
 
 /// Checks the configs that a topic will have, and their change from `before`, which is empty for a new topic. Fails
 /// with INVALID_CONFIG.
-pub fn check_topic(before: &ConfigMap, settings: &ConfigMap, layers: &Layers) -> Result<(), Rejection> {
+pub fn check_topic(
+    name: &str,
+    before: &ConfigMap,
+    settings: &ConfigMap,
+    layers: &Layers,
+) -> Result<(), Rejection> {
     let unknown = |name: &str| (ErrorCode::InvalidConfig, format!("Unknown topic config name: {name}"));
     check_each(settings, topic, unknown)?;
     let invalid = |message: String| Err((ErrorCode::InvalidConfig, message));
@@ -30,6 +35,7 @@ pub fn check_topic(before: &ConfigMap, settings: &ConfigMap, layers: &Layers) ->
                 .into(),
         );
     }
+    delivery::check(name, settings, layers).or_else(invalid)?;
     tiered::check(before, settings, layers).or_else(invalid)
 }
 
@@ -191,7 +197,7 @@ mod tests {
     fn resource_configs_are_validated_as_in_kafka() {
         let layers = Layers::default();
         let topic = |entries: &[_]| {
-            check_topic(&map(&[]), &map(entries), &layers).map_err(|(code, text)| (code.code(), text))
+            check_topic("t", &map(&[]), &map(entries), &layers).map_err(|(code, text)| (code.code(), text))
         };
         let group =
             |entries: &[_]| check_group(&map(entries), &layers).map_err(|(code, text)| (code.code(), text));

@@ -1,7 +1,16 @@
-//! Configs of a group (resource GROUP) as of Apache Kafka 4.4; rows as in `topic`.
+//! Configs of a group (resource GROUP) as of Apache Kafka 4.4, and Ottla's own; rows as in `topic`.
 
 use super::broker::TAGS_ONLY_CHECKED;
 use super::def::{ConfigDef, config_table, same};
+
+config_table! {
+    /// Ottla's own configs, which Apache Kafka does not know.
+    pub static OTTLA_GROUP: scoped;
+
+    Long "share.redelivery.backoff.max.ms" = "900000", Between(0, 43_200_000), [same("group.share.redelivery.backoff.max.ms")], Honoured, "The longest pause between two deliveries of a record.";
+    Long "share.redelivery.backoff.ms" = "0", Between(0, 43_200_000), [same("group.share.redelivery.backoff.ms")], Honoured, "The pause after a record's first failed delivery in a share group; 0 delivers it again at once.";
+    Double "share.redelivery.backoff.multiplier" = "2.0", Factor(10.0), [same("group.share.redelivery.backoff.multiplier")], Honoured, "The factor by which each further failed delivery lengthens the pause.";
+}
 
 config_table! {
     /// Kafka's configs, by name.

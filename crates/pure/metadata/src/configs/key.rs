@@ -201,7 +201,7 @@ macro_rules! resources {
 resources! {
     Broker: broker::BROKER, broker::OTTLA_BROKER;
     Topic: topic::TOPIC, topic::OTTLA_TOPIC;
-    Group: group::GROUP;
+    Group: group::GROUP, group::OTTLA_GROUP;
     ClientMetrics: client_metrics::CLIENT_METRICS;
 }
 

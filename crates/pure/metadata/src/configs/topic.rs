@@ -15,6 +15,8 @@ config_table! {
     String "confluent.key.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy", SubjectNameStrategy, [], Honoured, "How validation derives the subject of a key: from the topic, from the record's name, or from both.";
     Boolean "confluent.value.schema.validation" = "false", Any, [], Honoured, "Whether the leader rejects a record whose value has no schema id that is registered under its subject.";
     String "confluent.value.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy", SubjectNameStrategy, [], Honoured, "How validation derives the subject of a value: from the topic, from the record's name, or from both.";
+    Long "delivery.delay.ms" = "0", Between(0, 2_592_000_000), [], Honoured, "The time from a record's append until consumers get it. It needs `message.timestamp.type=LogAppendTime` on the topic.";
+    String "delivery.mode" = "immediate", OneOf(&["immediate", "scheduled"]), [], Honoured, "With `scheduled`, consumers get a record only from its timestamp on.";
     Long "mirror.caught.up.timestamp" = none, AtLeast(0), [] internal, Honoured, "A time at which a compacted mirror topic had all records of its source. The mirror sets it.";
     String "mirror.name" = none, NonEmptyString, [] internal, Honoured, "The mirror to which the topic belongs. `ottla mirrors start` sets it.";
     String "mirror.source.topic.id" = none, Any, [] internal, Honoured, "The id of the topic in the mirror's source. The mirror sets it.";

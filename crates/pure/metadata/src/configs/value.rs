@@ -137,6 +137,12 @@ impl Valid {
                     Ok(())
                 }
             }
+            (Valid::Factor(max), ConfigValue::Double(factor)) => match (1.0..=*max).contains(factor) {
+                true => Ok(()),
+                false => {
+                    Err(ConfigError::invalid(name, value, format_args!("Value must be from 1 to {max}")))
+                }
+            },
             (Valid::OneOf(allowed), ConfigValue::String(text)) => one_of(name, text, allowed),
             (Valid::OneOfIgnoringCase(allowed), ConfigValue::String(text)) => {
                 if allowed.iter().any(|known| known.eq_ignore_ascii_case(text)) {
@@ -382,6 +388,8 @@ pub enum Valid {
     AtLeast(i64),
     Between(i64, i64),
     Ratio(f64, f64),
+    /// From 1 to this number. Unlike Kafka's ranges, it excludes NaN.
+    Factor(f64),
     OneOf(&'static [&'static str]),
     OneOfIgnoringCase(&'static [&'static str]),
     NonEmptyString,
@@ -418,6 +426,7 @@ impl fmt::Display for Valid {
             Valid::AtLeast(min) => write!(f, "at least {min}"),
             Valid::Between(min, max) => write!(f, "{min} to {max}"),
             Valid::Ratio(min, max) => write!(f, "{min} to {max}"),
+            Valid::Factor(max) => write!(f, "1 to {max}"),
             Valid::OneOf(allowed) => write!(f, "one of {}", allowed.join(", ")),
             Valid::OneOfIgnoringCase(allowed) => write!(f, "one of {} in any case", allowed.join(", ")),
             Valid::NonEmptyString => f.write_str("not empty"),

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_metadata::configs::{ConfigMap, ConfigSource, Described, Layers, ottla_broker, ottla_topic};
+use ottla_metadata::configs::{
+    ConfigMap, ConfigSource, Described, Layers, ottla_broker, ottla_group, ottla_topic,
+};
 
 fn map(entries: &str) -> ConfigMap {
     let pairs = entries.lines().map(|line| line.trim().split_once('=').unwrap());
@@ -109,7 +111,9 @@ fn configs_are_described_as_in_kafka() {
             other => panic!("{other}"),
         };
         // Kafka does not have Ottla's own configs.
-        let is_own = |name: &str| ottla_broker().iter().chain(ottla_topic()).any(|def| def.name == name);
+        let is_own = |name: &str| {
+            ottla_broker().iter().chain(ottla_topic()).chain(ottla_group()).any(|def| def.name == name)
+        };
         let mut ours: Vec<String> = ours.iter().filter(|d| !is_own(&d.name)).map(line).collect();
         let mut theirs: Vec<String> = Vec::new();
         while let Some(line) = expected.next_if(|line| !line.contains(" DESCRIBE ")) {

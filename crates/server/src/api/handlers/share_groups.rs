@@ -2,6 +2,7 @@
 
 pub mod alter_share_group_offsets;
 pub mod delete_share_group_offsets;
+pub mod describe_delivery;
 pub mod describe_share_group_offsets;
 pub mod share_acknowledge;
 pub mod share_fetch;

@@ -19,6 +19,7 @@ use ottla_mirroring::snapshot::TopicConfigs;
 use ottla_model::{Address, ConfigResourceType, ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
+use ottla_protocol::api::fetch_references::ExtendedFetchRequest;
 use ottla_protocol::api::list_offsets::{
     CONSUMER, EARLIEST, LATEST, ListOffsetsPartition, ListOffsetsRequest,
 };
@@ -426,6 +427,8 @@ impl Link {
         }
         let (max_wait_ms, max_bytes) = (max_wait.as_millis() as i32, max_bytes as i32);
         let request = FetchRequest { max_wait_ms, min_bytes: 1, max_bytes, topics, ..Default::default() };
+        // Otherwise a failover would lose the records that are not due.
+        let request = ExtendedFetchRequest::with_delayed(request);
         self.client.send_version(&request, version).map_err(|error| self.broken(error))?;
         self.client.flush().await.map_err(|error| self.broken(error))?;
         Ok(SentFetch(positions))

@@ -9,8 +9,10 @@ use bytes::Bytes;
 use ottla_commit_log::{
     AbortedTxn, BatchRun, CheckedReader, FirstBatch, ReadError, ReadLimit, ReadPlan, StorageError,
 };
+use ottla_metadata::configs::delivery::Timing;
 use ottla_model::{Millis, Offset};
 
+use super::delivery_limit::DeliveryLimit;
 use super::replica::PartitionHandle;
 use super::waiters::{Subscribers, Waiter};
 
@@ -46,6 +48,8 @@ pub struct ReadBudget {
     /// Whether records are being loaded from the tier, or repaired.
     /// Their partition's subscribers are notified when that ends.
     pub awaits_records: bool,
+    /// When the first record is due that a delivery limit has held back, or [`Millis::MAX`]. Nothing is notified then.
+    pub next_due: Millis,
 }
 
 impl ReadBudget {
@@ -57,6 +61,7 @@ impl ReadBudget {
             is_urgent: false,
             is_cut: false,
             awaits_records: false,
+            next_due: Millis::MAX,
         }
     }
 
@@ -65,9 +70,19 @@ impl ReadBudget {
         self.is_urgent || self.found_bytes >= self.min_bytes.max(self.awaits_records.into())
     }
 
+    /// Notes that further records are due at this time.
+    pub fn await_due(&mut self, due: Option<Millis>) {
+        self.next_due = self.next_due.min(due.unwrap_or(Millis::MAX));
+    }
+
     /// Returns the bytes that are left.
     pub fn room(&self) -> usize {
         self.max_bytes.saturating_sub(self.found_bytes)
+    }
+
+    /// Returns this budget with at most `bytes` left.
+    pub fn within(&self, bytes: usize) -> Self {
+        Self { max_bytes: self.max_bytes.min(self.found_bytes.saturating_add(bytes)), ..*self }
     }
 
     /// The first batch of a response may exceed every limit. Otherwise the client could never get past it.
@@ -87,14 +102,54 @@ impl PartitionHandle {
     #[inline]
     pub fn read(
         &self,
-        mut offset: Offset,
+        offset: Offset,
+        limit: ReadLimit,
+        max_bytes: usize,
+        budget: &mut ReadBudget,
+    ) -> Result<Read, ReadError> {
+        self.read_within(offset..Offset::MAX, limit, max_bytes, budget)
+    }
+
+    /// As [`Self::read`], up to the delivery limit. An offset past that limit gets no records and no error.
+    pub fn read_due(
+        &self,
+        offset: Offset,
+        limit: ReadLimit,
+        max_bytes: usize,
+        budget: &mut ReadBudget,
+    ) -> Result<Read, ReadError> {
+        let DeliveryLimit { offset: end, due } = self.delivery_limit()?;
+        budget.await_due(due.filter(|_| offset.max(end) < self.view.limit(limit)));
+        self.read_within(offset..end, limit, max_bytes, budget)
+    }
+
+    /// Returns whether the topic has a delay or a schedule.
+    #[inline]
+    pub fn timing(&self) -> Timing {
+        self.delivery.timing()
+    }
+
+    /// Returns the current delivery limit.
+    pub fn delivery_limit(&self) -> Result<DeliveryLimit, StorageError> {
+        self.delivery.limit(&self.view)
+    }
+
+    /// Returns a time at which all records from `offset` on are due, if any waits and the log can be read.
+    pub fn last_due(&self, offset: Offset) -> Option<Millis> {
+        self.timing().due(self.view.max_timestamp_from(offset).ok()?)
+    }
+
+    #[inline]
+    fn read_within(
+        &self,
+        mut offsets: Range<Offset>,
         limit: ReadLimit,
         max_bytes: usize,
         budget: &mut ReadBudget,
     ) -> Result<Read, ReadError> {
         let before = *budget;
         loop {
-            let read = match self.read_or_fail(offset, limit, max_bytes, budget) {
+            let read = match self.read_once(offsets.clone(), limit, max_bytes, budget) {
                 Err(error) if error.awaits_repair() => {
                     budget.awaits_records = true;
                     return Ok(self.read_offsets(limit));
@@ -103,7 +158,9 @@ impl PartitionHandle {
             };
             // KafkaJS does not advance after a response that has only empty batches.
             match (limit != ReadLimit::LogEnd).then(|| read.records.end_of_loss()).flatten() {
-                Some(end) if end < self.read_end(read.offsets, limit) => (offset, *budget) = (end, before),
+                Some(end) if end < self.read_end(read.offsets, limit).min(offsets.end) => {
+                    (offsets.start, *budget) = (end, before)
+                }
                 _ => return Ok(read),
             }
         }
@@ -117,8 +174,18 @@ impl PartitionHandle {
         max_bytes: usize,
         budget: &mut ReadBudget,
     ) -> Result<Read, ReadError> {
+        self.read_once(offset..Offset::MAX, limit, max_bytes, budget)
+    }
+
+    fn read_once(
+        &self,
+        offsets: Range<Offset>,
+        limit: ReadLimit,
+        max_bytes: usize,
+        budget: &mut ReadBudget,
+    ) -> Result<Read, ReadError> {
         let mut read = self.read_offsets(limit);
-        let end = self.read_end(read.offsets, limit);
+        let (offset, end) = (offsets.start, self.read_end(read.offsets, limit).min(offsets.end));
         if offset == end && offset >= read.offsets.log_start {
             return Ok(read);
         }

@@ -188,6 +188,8 @@ impl Partition {
             is_replicated_remotely: AtomicBool::default(),
             releases: ArcSwapOption::empty(),
             leadership: AtomicI64::new(LeadershipState::NONE.pack()),
+            leader_since: AtomicI64::default(),
+            delivery: Default::default(),
             epoch_start: AtomicI64::new(Offset::NONE.0),
             is_high_watermark_confirmed: AtomicBool::default(),
             is_withdrawn: AtomicBool::default(),
@@ -229,6 +231,9 @@ impl Partition {
         self.log.set_config(settings.log);
         self.handle.rules.store(Arc::new(settings.rules));
         self.set_durability(settings.durability);
+        if self.handle.delivery.set_timing(settings.timing) {
+            self.handle.consumers.notify(Change::Visible);
+        }
         self.handle.min_insync_replicas.store(settings.min_insync_replicas, Ordering::Relaxed);
         self.handle.is_replicated_remotely.store(settings.is_replicated_remotely, Ordering::Relaxed);
         self.leader_acks = if settings.is_replicated_remotely { Acks::All } else { Acks::Leader };
@@ -348,6 +353,9 @@ impl Partition {
     fn become_leader(&mut self, registration: &Registration, now: Millis) -> LeaderActions {
         // Acknowledgements from an earlier epoch of this leader stay pending, because their records stay in the log.
         let epoch = registration.leader_epoch;
+        if !matches!(&self.role, Role::Leads(leader) if leader.leader_epoch().0 == epoch.0 - 1) {
+            self.handle.leader_since.store(now.0, Ordering::Release);
+        }
         self.log.become_leader(epoch);
         let log = self.log_offsets();
         let (leader, moved) = Leader::new(self.context.node_id, registration, log, self.leader_config(), now);

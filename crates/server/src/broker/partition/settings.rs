@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use ottla_commit_log::{LogConfig, Tiering};
+use ottla_metadata::configs::delivery::Timing;
 use ottla_metadata::configs::{Layers, TopicConfigs, TopicKey};
 use ottla_metadata::mirrors::TopicMirror;
 use ottla_metadata::{MetadataImage, broker_key, topic_key};
@@ -21,6 +22,7 @@ pub struct TopicSettings {
     pub log: LogConfig,
     pub rules: ProduceRules,
     pub durability: Durability,
+    pub timing: Timing,
     /// `min.insync.replicas`
     pub min_insync_replicas: usize,
     /// Whether the topic is tiered, and therefore not compacted although its `cleanup.policy` says so.
@@ -86,7 +88,10 @@ impl TopicSettings {
         // Compaction would give up a tier, and both it and retention would lose the tier's metadata. The controller
         // rejects such configs, but not a broker's file or Apache Kafka.
         let is_tier_metadata = topic == METADATA_TOPIC;
-        let is_compacted = has_policy("compact") && tiering.is_none() && !is_tier_metadata;
+        // Nor may a default in that file delete a record before it is due, or replace its delivery time.
+        let timing = Timing::of(&overrides);
+        let is_compacted =
+            has_policy("compact") && tiering.is_none() && !is_tier_metadata && timing == Timing::Immediate;
         let mirror = TopicMirror::of(&overrides).map(Arc::new);
         // A mirror topic deletes its records when its source does.
         let is_mirrored = mirror.as_ref().is_some_and(|it| it.state.is_read_only());
@@ -103,7 +108,10 @@ impl TopicSettings {
             segment_index_bytes: configs.get(topic_key!("segment.index.bytes")) as u32,
             index_interval_bytes: configs.get(topic_key!("index.interval.bytes")) as u32,
             retention_bytes: retention(topic_key!("retention.bytes")),
-            retention_ms: retention(topic_key!("retention.ms")),
+            retention_ms: match retention(topic_key!("retention.ms")) {
+                ms if (0..=timing.delay_ms()).contains(&ms) => timing.delay_ms() + ms,
+                ms => ms,
+            },
             cleanup_delete: has_policy("delete"),
             cleanup_compact: is_compacted,
             delete_retention_ms: configs.get(topic_key!("delete.retention.ms")),
@@ -129,7 +137,7 @@ impl TopicSettings {
         let rules = ProduceRules {
             max_message_bytes: log.max_message_bytes as usize,
             timestamp_type: match configs.get(topic_key!("message.timestamp.type")).as_str() {
-                "LogAppendTime" => TimestampType::LogAppendTime,
+                "LogAppendTime" if timing != Timing::Scheduled => TimestampType::LogAppendTime,
                 _ => TimestampType::CreateTime,
             },
             before_max_ms: configs.get(topic_key!("message.timestamp.before.max.ms")),
@@ -150,6 +158,7 @@ impl TopicSettings {
             log,
             rules,
             durability,
+            timing,
             min_insync_replicas: configs.get(topic_key!("min.insync.replicas")).max(1) as usize,
             skips_compaction: has_policy("compact") && tiering.is_some(),
             is_replicated_remotely: configs.get(topic_key!("remote.replication.enable")) && !is_exempt(),

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use ottla_commit_log::SourceBatch;
 use ottla_model::{ErrorCode, NodeId, Offset};
-use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
+use ottla_protocol::api::fetch::{FetchPartition, FetchTopic, PartitionData};
+use ottla_protocol::api::fetch_references::ExtendedFetchRequest;
 use ottla_protocol::{Records, Str};
 use ottla_remote_log::RemoteRead;
 use ottla_replication::repair::{Content, Reply, Rule, Source};
@@ -161,7 +162,8 @@ impl<'a> Sources<'a> {
             ..Default::default()
         };
         let (topic, topic_id) = (Str::from(&*self.handle.name.topic), self.handle.topic_id);
-        let request = FetchRequest {
+        let request = ExtendedFetchRequest {
+            include_delayed: true,
             isolation_level: (rule == Rule::Salvage).into(),
             topics: vec![FetchTopic { topic, topic_id, partitions: vec![partition] }],
             ..Default::default()

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use ottla_commit_log::ReadLimit;
-use ottla_delivery::DeliveryConfig;
+use ottla_delivery::{DeliveryConfig, RedeliveryBackoff};
 use ottla_metadata::configs::iso_8601_millis;
 use ottla_metadata::features::SHARE_VERSION;
 use ottla_metadata::{MetadataImage, group_key};
@@ -36,6 +36,7 @@ pub struct Group {
 /// The configs of a group that take effect.
 #[derive(Debug)]
 pub struct GroupConfig {
+    /// Each share-partition adds what depends on its topic and on the free memory.
     pub delivery: DeliveryConfig,
     pub isolation: ReadLimit,
     pub offset_reset: OffsetReset,
@@ -80,7 +81,7 @@ impl Group {
 }
 
 impl GroupConfig {
-    fn read(broker: &BrokerContext, image: &MetadataImage, group_id: &str) -> Arc<Self> {
+    pub fn read(broker: &BrokerContext, image: &MetadataImage, group_id: &str) -> Arc<Self> {
         let (layers, own) = (broker.layers_of(image), image.configs.group(group_id));
         let configs = layers.of_group(&own);
         let dead_letter_topic = Some(configs.get(group_key!("errors.deadletterqueue.topic.name")))
@@ -93,6 +94,12 @@ impl GroupConfig {
                 in_flight_max: configs.get(group_key!("share.partition.max.record.locks")).into(),
                 allows_renewal: configs.get(group_key!("share.renew.acknowledge.enable")),
                 has_dead_letter_topic: dead_letter_topic.is_some(),
+                backoff: RedeliveryBackoff {
+                    first_ms: configs.get(group_key!("share.redelivery.backoff.ms")),
+                    multiplier: configs.get(group_key!("share.redelivery.backoff.multiplier")),
+                    pause_ms_max: configs.get(group_key!("share.redelivery.backoff.max.ms")),
+                },
+                ..DeliveryConfig::default()
             },
             isolation: match configs.get(group_key!("share.isolation.level")) == "read_committed" {
                 true => ReadLimit::LastStableOffset,

@@ -1,5 +1,5 @@
 //! A share-partition that this broker leads: its state machine behind a lock, the fetches that wait for its records,
-//! and the task that performs its writes and expires its locks.
+//! and the task that performs its writes, and ends its locks and waits.
 //!
 //! Requests change the state directly. They wake the task only for a write, so a fetch alone involves no other task.
 //! The lock is never held during I/O.
@@ -11,7 +11,10 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_delivery::{AcknowledgeError, Acknowledgements, DeadLetters, SharePartition, StateWrite};
+use ottla_delivery::{
+    AcknowledgeError, Acknowledgements, DeadLetters, DeliveryConfig, SPANS_MAX, SharePartition, StateWrite,
+};
+use ottla_metadata::configs::delivery::Timing;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis};
 use ottla_runtime::clock;
 use parking_lot::Mutex;
@@ -21,8 +24,10 @@ use tracing::debug;
 
 use super::dead_letters::DeadLetterWriter;
 use super::group::{Group, GroupConfig, PartitionKey};
+use super::kept_pauses::{KeptPauses, ShareKey};
 use super::load;
 use super::persister::Persister;
+use super::span_budget::{SpanBudget, SpanCharge};
 use crate::broker::partition::{PartitionHandle, Partitions};
 use crate::broker::partition::{Subscription, Waiter};
 
@@ -36,6 +41,9 @@ pub struct Services {
     pub partitions: Arc<Partitions>,
     pub persister: Persister,
     pub dead_letters: DeadLetterWriter,
+    pub spans: Arc<SpanBudget>,
+    /// Locked after a share-partition.
+    pub kept_pauses: Mutex<KeptPauses>,
 }
 
 /// One share-partition on its leader.
@@ -58,6 +66,9 @@ pub(super) struct Inner {
     is_calling: bool,
     /// When the task runs next without being woken.
     wakes_at: Millis,
+    /// [`PartitionHandle::leader_since`], as of the last change.
+    leader_since: Millis,
+    spans: SpanCharge,
 }
 
 enum Phase {
@@ -71,6 +82,7 @@ enum Phase {
 pub(super) struct Moment {
     pub now: Millis,
     pub config: Arc<GroupConfig>,
+    pub delivery: DeliveryConfig,
     pub handle: Arc<PartitionHandle>,
 }
 
@@ -122,10 +134,11 @@ impl Inner {
         })
     }
 
-    /// Wakes the next fetches if there are records for them, and otherwise when the log grows.
-    pub fn wake_fetches(&mut self, Moment { config, handle, .. }: &Moment) {
+    /// Wakes the next fetches if there are records for them, and otherwise when the log grows. A fetch that finds
+    /// its records behind a fixed delay sets its own timer.
+    pub fn wake_fetches(&mut self, Moment { config, delivery, handle, .. }: &Moment) {
         let (Phase::Active(state), false) = (&self.phase, self.fetches.is_empty()) else { return };
-        let wanted = state.next_fetch(1, &config.delivery);
+        let wanted = state.next_fetch(1, delivery);
         for waiter in self.next_fetches(handle) {
             if wanted.as_ref().is_some_and(|wanted| wanted.start < handle.view().limit(config.isolation)) {
                 waiter.wake();
@@ -143,6 +156,8 @@ impl LedPartition {
             acknowledgers: Vec::new(),
             is_calling: true,
             wakes_at: Millis::NONE,
+            leader_since: Millis::NONE,
+            spans: services.spans.charge(0),
         };
         Arc::new(Self { group, key, services, inner: Mutex::new(inner), changed: Notify::new() })
     }
@@ -156,9 +171,9 @@ impl LedPartition {
         member_id: &str,
         acknowledgements: &Acknowledgements,
     ) -> Result<PendingAcknowledgement, AcknowledgeError> {
-        self.update(|inner, Moment { now, config, .. }| {
+        self.update(|inner, Moment { now, delivery, .. }| {
             let state = inner.state().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-            if !state.acknowledge(*now, member_id, acknowledgements, &config.delivery)? {
+            if !state.acknowledge(*now, member_id, acknowledgements, delivery)? {
                 return Ok(PendingAcknowledgement(None));
             }
             let (sender, written) = oneshot::channel();
@@ -171,10 +186,19 @@ impl LedPartition {
         // A closed share-partition has no locks.
         let _ = self.update(|inner, moment| {
             if let Some(state) = inner.state() {
-                state.release_member(moment.now, member_id, &moment.config.delivery);
+                state.release_member(moment.now, member_id, &moment.delivery);
             }
             inner.wake_fetches(moment);
         });
+    }
+
+    pub(super) fn share_key(&self) -> ShareKey {
+        (self.group.id.clone(), self.key)
+    }
+
+    /// Reads the current state, if it is loaded.
+    pub(super) fn inspect<T>(&self, read: impl FnOnce(&SharePartition, &DeliveryConfig) -> T) -> Option<T> {
+        self.update(|inner, moment| Some(read(inner.state()?, &moment.delivery))).ok()?
     }
 
     /// Returns whether the state is gone and no write of it can follow, so that it may be loaded again.
@@ -198,7 +222,8 @@ impl LedPartition {
         let mut inner = self.inner.lock();
         let moment = self.refresh(&mut inner).inspect_err(|error| self.close(&mut inner, *error))?;
         let result = change(&mut inner, &moment);
-        let Phase::Active(state) = &inner.phase else { return Ok(result) };
+        let Inner { phase: Phase::Active(state), spans, .. } = &mut *inner else { return Ok(result) };
+        spans.set(if state.is_wide(&moment.delivery) { state.span_count() } else { 0 });
         if !self.group.has_sessions() && state.is_idle() {
             self.close(&mut inner, ErrorCode::NotLeaderOrFollower);
         } else if let Some(deadline) = state.next_deadline().filter(|deadline| *deadline < inner.wakes_at) {
@@ -215,15 +240,50 @@ impl LedPartition {
         let handle = self.services.partitions.by_id(self.key.topic_id, self.key.index)?;
         let epoch = handle.check_leader_epoch(LeaderEpoch::NONE)?;
         let (now, config) = (clock::steady(), self.group.config());
-        if let Some(state) = inner.state() {
-            state.continues_in(epoch).then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)?;
-            state.expire_locks(now, &config.delivery);
+        let is_scheduled = handle.timing() == Timing::Scheduled;
+        let delivery = DeliveryConfig { is_scheduled, ..config.delivery };
+        let mut moment = Moment { now, config, delivery, handle };
+        let Phase::Active(state) = &mut inner.phase else { return Ok(moment) };
+        state.continues_in(epoch).then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        state.expire_locks(now, &delivery);
+        inner.leader_since = moment.handle.leader_since();
+        if state.is_wide(&delivery) {
+            moment.delivery.spans_max = inner.spans.spans_max();
+            if moment.delivery.spans_max < SPANS_MAX {
+                self.services.kept_pauses.lock().expire(now);
+            }
+            // Any request may end a wait, also one that takes no records.
+            if state.maintain(now, &moment.delivery) | state.end_waits(now, clock::now(), &delivery) {
+                inner.wake_fetches(&moment);
+            }
         }
-        Ok(Moment { now, config, handle })
+        Ok(moment)
+    }
+
+    /// Installs a state that has just been loaded.
+    fn activate(&self, inner: &mut Inner, mut state: SharePartition) -> Result<(), ErrorCode> {
+        let Moment { handle, delivery, .. } = self.refresh(inner)?;
+        let (mut kept, key) = (self.services.kept_pauses.lock(), self.share_key());
+        inner.leader_since = handle.leader_since();
+        kept.resume(&key, &mut state, inner.leader_since, &delivery);
+        kept.remove(&key);
+        inner.phase = Phase::Active(state);
+        Ok(())
     }
 
     fn close(&self, inner: &mut Inner, error: ErrorCode) {
         if !matches!(inner.phase, Phase::Closed(_)) {
+            if let Some(pauses) = inner
+                .state()
+                .filter(|it| it.is_wide(&self.group.config().delivery))
+                .and_then(|it| it.pauses())
+            {
+                let charge = self.services.spans.charge(pauses.span_count());
+                let mut kept = self.services.kept_pauses.lock();
+                kept.expire(clock::steady());
+                kept.keep(self.share_key(), pauses, inner.leader_since, charge);
+            }
+            inner.spans.set(0);
             inner.phase = Phase::Closed(error);
             inner.acknowledgers.clear();
             inner.fetches.drain(..).for_each(|fetch| fetch.waiter.wake());
@@ -240,10 +300,8 @@ impl LedPartition {
         {
             let mut inner = self.inner.lock();
             inner.is_calling = false;
-            match loaded {
-                Ok(state) if matches!(inner.phase, Phase::Loading) => inner.phase = Phase::Active(state),
-                Ok(_) => {}
-                Err(error) => self.close(&mut inner, error),
+            if let Err(error) = loaded.and_then(|state| self.activate(&mut inner, state)) {
+                self.close(&mut inner, error);
             }
         }
         let (mut writing, mut dead_lettering): (Job<'_, Written>, Job<'_, Vec<DeadLetters>>) = (None, None);

@@ -5,8 +5,8 @@
 //! The telemetry APIs are listed only by a broker with `telemetry.otlp.endpoint`.
 //!
 //! Of the private APIs, Diagnose is always listed, and Mirrors while a mirror exists. DescribeTiering is listed only to
-//! Ottla's own client, and only by a broker with a store. So are Scrub, by every broker; CallerAddress, by a broker
-//! with an authorizer; and ReportLogs and WatchBroker, by a controller.
+//! Ottla's own client, and only by a broker with a store. So are Scrub and DescribeDelivery, by every broker;
+//! CallerAddress, by a broker with an authorizer; and ReportLogs and WatchBroker, by a controller.
 
 use ottla_metadata::features::KRAFT_VERSION;
 use ottla_metadata::{ConfigResource, mirrors};
@@ -103,7 +103,12 @@ fn offer(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest)
         RequestKey::Private(PrivateKey::CallerAddress) => {
             is_ottla && listener.node.broker().context.authorizer.is_some()
         }
-        RequestKey::Private(PrivateKey::Scrub | PrivateKey::ReportLogs | PrivateKey::WatchBroker) => is_ottla,
+        RequestKey::Private(
+            PrivateKey::Scrub
+            | PrivateKey::DescribeDelivery
+            | PrivateKey::ReportLogs
+            | PrivateKey::WatchBroker,
+        ) => is_ottla,
         RequestKey::Kafka(ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry) => {
             listener.node.telemetry().exporter.is_some()
         }

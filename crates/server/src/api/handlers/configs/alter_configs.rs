@@ -16,8 +16,8 @@ use super::incremental_alter_configs::{
 };
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
+use crate::api::handlers::shared::broker_support::Objections;
 use crate::api::handlers::shared::config_access::{self, ConfigChanges, ResourceKey, ResourceResult, decide};
-use crate::api::handlers::shared::new_mirrors;
 use crate::broker::Broker;
 use crate::controller::{ControllerClient, ControllerError};
 use crate::roles::Node;
@@ -28,10 +28,10 @@ pub async fn handle(
     context: &RequestContext,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    let names = request.resources.iter().flat_map(AlterConfigsRequest::names);
-    let objection = new_mirrors::objection(node, context, names.collect()).await;
+    let objections = Objections::to::<AlterConfigsRequest>(node, context, &request.resources).await;
     process(node.broker(), context, Listener::Broker, request, |broker, context, resource| {
-        check(broker, node.security(), context, resource).unless(&objection, resource.resource_type)
+        check(broker, node.security(), context, resource)
+            .unless(objections.message(&AlterConfigsRequest::key(resource)))
     })
     .await
 }
@@ -41,10 +41,12 @@ pub mod at_controller {
     use super::*;
 
     pub async fn handle(
-        broker: &Arc<Broker>,
+        node: &Node,
         context: &RequestContext,
         mut request: AlterConfigsRequest,
     ) -> AlterConfigsResponse {
+        let broker = node.broker();
+        let objections = Objections::to::<AlterConfigsRequest>(node, context, &request.resources).await;
         // A Kafka controller is more lenient than a broker: a key may be repeated, and null deletes it.
         for resource in &mut request.resources {
             keep_last_of_each_key(&mut resource.configs, |config| &config.name);
@@ -52,6 +54,7 @@ pub mod at_controller {
         }
         let mut response = process(broker, context, Listener::Controller, request, |_, _, resource| {
             check_type_at_controller(resource.resource_type)
+                .unless(objections.message(&AlterConfigsRequest::key(resource)))
         })
         .await;
         let mut seen = HashSet::new();
@@ -92,6 +95,10 @@ impl ConfigChanges for AlterConfigsRequest {
 
     fn names(resource: &AlterConfigsResource) -> impl Iterator<Item = &str> {
         resource.configs.iter().map(|config| &*config.name)
+    }
+
+    fn values(resource: &AlterConfigsResource) -> impl Iterator<Item = (&str, &str)> {
+        resource.configs.iter().filter_map(|config| Some((&*config.name, config.value.as_deref()?)))
     }
 
     fn results(response: AlterConfigsResponse) -> impl Iterator<Item = (ResourceKey, ResourceResult)> {

@@ -16,10 +16,11 @@ use ottla_runtime::log_levels;
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
+use crate::api::handlers::shared::broker_support::Objections;
 use crate::api::handlers::shared::config_access::{
     self, ConfigChanges, ResourceKey, ResourceResult, decide, denial,
 };
-use crate::api::handlers::shared::{new_mirrors, repeats};
+use crate::api::handlers::shared::repeats;
 use crate::broker::Broker;
 use crate::config::dynamic::apply_change;
 use crate::controller::{ControllerClient, ControllerError};
@@ -40,12 +41,10 @@ pub(super) enum Checked {
 }
 
 impl Checked {
-    /// Rejects a change of the brokers' configs to which there is an objection.
-    pub(super) fn unless(self, objection: &Option<String>, resource_type: i8) -> Self {
+    /// Rejects a change to which there is an objection.
+    pub(super) fn unless(self, objection: Option<&str>) -> Self {
         match (self, objection) {
-            (Self::Forward, Some(message)) if resource_type == ConfigResourceType::Broker as i8 => {
-                Self::Done(Err((ErrorCode::InvalidConfig, message.clone())))
-            }
+            (Self::Forward, Some(message)) => Self::Done(Err((ErrorCode::InvalidConfig, message.to_owned()))),
             (checked, _) => checked,
         }
     }
@@ -56,11 +55,11 @@ pub async fn handle(
     context: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let names = request.resources.iter().flat_map(IncrementalAlterConfigsRequest::names);
-    let objection = new_mirrors::objection(node, context, names.collect()).await;
+    let objections =
+        Objections::to::<IncrementalAlterConfigsRequest>(node, context, &request.resources).await;
     process(node.broker(), context, Listener::Broker, request, |broker, context, resource, validate_only| {
         check(broker, node.security(), context, resource, validate_only)
-            .unless(&objection, resource.resource_type)
+            .unless(objections.message(&IncrementalAlterConfigsRequest::key(resource)))
     })
     .await
 }
@@ -70,10 +69,13 @@ pub mod at_controller {
     use super::*;
 
     pub async fn handle(
-        broker: &Arc<Broker>,
+        node: &Node,
         context: &RequestContext,
         mut request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
+        let broker = node.broker();
+        let objections =
+            Objections::to::<IncrementalAlterConfigsRequest>(node, context, &request.resources).await;
         // A Kafka controller is more lenient than a broker: loggers and keys may be repeated, and setting null deletes.
         let is_logger =
             |it: &mut AlterConfigsResource| it.resource_type == ConfigResourceType::BrokerLogger as i8;
@@ -99,6 +101,7 @@ pub mod at_controller {
         }
         let check = |_: &Broker, _: &RequestContext, resource: &AlterConfigsResource, _| {
             check_type_at_controller(resource.resource_type)
+                .unless(objections.message(&IncrementalAlterConfigsRequest::key(resource)))
         };
         let mut response = process(broker, context, Listener::Controller, request, check).await;
         let mut seen = HashSet::new();
@@ -165,6 +168,12 @@ impl ConfigChanges for IncrementalAlterConfigsRequest {
 
     fn names(resource: &AlterConfigsResource) -> impl Iterator<Item = &str> {
         resource.configs.iter().map(|config| &*config.name)
+    }
+
+    fn values(resource: &AlterConfigsResource) -> impl Iterator<Item = (&str, &str)> {
+        let set =
+            resource.configs.iter().filter(|config| config.config_operation == AlterOperation::Set as i8);
+        set.filter_map(|config| Some((&*config.name, config.value.as_deref()?)))
     }
 
     fn results(

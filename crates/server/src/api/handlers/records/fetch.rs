@@ -16,8 +16,9 @@ use ottla_auth::acl::Operation;
 use ottla_commit_log::ReadLimit;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::fetch::FetchRequest;
-use ottla_protocol::api::fetch_references::TaggedFetchRequest;
+use ottla_protocol::api::fetch_references::ExtendedFetchRequest;
 
+use self::consumer::Visible;
 use self::follower::references;
 use self::responses::FetchError;
 use crate::api::access::Access;
@@ -34,10 +35,10 @@ const READ_COMMITTED: i8 = 1;
 pub fn handle<'a>(
     broker: &'a Arc<Broker>,
     context: &'a RequestContext,
-    request: TaggedFetchRequest,
+    request: ExtendedFetchRequest,
 ) -> impl Future<Output = Result<EncodedResponse, Rejected>> + 'a {
-    let (request, store_hash) = request.split();
-    serve(broker, context, request, store_hash)
+    let (request, store_hash, include_delayed) = request.split();
+    serve(broker, context, request, store_hash, if include_delayed { Visible::All } else { Visible::Due })
 }
 
 async fn serve(
@@ -45,6 +46,7 @@ async fn serve(
     context: &RequestContext,
     request: FetchRequest,
     store_hash: i64,
+    visible: Visible,
 ) -> Result<EncodedResponse, Rejected> {
     let isolation = match request.isolation_level {
         READ_UNCOMMITTED => ReadLimit::HighWatermark,
@@ -60,7 +62,7 @@ async fn serve(
         None if repair::is_repair(broker, context, &request) => {
             repair::fetch(broker, context, &request, isolation)
         }
-        None => consumer::fetch(broker, context, request, isolation).await,
+        None => consumer::fetch(broker, context, request, isolation, visible).await,
         Some(_) if !Access::new(broker, context).allows_cluster(Operation::ClusterAction) => {
             return EncodedResponse::new(context, responses::denied_to_follower(request));
         }

@@ -9,11 +9,12 @@ use std::sync::Arc;
 
 use ottla_auth::acl::Operation;
 use ottla_delivery::{Acknowledgements, AcquireMode, Acquisition};
-use ottla_model::ErrorCode;
+use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::Str;
 use ottla_protocol::api::share_fetch::{
     AcquiredRecords, PartitionData, ShareFetchRequest, ShareFetchResponse, ShareFetchableTopicResponse,
 };
+use tokio::task::yield_now;
 use tokio::time::sleep_until;
 
 use super::share_acknowledge::{Requested, acknowledge, by_topic, continue_session, member_of, renewals};
@@ -22,17 +23,22 @@ use crate::api::context::RequestContext;
 use crate::api::handlers::shared::leaders;
 use crate::api::handlers::shared::record_files::Files;
 use crate::api::limits;
+use crate::api::listener::ListenerContext;
 use crate::api::long_poll::Wait;
 use crate::api::response::{IntoReply, Reply};
 use crate::broker::Broker;
 use crate::broker::partition::{LogWait, ReadBudget, TopicRef, Waiter};
-use crate::broker::share_leader::{Delivery, FINAL_EPOCH, INITIAL_EPOCH, PartitionKey, ShareSession, Turn};
+use crate::broker::share_leader::{
+    Delivery, Effort, FINAL_EPOCH, INITIAL_EPOCH, PartitionKey, ShareSession, Turn,
+};
+use crate::roles::Capacity;
 
 pub async fn handle(
-    broker: &Arc<Broker>,
+    listener: &ListenerContext,
     context: &RequestContext,
     request: ShareFetchRequest,
 ) -> Reply<ShareFetchResponse> {
+    let broker = listener.node.broker();
     let (wait, epoch) =
         (Wait::new(context.long_poll.as_deref(), request.max_wait_ms), request.share_session_epoch);
     let requested = acknowledgements_of(&request);
@@ -64,7 +70,7 @@ pub async fn handle(
 
     let acknowledged = acknowledge(broker, context, &session, epoch, requested).await;
     if fetches {
-        fetch.run(broker, context, &session, wait).await;
+        fetch.run(listener, context, &session, wait).await;
     }
     // The records are locked for this member, so a quota delays its next request instead of withholding them.
     let throttle_time_ms = broker.context.quotas.charge_fetch(context.client(), fetch.budget.found_bytes);
@@ -174,12 +180,12 @@ impl Fetch {
     /// Acquires records, and waits if there are none.
     async fn run(
         &mut self,
-        broker: &Broker,
+        listener: &ListenerContext,
         context: &RequestContext,
         session: &ShareSession,
         mut wait: Wait<'_>,
     ) {
-        let waiter = Waiter::new(None);
+        let (broker, waiter) = (listener.node.broker(), Waiter::new(None));
         let access = Access::new(broker, context);
         let mut logs = LogWait::new(&broker.partitions);
         for same_topic in session.partitions().chunk_by(|a, b| a.0.topic_id == b.0.topic_id) {
@@ -206,12 +212,37 @@ impl Fetch {
             let is_last = self.budget.min_bytes == 0 || wait.is_over();
             waiter.take(|_| ());
             let permit = broker.partitions.reads.admit(&waiter).await;
-            broker.partitions.reads.run(|| (is_last || self.has_min_bytes()).then(|| self.acquire()));
+            self.budget.next_due = Millis::MAX;
+            let pass = || (is_last || self.has_min_bytes()).then(|| self.acquire(0, Effort::inline()))?;
+            let unfinished = broker.partitions.reads.run(pass);
             drop(permit);
+            if let Some(first) = unfinished {
+                Box::pin(self.acquire_offloaded(listener.capacity(), context, session, first)).await;
+            }
             if is_last || self.budget.found_bytes > 0 || self.has_urgent_error() {
                 return;
             }
-            wait.for_change(&waiter).await;
+            wait.for_change(&waiter, self.budget.next_due).await;
+        }
+    }
+
+    /// Continues a pass that has too many timestamps to examine on a network thread.
+    async fn acquire_offloaded(
+        &mut self,
+        capacity: &Capacity,
+        context: &RequestContext,
+        session: &ShareSession,
+        first: usize,
+    ) {
+        yield_now().await;
+        let shared = async { (!session.is_closed()).then(|| self.acquire(first, Effort::offloaded()))? };
+        // Acquired records do not wait for a turn. The next fetch begins after their partitions.
+        if let Some(first) = capacity.large_threads.run(shared).await
+            && self.budget.found_bytes == 0
+        {
+            let _turn = capacity.costly_turns.acquire(&context.party()).await;
+            let costly = async { (!session.is_closed()).then(|| self.acquire(first, Effort::costly())) };
+            capacity.costly_thread.run(costly).await;
         }
     }
 
@@ -223,7 +254,7 @@ impl Fetch {
         let (enough, mut found) = (self.budget.min_bytes, 0);
         enough <= 1
             || self.targets.iter_mut().any(|target| {
-                found += target.read(Turn::available_bytes);
+                found += target.read(|turn| turn.available_bytes(&mut self.budget));
                 found >= enough
             })
     }
@@ -235,18 +266,23 @@ impl Fetch {
         self.targets.iter().any(is_new) || self.targets.iter().all(|target| target.turn.is_err())
     }
 
-    fn acquire(&mut self) {
-        for at in 0..self.targets.len() {
+    /// Acquires from the partitions from `first` on. Returns the one from which another thread must continue.
+    fn acquire(&mut self, first: usize, mut effort: Effort) -> Option<usize> {
+        for at in first..self.targets.len() {
             if !self.has_room() {
-                return;
+                break;
             }
             let target = &mut self.targets[at];
-            target.delivery = target.read(|turn| turn.acquire(&self.acquisition, &mut self.budget));
+            target.delivery =
+                target.read(|turn| turn.acquire(&self.acquisition, &mut self.budget, &mut effort));
             if let Some(Delivery { acquired, .. }) = &target.delivery {
                 self.acquisition.records_max -=
                     acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
+            } else if effort.needs_thread() {
+                return Some(at);
             }
         }
+        None
     }
 
     /// Leaves the queues, and returns the partitions that have records or an error, or are new to the member.

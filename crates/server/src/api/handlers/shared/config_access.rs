@@ -26,6 +26,9 @@ pub trait ConfigChanges: Request + Clone {
     fn resources(&mut self) -> &mut Vec<Self::Resource>;
     fn key(resource: &Self::Resource) -> ResourceKey;
     fn names(resource: &Self::Resource) -> impl Iterator<Item = &str>;
+
+    /// Returns the configs that are set, with their values.
+    fn values(resource: &Self::Resource) -> impl Iterator<Item = (&str, &str)>;
     fn results(response: Self::Response) -> impl Iterator<Item = (ResourceKey, ResourceResult)>;
     /// Sends the request to the active controller, with this node's own rights.
     fn apply(

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_coordinator::group::{CommittedOffset, GroupSummary};
-use ottla_lag::{Activity, FirstRecord, Outcome, Position, Query, TimeLag};
+use ottla_lag::{Activity, Outcome, Position, Query, TimeLag};
+use ottla_metadata::configs::delivery::Timing;
 use ottla_metadata::{MetadataImage, TopicImage, topic_key};
 use ottla_model::{ErrorCode, Millis, NodeId, Offset, Uuid};
 use ottla_protocol::Str;
@@ -33,7 +34,8 @@ pub struct Commit {
 pub struct Measured {
     /// `None` if the next record has no timestamp.
     pub lag: Option<TimeLag>,
-    pub next_record: Option<FirstRecord>,
+    /// When the next record is due, if there is one with a timestamp.
+    pub next_due: Option<Millis>,
     /// Known if there is a next record.
     pub last_stable: Offset,
 }
@@ -83,13 +85,18 @@ pub async fn measure(
     let found = find_with_cache(broker, image, wanted).await;
     let (now, threshold_ms) = (clock::now(), broker.context.config.lag_threshold_ms);
     let measured = commits.iter().map(|commit| {
-        let (next_record, last_stable) = match query_of(commit)? {
-            Some(query) => (found[&query]?, at(&stables, commit)?),
-            None => (None, Offset::NONE),
+        let (next_record, last_stable, timing) = match query_of(commit)? {
+            Some(query) => {
+                (found[&query]?, at(&stables, commit)?, Timing::of(&image.configs.topic(&query.topic)))
+            }
+            None => (None, Offset::NONE, Timing::Immediate),
         };
-        let (activity, last_progress) = (commit.activity, Some(commit.last_progress));
-        let lag = Position { activity, next_record, last_stable, last_progress }.lag(now, threshold_ms);
-        Ok(Measured { lag, next_record, last_stable })
+        let (activity, last_progress, delay_ms) =
+            (commit.activity, Some(commit.last_progress), timing.delay_ms());
+        let lag =
+            Position { activity, next_record, last_stable, last_progress, delay_ms }.lag(now, threshold_ms);
+        let next_due = next_record.filter(|it| it.timestamp.0 >= 0).map(|it| it.timestamp + delay_ms);
+        Ok(Measured { lag, next_due, last_stable })
     });
     measured.collect()
 }

@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_auth::acl::Operation;
 use ottla_commit_log::METADATA_TOPIC;
+use ottla_metadata::configs::delivery::Timing;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::create_topics::{
     CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
-use ottla_protocol::{ApiKey, Str};
+use ottla_protocol::{ApiKey, Message, Str};
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::cluster::decisions::within;
-use crate::api::handlers::shared::{config_access, repeats};
+use crate::api::handlers::shared::{broker_support, config_access, repeats};
 use crate::api::{forwarding, mutation_quota};
 use crate::broker::Broker;
 use crate::controller::ControllerError;
@@ -31,6 +33,7 @@ pub async fn handle(
     let access = Access::new(node.broker(), context);
     let mut denied = remove_unauthorized(access, &names, &mut request);
     denied.extend(remove_unauthorized_mirror_topics(access, &mut request));
+    denied.extend(remove_unsupported_delays(node, access, &mut request).await);
     let timeout_ms = request.timeout_ms;
     let decide = |budget| node.controller().create_topics_within(request, budget);
     let decided = within(timeout_ms, mutation_quota::charge(node.broker(), context, decide)).await;
@@ -49,6 +52,27 @@ pub async fn handle(
         };
         CreateTopicsResponse { topics: names.into_iter().map(failed).collect(), ..Default::default() }
     })
+}
+
+/// Handles a request that a broker is about to forward, if it must reject a delay or a schedule in it. A node that is
+/// only a controller may be unable to reach the brokers for that check.
+pub async fn before_forwarding(
+    node: &Node,
+    context: &RequestContext,
+    body: Bytes,
+) -> Option<CreateTopicsResponse> {
+    let mut request = CreateTopicsRequest::decode_all(body, context.api_version).ok()?;
+    let rejected = remove_unsupported_delays(node, Access::new(node.broker(), context), &mut request).await;
+    if rejected.is_empty() {
+        return None;
+    }
+    let mut response = match forwarding::send(node.broker(), context, &request, context.api_version).await {
+        Ok(Some(response)) => response,
+        // This node has become the controller, or the handler reports that there is none.
+        Ok(None) | Err(_) => handle(node, context, request).await,
+    };
+    response.topics.extend(rejected);
+    Some(response)
 }
 
 /// Creates topics that another request of a client needs. The caller has checked that the client may create them. They
@@ -106,6 +130,36 @@ fn remove_unauthorized_mirror_topics(
         ..Default::default()
     };
     denied.map(result).collect()
+}
+
+/// Removes the topics with a delay or a schedule unless all brokers support that, and returns their results.
+async fn remove_unsupported_delays(
+    node: &Node,
+    access: Access<'_>,
+    request: &mut CreateTopicsRequest,
+) -> Vec<CreatableTopicResult> {
+    let access = access.quiet();
+    let is_delayed = |topic: &CreatableTopic| {
+        topic
+            .configs
+            .iter()
+            .any(|it| Timing::set_by(&it.name, it.value.as_deref().unwrap_or_default()).is_some())
+            && (access.allows_cluster(Operation::Create)
+                || access.allows_topic(Operation::Create, &topic.name))
+    };
+    if !request.topics.iter().any(is_delayed) {
+        return Vec::new();
+    }
+    let Some(message) = broker_support::objection_to_delays(node).await.map(Str::from) else {
+        return Vec::new();
+    };
+    let result = |topic: CreatableTopic| CreatableTopicResult {
+        name: topic.name,
+        error_code: ErrorCode::InvalidConfig.code(),
+        error_message: Some(message.clone()),
+        ..Default::default()
+    };
+    request.topics.extract_if(.., |topic| is_delayed(topic)).map(result).collect()
 }
 
 /// Removes the configs and the size of a created topic from its result, unless the sender may describe its configs.

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_commit_log::{LogStatus, LogView, SyncKind};
 use ottla_metadata::mirrors::TopicMirror;
-use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
 use ottla_record::validate::ProduceRules;
 use ottla_remote_log::RemoteLog;
 use ottla_replication::{FollowerProgress, Releases};
@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{Partition, Shard};
+use crate::broker::partition::delivery_limit::DeliveryGate;
 use crate::broker::partition::leadership::{LeadershipState, ReplicaSets, Served};
 use crate::broker::partition::settings::Side;
 use crate::broker::partition::shard::Slot;
@@ -55,7 +56,10 @@ pub struct PartitionHandle {
     /// `remote.replication.enable`
     pub(in crate::broker::partition) is_replicated_remotely: AtomicBool,
     pub(in crate::broker::partition) releases: ArcSwapOption<Mutex<Releases>>,
+    pub(in crate::broker::partition) delivery: DeliveryGate,
     pub(super) leadership: AtomicI64,
+    /// See [`Self::leader_since`].
+    pub(super) leader_since: AtomicI64,
     /// The start offset of the epoch in which this broker is the leader.
     pub(super) epoch_start: AtomicI64,
     /// Whether a follower has shown in this epoch that no earlier leader had a higher high watermark.
@@ -111,6 +115,11 @@ impl PartitionHandle {
     /// Returns the start offset of the epoch in which this broker is the leader.
     pub fn epoch_start(&self) -> Offset {
         Offset(self.epoch_start.load(Ordering::Acquire))
+    }
+
+    /// Returns the monotonic time since which no other broker can have been the leader.
+    pub fn leader_since(&self) -> Millis {
+        Millis(self.leader_since.load(Ordering::Acquire))
     }
 
     /// Returns whether the high watermark covers all that earlier leaders committed, which a new leader does not know

@@ -78,7 +78,7 @@ async fn add_lag<'a>(
         row.error_code = measured.err().unwrap_or_default().code();
         let Ok(measured) = measured else { continue };
         let cause = measured.lag.and_then(|lag| lag.cause);
-        row.record_timestamp_ms = measured.next_record.map_or(-1, |record| record.timestamp.0);
+        row.record_timestamp_ms = measured.next_due.map_or(-1, |time| time.0);
         row.lag_ms = measured.lag.map_or(-1, |lag| lag.ms);
         row.cause = cause.map(|cause| Str::from_static(cause.name()));
         if cause == Some(Cause::OpenTransaction) {

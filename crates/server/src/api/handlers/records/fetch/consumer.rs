@@ -1,9 +1,11 @@
-//! A consumer's fetch: committed records, within its ACLs and quota, from the leader or a follower in its rack.
+//! A consumer's fetch: committed records that are due, within its ACLs and quota, from the leader or a follower in its
+//! rack.
 
 use std::sync::Arc;
 
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_commit_log::{ReadError, ReadLimit, StorageError};
+use ottla_metadata::configs::delivery::Timing;
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData};
@@ -32,11 +34,19 @@ const RACK_SELECTOR: &str = "RackAwareReplicaSelector";
 /// The errors of partitions that do not exist or are denied, which Kafka lists at the end of a response.
 const LISTED_LAST: [ErrorCode; 2] = [ErrorCode::UnknownTopicOrPartition, ErrorCode::TopicAuthorizationFailed];
 
+/// The records of a delayed or scheduled topic that a consumer reads. A delay is no access control.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Visible {
+    Due,
+    All,
+}
+
 pub async fn fetch(
     broker: &Broker,
     context: &RequestContext,
     request: FetchRequest,
     isolation: ReadLimit,
+    visible: Visible,
 ) -> Result<EncodedResponse, FetchError> {
     let (version, quotas) = (context.api_version, &broker.context.quotas);
     let mut reader = Consumer {
@@ -45,6 +55,7 @@ pub async fn fetch(
         access: Access::new(broker, context),
         authorized: None,
         isolation,
+        visible,
         served: if version >= FOLLOWER_FETCH_VERSION { Served::ByAnyReplica } else { Served::ByLeader },
         // Copy the string, because it outlives the request buffer.
         rack: (!request.rack_id.is_empty() && reads_in_rack(broker)).then(|| request.rack_id.detached()),
@@ -101,6 +112,7 @@ struct Consumer<'a> {
     /// The last topic that this pass has authorized.
     authorized: Option<(Arc<TopicKey>, Result<(), ErrorCode>)>,
     isolation: ReadLimit,
+    visible: Visible,
     served: Served,
     /// The consumer's rack, if the consumer may be redirected to a replica in the same rack.
     rack: Option<Str>,
@@ -186,10 +198,13 @@ impl Reader for Consumer<'_> {
             found.response.add(&partition.topic, &data);
             return Ok((report, Reread::InNextPass));
         }
-        let report = found
-            .read(partition, handle, self.isolation, None)
-            .map_err(|error| read_error_code(&error, || self.broker.session.is_alive(Instant::now())))?;
-        // The consumer may discard the records, and a size limit or an open transaction may hold some back.
+        let read = match handle.timing() == Timing::Immediate || self.visible == Visible::All {
+            true => found.read(partition, handle, self.isolation, None),
+            false => found.read_due(partition, handle, self.isolation),
+        };
+        let report =
+            read.map_err(|error| read_error_code(&error, || self.broker.session.is_alive(Instant::now())))?;
+        // The consumer may discard the records, and a size limit, a delay or an open transaction may hold some back.
         Ok((report, if offset < report.high_watermark { Reread::InNextPass } else { Reread::Never }))
     }
 

@@ -108,7 +108,7 @@ impl<'a, R: Reader> Passes<'a, R> {
             if self.found.budget.awaits_records {
                 self.wait_for_tier(requested, self.found.budget.found_bytes);
             }
-            if !self.wait.for_change(&self.session.waiter).await {
+            if !self.wait.for_change(&self.session.waiter, self.found.budget.next_due).await {
                 break;
             }
             self.read().await?;
@@ -158,6 +158,19 @@ impl Found<'_> {
             (None, None) => handle.read(offset, limit, max_bytes, &mut self.budget),
         };
         read.map(|read| self.add(partition, read))
+    }
+
+    /// As [`Self::read`], for a consumer of a delayed or scheduled topic.
+    #[inline(never)]
+    pub fn read_due(
+        &mut self,
+        partition: &SessionPartition,
+        handle: &PartitionHandle,
+        limit: ReadLimit,
+    ) -> Result<Report, ReadError> {
+        let request = &partition.request;
+        let (offset, max_bytes) = (Offset(request.fetch_offset), request.partition_max_bytes.max(0) as usize);
+        handle.read_due(offset, limit, max_bytes, &mut self.budget).map(|read| self.add(partition, read))
     }
 
     /// Adds a read to the response, unless it has no records and the client knows its offsets.
