@@ -3,6 +3,7 @@
 //! Without `--group`, partitions are assigned manually and read from `--offset`. A group member commits exactly the
 //! records that were printed, and a member of a share group acknowledges them.
 
+mod delayed;
 mod format;
 mod layout;
 mod output;
@@ -25,6 +26,7 @@ use ottla_client::consumer::{OffsetSpec, Rebalance, RebalanceListener};
 use ottla_client::{Admin, Consumer, Records, Waiting};
 use ottla_model::{Offset, TopicPartition};
 
+use self::delayed::DelayNote;
 use self::format::Template;
 pub use self::format::escape;
 use self::layout::Layout;
@@ -91,6 +93,9 @@ pub struct Args {
     /// Print transactional records only once they are committed
     #[arg(long)]
     read_committed: bool,
+    /// Also print the records of a delayed or scheduled topic that are not due yet
+    #[arg(long)]
+    include_delayed: bool,
     /// Write to this file instead of stdout
     #[arg(short = 'O', long, value_name = "FILE")]
     to: Option<PathBuf>,
@@ -163,6 +168,10 @@ fn consume(args: Args) -> Result<()> {
         if args.read_committed {
             config.set("isolation.level", "read_committed")?;
         }
+        if args.include_delayed {
+            config.set("fetch.include.delayed", "true")?;
+        }
+        let delay_note = DelayNote::new(!config.bool("fetch.include.delayed"));
         let layout = Layout::of(&args, &config)?;
         let admin = args.connection.admin_with(&config).await?;
         let consumer = Consumer::with_client(admin.client().clone(), &config)?;
@@ -174,7 +183,7 @@ fn consume(args: Args) -> Result<()> {
             (Output::open(&args, layout, total, reading.until_end)?, !reading.until_end);
         tokio::select! {
             biased;
-            read = reading.run(output) => read,
+            read = reading.run(output, delay_note) => read,
             never = withheld::keep_noting(&admin, &wanted, noted), if is_committed && is_endless => match never {},
         }
     })
@@ -264,18 +273,21 @@ impl Reading {
         Ok((Self { admin, consumer, wanted, group, assigned, ends, until_end }, total))
     }
 
-    async fn run(mut self, output: Output) -> Result<()> {
-        let read = self.read(output).await;
+    async fn run(mut self, output: Output, delay_note: DelayNote) -> Result<()> {
+        let read = self.read(output, delay_note).await;
         // Even after an error, commit what was printed and leave the group.
         let closed = self.consumer.close().await;
         read?;
         Ok(closed?)
     }
 
-    async fn read(&mut self, mut output: Output) -> Result<()> {
+    async fn read(&mut self, mut output: Output, mut delay_note: DelayNote) -> Result<()> {
         let mut interrupt = Interrupt::listen().context("install signal handlers")?;
         while !output.is_full() && !self.is_at_end().await? {
             let Some(records) = output.next(&mut interrupt, self.consumer.poll(POLL)).await? else { break };
+            if records.is_empty() {
+                delay_note.after_empty_poll(&self.admin, &self.consumer, &self.ends).await;
+            }
             if records.is_empty() && !self.until_end {
                 self.note_end(&mut output);
             }

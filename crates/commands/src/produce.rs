@@ -6,6 +6,7 @@ mod envelope;
 mod input;
 mod invalid;
 mod receipts;
+mod schedule;
 mod source;
 mod transactional;
 
@@ -19,6 +20,7 @@ use clap::builder::NonEmptyStringValueParser;
 use ottla_admin::selection::{self, Selection};
 use ottla_client::config::PRODUCER;
 use ottla_client::{ClientConfig, Error, Header, Producer, Record};
+use ottla_model::Millis;
 
 use self::encode::Encoders;
 use self::input::{OwnedRecord, Text};
@@ -79,6 +81,10 @@ pub struct Args {
     /// The partition for all records
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
+    /// The delivery time of all records, on a topic with delivery.mode=scheduled: +10m from the start of the command,
+    /// 2026-11-22T18:16:52Z, or milliseconds since 1970
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = schedule::parse)]
+    deliver_at: Option<Millis>,
     /// Send keys and values equal to this text as null; a null value is a tombstone
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
@@ -129,7 +135,7 @@ impl Args {
         Record {
             topic: &self.topic,
             partition: self.partition.or(self.own_partition(own)),
-            timestamp: own.timestamp,
+            timestamp: self.deliver_at.or(own.timestamp),
             key: own.key.as_deref().or(self.key.as_ref().map(String::as_bytes)),
             value: own.value.as_deref(),
             headers,
@@ -153,7 +159,6 @@ pub fn run(args: Args) -> Result<()> {
         let encoders = Encoders::fetch(&args, &config)?;
         let admin = args.connection.admin_with(&config).await?;
         let metadata = selection::metadata_for(&admin, &[&args.topic]).await?;
-        drop(admin);
         let target =
             Selection { topic: args.topic.clone(), partitions: args.partition.map(|index| vec![index]) };
         match selection::partitions(&metadata, &[target]) {
@@ -165,6 +170,10 @@ pub fn run(args: Args) -> Result<()> {
             }
             checked => drop(checked?),
         }
+        if let Some(time) = args.deliver_at {
+            schedule::check(admin.client(), &metadata, &args.topic, time).await?;
+        }
+        drop(admin);
         let source = Source::open(&args, encoders)?;
         match is_transactional {
             true => transactional::send_all(&args, &config, source).await,

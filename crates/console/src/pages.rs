@@ -7,6 +7,7 @@ pub mod brokers;
 mod busiest;
 pub mod clients;
 mod configs;
+pub mod delivery;
 pub mod elections;
 pub mod events;
 pub mod group;

@@ -7,6 +7,7 @@ mod configs;
 mod console;
 mod corruption;
 mod damage;
+mod delays;
 mod dev;
 mod docs;
 mod dump;

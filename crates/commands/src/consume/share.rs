@@ -30,6 +30,7 @@ pub async fn run(args: &Args, group: &str) -> Result<()> {
         (args.range()? != Range::default(), "--offset does not apply; use `ottla groups reset --share`"),
         (args.until_end, "--until-end does not apply, because records are delivered again; use --count"),
         (args.read_committed, "--read-committed does not apply; set the group config share.isolation.level"),
+        (args.include_delayed, "--include-delayed does not apply; each record is delivered when it is due"),
     ] {
         if is_given {
             return usage(format!("in a share group, {reason}"));

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_admin::delivery::Deliveries;
 use ottla_admin::groups::{self, GroupView};
 use ottla_admin::pattern::Glob;
 use ottla_admin::quantity;
@@ -88,6 +89,8 @@ struct Described {
     /// The partitions whose lag could not be read.
     unknown: Vec<TopicPartition>,
     times: GroupTimeLag,
+    /// Set for a share group.
+    deliveries: Option<Deliveries>,
     members: Table,
 }
 
@@ -98,8 +101,12 @@ impl Described {
         let rows = view.lag(admin).await?;
         let (sample, subject) = (Sample::new(&rows), Subject::described(&view, &rows));
         let (unknown, members) = (groups::unknown_lags(&admin.client().metadata(), &rows), members(&view));
+        let deliveries = Deliveries::of_group(admin.client(), &view, &rows, partitions::timeout(admin)).await;
         let (kind, times) = (listed.kind.clone(), GroupTimeLag::default());
-        Ok((Self { group: view.group, kind, sample, earlier: None, unknown, times, members }, subject))
+        Ok((
+            Self { group: view.group, kind, sample, earlier: None, unknown, times, deliveries, members },
+            subject,
+        ))
     }
 
     /// Prints the group. The lag in time widens the table, so it appears only for a late group or with the rates.
@@ -122,11 +129,20 @@ impl Described {
             write!(out, "  lag_seconds={}  cause={}", number(seconds), cause.unwrap_or("-"))?;
         }
         writeln!(out)?;
+        let deliveries = self.deliveries.as_ref().filter(|it| it.may_wait());
         match members {
             true => self.members.write(&mut out, "  ")?,
-            false => self.partitions(detail).without(partitions::ONLY_IN_JSON).write(&mut out, "  ")?,
+            false => {
+                self.partitions(deliveries, detail).without(partitions::ONLY_IN_JSON).write(&mut out, "  ")?
+            }
         }
-        findings.iter().try_for_each(|finding| Ok(writeln!(out, "  {}", escape::line(&finding.sentence))?))
+        let pauses = deliveries
+            .and_then(Deliveries::pauses)
+            .map(|it| format!("back-off pauses between deliveries: {it}"));
+        let findings = findings.into_iter().map(|finding| finding.sentence);
+        let mut sentences =
+            findings.chain(deliveries.into_iter().flat_map(Deliveries::obstacles)).chain(pauses);
+        sentences.try_for_each(|sentence| Ok(writeln!(out, "  {}", escape::line(&sentence))?))
     }
 
     /// Returns the lag in seconds and the cause of the partition with the oldest next record.
@@ -134,8 +150,8 @@ impl Described {
         self.times.oldest().map_or((None, None), |oldest| (oldest.seconds(), oldest.cause.map(Cause::name)))
     }
 
-    fn partitions(&self, detail: Detail) -> Table {
-        self.sample.table(&self.times, self.earlier.as_ref(), detail)
+    fn partitions(&self, deliveries: Option<&Deliveries>, detail: Detail) -> Table {
+        self.sample.table(&self.times, deliveries, self.earlier.as_ref(), detail)
     }
 
     fn to_json(&self, detail: Detail) -> Value {
@@ -150,7 +166,7 @@ impl Described {
             "lag_seconds": lag_seconds,
             "cause": cause,
             "members": self.members.to_json(),
-            "partitions": self.partitions(detail).to_json(),
+            "partitions": self.partitions(self.deliveries.as_ref(), detail).to_json(),
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use ottla_admin::delivery::Deliveries;
 use ottla_admin::groups::PartitionLag;
 use ottla_admin::time_lag::{Cause, GroupTimeLag, PartitionTimeLag};
 use ottla_admin::utc::Timestamp;
@@ -21,6 +22,9 @@ const FIELDS: &[&str] = &[
     "committed_offset",
     "log_end_offset",
     "lag",
+    "waiting",
+    "next_due",
+    "blocked",
     "member_id",
     "client_id",
     "host",
@@ -32,10 +36,12 @@ const FIELDS: &[&str] = &[
     "records_in_per_second",
     "records_out_per_second",
 ];
-const OFFSET_FIELDS: usize = 8;
+const OFFSET_FIELDS: usize = 11;
 const RATE_FIELDS: usize = 2;
+/// The fields that only a share group has.
+const OF_SHARE_GROUPS: &[&str] = &["waiting", "next_due", "blocked"];
 /// The fields that a table leaves to the sentences below it.
-pub const ONLY_IN_JSON: &[&str] = &["transactional_id", "last_progress"];
+pub const ONLY_IN_JSON: &[&str] = &["transactional_id", "last_progress", "blocked"];
 
 /// Returns the time for each step of finding the lag, after which it is shown as unknown.
 pub fn timeout(admin: &Admin) -> Duration {
@@ -84,7 +90,13 @@ impl Sample {
     }
 
     /// Returns the rows. The rates are those since `earlier`.
-    pub fn table(&self, times: &GroupTimeLag, earlier: Option<&Self>, detail: Detail) -> Table {
+    pub fn table(
+        &self,
+        times: &GroupTimeLag,
+        deliveries: Option<&Deliveries>,
+        earlier: Option<&Self>,
+        detail: Detail,
+    ) -> Table {
         let count = match detail {
             Detail::Offsets => OFFSET_FIELDS,
             Detail::Times => FIELDS.len() - RATE_FIELDS,
@@ -99,6 +111,13 @@ impl Sample {
                 |offset| load::count(earlier.and_then(|earlier| self.rate(earlier, partition, offset)));
             let mut cells: Vec<Value> = vec![(&*partition.topic).into(), partition.partition.into()];
             cells.extend([row.committed, row.end, lag].map(Value::from));
+            let waiting = deliveries.and_then(|it| it.waiting.get(partition));
+            let is_blocked = waiting.map(|it| it.is_blocked);
+            cells.extend([
+                waiting.map(|it| it.records).into(),
+                date(waiting.and_then(|it| it.next_due_ms)),
+                is_blocked.into(),
+            ]);
             cells.extend(row.owner.clone());
             cells.extend([
                 time.seconds().into(),
@@ -113,10 +132,10 @@ impl Sample {
             cells.truncate(count);
             table.push(cells);
             table.mark_if(lag > Some(0), Severity::Warning);
-            table.mark_if(row.end.is_none(), Severity::Error);
+            table.mark_if(row.end.is_none() || is_blocked == Some(true), Severity::Error);
         }
-        table.total(&["committed_offset", "log_end_offset", "lag"]);
-        table
+        table.total(&["committed_offset", "log_end_offset", "lag", "waiting"]);
+        table.without(if deliveries.is_some() { &[] } else { OF_SHARE_GROUPS })
     }
 
     fn rate(&self, earlier: &Self, of: &TopicPartition, offset: fn(&Offsets) -> Option<i64>) -> Option<f64> {

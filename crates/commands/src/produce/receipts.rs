@@ -10,7 +10,7 @@ use ottla_client::{Receipt, RecordMetadata};
 use serde_json::json;
 
 use super::Args;
-use super::invalid::{is_bystander, without_batch_index};
+use super::invalid::{for_input, is_bystander};
 use super::source::Source;
 use crate::exit::{self, Reported};
 use crate::print::labelled;
@@ -90,7 +90,7 @@ pub fn check(receipts: mpsc::Receiver<Sent>, echo: Echo, is_lost: &AtomicBool) -
     for sent in receipts {
         let (outcome, is_last) = match sent {
             Sent::Record(place, receipt) => {
-                (receipt.and_then(Receipt::wait).map_err(without_batch_index).context(place), false)
+                (receipt.and_then(Receipt::wait).map_err(for_input).context(place), false)
             }
             Sent::Stopped(error) => (Err(error), true),
         };

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Args;
-use super::invalid::{is_bystander, without_batch_index};
+use super::invalid::{for_input, is_bystander};
 use super::receipts::Echo;
 use super::source::{Placed, Source};
 use crate::exit::{self, Reported, usage};
@@ -149,7 +149,7 @@ impl Sender<'_> {
             Ok(stored) => echo.delivered(&stored),
             // The invalid record reports the failure, and the transaction cannot commit.
             Err(error) if is_bystander(&error) => {}
-            Err(error) => drop(failed.try_send(anyhow!(without_batch_index(error)).context(own_place))),
+            Err(error) => drop(failed.try_send(anyhow!(for_input(error)).context(own_place))),
         };
         let headers = self.args.headers_of(&own);
         if let Err(error) = self.producer.send_with(self.args.record(&own, &headers), done).await {

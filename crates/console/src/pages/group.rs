@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_admin::delivery::Deliveries;
 use ottla_admin::groups::{self as views, GroupView, PartitionLag, type_of};
 use ottla_admin::time_lag::{self, GroupTimeLag};
 use ottla_admin::units;
@@ -10,12 +11,12 @@ use ottla_client::admin::{GroupListing, GroupType, ResourceType, TaskId};
 use ottla_model::{ErrorCode, TopicPartition};
 use tokio::time::timeout;
 
-use super::{groups, lag};
+use super::{delivery, groups, lag};
 use crate::failure::Failure;
 use crate::history::{Subject, sampling};
 use crate::session::Session;
-use crate::ui::blocks::{Empty, Figures, Notes};
-use crate::ui::cell::{Cell, Key};
+use crate::ui::blocks::{Empty, Figures, Notes, Notice};
+use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::chart::{Chart, Charts, Unit};
 use crate::ui::page::{Button, GROUPS, Page};
 use crate::ui::table::Column::{Id, Number, Text};
@@ -76,7 +77,15 @@ pub async fn offsets(visit: &Visit) -> Outcome {
     let (listed, view) = describe(visit).await?;
     let partitions = view.lag(visit.admin()).await?;
     let times = time_lag(visit, &view, &partitions).await;
-    let page = heading(&listed, &view, &times, "").with(Notes::of(lag::notice(&times)));
+    let deliveries =
+        Deliveries::of_group(visit.admin().client(), &view, &partitions, visit.detail_timeout()).await;
+    let deliveries = deliveries.as_ref().filter(|it| it.may_wait());
+    let mut obstacles = deliveries.map(Deliveries::obstacles).unwrap_or_default().into_iter();
+    let obstacles = obstacles.next().map(|first| Notice::new(Tone::Warn, first).lines(obstacles));
+    let mut page = heading(&listed, &view, &times, "").with(Notes::of(obstacles.or(lag::notice(&times))));
+    if let Some(pauses) = deliveries.and_then(Deliveries::pauses) {
+        page = page.summary(Cell::text(format!("Back-off {pauses}")));
+    }
     let topics: BTreeSet<_> = partitions.iter().map(|row| &row.partition.topic).collect();
     let lags = partitions.iter().filter_map(|row| Some(row.lag()?.max(0)));
     let unknown = views::unknown_lags(&visit.admin().client().metadata(), &partitions).len();
@@ -99,6 +108,10 @@ pub async fn offsets(visit: &Visit) -> Outcome {
             .with("from", "offset")
             .with("at", at.unwrap_or(0));
         let time = times.partitions.get(&row.partition);
+        let [first, second] = match deliveries {
+            Some(deliveries) => delivery::waiting(deliveries.waiting.get(&row.partition)),
+            None => [lag::time(time), lag::ago(time.and_then(|time| time.last_commit_ms))],
+        };
         vec![
             lag::with_cause(Cell::link(topic, Url::topic(topic, "")), time).sorted_as(Key::text(topic)),
             Cell::id(i64::from(*partition)),
@@ -110,11 +123,14 @@ pub async fn offsets(visit: &Visit) -> Outcome {
             }),
             Cell::count(row.end),
             Cell::count(row.lag().map(|lag| lag.max(0))),
-            lag::time(time),
-            lag::ago(time.and_then(|time| time.last_commit_ms)),
+            first,
+            second,
         ]
     });
     let position = if view.kind == GroupType::Share { "Start offset" } else { "Committed offset" };
+    // A share group has neither commits nor a lag in time.
+    let [first, second] =
+        if deliveries.is_some() { delivery::COLUMNS } else { [Number("Time lag"), Number("Last commit")] };
     let columns = [
         Text("Topic"),
         Id("Partition"),
@@ -122,8 +138,8 @@ pub async fn offsets(visit: &Visit) -> Outcome {
         Number(position),
         Number("End offset"),
         Number("Lag"),
-        Number("Time lag"),
-        Number("Last commit"),
+        first,
+        second,
     ];
     let empty = Empty::new("groups", "No offsets", "The group has neither offsets nor assigned partitions.");
     let (table, id) = (List::new(visit, "partition", &columns).table(rows.collect(), empty), &view.group.id);

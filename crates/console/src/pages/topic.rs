@@ -13,7 +13,7 @@ use ottla_client::admin::{ConfigResourceType, OffsetSpec, Resource};
 use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
 
 use super::topics::{self, Usage};
-use super::{groups, mirrors};
+use super::{delivery, groups, mirrors};
 use crate::failure::Failure;
 use crate::health;
 use crate::history::{Subject, sampling};
@@ -63,6 +63,8 @@ impl Topic {
             .summary(Cell::text(units::plural(topic.partitions.len(), "partition")))
             .summary(Cell::text(format!("Replication factor {}", topics::replication_factor(topic))))
             .button(Button::Danger, "Delete", self.url("/delete"));
+        let page =
+            delivery::badge(delivery::timing(visit, &self.name).await).into_iter().fold(page, Page::summary);
         let page = match mirrors::topic_notice(visit, &self.name).await {
             Some(notice) => page.with(notice),
             None => page.button(Button::Change, "Add partitions", self.url("/grow")).button(

@@ -79,7 +79,10 @@ pub async fn list(visit: &Visit) -> Outcome {
         let query = Query::parse(&visit.params, &topic)?;
         let _permit = visit.console.scans.acquire(&visit.party()).await;
         let found = scan::run(visit, &topic, &query, budget(visit, ROWS_PER_PAGE, LISTED_BYTES_MAX)).await?;
-        let (listing, view) = (listing(visit, &topic, &query, &found), View::of_list(visit, &query.columns));
+        let (listing, view) = (
+            listing(visit, &topic, &query, &found),
+            View::of_topic(visit, &topic.name, &query.columns).await,
+        );
         let rows = visit.console.offload(&visit.party(), move || content::rows(found.records, &view)).await?;
         Ok::<_, Failure>((query, Listing { rows, ..listing }))
     };
@@ -173,7 +176,7 @@ pub async fn record(visit: &Visit) -> Outcome {
     let page = Format::CHOICES.into_iter().fold(page, |page, (name, label)| {
         page.tab(label, visit.url().with("format", name), params.get("format") == name)
     });
-    let view = View::of(visit);
+    let view = View::of_topic(visit, &topic.name, &[]).await;
     Ok(visit
         .console
         .offload(&visit.party(), move || page.with(RecordView::new(&excerpt, &view, Instant::now()).alone()))

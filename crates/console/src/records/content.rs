@@ -7,6 +7,7 @@ use std::time::Instant;
 use askama::Template;
 use ottla_admin::decode::{self, Decoded, PARTS};
 use ottla_admin::units;
+use ottla_admin::utc::Timestamp;
 use ottla_schemas::{Part, SchemaKey};
 use serde::de::IgnoredAny;
 
@@ -189,6 +190,8 @@ pub fn rows(entries: impl IntoIterator<Item = Entry>, view: &View) -> String {
 #[template(path = "record.html")]
 pub struct RecordView {
     time: String,
+    /// The due time, if it is in the future.
+    due: Option<String>,
     partition: i32,
     offset: i64,
     key: Content,
@@ -226,6 +229,11 @@ impl RecordView {
         Self {
             fields: fields.collect(),
             time: units::time(record.timestamp.0),
+            due: view
+                .timing
+                .due(record.timestamp)
+                .filter(|due| due.0 > Timestamp::now().0)
+                .map(|due| Timestamp(due.0).to_seconds().replace('T', " ").replace('Z', "")),
             partition: record.partition,
             offset: record.offset.0,
             key: Content::of_part(excerpt, 0, key, view),

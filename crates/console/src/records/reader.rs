@@ -54,6 +54,7 @@ impl Reader {
             // Retention may delete the start of a range while it is read.
             ("auto.offset.reset", "earliest"),
             ("isolation.level", if query.is_uncommitted { "read_uncommitted" } else { "read_committed" }),
+            ("fetch.include.delayed", "true"),
             ("fetch.max.bytes", "2097152"),
             ("max.partition.fetch.bytes", "262144"),
             ("fetch.max.wait.ms", &fetch_wait_ms.to_string()),

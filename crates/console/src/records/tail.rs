@@ -65,7 +65,7 @@ pub async fn stream(visit: &Visit) -> Outcome {
         reader,
         console: visit.console.clone(),
         party: visit.party(),
-        view: View::of_list(visit, &query.columns),
+        view: View::of_topic(visit, &topic.name, &query.columns).await,
         end: Instant::now() + limits.stream_lifetime,
         read_bytes_max: limits.read_bytes_max,
         sent: 0,

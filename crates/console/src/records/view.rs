@@ -3,9 +3,11 @@
 use std::time::{Duration, Instant};
 
 use ottla_admin::decode::{Decoded, RecordDecoder, Source};
+use ottla_admin::delivery::Timing;
 use ottla_admin::filter::Path;
 
 use super::excerpt::Excerpt;
+use crate::pages::delivery;
 use crate::visit::Visit;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +50,8 @@ pub struct View {
     pub has_registry: bool,
     /// The time after which the remaining records of a list are shown without decoding.
     pub time: Duration,
+    /// When the records are due.
+    pub timing: Timing,
 }
 
 impl View {
@@ -60,12 +64,13 @@ impl View {
             columns: Vec::new(),
             has_registry: registry.is_configured(),
             time: visit.detail_timeout(),
+            timing: Timing::Immediate,
         }
     }
 
-    /// Returns the view of a list with these columns.
-    pub fn of_list(visit: &Visit, columns: &[Path]) -> Self {
-        Self { columns: columns.to_vec(), ..Self::of(visit) }
+    /// Returns the view of a topic's records. A list may have `columns`.
+    pub async fn of_topic(visit: &Visit, topic: &str, columns: &[Path]) -> Self {
+        Self { columns: columns.to_vec(), timing: delivery::timing(visit, topic).await, ..Self::of(visit) }
     }
 
     /// Decodes the key and the value of a record, for a list that was begun at `start`. This blocks the thread.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ottla_admin::units;
+use ottla_client::admin::NewTopic;
 use ottla_client::protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, Subtopology, Topology,
 };
@@ -238,4 +240,41 @@ async fn incomplete_sample_leaves_a_gap_instead_of_a_lower_figure() {
         }
         browser.get("/").await.shows(200, "Lag of all groups –").shows(200, figures);
     }
+}
+
+#[tokio::test]
+async fn waiting_records_appear_on_the_pages_of_their_share_group_and_topic() {
+    let world = world().await;
+    let append_time = ("message.timestamp.type", "LogAppendTime");
+    let topics = [
+        ("delayed", &[("delivery.delay.ms", "600000"), append_time][..]),
+        ("jobs", &[("delivery.mode", "scheduled")]),
+    ];
+    for (name, configs) in topics {
+        let configs = configs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        world
+            .admin
+            .create_topic(&NewTopic { name: name.into(), configs, ..Default::default() })
+            .await
+            .unwrap();
+    }
+    let due = Millis((world.broker.clock().now().0 + 600_000) / 1000 * 1000);
+    world.send(Record::to("jobs").value("later").timestamp(due)).await;
+    world.send(Record::to("jobs").value("now")).await;
+    world
+        .admin
+        .alter_share_offsets("g", &[(TopicPartition::new("jobs", 0), Offset::ZERO)].into())
+        .await
+        .unwrap();
+    let mut worker = ShareConsumer::new(&world.client.clone().with("group.id", "g").unwrap()).unwrap();
+    worker.subscribe(["jobs"]).unwrap();
+    assert_eq!(worker.poll(Duration::from_secs(200)).await.unwrap().len(), 1);
+
+    let (mut browser, due) = (world.console(|_| {}), units::time(due.0));
+    let rows = browser.get("/group?id=g").await.shows(200, "Next due").rows();
+    assert!(rows[0].ends_with(&format!(" 1 {due}")), "{rows:?}");
+    let records = browser.get("/topics/jobs").await;
+    records.shows(200, "Scheduled delivery").shows(200, &format!("Not due until {} UTC", &due[..19]));
+    assert_eq!((records.records().len(), records.text().matches("Not due").count()), (2, 1));
+    browser.get("/topics/delayed/partitions").await.shows(200, "Delivery delay 10 min");
 }

@@ -1,4 +1,4 @@
-//! `GET /topics/{topic}/partitions/{partition}/records`. It reads committed records, and keeps no position.
+//! `GET /topics/{topic}/partitions/{partition}/records`. It reads committed records that are due, and keeps no position.
 //!
 //! At the end of the log, a fetch polls the last stable offset. It thus holds no place, connection or batch until there
 //! are records to read.
@@ -10,6 +10,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use ottla_admin::delivery::Deliveries;
 use ottla_auth::acl::Operation;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::consumer::EncodedBatch;
@@ -82,6 +83,11 @@ impl Fetch<'_> {
         }
         // The timeout applies only at the end of the log, so that a short one does not hide existing records.
         loop {
+            if from < stable {
+                let deliveries =
+                    Deliveries::of_partitions(&session.client, only, session.client.api_timeout()).await;
+                stable = deliveries.pending.get(partition).map_or(stable, |it| it.limit.min(stable));
+            }
             if from < stable {
                 match self.read(from..stable, bytes_max).await? {
                     Some(body) => return Ok(body),

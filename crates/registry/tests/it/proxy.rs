@@ -206,3 +206,19 @@ async fn fields_that_would_change_the_records_are_rejected_by_name() {
     }
     json.ok("POST /topics/t", json!({ "value_schema": null, "note": 1, "records": [{ "value": 1 }] })).await;
 }
+
+#[tokio::test]
+async fn fetch_of_a_delayed_topic_ends_at_its_timeout_or_when_a_record_is_due() {
+    let broker = TestBroker::start().await;
+    let [_, json] = start_proxy(&broker).await;
+    let configs = [("delivery.delay.ms", "120000"), ("message.timestamp.type", "LogAppendTime")];
+    let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    admin(&broker)
+        .create_topic(&NewTopic { name: "late".into(), configs, ..NewTopic::default() })
+        .await
+        .unwrap();
+    json.ok("POST /topics/late", json!({ "records": [{ "value": 1 }] })).await;
+    assert_eq!(json.get("/topics/late/partitions/0/records?timeout=10").await, json!([]));
+    let waiting = json.get("/topics/late/partitions/0/records?timeout=30000");
+    assert_eq!(tokio::join!(waiting, broker.advance(std::time::Duration::from_secs(120))).0[0]["value"], 1);
+}

@@ -1,9 +1,10 @@
-//! A failover to a cluster that is not healthy.
+//! A failover to a cluster that is not healthy, and with records that are not due.
 
 use serde_json::{Value, json};
 
-use super::eventually;
+use super::{Site, eventually};
 use crate::commands::{broker, file, json, prints, produce, remarks, run};
+use crate::delays::{DELAYED, SCHEDULED};
 use crate::node::Home;
 use crate::processes::Cluster;
 use crate::{stderr, stdout};
@@ -57,4 +58,29 @@ fn failover_of_all_topics_fails_if_the_operator_may_not_describe_one() {
     let stop = format!("mirrors stop m --force --yes -c {}", login("client-ops.properties"));
     remarks(to, &stop, 1, "has topics that this user may not describe");
     prints(to, &format!("{stop} t"));
+}
+
+#[test]
+fn failover_keeps_the_records_that_are_not_due_and_their_due_times() {
+    let (source, site) = (broker(), Site::start());
+    let from = &source.bootstrap_servers();
+    prints(from, &format!("topics create delayed {DELAYED}"));
+    prints(from, &format!("topics create scheduled {SCHEDULED}"));
+    prints(from, "produce delayed --value v");
+    prints(from, "produce scheduled --value v --deliver-at +30m");
+    site.mirror(from);
+    prints(&site.at, "mirrors start m delayed scheduled");
+    let records =
+        |at: &str, topic: &str| prints(at, &format!("consume {topic} -e --include-delayed --output json"));
+    for topic in ["delayed", "scheduled"] {
+        eventually(records(from, topic), || records(&site.at, topic));
+    }
+    drop(source);
+    prints(&site.at, "mirrors stop m --force --yes");
+    for topic in ["delayed", "scheduled"] {
+        let pending = format!("ottla_delivery_pending_records{{topic=\"{topic}\",partition=\"0\"}} 1\n");
+        eventually(true, || site.page("/metrics").contains(&pending));
+    }
+    prints(&site.at, "configs set topic delayed delivery.delay.ms=1 --yes");
+    assert_eq!(prints(&site.at, "consume delayed -e"), "v\n");
 }
