@@ -81,7 +81,10 @@ groups:
         annotations:
           summary: "{{ $labels.directory }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free."
       - alert: OttlaConsumerLag
-        expr: kafka_consumergroup_lag_sum > 1000 and deriv(kafka_consumergroup_lag_sum[10m]) >= 0
+        # The lag in a delayed or scheduled topic includes the records that are not due.
+        expr: >
+          kafka_consumergroup_lag_sum > 1000 and deriv(kafka_consumergroup_lag_sum[10m]) >= 0
+          unless on (job, topic) ottla_delivery_pending_records
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -93,6 +96,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}. `ottla groups describe` names the cause."
+      - alert: OttlaShareGroupBlocked
+        # A blocked partition has room for a moment whenever a record is complete.
+        expr: avg_over_time(ottla_share_group_blocked[3m]) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} gets the records of {{ $labels.topic }}-{{ $labels.partition }} late, because too many wait for separate times."
       - alert: OttlaTransactionHanging
         expr: ottla_transaction_open_seconds_max > 1200
         for: 1m

@@ -1,11 +1,12 @@
-// Prints the offset and the value of a topic's first records, with KafkaJS. Arguments: BOOTSTRAP TOPIC COUNT.
+// Prints the offset and the value of a topic's first records, with KafkaJS. Arguments: BOOTSTRAP TOPIC COUNT [ISOLATION RACK].
 const { Kafka, logLevel } = require('kafkajs')
 
-const [bootstrap, topic, count] = process.argv.slice(2)
+const [bootstrap, topic, count, isolation, rackId] = process.argv.slice(2)
 
 async function main() {
   const kafka = new Kafka({ brokers: [bootstrap], logLevel: logLevel.NOTHING })
-  const consumer = kafka.consumer({ groupId: `${topic}-reader`, maxWaitTimeInMs: 100 })
+  const options = isolation ? { readUncommitted: isolation === 'read_uncommitted', rackId } : { maxWaitTimeInMs: 100 }
+  const consumer = kafka.consumer({ groupId: `${topic}-reader`, ...options })
   await consumer.connect()
   await consumer.subscribe({ topics: [topic], fromBeginning: true })
   let left = Number(count)

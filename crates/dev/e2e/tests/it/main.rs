@@ -33,6 +33,7 @@ mod old_brokers;
 mod older_releases;
 mod operations;
 mod packages;
+mod queues;
 mod readme;
 mod registry_clients;
 mod remote_replication;
@@ -107,6 +108,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("older_releases", older_releases::TESTS),
     ("transactions", transactions::TESTS),
     ("share_groups", share_groups::TESTS),
+    ("queues", queues::TESTS),
     ("consumer_groups", consumer_groups::TESTS),
     ("group_migration", group_migration::TESTS),
     ("soak", soak::TESTS),

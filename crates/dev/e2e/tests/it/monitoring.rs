@@ -104,6 +104,7 @@ fn scrapes_and_alerts() -> Result<()> {
             "tier-alerts.yml",
             "balancer-alerts.yml",
             "lag-alerts.yml",
+            "queue-alerts.yml",
             "mirror-alerts.yml",
             "remote-replication-alerts.yml",
             "scrub-alerts.yml",
@@ -124,7 +125,7 @@ fn scrapes_and_alerts() -> Result<()> {
     nodes[1..].iter_mut().try_for_each(|it| it.node.spawn_as(Implementation::Ottla))?;
     nodes.iter().try_for_each(|it| it.node.explained(await_readiness(it.http, "ready")))?;
 
-    let outcome = load(&nodes).and_then(|()| check_counters(&prometheus, &nodes));
+    let outcome = load(&prometheus, &nodes).and_then(|()| check_counters(&prometheus, &nodes));
     nodes[0].node.explained(outcome)?;
     check_dashboard(&prometheus, &nodes)?;
     await_alerts(&prometheus, &[])?;
@@ -151,7 +152,7 @@ fn scrapes_and_alerts() -> Result<()> {
 }
 
 /// Produces and consumes a known load, and uses each feature that the dashboard shows.
-fn load(nodes: &[Monitored]) -> Result<()> {
+fn load(prometheus: &Prometheus, nodes: &[Monitored]) -> Result<()> {
     let bootstrap = nodes[0].node.bootstrap();
     let config = |pairs: &[(&str, &str)]| {
         ClientConfig::from_pairs(
@@ -160,7 +161,12 @@ fn load(nodes: &[Monitored]) -> Result<()> {
     };
     let mut connection = nodes[0].node.connect(TIMEOUT)?;
     connection.request_topic("orders", PARTITIONS, 3, &[])?;
-    connection.request_topic("jobs", 1, 3, &[("max.message.bytes", "1000")])?;
+    connection.request_topic(
+        "jobs",
+        1,
+        3,
+        &[("max.message.bytes", "1000"), ("delivery.mode", "scheduled")],
+    )?;
     connection.request_topic("archive", 1, 3, &[("remote.storage.enable", "true")])?;
 
     let producer = Producer::new(&config(&[])?)?;
@@ -195,6 +201,7 @@ fn load(nodes: &[Monitored]) -> Result<()> {
         ensure!(Instant::now() < deadline, "the share consumer received no record");
         block_on(producer.send(Record::to("jobs").value("job"))?)?;
     }
+    prometheus.await_value("ottla_share_group_blocked{group='workers',topic='jobs'}", 0.0)?;
     worker.close()?;
 
     let transactional = Producer::new(&config(&[("transactional.id", "t")])?)?;
@@ -280,7 +287,11 @@ fn check_dashboard(prometheus: &Prometheus, nodes: &[Monitored]) -> Result<()> {
     let is_elsewhere = |name: &str| name.starts_with("ottla_mirror_") || name == "ottla_jwks_usable";
     let names = Regex::new(r"\b(kafka|ottla)_\w+")?;
     for name in names.find_iter(&rules).filter(|name| !is_elsewhere(name.as_str())) {
-        prometheus.await_result(name.as_str(), |all| !all.is_empty())?;
+        // The share group's consumer has stopped.
+        let is_past = name.as_str() == "ottla_share_group_blocked";
+        let query =
+            if is_past { format!("last_over_time({}[1h])", name.as_str()) } else { name.as_str().into() };
+        prometheus.await_result(&query, |all| !all.is_empty())?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-// Prints the offset and the value of a topic's first records, with franz-go. Arguments: BOOTSTRAP TOPIC COUNT.
+// Prints the offset and the value of a topic's first records, with franz-go. Arguments: BOOTSTRAP TOPIC COUNT [ISOLATION RACK].
 package main
 
 import (
@@ -20,7 +20,14 @@ func check(err error) {
 func main() {
 	left, err := strconv.Atoi(os.Args[3])
 	check(err)
-	client, err := kgo.NewClient(kgo.SeedBrokers(os.Args[1]), kgo.ConsumeTopics(os.Args[2]))
+	options := []kgo.Opt{kgo.SeedBrokers(os.Args[1]), kgo.ConsumeTopics(os.Args[2])}
+	if len(os.Args) > 4 {
+		options = append(options, kgo.Rack(os.Args[5]))
+		if os.Args[4] == "read_committed" {
+			options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		}
+	}
+	client, err := kgo.NewClient(options...)
 	check(err)
 	defer client.Close()
 	for left > 0 {

@@ -1,4 +1,4 @@
-//! One interface to the share consumers of kafka-clients and of Ottla's client.
+//! One interface to the share consumers of kafka-clients, of librdkafka and of Ottla's client.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use ottla_client::model::{Offset, TopicPartition};
 use ottla_client::{Acknowledgement, ClientConfig, blocking};
-use ottla_e2e::artifacts;
 use ottla_e2e::cluster::TIMEOUT;
+use ottla_e2e::{artifacts, process};
 
 use crate::transactions::program;
 use crate::transactions::worker::{Library, Worker};
@@ -70,8 +70,8 @@ fn offsets_and_counts(deliveries: &[Delivery]) -> Vec<(i64, i16)> {
 
 /// A client library that creates share consumers.
 pub enum ShareClient {
-    /// A JVM that runs `clients/groups/ShareWorker.java`, which makes one call at a time for all its consumers.
-    Java(Arc<Mutex<Worker>>),
+    /// `ShareWorker.java` or `share_worker.py`, which makes one call at a time for all its consumers.
+    Process(Arc<Mutex<Worker>>),
     Ottla(ClientConfig),
 }
 
@@ -81,7 +81,17 @@ impl ShareClient {
         let worker = Worker::start_with(Library::Java, bootstrap, |_| {
             program::java_with(&artifacts::group_classes()?, &artifacts::client_api_jars()?, "ShareWorker")
         })?;
-        Ok(ShareClient::Java(Arc::new(Mutex::new(worker))))
+        Ok(ShareClient::Process(Arc::new(Mutex::new(worker))))
+    }
+
+    /// Starts a Python process.
+    pub fn librdkafka(bootstrap: &str) -> Result<ShareClient> {
+        let worker = Worker::start_with(Library::Librdkafka, bootstrap, |_| {
+            let mut python = process::bound(&artifacts::python()?.display().to_string());
+            python.arg(artifacts::crate_dir().join("clients/groups/share_worker.py"));
+            Ok(python)
+        })?;
+        Ok(ShareClient::Process(Arc::new(Mutex::new(worker))))
     }
 
     pub fn ottla(bootstrap: &str) -> ShareClient {
@@ -96,9 +106,9 @@ impl ShareClient {
             [("group.id", group), ("share.acknowledgement.mode", "explicit"), ("fetch.max.wait.ms", "100")];
         let mut configs = defaults.iter().chain(configs);
         match self {
-            ShareClient::Java(worker) => {
+            ShareClient::Process(worker) => {
                 let number = CONSUMERS.fetch_add(1, Ordering::Relaxed);
-                let consumer = JavaConsumer { worker: Arc::clone(worker), number };
+                let consumer = WorkerConsumer { worker: Arc::clone(worker), number };
                 let pairs: String = configs.map(|(name, value)| format!(" {name}={value}")).collect();
                 consumer.call("subscribe", &format!(" {group}{pairs}"))?;
                 Ok(Box::new(consumer))
@@ -114,20 +124,20 @@ impl ShareClient {
     }
 }
 
-struct JavaConsumer {
+struct WorkerConsumer {
     worker: Arc<Mutex<Worker>>,
     /// Its name in the worker.
     number: usize,
 }
 
-impl JavaConsumer {
+impl WorkerConsumer {
     /// Runs a command. Each of the `arguments` follows a space.
     fn call(&self, command: &str, arguments: &str) -> Result<Vec<String>> {
         self.worker.lock().expect("worker lock").call(&format!("{command} {}{arguments}", self.number))
     }
 }
 
-impl ShareConsumer for JavaConsumer {
+impl ShareConsumer for WorkerConsumer {
     fn poll(&mut self, timeout: Duration) -> Result<Vec<Delivery>> {
         let parse = |record: &String| {
             let [partition, offset, count, value] = record.splitn(4, ':').collect::<Vec<_>>()[..] else {

@@ -1,0 +1,22 @@
+# A test for `promtool test rules`: a partition that is mostly blocked raises an alert, and records that are not due raise none.
+rule_files: [../../../../packaging/monitoring/alerts.yml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'ottla_share_group_blocked{group="g",topic="t",partition="0"}', values: 0x4 1x4 0 1x10}
+      - {series: 'kafka_consumergroup_lag_sum{job="ottla",consumergroup="g",topic="t"}', values: 5000x20}
+      - {series: 'kafka_consumergroup_lag_sum{job="ottla",consumergroup="g",topic="plain"}', values: 5000x20}
+      - {series: 'ottla_delivery_pending_records{job="ottla",topic="t",partition="0"}', values: 5000x20}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: OttlaShareGroupBlocked}
+      - eval_time: 13m
+        alertname: OttlaShareGroupBlocked
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: t, partition: "0"}
+            exp_annotations: {summary: "g gets the records of t-0 late, because too many wait for separate times."}
+      - eval_time: 15m
+        alertname: OttlaConsumerLag
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ottla, consumergroup: g, topic: plain}
+            exp_annotations: {summary: "g is 5000 records behind in plain and is not catching up."}
