@@ -39,6 +39,37 @@ impl Role {
     }
 }
 
+/// Returns a sentence for each part of an ACL that brokers accept, but that does not match what it seems to.
+pub fn doubts(acl: &AclBinding) -> Vec<String> {
+    let AclBinding { principal, host, resource_name: name, .. } = acl;
+    let is_miscased = |prefix: &str| {
+        principal.get(..prefix.len()).is_some_and(|it| it.eq_ignore_ascii_case(prefix) && it != prefix)
+    };
+    let host_doubt = match host.split('%').next().unwrap_or_default().parse() {
+        Ok(IpAddr::V6(address)) => {
+            let as_java = address.segments().map(|segment| format!("{segment:x}")).join(":");
+            (!host.starts_with(&as_java)).then_some(as_java)
+        }
+        Err(_) if **host != *WILDCARD && !host.contains('/') => {
+            Some("an IP address or a CIDR range".to_owned())
+        }
+        _ => None,
+    };
+    let is_wildcard = **name == *WILDCARD && acl.pattern_type == PatternType::Literal;
+    let doubts = [
+        (principal.strip_prefix(GROUP_PREFIX) == Some(WILDCARD))
+            .then(|| "Group:* matches no request; User:* stands for everyone".to_owned()),
+        is_miscased(GROUP_PREFIX)
+            .then(|| format!("{principal} matches no group of a token; write {GROUP_PREFIX}")),
+        is_miscased("User:").then(|| format!("{principal} matches no user; write User:")),
+        host_doubt.map(|right| format!("the host {host} matches no client; write {right}")),
+        (name.contains(WILDCARD) && !is_wildcard).then(|| {
+            format!("the * in the name {name} is no wildcard; use a prefix without it, or the literal name *")
+        }),
+    ];
+    doubts.into_iter().flatten().collect()
+}
+
 /// Returns the filter that matches only this ACL.
 pub fn filter_of(acl: &AclBinding) -> AclFilter {
     AclFilter {

@@ -19,6 +19,10 @@ use crate::Result;
 /// The topic that lists the remote segments of all tiered topics.
 pub const TIER_METADATA: &str = "__remote_log_metadata";
 
+/// What more partitions do to an internal topic, as the words after "adding partitions".
+pub const GROWTH_LOSS: &str =
+    "loses its state, such as offsets or schemas, because that is then looked up in other partitions";
+
 const REGISTRY_CONFIG: &str = "schema.registry.topic";
 const REGISTRY_DEFAULT: &str = "_schemas";
 /// How long the other brokers may take after the first has responded, so that a dead one delays a command only briefly.

@@ -265,16 +265,13 @@ pub fn run(args: Args) -> Result<()> {
                 .print_or(format, "no ACL matches")
         }
         Action::Add(rules) => {
-            if rules.principals.iter().any(|it| it.strip_prefix(GROUP_PREFIX) == Some(WILDCARD)) {
-                warning!("Group:* matches no request; User:* stands for everyone");
+            let (mut outcomes, bindings) = (Outcomes::new(), rules.bindings()?);
+            for doubt in
+                std::collections::BTreeSet::from_iter(bindings.iter().flat_map(ottla_admin::acls::doubts))
+            {
+                warning!("{doubt}");
             }
-            let is_miscased =
-                |it: &&String| it.to_lowercase().starts_with("group:") && !it.starts_with(GROUP_PREFIX);
-            for principal in rules.principals.iter().filter(is_miscased) {
-                warning!("{principal} matches no group of a token; write {GROUP_PREFIX}");
-            }
-            let mut outcomes = Outcomes::new();
-            for acls in rules.bindings()?.chunks(REQUEST_ACLS_MAX) {
+            for acls in bindings.chunks(REQUEST_ACLS_MAX) {
                 for (acl, outcome) in acls.iter().zip(admin.create_acls(acls).await?) {
                     outcomes.add(&acl.to_string(), "added", outcome);
                 }

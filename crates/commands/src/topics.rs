@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_admin::configs::risks_of_new_topic;
-use ottla_admin::internal_topics::InternalTopics;
+use ottla_admin::internal_topics::{GROWTH_LOSS, InternalTopics};
 use ottla_admin::pattern::Glob;
 use ottla_admin::selection;
 use ottla_admin::survey::Storage;
@@ -96,6 +96,8 @@ pub enum Action {
         /// The new total number of partitions
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: i32,
+        #[command(flatten)]
+        consent: Consent,
     },
     /// Set configs of a topic; its other configs are unchanged
     Set {
@@ -152,12 +154,8 @@ pub fn run(args: Args) -> Result<()> {
         Action::Delete { topics, if_exists, consent } => {
             delete(&admin, &topics, if_exists, &consent, format).await
         }
-        Action::Grow { topic, partitions } => {
-            let mut outcomes = Outcomes::new();
-            let grown = admin.create_partitions(&topic, partitions).await;
-            let line = format!("{topic} now has {}", plural(partitions as usize, "partition"));
-            outcomes.add_line(&topic, "grown", line, grown);
-            outcomes.print(format)
+        Action::Grow { topic, partitions, consent } => {
+            grow(&admin, &topic, partitions, &consent, format).await
         }
         Action::Set { topic, configs, consent } => {
             alter(&admin, topic, &configs, &[], &consent, format).await
@@ -243,6 +241,25 @@ async fn create(
             }
         }
     }
+    outcomes.print(format)
+}
+
+async fn grow(admin: &Admin, topic: &str, partitions: i32, consent: &Consent, format: Format) -> Result<()> {
+    let metadata = admin.metadata().await?;
+    let internal = InternalTopics::fetch_or_default(admin, &metadata).await;
+    if metadata
+        .topic(topic)
+        .is_some_and(|it| internal.contains(it) && it.partitions.len() < partitions as usize)
+    {
+        warning!("{topic} is an internal topic: adding partitions {GROWTH_LOSS}");
+        if consent.is_open() {
+            consent.confirm(&format!("add partitions to {topic}"))?;
+        }
+    }
+    let mut outcomes = Outcomes::new();
+    let grown = admin.create_partitions(topic, partitions).await;
+    let line = format!("{topic} now has {}", plural(partitions as usize, "partition"));
+    outcomes.add_line(topic, "grown", line, grown);
     outcomes.print(format)
 }
 

@@ -165,6 +165,9 @@ async fn admit(visit: &mut Visit, access: Access, handler: Handler, headers: &He
     let limit: Duration = session.admin.client().api_timeout() * API_TIMEOUTS_MAX;
     let work = async {
         let _permit = console.pages.acquire(&visit.party()).await;
+        if !is_shared && (visit.is_post || session.is_verification_due()) {
+            session.verify().await?;
+        }
         let outcome = handler(visit).await;
         let is_page = !matches!(outcome, Ok(Reply::Redirect { .. } | Reply::Other(_)));
         // The layout warns of a cluster with problems. A page that has never reached the cluster says so itself.

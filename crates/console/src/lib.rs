@@ -20,6 +20,7 @@ mod assets;
 mod config;
 mod console;
 mod failure;
+mod fingerprint;
 mod guard;
 mod health;
 mod history;

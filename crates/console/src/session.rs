@@ -28,6 +28,9 @@ use crate::health::{Checked, HealthChecks};
 use crate::history::History;
 use crate::load::Load;
 
+/// The time for which a changed password or a deleted user can still read.
+const VERIFIED_FOR: Duration = Duration::from_secs(30);
+
 type Table = Mutex<HashMap<String, Arc<Session>>>;
 
 pub struct Session {
@@ -44,6 +47,7 @@ pub struct Session {
     internal_topics: OnceCell<InternalTopics>,
     started: Instant,
     used: Mutex<Instant>,
+    verified: Mutex<Instant>,
 }
 
 impl Session {
@@ -68,12 +72,26 @@ impl Session {
             internal_topics: OnceCell::new(),
             started: now,
             used: Mutex::new(now),
+            verified: Mutex::new(now),
         })
     }
 
     /// Returns how long to wait for figures that a page can do without.
     pub fn detail_timeout(&self) -> Duration {
         self.admin.client().api_timeout() * 3 / 10
+    }
+
+    /// Logs in again, because brokers keep the open connections of a deleted user. Fails only if they reject that.
+    pub async fn verify(&self) -> Result<(), Failure> {
+        *self.verified.lock() = Instant::now();
+        match timeout(self.detail_timeout(), Admin::new(&self.config)?.client().updated_metadata()).await {
+            Ok(Err(error)) if error.is_authentication() => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub fn is_verification_due(&self) -> bool {
+        self.verified.lock().elapsed() >= VERIFIED_FOR
     }
 
     pub async fn check_health(&self) -> Checked {

@@ -7,7 +7,7 @@ use ottla_model::ErrorCode;
 
 use super::propagation::settle;
 use crate::failure::Failure;
-use crate::ui::blocks::Empty;
+use crate::ui::blocks::{Empty, Notice};
 use crate::ui::cell::{Cell, Tone};
 use crate::ui::form::{Field, Form};
 use crate::ui::page::{ACLS, Button, Page};
@@ -123,6 +123,12 @@ pub async fn add(visit: &Visit) -> Outcome {
         }
         if acls.is_empty() {
             return Err(Failure::invalid("Choose at least one operation."));
+        }
+        let doubts = ottla_admin::acls::doubts(&acls[0]);
+        if !doubts.is_empty() && !visit.is_confirmed() {
+            let notice = Notice::new(Tone::Warn, "These ACLs may have no effect").lines(doubts);
+            return Form::review(visit, "Add anyway", visit.url().with("csrf", ""))
+                .confirm_on(Page::under(ACLS, "Add ACLs").with(notice), None);
         }
         visit.admin().create_acls(&acls).await?.into_iter().collect::<Result<(), _>>()?;
         let filter = AclFilter::default();

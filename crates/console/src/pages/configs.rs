@@ -1,12 +1,15 @@
 //! The configs of topics and brokers: their list, and the change of one.
 
 use axum::http::StatusCode;
+use std::collections::BTreeMap;
+
 use ottla_admin::configs::{self, ConfigPlan};
 use ottla_admin::{quantity, units};
 use ottla_client::admin::{ConfigEntry, ConfigResourceType, Resource};
 
 use super::propagation::settle;
 use crate::failure::Failure;
+use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::{Empty, Notice};
 use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::form::{Field, Form};
@@ -131,8 +134,13 @@ pub async fn configure(visit: &Visit, shown: Resource, back: Url, page: impl Fn(
             "{name} is a secret, which a review would show. Use ottla configs."
         )));
     }
+    // The risks of a change depend on other configs too. The balancer keeps changing those of its throttles.
+    let values =
+        described.iter().filter(|it| !it.name.contains(".throttled.")).map(|it| (&it.name, &it.value));
+    let basis = Fingerprint::basis(visit, BTreeMap::from_iter(values))?;
     let facts = |form| {
-        Form::fact(form, "Config", Cell::code(name))
+        Form::hidden(form, "basis", &basis)
+            .fact("Config", Cell::code(name))
             .fact("Current value", config_value(name, config.value.as_deref()))
     };
     let form = |button| facts(Form::new(visit, button, back.clone())).keep(&["name", "reset"]);

@@ -7,9 +7,10 @@ use ottla_model::{ErrorCode, TopicPartition};
 
 use super::balancer;
 use super::propagation::settle;
-use super::selection::{Fingerprint, REVIEWED_MAX, count_done, partitions, partitions_field};
+use super::selection::{REVIEWED_MAX, count_done, partitions, partitions_field};
 use super::topic::{Topic, replicas};
 use crate::failure::Failure;
+use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::Notice;
 use crate::ui::cell::{Cell, Tone};
 use crate::ui::form::{Field, Form};
@@ -46,8 +47,10 @@ pub async fn elect(visit: &Visit) -> Outcome {
         chosen.retain(|of| is_due(&metadata, of));
         if chosen.is_empty() {
             let reason = match kind {
-                ElectionType::Unclean => "Every partition has a leader.",
-                ElectionType::Preferred => "Every preferred leader that is in sync leads already.",
+                ElectionType::Unclean => "Every partition has a leader, in the topics that you may describe.",
+                ElectionType::Preferred => {
+                    "Every preferred leader that is in sync leads already, in the topics that you may describe."
+                }
             };
             return Err(Failure { title: "No election is needed", ..Failure::invalid(reason) });
         }

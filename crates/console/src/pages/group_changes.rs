@@ -7,11 +7,13 @@ use ottla_admin::offsets::Leaderless;
 use ottla_admin::reset::{self, ResetPlan, ResetTo, StateFrom};
 use ottla_admin::selection::{self, Selection};
 use ottla_admin::units;
+use ottla_client::admin::GroupType;
 use ottla_model::TopicPartition;
 
 use super::group::find;
 use super::groups;
 use crate::failure::Failure;
+use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::Notice;
 use crate::ui::cell::{Cell, Tone};
 use crate::ui::form::{Field, Form};
@@ -60,8 +62,12 @@ pub async fn reset(visit: &Visit) -> Outcome {
         let (partitions, to) =
             if visit.is_confirmed() { reviewed(visit)? } else { requested(visit, &known).await? };
         let plan = ResetPlan::of_type(admin, kind, id, &partitions, &to, Leaderless::Skip).await?;
+        let metadata = admin.metadata().await?;
+        let state =
+            plan.partitions.iter().map(|(of, reset)| (metadata.topic(&of.topic).map(|it| it.id), reset.old));
+        let basis = Fingerprint::basis(visit, Vec::from_iter(state))?;
         if !visit.is_confirmed() {
-            return review(visit, &plan);
+            return review(visit, &plan, kind, &basis);
         }
         plan.commit(admin).await?;
         Reply::done(
@@ -84,6 +90,11 @@ async fn requested(
 ) -> Result<(Vec<TopicPartition>, ResetTo), Failure> {
     let params = &visit.params;
     let to = match params.get("to") {
+        "earliest" | "latest" if params.has("at") => {
+            return Err(Failure::invalid(
+                "The time, offset or number would be ignored. Clear it, or change Reset to.",
+            ));
+        }
         "earliest" => ResetTo::Earliest,
         "latest" => ResetTo::Latest,
         "time" => ResetTo::Time(params.time("at")?),
@@ -107,7 +118,7 @@ async fn requested(
 }
 
 /// Shows a plan. Its offsets are passed on, so that the confirmation commits exactly these.
-fn review(visit: &Visit, plan: &ResetPlan) -> Outcome {
+fn review(visit: &Visit, plan: &ResetPlan, kind: GroupType, basis: &str) -> Outcome {
     let entries =
         plan.partitions.iter().map(|(of, reset)| format!("{}:{}:{}", of.topic, of.partition, reset.new));
     let rows = plan.partitions.iter().take(REVIEWED_MAX).map(|(of, reset)| {
@@ -134,10 +145,17 @@ fn review(visit: &Visit, plan: &ResetPlan) -> Outcome {
     } else {
         "New offsets".into()
     };
+    let effect = match kind {
+        GroupType::Share => {
+            "The group gets every record from the new offsets on, even if it has accepted it before, and skips the earlier ones."
+        }
+        _ => "The group reads records again if an offset decreases, and skips records if it increases.",
+    };
     Form::review(visit, "Reset offsets", visit.url().with("csrf", ""))
         .dangerous()
         .hidden("plan", entries.collect::<Vec<_>>().join(","))
-        .text("The group reads records again if an offset decreases, and skips records if it increases.")
+        .hidden("basis", basis)
+        .text(effect)
         .fact("Group", Cell::code(&plan.group))
         .fact("Partitions", Cell::count(plan.partitions.len() as i64))
         .confirm_on(

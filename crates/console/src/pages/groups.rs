@@ -108,8 +108,11 @@ pub async fn list(visit: &Visit) -> Outcome {
             last_commit(group),
         ]
     });
-    let empty =
-        Empty::new("groups", "No groups", "A group appears when a consumer joins it or commits an offset.");
+    let empty = Empty::new(
+        "groups",
+        "No groups",
+        "A group appears when a consumer joins it or commits an offset, if you may describe it.",
+    );
     Ok(Page::of(GROUPS).with(list.table(rows.collect(), empty)).live().into())
 }
 

@@ -7,6 +7,7 @@ use ottla_client::admin::QuotaEntity;
 
 use super::propagation::settle;
 use crate::failure::Failure;
+use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Key, Tone};
 use crate::ui::form::{Field, Form};
@@ -34,8 +35,11 @@ const KINDS: [(&str, &str, &str); 5] = [
 
 fn entity(visit: &Visit) -> Result<QuotaEntity, Failure> {
     let mut entity = QuotaEntity::new();
+    // An existing entity may have spaces around its name.
+    let is_typed = visit.is_post && visit.path.ends_with("/set") && !visit.params.has("edit");
     for (kind, default, label, _) in TYPES {
-        match (visit.params.get(kind), visit.params.has(default)) {
+        let name = visit.params.get(kind);
+        match (if is_typed { name.trim() } else { name }, visit.params.has(default)) {
             ("", false) => {}
             ("", true) => drop(entity.insert(kind.to_owned(), None)),
             (name, false) => drop(entity.insert(kind.to_owned(), Some(name.to_owned()))),
@@ -82,7 +86,8 @@ async fn existing<'a>(
     let form = named.fold(Form::new(visit, button, "/quotas"), |form, (kind, default, label, _)| {
         form.fact(label, part(&entity, kind)).keep(&[kind, default])
     });
-    Ok((quotas, form))
+    let basis = Fingerprint::basis(visit, format!("{quotas:?}"))?;
+    Ok((quotas, form.hidden("basis", basis)))
 }
 
 /// Sets or removes quotas of the entity that the request names.

@@ -98,12 +98,19 @@ pub async fn start(visit: &Visit) -> Outcome {
             let chips = |ids: &[i32]| {
                 ids.iter().fold(Cell::default(), |cell, id| cell.and_replica(id, Tone::Neutral, "broker"))
             };
+            let risk = (ids.len() < current.len()).then(|| {
+                format!(
+                    "{partition} keeps only {} of its {} replicas, so it survives fewer failures",
+                    ids.len(),
+                    current.len()
+                )
+            });
             return Form::review(visit, "Start reassignment", visit.url().with("csrf", ""))
                 .text("New replicas copy the partition without a throttle. Use ottla reassign to limit the rate.")
                 .fact("Partition", Cell::code(&partition))
                 .fact("Replicas now", chips(&current))
                 .fact("Replicas afterwards", chips(&ids))
-                .confirm_on(page(), None);
+                .confirm_on(super::configs::with_risks(page(), risk.as_slice()), None);
         }
         let target = Assignment::from([(partition.clone(), ids)]);
         let results = reassign::start(visit.admin(), &target, ReplicationFactorChange::Allowed).await?;

@@ -1,17 +1,12 @@
 //! What the changes to many partitions share: the choice of partitions, their review, and the report of the results.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-
 use ottla_admin::{selection, units};
 use ottla_client::admin::PartitionResults;
 use ottla_client::metadata::TopicMetadata;
 use ottla_model::TopicPartition;
 
 use crate::failure::Failure;
-use crate::ui::blocks::Notice;
-use crate::ui::cell::Tone;
 use crate::ui::form::Field;
-use crate::ui::page::Page;
 use crate::visit::Visit;
 
 /// The most partitions that a review lists.
@@ -41,29 +36,6 @@ pub fn partitions(visit: &Visit, topic: &TopicMetadata) -> Result<Vec<TopicParti
     let wants_all = !is_named.contains(&true);
     let all = selection::partitions_of(topic).zip(is_named);
     Ok(all.filter(|(_, is_named)| wants_all || *is_named).map(|(of, _)| of).collect())
-}
-
-/// Identifies a plan that is made again after its review. The review sends it in the field `plan`.
-pub struct Fingerprint(pub String);
-
-impl Fingerprint {
-    pub fn of(plan: impl Hash) -> Self {
-        let mut hasher = DefaultHasher::new();
-        plan.hash(&mut hasher);
-        Self(hasher.finish().to_string())
-    }
-
-    /// Returns whether exactly this plan was confirmed.
-    pub fn is_confirmed(&self, visit: &Visit) -> bool {
-        visit.is_confirmed() && visit.params.get("plan") == self.0
-    }
-
-    /// Says so on the review if another plan was confirmed.
-    pub fn warn_on(&self, visit: &Visit, page: Page) -> Page {
-        let notice = Notice::new(Tone::Warn, "The cluster has changed since the review")
-            .lines(["Nothing was done. Review the new plan.".to_owned()]);
-        if visit.is_confirmed() { page.with(notice) } else { page }
-    }
 }
 
 /// Returns the number of partitions, or an error that says how many have failed and why the first one has.

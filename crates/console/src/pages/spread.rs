@@ -12,10 +12,11 @@ use ottla_client::metadata::Metadata;
 use ottla_model::{NodeId, TopicPartition};
 
 use super::balancer;
-use super::selection::{Fingerprint, REVIEWED_MAX, count_done, partitions, partitions_field, words};
+use super::selection::{REVIEWED_MAX, count_done, partitions, partitions_field, words};
 use super::topic::Topic;
 use super::topics;
 use crate::failure::Failure;
+use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::Notice;
 use crate::ui::cell::{Cell, Tone};
 use crate::ui::form::{Field, Form};

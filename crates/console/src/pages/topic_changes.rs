@@ -1,6 +1,7 @@
 //! Creating, configuring, growing and deleting a topic. Each change is confirmed before it is made.
 
 use ottla_admin::configs;
+use ottla_admin::internal_topics::GROWTH_LOSS;
 use ottla_admin::quantity;
 use ottla_admin::units;
 use ottla_client::admin::NewTopic;
@@ -10,6 +11,7 @@ use super::propagation::settle;
 use super::topic::Topic;
 use super::topics::Usage;
 use crate::failure::Failure;
+use crate::fingerprint::Fingerprint;
 use crate::ui::cell::Cell;
 use crate::ui::form::{Field, Form};
 use crate::ui::page::{Page, TOPICS};
@@ -112,6 +114,11 @@ pub async fn grow(visit: &Visit) -> Outcome {
     let topic = Topic::find(visit).await?;
     let (now, back) = (topic.known().partitions.len(), topic.url("/partitions"));
     let change = async {
+        if visit.session().internal_topics(&topic.metadata).await.contains(topic.known()) {
+            return Err(Failure::invalid(format!(
+                "This is an internal topic. Adding partitions {GROWTH_LOSS}."
+            )));
+        }
         let count: i32 = visit.params.required_number("count", "The number of partitions")?;
         if i64::from(count) <= now as i64 {
             return Err(Failure::invalid(format!(
@@ -158,6 +165,7 @@ pub async fn delete(visit: &Visit) -> Outcome {
     };
     let form = Form::new(visit, "Delete topic", topic.url(""))
         .dangerous()
+        .hidden("basis", Fingerprint::basis(visit, topic.known().id)?)
         .text(warning)
         .fact("Topic", Cell::code(&topic.name))
         .fact("Records", Cell::count(usage.records(topic.known())))

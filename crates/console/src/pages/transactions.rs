@@ -8,6 +8,7 @@ use ottla_admin::units;
 use ottla_admin::utc::Timestamp;
 use ottla_client::admin::{TransactionDescription, TransactionFilter};
 
+use crate::fingerprint::Fingerprint;
 use crate::ui::blocks::{Empty, Figures};
 use crate::ui::cell::{Cell, Tone};
 use crate::ui::form::Form;
@@ -113,6 +114,7 @@ pub async fn abort(visit: &Visit) -> Outcome {
     };
     let form = Form::new(visit, "Abort and fence", url(id, ""))
         .dangerous()
+        .hidden("basis", Fingerprint::basis(visit, (transaction.producer_id, transaction.producer_epoch))?)
         .text("This aborts the open transaction and fences its producer, which must then be restarted.")
         .fact("Transactional id", Cell::code(id))
         .fact("State", state(&transaction.transaction_state))

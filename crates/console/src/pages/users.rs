@@ -73,7 +73,13 @@ pub async fn set(visit: &Visit) -> Outcome {
         let mechanism = mechanism(visit)?;
         visit.admin().set_scram_credential(user, mechanism, password, ITERATIONS).await?;
         settle(visit, || iterations(visit, user, mechanism), |now| now == Some(ITERATIONS)).await;
-        Reply::done("/users", format!("Set the password of {user}."))
+        let mut notice = format!("Set the password of {user}.");
+        for other in ScramMechanism::ALL.into_iter().filter(|it| *it != mechanism) {
+            if matches!(iterations(visit, user, other).await, Ok(Some(_))) {
+                notice += &format!(" The one for {} is unchanged, and still works.", other.name());
+            }
+        }
+        Reply::done("/users", notice)
     };
     form.submit(Page::under(USERS, "Set a password"), change).await
 }

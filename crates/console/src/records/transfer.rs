@@ -3,9 +3,14 @@
 //! Both read all selected records first. If those exceed a limit, nothing is exported or copied, so a result is never
 //! silently incomplete.
 
+use std::collections::BTreeSet;
+
 use axum::http::StatusCode;
+use ottla_admin::delivery::Timing;
 use ottla_admin::units;
+use ottla_admin::utc::Timestamp;
 use ottla_client::{ConsumerRecord, Header, Record};
+use ottla_model::Millis;
 
 use super::browse::download;
 use super::excerpt::{Entry, HEADERS_MAX};
@@ -15,6 +20,8 @@ use super::query::{Cursor, Origin, Query, format_cursor};
 use super::scan::{self, Budget, Limit};
 use super::withheld;
 use crate::failure::Failure;
+use crate::fingerprint::Fingerprint;
+use crate::pages::delivery;
 use crate::pages::topic::Topic;
 use crate::ui::blocks::Notice;
 use crate::ui::cell::{Cell, Tone};
@@ -149,14 +156,19 @@ pub async fn copy(visit: &Visit) -> Outcome {
         let target = Topic::named(visit, params.required("target", "Target topic")?).await?;
         let _permit = visit.console.transfers.acquire(&visit.party()).await;
         let found = read(visit, &topic).await?;
+        let places = BTreeSet::from_iter(found.records.iter().map(|it| (it.partition, it.offset)));
+        let basis = Fingerprint::basis(visit, (topic.known().id, target.known().id, places))?;
         check_copy(visit, &found, &target)?;
         let count = units::plural(found.records.len(), "record");
         if !visit.is_confirmed() {
             let page =
                 withheld::note(visit, &Query::parse(params, &topic)?, topic.subpage("Copy records")).await;
+            let warnings = copy_warnings(visit, &found, &topic, &target).await;
+            let page = warnings.into_iter().fold(page, |page, text| page.with(Notice::new(Tone::Warn, text)));
             // The cursor keeps "newest" from moving on before the confirmation.
             return Form::review(visit, "Copy records", topic.url(""))
                 .hidden("cursor", format_cursor(&found.start))
+                .hidden("basis", basis)
                 .hidden("count", found.records.len())
                 .text("Consumers of the target topic will receive these records. Produced records cannot be taken back.")
                 .fact("Records", Cell::count(found.records.len() as i64))
@@ -189,6 +201,32 @@ fn check_copy(visit: &Visit, found: &Selected, target: &Topic) -> Result<(), Fai
         }
     }
     Ok(())
+}
+
+/// Describes what the target's configs would do to the copies, as far as this user may read them.
+async fn copy_warnings(visit: &Visit, found: &Selected, source: &Topic, target: &Topic) -> Vec<String> {
+    let configs = visit.admin().describe_configs(&target.resource()).await.unwrap_or_default();
+    let config = |name| {
+        configs.iter().find(|it| it.name == name).and_then(|it| it.value.as_deref()).unwrap_or_default()
+    };
+    let keeps_times =
+        !visit.params.has("new-timestamps") && config("message.timestamp.type") != "LogAppendTime";
+    let retention_ms = config("retention.ms").parse::<i64>().ok();
+    let retention_ms = retention_ms.filter(|ms| *ms >= 0 && config("cleanup.policy").contains("delete"));
+    let (from, to) =
+        (delivery::timing(visit, &source.name).await, delivery::timing(visit, &target.name).await);
+    let (now, mut expired, mut early) = (Millis(Timestamp::now().0), 0, 0);
+    let due = |timing: Timing, time| timing.due(time).map_or(now, |due| due.max(now));
+    for record in &found.records {
+        let time = if keeps_times && record.timestamp.0 >= 0 { record.timestamp } else { now };
+        expired += usize::from(retention_ms.is_some_and(|ms| now.0 - time.0 > ms));
+        early += usize::from(due(to, time) < due(from, record.timestamp));
+    }
+    let [expired, early] = [expired, early].map(|count| (count > 0).then(|| units::plural(count, "record")));
+    let expired = expired
+        .map(|it| format!("The target's retention can soon delete {it}, unless you use the current time."));
+    let early = early.map(|it| format!("The target's consumers will get {it} before the due time."));
+    expired.into_iter().chain(early).collect()
 }
 
 async fn send(visit: &Visit, found: &Selected, target: &Topic) -> Result<(), Failure> {

@@ -244,8 +244,8 @@ impl Page {
     /// Returns the partition and offset of each record.
     pub fn records(&self) -> Vec<(i32, i64)> {
         let place = |line: String| {
-            let words: Vec<_> = line.split(' ').collect();
-            (words[3].parse().unwrap(), words[5].parse().unwrap())
+            let words: Vec<_> = line.split(' ').skip_while(|word| *word != "partition").collect();
+            (words[1].parse().unwrap(), words[3].parse().unwrap())
         };
         self.elements("<summary>", "</summary>").into_iter().map(place).collect()
     }

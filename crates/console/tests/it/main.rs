@@ -8,6 +8,7 @@ mod limits;
 mod load;
 mod operations;
 mod records;
+mod reviews;
 mod schemas;
 mod scrub;
 mod security;

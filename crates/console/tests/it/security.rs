@@ -457,3 +457,35 @@ async fn list_shows_a_new_entry_when_the_broker_applies_it_late() {
         assert_eq!(stale.hits(), 2, "{path}");
     }
 }
+
+#[tokio::test]
+async fn open_session_of_a_deleted_user_changes_nothing() {
+    let (world, mut browser) = secured(|_| {}).await;
+    let mut root = world.console(|config| config.identity = Identity::Shared);
+    let user = |mechanism| [("user", "eve"), ("mechanism", mechanism), ("password", "p"), ("repeated", "p")];
+    root.fill("/users/set", &user("SCRAM-SHA-256")).await;
+    root.fill("/users/set", &user("SCRAM-SHA-512")).await.shows(200, "SCRAM-SHA-256 is unchanged");
+    browser.fill("/login", &user("SCRAM-SHA-512")).await;
+    let form = browser.get("/users/set").await;
+    form.shows(200, "Set a password");
+    root.fill("/users/delete?user=eve&mechanism=SCRAM-SHA-512", &[]).await.shows(200, "Deleted");
+    browser.submit(&form, &user("SCRAM-SHA-512")).await.shows(200, "Log in");
+}
+
+#[tokio::test]
+async fn denial_that_matches_nothing_needs_a_confirmation() {
+    let (world, _) = secured(|_| {}).await;
+    let mut root = world.console(|config| config.identity = Identity::Shared);
+    let fixed = [("permission", "DENY"), ("type", "TOPIC"), ("pattern", "LITERAL"), ("operation", "READ")];
+    for (principal, resource, host, warning) in [
+        ("user:eve", "t", "*", "matches no user"),
+        ("User:eve", "t*", "*", "is no wildcard"),
+        ("User:eve", "*", "localhost", "write an IP address"),
+        ("User:eve", "*", "::1", "write 0:0:0:0:0:0:0:1"),
+    ] {
+        let fields =
+            [&fixed[..], &[("principal", principal), ("resource", resource), ("host", host)]].concat();
+        let review = root.fill("/acls/add", &fields).await;
+        root.submit(review.shows(200, warning), &[]).await.shows(200, "Added 1 ACL.");
+    }
+}
