@@ -10,6 +10,7 @@ mod table;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_admin::login::{CallerAddresses, Identity, with_defaults};
 use ottla_auth::acl::Operation;
@@ -20,6 +21,7 @@ use ottla_schemas::limits::SUBJECT_BYTES_MAX;
 use ottla_schemas::store::{Code, StoreError, Subject};
 
 use self::logins::{Login, Logins};
+pub use self::logins::{VERIFIED_FOR, VERIFIED_IN_OUTAGE_FOR};
 pub use self::producers::Lease;
 pub use self::sessions::Session;
 use self::sessions::Sessions;
@@ -100,8 +102,8 @@ impl Gate {
         Self { logins: Logins::new(client.clone(), service), sessions: Sessions::new(client), config }
     }
 
-    /// Checks where a request comes from, and its credentials.
-    pub async fn admit(&self, call: &Call) -> Result<Caller, ApiError> {
+    /// Checks where a request comes from, and its credentials, unless they were accepted within `verified_for`.
+    pub async fn admit(&self, call: &Call, verified_for: Duration) -> Result<Caller, ApiError> {
         let (headers, is_local) = (&call.headers, self.config.is_local());
         let host = own_host(headers, &[]);
         if is_local && host.is_none() {
@@ -116,7 +118,7 @@ impl Gate {
         let trust = match &self.config.identity {
             Identity::Login(mechanisms) => {
                 let header = header_text(headers, "authorization");
-                Trust::User(self.logins.verify(header, call.address, mechanisms).await?)
+                Trust::User(self.logins.verify(header, call.address, mechanisms, verified_for).await?)
             }
             Identity::Shared if is_nearby || self.config.allows_anonymous => Trust::Trusted,
             Identity::Shared => Trust::Untrusted,

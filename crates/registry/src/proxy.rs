@@ -17,7 +17,7 @@ use ottla_http::{FairQueue, Handler, Method, Party, Peer, Request, Response, Sta
 use self::fetch::Fetch;
 use self::metadata::Topic;
 use self::terms::{BINARY, Embedding, JSON};
-use crate::access::{AccessConfig, Caller, Gate};
+use crate::access::{AccessConfig, Caller, Gate, VERIFIED_FOR};
 use crate::call::{self, Call, Offload, REQUEST_TIMEOUT, UNSENT_BYTES_MAX, json_body};
 use crate::error::{ApiError, FORBIDDEN};
 
@@ -51,7 +51,7 @@ impl Proxy {
             if call.method != Method::POST {
                 call.discard_body();
             }
-            let caller = self.gate.admit(&call).await?;
+            let caller = self.gate.admit(&call, VERIFIED_FOR).await?;
             party = caller.party();
             self.serve(&call, &caller).await
         };

@@ -28,7 +28,7 @@ use self::queries::Query;
 use self::reply::{Reply, changes_schema};
 use self::routes::Route;
 use self::work::{Work, quick_budget};
-use crate::access::{AccessConfig, Caller, Gate};
+use crate::access::{AccessConfig, Caller, Gate, VERIFIED_FOR, VERIFIED_IN_OUTAGE_FOR};
 use crate::call::{self, Call, REQUEST_TIMEOUT, UNSENT_BYTES_MAX, json_body};
 use crate::error::{ApiError, TIMED_OUT, UNAVAILABLE};
 use crate::topic::SchemaTopic;
@@ -87,7 +87,8 @@ impl Registry {
         let mut party = Party::from(Peer::address_of(request.extensions()));
         let served = async {
             let call = Call::of(request).await?;
-            let caller = self.0.gate.admit(&call).await?;
+            let verified_for = if self.0.topic.is_failing() { VERIFIED_IN_OUTAGE_FOR } else { VERIFIED_FOR };
+            let caller = self.0.gate.admit(&call, verified_for).await?;
             party = caller.party();
             content_type = call.negotiate(&MEDIA_TYPES[..3])?;
             let given = call.content_type();

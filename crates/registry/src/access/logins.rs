@@ -20,7 +20,9 @@ use super::table::{self, Entry};
 use crate::error::{ApiError, UNAUTHENTICATED, UNAVAILABLE};
 
 /// The time for which credentials count as verified. A changed password or an expired token works for this long.
-const VERIFIED_FOR: Duration = Duration::from_secs(30);
+pub const VERIFIED_FOR: Duration = Duration::from_secs(30);
+/// The same for a registry that cannot read its topic. It then changes nothing, and the brokers may verify no login.
+pub const VERIFIED_IN_OUTAGE_FOR: Duration = Duration::from_secs(3600);
 /// The most credentials that are remembered.
 const VERIFIED_MAX: usize = 10_000;
 /// The most first logins in progress, and the most repeated ones. Others wait.
@@ -98,12 +100,13 @@ impl Logins {
         header: &str,
         address: IpAddr,
         offered: &[&'static str],
+        verified_for: Duration,
     ) -> Result<Login, ApiError> {
         let missing =
             || ApiError::new(UNAUTHENTICATED, "Log in with your Kafka credentials, by HTTP Basic or Bearer");
         let mut login = Login::parse(header).ok_or_else(missing)?;
         let remembered = |digest| self.verified.lock().get(&digest).map(|it| (it.value, it.at));
-        let is_fresh = |(_, at): &(&str, Instant)| at.elapsed() < VERIFIED_FOR;
+        let is_fresh = |(_, at): &(&str, Instant)| at.elapsed() < verified_for;
         let known = remembered(login.digest);
         let _place = match known {
             None => (Some(self.first_logins.acquire(address, login.user()).await), None),

@@ -33,6 +33,8 @@ const BATCH_BYTES_MAX: usize = 128 << 20;
 const INLINE_BYTES_MAX: usize = 16 << 10;
 /// The most unreadable records that are logged.
 const WARNINGS_MAX: usize = 20;
+/// The most ids that are left out, because deleted records may have given them.
+const SKIPPED_IDS_MAX: i64 = 100_000_000;
 /// The age from which a barrier's writer has finished, whatever the difference between the clocks.
 const SETTLED_AGE: Duration = Duration::from_secs(600);
 
@@ -162,7 +164,15 @@ impl Reader {
             }
             self.epoch = epoch;
         }
-        self.has_read = true;
+        if !std::mem::replace(&mut self.has_read, true) && position > Offset::ZERO {
+            let deleted = position.0.min(SKIPPED_IDS_MAX) as i32;
+            Arc::make_mut(&mut self.state.catalog).deleted_records = deleted;
+            error!(
+                "the records of the topic {} before offset {position} were deleted: restore or import any schemas that \
+                 are missing. New schemas get ids above {deleted}",
+                self.partition.topic
+            );
+        }
         if position > end {
             return Err(Error::invalid(format!(
                 "it now ends at offset {end}, and was read up to {position}"

@@ -158,3 +158,19 @@ async fn other_sites_in_a_local_browser_reach_nothing() {
     api.with("host", "rebound.test:8081").fails(421, "GET /subjects", "").await;
     api.with("origin", "http://other.test").fails(40301, "POST /subjects/s/versions", schema("x")).await;
 }
+
+#[tokio::test]
+async fn known_user_still_reads_long_after_the_cluster_has_stopped() {
+    let broker = TestBroker::builder().user("alice", "a").start().await;
+    let client = client_config(&broker).with("default.api.timeout.ms", 3000).unwrap();
+    let api = start_with(AccessConfig { identity: Identity::Login(MECHANISMS.into()), ..local(client) });
+    let alice = as_user(&api, "alice:a");
+    alice.register("s", schema("x")).await;
+    drop(broker);
+    alice.fails(50002, "GET /schemas/ids/2", "").await;
+    tokio::time::pause();
+    tokio::time::advance(std::time::Duration::from_secs(600)).await;
+    tokio::time::resume();
+    assert_eq!(alice.get("/schemas/ids/1").await, schema("x"));
+    as_user(&api, "alice:other").fails(50301, "GET /schemas/ids/1", "").await;
+}

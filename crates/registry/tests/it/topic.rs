@@ -184,3 +184,16 @@ async fn instance_follows_a_topic_that_is_deleted_and_created_again() {
     assert_eq!(api.register("d", schema("d")).await, 4);
     assert_eq!(api.get("/subjects").await, json!(["a", "b", "c", "d"]));
 }
+
+#[tokio::test]
+async fn ids_of_deleted_records_are_not_given_again() {
+    let broker = TestBroker::start().await;
+    let old = start(&broker);
+    assert_eq!((old.register("a", schema("a")).await, old.register("b", schema("b")).await), (1, 2));
+    let policy = |value: &str| [("cleanup.policy".to_owned(), ConfigChange::Set(value.into()))];
+    admin(&broker).alter_configs(&resource(), &policy("delete")).await.unwrap();
+    admin(&broker).delete_records(&TopicPartition::new("_schemas", 0), None).await.unwrap();
+    admin(&broker).alter_configs(&resource(), &policy("compact")).await.unwrap();
+    assert_eq!(start(&broker).register("c", schema("c")).await, 4);
+    assert_eq!((old.register("d", schema("d")).await, old.get("/schemas/ids/1").await), (5, schema("a")));
+}

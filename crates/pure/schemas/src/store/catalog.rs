@@ -36,6 +36,8 @@ pub struct Catalog {
     spellings: OrdMap<Key, Vec<Bytes>>,
     /// The level that applies if the topic has none.
     pub(super) default_level: Level,
+    /// The log start offset of the topic. Each record before it may have given an id.
+    pub deleted_records: i32,
     pub(super) parsed: Arc<Mutex<ParsedCache>>,
 }
 
@@ -132,6 +134,7 @@ impl Catalog {
             Default::default();
         let parsed = Arc::new(Mutex::new(Cache::new(PARSED_BYTES_MAX)));
         Self {
+            deleted_records: 0,
             subjects,
             contexts,
             guids,

@@ -286,6 +286,7 @@ impl Catalog {
         let reason = match imported {
             None => {
                 return highest
+                    .max(self.deleted_records)
                     .checked_add(1)
                     .ok_or_else(|| StoreError::not_permitted("The context has no ids left"));
             }
