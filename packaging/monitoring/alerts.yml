@@ -103,6 +103,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} gets the records of {{ $labels.topic }}-{{ $labels.partition }} late, because too many wait for separate times."
+      - alert: OttlaDeadLettersLost
+        expr: increase(ottla_dead_letters_total{result!="written"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Dead letters on {{ $labels.instance }} are {{ $labels.result }}. Its log names the group and the cause."
       - alert: OttlaTransactionHanging
         expr: ottla_transaction_open_seconds_max > 1200
         for: 1m

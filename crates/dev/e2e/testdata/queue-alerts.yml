@@ -1,4 +1,4 @@
-# A test for `promtool test rules`: a partition that is mostly blocked raises an alert, and records that are not due raise none.
+# A test for `promtool test rules`: a mostly blocked partition and a lost dead letter raise alerts, and records that are not due raise none.
 rule_files: [../../../../packaging/monitoring/alerts.yml]
 evaluation_interval: 1m
 tests:
@@ -8,7 +8,14 @@ tests:
       - {series: 'kafka_consumergroup_lag_sum{job="ottla",consumergroup="g",topic="t"}', values: 5000x20}
       - {series: 'kafka_consumergroup_lag_sum{job="ottla",consumergroup="g",topic="plain"}', values: 5000x20}
       - {series: 'ottla_delivery_pending_records{job="ottla",topic="t",partition="0"}', values: 5000x20}
+      - {series: 'ottla_dead_letters_total{instance="a",result="written"}', values: 0+1x20}
+      - {series: 'ottla_dead_letters_total{instance="a",result="lost"}', values: 0x4 1x15}
     alert_rule_test:
+      - eval_time: 6m
+        alertname: OttlaDeadLettersLost
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, result: lost}
+            exp_annotations: {summary: "Dead letters on a are lost. Its log names the group and the cause."}
       - {eval_time: 9m, alertname: OttlaShareGroupBlocked}
       - eval_time: 13m
         alertname: OttlaShareGroupBlocked

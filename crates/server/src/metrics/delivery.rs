@@ -1,4 +1,4 @@
-//! The series of waiting records, in the partitions that a broker leads. Other topics and groups have none.
+//! The series of dead letters and of waiting records, in the partitions that a broker leads.
 
 use futures_util::future::join_all;
 use ottla_http::metrics::{Labels, Page};
@@ -14,6 +14,14 @@ const GROUP_ID_BYTES_MAX: usize = 4 << 20;
 
 /// Writes the series. Blocks.
 pub fn write(page: &mut Page, broker: &Broker) {
+    let letters =
+        broker.share_leader.dead_letter_counts().map(|(result, count)| (Labels::of("result", result), count));
+    page.counter(
+        "ottla_dead_letters_total",
+        "Records that share groups with a dead-letter topic have given up.",
+    )
+    .samples(letters.iter().map(|(labels, count)| (labels, *count)));
+
     let table = broker.partitions.table();
     let timed = table.partitions().filter(|it| it.timing() != Timing::Immediate && it.leadership().leads);
     let pending = Vec::from_iter(timed.filter_map(|handle| {

@@ -2,11 +2,13 @@
 //! format.
 //!
 //! A failure that can pass is retried for as long as the share-partition is loaded, so a dead letter may be written
-//! twice but is not lost. If the topic is misconfigured or rejects the records, they are archived without dead letters.
+//! twice but is not lost. If the topic is misconfigured, the records are archived without dead letters. If it rejects a
+//! batch, the letters are written one by one, so that only the rejected one loses its original, or else is given up.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +16,7 @@ use ottla_commit_log::{ReadError, ReadLimit};
 use ottla_delivery::{Cause, DeadLetters};
 use ottla_metadata::configs::TopicKey;
 use ottla_metadata::{MetadataImage, broker_key, topic_key};
-use ottla_model::{Backoff, ErrorCode, Offset};
+use ottla_model::{Backoff, ErrorCode, Offset, Uuid};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_record::{Batch, BatchBuilder, HEADER_BYTES, Headers, Record, RecordIter};
 use ottla_rpc::RpcNetwork;
@@ -29,6 +31,8 @@ use crate::broker::peers::{DEAD_LETTERS, PeerClient};
 use crate::broker::producer::Destination;
 
 const TOPIC_ENABLE: TopicKey<bool> = topic_key!("errors.deadletterqueue.group.enable");
+/// The error of a mirror topic. Consumers may move to its cluster before it is stopped.
+const READ_ONLY: ErrorCode = ErrorCode::PolicyViolation;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), PAUSE_MAX);
 /// The size at which a batch of dead letters is complete, if the topic allows more.
@@ -45,6 +49,31 @@ pub struct DeadLetterWriter {
     broker: Arc<BrokerContext>,
     partitions: Arc<Partitions>,
     client: PeerClient,
+    written: AtomicU64,
+    /// The letters that lack the original key and value, although their group copies those.
+    incomplete: AtomicU64,
+    lost: AtomicU64,
+}
+
+/// How much the next write contains.
+#[derive(Clone, Copy, PartialEq)]
+enum Attempt {
+    Batch,
+    Single,
+    OnlyHeaders,
+}
+
+/// What a dead-letter topic accepts.
+struct Rules {
+    bytes_max: usize,
+    needs_keys: bool,
+}
+
+/// Returns whether a topic is meant for dead letters.
+pub fn takes_dead_letters(broker: &BrokerContext, topic: Uuid) -> bool {
+    let image = broker.image();
+    let own = image.topics.by_id(topic).map(|it| image.configs.topic(&it.name));
+    own.is_some_and(|own| broker.layers_of(&image).of_topic(&own).get(TOPIC_ENABLE))
 }
 
 /// The offset, the delivery count and the cause of one dead letter.
@@ -67,7 +96,13 @@ impl From<ErrorCode> for Failure {
 impl DeadLetterWriter {
     pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, partitions: Arc<Partitions>) -> Self {
         let client = PeerClient::for_purpose(&broker, network, DEAD_LETTERS);
-        Self { broker, partitions, client }
+        let (written, incomplete, lost) = Default::default();
+        Self { broker, partitions, client, written, incomplete, lost }
+    }
+
+    pub fn counts(&self) -> [(&'static str, u64); 3] {
+        [("written", &self.written), ("incomplete", &self.incomplete), ("lost", &self.lost)]
+            .map(|(result, count)| (result, count.load(Relaxed)))
     }
 
     /// Returns when the dead letters are replicated, or cannot be written at all.
@@ -77,15 +112,23 @@ impl DeadLetterWriter {
             unwritten
                 .extend((offsets.start.0..offsets.end.0).map(|at| (Offset(at), *delivery_count, *cause)));
         }
-        let mut pauses = BACKOFF.pauses();
+        let (mut pauses, mut attempt) = (BACKOFF.pauses(), Attempt::Batch);
         // The configs are read for each attempt, so an administrator can end the retries by changing them.
         while let Some(&(offset, ..)) = unwritten.front()
             && let Some(topic) = &group.config().dead_letter_topic
         {
-            let (group_id, partition, count) = (&group.id, &source.name, unwritten.len());
-            match self.write_batch(group, topic, source, &unwritten).await {
-                Ok(written) => drop(unwritten.drain(..written)),
-                Err(Failure::Code(error)) if error.is_retriable() => {
+            let (group_id, partition) = (&group.id, &source.name);
+            let count = if attempt == Attempt::Batch { unwritten.len() } else { 1 };
+            let letters = &unwritten.make_contiguous()[..count];
+            let done = match self.write_batch(group, topic, source, letters, attempt).await {
+                Ok(written) => written,
+                Err(Failure::Code(
+                    ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord,
+                )) if attempt != Attempt::OnlyHeaders => {
+                    attempt = if count > 1 { Attempt::Single } else { Attempt::OnlyHeaders };
+                    continue;
+                }
+                Err(Failure::Code(error)) if error.is_retriable() || error == READ_ONLY => {
                     let pause = pauses.after_failure();
                     if pause == PAUSE_MAX {
                         warn!(
@@ -94,13 +137,20 @@ impl DeadLetterWriter {
                         );
                     }
                     sleep(pause).await;
+                    continue;
                 }
                 Err(reason) => {
-                    return warn!(
+                    warn!(
                         group = group_id.as_str(), %partition, %offset, count, topic, %reason,
                         "archiving records without dead letters"
                     );
+                    self.lost.fetch_add(count as u64, Relaxed);
+                    count
                 }
+            };
+            unwritten.drain(..done);
+            if attempt == Attempt::OnlyHeaders {
+                attempt = Attempt::Single;
             }
         }
     }
@@ -111,27 +161,46 @@ impl DeadLetterWriter {
         group: &Group,
         topic: &str,
         source: &PartitionHandle,
-        letters: &VecDeque<Letter>,
+        letters: &[Letter],
+        attempt: Attempt,
     ) -> Result<usize, Failure> {
+        if *topic == *source.name.topic {
+            return Err(Failure::Misconfigured("the group consumes its own dead-letter topic"));
+        }
         let image = Arc::clone(&self.broker.image());
-        let Some((destination, bytes_max)) = self.destination(&image, topic, source.name.partition)? else {
-            return Err(self.create(topic).await.into());
+        let Some((destination, rules)) = self.destination(&image, topic, source.name.partition)? else {
+            return Err(match self.create(topic).await {
+                ErrorCode::PolicyViolation => Failure::Misconfigured("a topic policy rejects its creation"),
+                error => error.into(),
+            });
         };
-        let originals = group.config().copies_dead_letters.then(|| Originals { source, batch: None });
-        let batch = loops::run_long_here(|| build_batch(&group.id, source, letters, originals, bytes_max))?;
+        let is_copying = group.config().copies_dead_letters;
+        let originals =
+            (is_copying && attempt != Attempt::OnlyHeaders).then(|| Originals { source, batch: None });
+        let (batch, copied) =
+            loops::run_long_here(|| build_batch(&group.id, source, letters, originals, &rules))?;
         let count = batch.record_count() as usize;
         destination.produce(&self.client, &self.partitions, batch.build()).await?;
+        let incomplete = if is_copying { count - copied } else { 0 };
+        if incomplete > 0 {
+            warn!(
+                group = group.id.as_str(), partition = %source.name, count = incomplete, topic,
+                "dead letters lack their original records, which are too large for the topic or cannot be read"
+            );
+        }
+        self.incomplete.fetch_add(incomplete as u64, Relaxed);
+        self.written.fetch_add((count - incomplete) as u64, Relaxed);
         Ok(count)
     }
 
-    /// Checks that the group may use `topic`, and returns the partition for `source` and its `max.message.bytes`.
+    /// Checks that the group may use `topic`, and returns the partition for `source` and its rules.
     /// Returns `None` if the topic must be created.
     fn destination(
         &self,
         image: &MetadataImage,
         topic: &str,
         source: i32,
-    ) -> Result<Option<(Destination, usize)>, Failure> {
+    ) -> Result<Option<(Destination, Rules)>, Failure> {
         let (layers, own) = (self.broker.layers_of(image), image.configs.topic(topic));
         let prefix = layers.get(broker_key!("errors.deadletterqueue.topic.name.prefix"));
         if topic.starts_with("__") || !topic.starts_with(&prefix) {
@@ -149,7 +218,8 @@ impl DeadLetterWriter {
         }
         let index = source % (known.partitions.len() as i32).max(1);
         let bytes_max = configs.get(topic_key!("max.message.bytes")) as usize;
-        Ok(Some((Destination::new(known, index)?, bytes_max)))
+        let needs_keys = configs.get(topic_key!("cleanup.policy")).iter().any(|it| it == "compact");
+        Ok(Some((Destination::new(known, index)?, Rules { bytes_max, needs_keys })))
     }
 
     /// Requests the topic from the controller. Returns a retriable error unless the controller has rejected it.
@@ -177,14 +247,15 @@ impl DeadLetterWriter {
 }
 
 /// Builds a batch of the first letters, at least one. A letter that would exceed `bytes_max` with the original key and
-/// value has only its headers.
+/// value has only its headers. Also returns the number of letters that have their original.
 fn build_batch(
     group_id: &str,
     source: &PartitionHandle,
-    letters: &VecDeque<Letter>,
+    letters: &[Letter],
     mut originals: Option<Originals<'_>>,
-    bytes_max: usize,
-) -> Result<BatchBuilder, ErrorCode> {
+    &Rules { bytes_max, needs_keys }: &Rules,
+) -> Result<(BatchBuilder, usize), ErrorCode> {
+    let mut copies = 0;
     let (mut batch, now, partition) =
         (BatchBuilder::default(), clock::now(), source.name.partition.to_string());
     for &(offset, delivery_count, cause) in letters {
@@ -219,10 +290,12 @@ fn build_batch(
         }
         let headers: Headers =
             fields.iter().map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))).collect();
+        copies += usize::from(original.is_some());
         let (key, value) = original.map_or((None, None), |it| (it.key, it.value));
+        let key = key.or_else(|| needs_keys.then(|| format!("{}-{offset}", source.name).into()));
         batch.append_with_headers(now, key.as_deref(), value.as_deref(), headers.view());
     }
-    Ok(batch)
+    Ok((batch, copies))
 }
 
 /// Reads the original records at ascending offsets.

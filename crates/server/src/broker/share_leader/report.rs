@@ -1,4 +1,4 @@
-//! The waiting records of share-partitions, for DescribeDelivery and the metrics.
+//! The waiting records and the dead letters of share-partitions, for DescribeDelivery and the metrics.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,6 +17,11 @@ use super::kept_pauses::ShareKey;
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ShareLeader {
+    /// Returns the number of dead letters by their result.
+    pub fn dead_letter_counts(&self) -> [(&'static str, u64); 3] {
+        self.services.dead_letters.counts()
+    }
+
     /// Returns the configs of a group, which need not have a session here.
     pub fn config_of(&self, group_id: &str) -> DeliveryConfig {
         GroupConfig::read(&self.broker, &self.broker.image(), group_id).delivery

@@ -2,10 +2,12 @@
 
 use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::api::create_topics::{CreatableTopicConfig, CreateTopicsRequest};
+use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use ottla_record::Record;
 
-use super::{ACCEPT, CONFIGS, REJECT, RELEASE, Topic, records_of};
+use super::{ACCEPT, CONFIGS, REJECT, RELEASE, Topic, records_of, resource};
 use crate::cluster::within;
+use crate::metrics::{scrape, value};
 use crate::node::{Client, TestNode};
 use crate::quorum::create;
 use crate::transaction_requests::{FETCH_BY_NAME, fetch_committed};
@@ -164,4 +166,33 @@ async fn records_are_archived_without_letters_if_the_topic_is_not_meant_for_them
         }
         node.running.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letter_that_its_topic_rejects_affects_no_other_and_every_result_is_counted() {
+    let configs =
+        "message.max.bytes=5000000\nerrors.deadletterqueue.topic.name.prefix=\nhttp.listener=127.0.0.1:0\n";
+    let (node, mut topic) = Topic::start(1, configs).await;
+    let configs = [ENABLE, ("segment.bytes", "1048576"), ("cleanup.policy", "compact")];
+    topic.client.send(&create_with("dlq.a", 1, &configs), 7).await;
+    topic.configure_group(&[(TOPIC_NAME, "dlq.a"), COPY]).await;
+    let mut member = topic.member(&node.running, "a").await;
+    for (offset, bytes) in (0..).zip([5, 1_500_000, 5, 5]) {
+        topic.produce_to(0, offset..offset + 1, bytes, Millis(1)).await;
+        member.fetch().await;
+    }
+    member.acknowledge((0, 2), &[REJECT]).await;
+    let letters = Vec::from_iter(read(&mut topic.client, "dlq.a", 0, 3).await.iter().map(describe));
+    let contents = Vec::from_iter(letters.iter().map(|it| it.split_once(" topic=").unwrap().0));
+    assert_eq!(contents, [r#"Some("0") Some(5)"#, r#"Some("t-0-1") None"#, r#"Some("2") Some(5)"#]);
+
+    let resources = vec![resource(2, "t", &[(ENABLE.0, 0, Some(ENABLE.1))])];
+    topic.client.send(&IncrementalAlterConfigsRequest { resources, validate_only: false }, 1).await;
+    topic.configure_group(&[(TOPIC_NAME, "t")]).await;
+    member.acknowledge((3, 3), &[REJECT]).await;
+    topic.await_complete(4).await;
+    let page = scrape(&node.running).await;
+    let count = |result| value(&page, &format!(r#"ottla_dead_letters_total{{result="{result}"}}"#));
+    assert_eq!(["written", "incomplete", "lost"].map(count), [2.0, 1.0, 1.0]);
+    node.running.stop().await;
 }

@@ -34,6 +34,7 @@ use crate::broker::partition::{
     LogWait, PartitionHandle, ShardSet, TopicRef, TransactionalRequest, VerificationMode,
 };
 use crate::broker::schemas::{Allowance, Attempt, NotValid};
+use crate::broker::share_leader::takes_dead_letters;
 use crate::counters::ConnectionMeter;
 use crate::roles::Capacity;
 use ottla_runtime::clock;
@@ -240,6 +241,13 @@ enum Pushed {
 impl PendingProduce<'_> {
     /// Checks that the sender may write to a topic, before anything can reveal whether it exists.
     fn authorize(&self, topic: &TopicProduceData) -> Result<(), ErrorCode> {
+        // The leader of a share-partition needs no right if it also leads the dead-letter topic.
+        if schemas::is_dead_letter(self.broker, &self.context)
+            && takes_dead_letters(&self.broker.context, topic.topic_id)
+            && self.context.api_version >= TOPIC_ID_VERSION
+        {
+            return Ok(());
+        }
         let access = Access::new(self.broker, &self.context);
         match self.context.api_version {
             TOPIC_ID_VERSION.. => access.check_topic_id(self.broker, Operation::Write, topic.topic_id),
