@@ -173,7 +173,10 @@ impl Preview {
                     Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => continue,
                     offsets => offsets?,
                 };
-                let is_past = offsets.iter().any(|(of, it)| ends.get(of).is_some_and(|end| it.offset > *end));
+                // A share group may be anywhere past its start offset.
+                let is_past = offsets
+                    .iter()
+                    .any(|(of, it)| ends.get(of).is_some_and(|end| group.is_share || it.offset > *end));
                 blocking.extend(is_past.then_some(id));
             }
         }

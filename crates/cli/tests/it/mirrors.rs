@@ -3,6 +3,7 @@
 mod deletions;
 mod failover;
 mod offsets;
+mod tiers;
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -117,6 +117,18 @@ async fn confirm_cuts(admin: &Admin, plan: &StartPlan, consent: &Consent, format
             Format::Json => table.write(&mut std::io::stderr(), "")?,
         }
     }
+    let emptied = Vec::from_iter(
+        cuts.iter()
+            .filter(|cut| cut.kept.end == cut.log.start && cut.count() > 0)
+            .map(|cut| cut.of.to_string()),
+    );
+    if !emptied.is_empty() {
+        warning!(
+            "all records of {} are deleted, also in the tier, before the source's are copied: the logs have nothing in \
+             common, or differ in tiered or compacted records",
+            some_of(emptied)
+        );
+    }
     if !compacted.is_empty() {
         let names = some_of(compacted);
         warning!(

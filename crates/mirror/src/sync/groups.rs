@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join};
 use ottla_admin::reach::Coordinated;
-use ottla_client::admin::GroupListing;
+use ottla_client::admin::{ConfigResourceType, GroupListing, Resource};
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Error, Target};
 use ottla_mirroring::patterns::Selection;
@@ -138,7 +138,12 @@ impl SourceGroups<'_> {
                 match self.admin.client().within(timeout, "reading offsets", read).await {
                     Ok(offsets) if offsets.is_empty() && !group.exists => return,
                     Ok(offsets) => {
-                        return drop(self.snapshot.lock().groups.insert(id, Group { offsets, ..group }));
+                        let missing_configs = match group.is_share && self.is_verifying {
+                            true => self.missing_configs(&id).await,
+                            false => Vec::new(),
+                        };
+                        let group = Group { offsets, missing_configs, ..group };
+                        return drop(self.snapshot.lock().groups.insert(id, group));
                     }
                     Err(error) if is_denial(&error) && !is_expected => return unlisted.lock().push(id),
                     Err(error) if is_denial(&error) => self.findings.add(Finding::GroupsDenied, id),
@@ -150,6 +155,23 @@ impl SourceGroups<'_> {
         run_all(reads).await;
         self.snapshot.lock().has_all_groups = is_complete.into_inner();
         unlisted.into_inner()
+    }
+
+    /// Returns the configs that are set for a group in the source, and have another value here. They cause only a note, so
+    /// the mirror's user needs no right to read them.
+    async fn missing_configs(&self, id: &str) -> Vec<String> {
+        let resource = Resource { kind: ConfigResourceType::Group, name: id.to_owned() };
+        let both = try_join(self.admin.describe_configs(&resource), self.local.describe_configs(&resource));
+        let (theirs, ours) = self
+            .admin
+            .client()
+            .within(UNLISTED_TIMEOUT, "describing configs", both)
+            .await
+            .unwrap_or_default();
+        let own = theirs.into_iter().filter(|it| it.source == "DYNAMIC_GROUP_CONFIG");
+        let missing =
+            own.filter(|it| !ours.iter().any(|other| (&other.name, &other.value) == (&it.name, &it.value)));
+        missing.map(|it| format!("{}={}", it.name, it.value.unwrap_or_default())).collect()
     }
 
     /// Reports before a planned switch if the source lists only some of its groups to the mirror's user. The ACLs must

@@ -123,4 +123,6 @@ pub struct Group {
     pub offsets: BTreeMap<TopicPartition, GroupOffset>,
     /// In the destination: the offsets that mirrors have committed for it.
     pub receipts: BTreeMap<TopicPartition, Receipt>,
+    /// In the source, before a planned switch: its own configs that the destination lacks, as `name=value`.
+    pub missing_configs: Vec<String>,
 }

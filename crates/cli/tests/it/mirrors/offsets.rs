@@ -200,3 +200,24 @@ fn failover_raises_offsets_to_the_log_start_also_once_the_members_have_left() {
     prints(to, "configs set broker default mirror.metadata.refresh.interval.ms=200");
     eventually(Some(150), || offset(to, "g"));
 }
+
+#[test]
+fn share_group_that_moves_first_keeps_its_dead_letters_and_stop_names_its_missing_configs() {
+    let (source, site) = (broker(), Site::start());
+    let (from, to) = (&source.bootstrap_servers(), &site.at);
+    mirrored(from, &site, (1, 0));
+    prints(from, "topics create dlq.t -p 1");
+    block_on(admin(from).alter_share_offsets("workers", &[(TopicPartition::new("t", 0), Offset(0))].into()))
+        .unwrap();
+    let dead_letters = "configs set group workers errors.deadletterqueue.topic.name=dlq.t";
+    prints(from, &format!("{dead_letters} share.isolation.level=read_committed"));
+    prints(to, "mirrors start m dlq.t");
+    sync(&site);
+    prints(to, "topics set dlq.t errors.deadletterqueue.group.enable=true");
+    prints(to, dead_letters);
+    prints(to, "consume t --share --group workers --ack reject -n 1");
+    remarks(to, "mirrors stop m --yes", 0, "has in the source: share.isolation.level=read_committed\n");
+    let member = command(to, "consume t --share --group workers").spawn().unwrap();
+    eventually(1, || prints(to, "consume dlq.t --until-end").lines().count());
+    terminate(member);
+}

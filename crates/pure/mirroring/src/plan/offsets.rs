@@ -158,6 +158,13 @@ impl Planner<'_> {
                 self.plan.verification.notes.push(note);
             }
         }
+        for (id, group) in source.groups.iter().filter(|(_, it)| !it.missing_configs.is_empty()) {
+            let configs = group.missing_configs.join(" ");
+            self.plan
+                .verification
+                .notes
+                .push(format!("group {id} lacks configs that it has in the source: {configs}"));
+        }
         if !source.has_all_groups {
             unknown.push("the source's groups are not all known".to_owned());
         }
@@ -292,7 +299,9 @@ impl Planner<'_> {
         let is_needed = position.theirs.is_some() || origin == Origin::Source && !log.is_prefix;
         let is_refreshed =
             self.plan.is_recommit && !commit.is_share && is_needed && log.phase != Phase::Writable;
-        if !local.has_members && (position.ours != Some(&wanted) || is_refreshed) {
+        // A share group may have acknowledged truncated records past its start offset. Setting that discards them.
+        let is_stale = commit.is_share && matches!(log.phase, Phase::Aligned | Phase::Adopted);
+        if !local.has_members && (position.ours != Some(&wanted) || is_refreshed || is_stale) {
             // The consumers are likely to reach the old offset again.
             if new.replaces.is_some_and(|old| old > offset || log.phase.is_final()) {
                 commit.confirmations.insert(of.clone(), Receipt { replaces: None, ..new });

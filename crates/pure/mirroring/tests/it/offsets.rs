@@ -326,3 +326,12 @@ fn last_sync_raises_an_offset_only_within_the_records_that_both_logs_share() {
         assert_eq!(world.sync(), expected, "{common_end}");
     }
 }
+
+#[test]
+fn end_of_an_alignment_sets_the_start_offset_of_a_share_group_even_if_it_is_equal() {
+    let mut world = with_offsets("LOG_ALIGNMENT", Some(20), Some(20));
+    world.report().is_step_done = true;
+    assert_eq!(committed(&world), None);
+    (world.theirs().is_share, world.ours().is_share) = (true, true);
+    assert_eq!(committed(&world), Some(20));
+}

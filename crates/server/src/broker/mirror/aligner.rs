@@ -221,7 +221,12 @@ impl Prober {
         let is_compacted = compaction.is_some_and(|it| it.is_local);
         let alignment =
             Alignment { local, source: source.clone(), equal_end, tiered_end, is_compacted, is_stale };
-        Ok(Plan { cut: alignment.cut(), source, end, different: search.different() })
+        let cut = alignment.cut();
+        if equal_end.is_some() && matches!(cut, Cut::Restart(_)) {
+            // Shared records are deleted only if they can be copied again. The oldest may be in a store that is down.
+            self.fetch(route, source.start, compaction).await?;
+        }
+        Ok(Plan { cut, source, end, different: search.different() })
     }
 
     /// Returns whether the source may have removed a record in these offsets.

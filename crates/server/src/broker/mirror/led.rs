@@ -31,6 +31,7 @@ pub struct LedPartition {
     pub handle: Arc<PartitionHandle>,
     pub epoch: LeaderEpoch,
     pub mirror: Arc<TopicMirror>,
+    elected_at: Millis,
     is_retired: AtomicBool,
     status: Mutex<Status>,
     recorder: UnboundedSender<Unrecorded>,
@@ -151,8 +152,15 @@ impl LedPartition {
         let topic_id =
             if let Some(Failure::Recreated { expected, .. }) = failure { Some(expected) } else { None };
         let status = Mutex::new(Status { failure, topic_id, history, ..Status::default() });
-        let led =
-            Arc::new(Self { handle, epoch, mirror, is_retired: AtomicBool::new(false), status, recorder });
+        let led = Arc::new(Self {
+            handle,
+            epoch,
+            mirror,
+            elected_at: clock::now(),
+            is_retired: AtomicBool::new(false),
+            status,
+            recorder,
+        });
         if unstored.is_some() {
             led.store(&mut led.status());
         }
@@ -334,7 +342,8 @@ impl LedPartition {
         let failure = status.failure.as_ref().filter(|_| !status.is_failure_withheld);
         // A record's timestamp in the future would pass for a lag near 0.
         let last_written = status.last_timestamp.filter(|at| (Millis(0)..=clock::now()).contains(at));
-        let behind_since = history.caught_up_at.or(last_written);
+        let empty_since = (offsets.log_start_offset == offsets.log_end_offset).then_some(self.elected_at);
+        let behind_since = history.caught_up_at.or(last_written).or(empty_since);
         MirrorPartition {
             is_failed: failure.is_some(),
             error: failure

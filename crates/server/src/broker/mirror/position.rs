@@ -118,6 +118,7 @@ impl Position {
         let mut batches = batches_of(data.records, self.fetch_offset())?;
         let source_end = batches.last().map_or(source_end, |last| source_end.max(last.header.next_offset()));
         if self.unverified.is_some() && batches.is_empty() {
+            self.led.note_source_end(source_end);
             // The batch did not fit, is being read from the source's tier, or was the last and has been compacted away.
             if !is_full && self.led.divergence().is_none() {
                 self.require_compared()?;

@@ -67,10 +67,11 @@ pub async fn check_unwritten(
     snapshot: &Snapshot,
     epoch: LeaderEpoch,
 ) -> Result<bool, TierError> {
-    if snapshot.local.log.log_end != handle.epoch_start() || handle.mirror().is_some() {
+    if snapshot.local.log.log_end != handle.epoch_start() || is_read_only(handle) {
         return Ok(false);
     }
-    let segments = readable(snapshot);
+    let mut segments = readable(snapshot);
+    remove_replaced(&mut segments, handle, snapshot);
     let Some(last) = last_missing(&segments, snapshot, epoch) else { return Ok(false) };
     lead(shared, handle, epoch, Some(last), snapshot).await.map(|()| true)
 }
@@ -84,7 +85,7 @@ pub async fn compare(
     handle: &PartitionHandle,
     epoch: LeaderEpoch,
 ) -> Result<bool, TierError> {
-    if epoch == LeaderEpoch(0) || handle.mirror().is_some() {
+    if epoch == LeaderEpoch(0) || is_read_only(handle) {
         return Ok(false);
     }
     // The semaphore is never closed.
@@ -105,6 +106,7 @@ pub async fn compare(
     shared.ownership.confirm().await?;
     let snapshot = Snapshot::take(shared, handle).await?;
     handle.check_leader_epoch(epoch)?;
+    remove_replaced(&mut unlisted, handle, &snapshot);
     let (listed, log) = (readable(&snapshot), &snapshot.local.log);
     let Some(last) = overwritten(&listed, unlisted.iter().filter(|it| it.last_epoch() < epoch), log) else {
         return Ok(false);
@@ -114,6 +116,19 @@ pub async fn compare(
     }
     let key = ObjectKeys::new(shared.storage.prefix(), last).of(SegmentObject::Manifest);
     Err(TierError::EarlierLog { last: last.end + -1, key })
+}
+
+/// Returns whether a mirror writes the log, which copies missing records again.
+fn is_read_only(handle: &PartitionHandle) -> bool {
+    handle.mirror().is_some_and(|it| it.state.is_read_only())
+}
+
+/// Removes the segments of a log that a mirror has replaced. It may have stopped before they were deleted.
+fn remove_replaced(segments: &mut Vec<Arc<RemoteSegment>>, handle: &PartitionHandle, snapshot: &Snapshot) {
+    if handle.mirror().is_some() {
+        let first = snapshot.local.log.epochs.first();
+        segments.retain(|it| first.is_some_and(|(epoch, _)| it.last_epoch() >= *epoch));
+    }
 }
 
 /// A segment of this epoch or a later one is no part of the history of this leader, which is stale or has been reset.
