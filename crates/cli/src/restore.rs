@@ -164,6 +164,19 @@ fn check_config(args: &Args, config: &ServerConfig, plan: &Plan, findings: &mut 
     if !plan.image.acls.is_empty() && config.authorizer.is_none() {
         findings.warn("authorizer.class.name is not set, so this node will not enforce the ACLs");
     }
+    if config.authorizer.as_ref().is_some_and(|it| it.policy.allow_everyone_if_no_acl_found) {
+        findings.warn(
+            "allow.everyone.if.no.acl.found=true opens every topic without an ACL to all users; check that the old \
+             cluster had it too",
+        );
+    }
+    for (group, configs) in plan.image.configs.of_kind(ottla_model::ConfigResourceType::Group) {
+        let topic = configs.get("errors.deadletterqueue.topic.name");
+        if let Some(topic) = topic.filter(|it| !it.is_empty() && plan.image.topics.by_name(it).is_none()) {
+            findings
+                .warn(format!("the dead-letter topic {topic:?} of group {:?} is not restored", group.name));
+        }
+    }
     match (config.roles.broker, plan.brokers.contains(&id)) {
         (false, true) => return usage(format!("--brokers includes node {id}, which is not a broker")),
         (false, false) => return Ok(()),

@@ -486,3 +486,24 @@ fn restore_with_a_shorter_default_retention_fails_until_the_line_is_added_or_the
     new.start();
     assert_eq!(new.consume("orders"), "0:a");
 }
+
+#[test]
+fn clean_stop_backs_up_the_last_changes_and_a_restore_warns_of_what_they_need() {
+    let store = tempfile::tempdir().unwrap();
+    let mut old = Cluster::formatted(store.path(), &[1]);
+    assert!(terminate(old.nodes[0].process.take().unwrap()).status.success());
+    old.configure(1, "remote.backup.interval.ms=3600000");
+    old.start();
+    old.run("topics create orders -p 1");
+    old.await_backup("", &["orders-0 0..0"], 0);
+    old.run("groups reset billing orders --to-earliest --yes");
+    old.run("configs set group billing errors.deadletterqueue.topic.name=dlq.billing");
+    assert!(terminate(old.nodes[0].process.take().unwrap()).status.success());
+
+    let new = Cluster::new(store.path(), "voters", &[(1, COMBINED)]);
+    new.configure(1, "allow.everyone.if.no.acl.found=true");
+    let report = new.restored(1, "");
+    let warnings = report["warnings"].to_string();
+    assert_eq!(report["group_offsets"], 1);
+    assert!(warnings.contains("dlq.billing") && warnings.contains("allow.everyone"), "{warnings}");
+}

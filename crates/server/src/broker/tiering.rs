@@ -122,6 +122,11 @@ impl Tiering {
         TieringTasks(self.shared.clone(), self.backup.clone())
     }
 
+    /// Brings this broker's part of the backup up to date, if that is possible soon.
+    pub async fn flush_backup(&self) {
+        self.backup.flush(&self.shared).await;
+    }
+
     pub fn storage(&self) -> &Arc<RemoteStorage> {
         &self.shared.storage
     }

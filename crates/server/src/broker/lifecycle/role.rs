@@ -176,6 +176,9 @@ impl BrokerRole {
 
     /// Performs a controlled shutdown: moves leadership to other brokers while clients and followers are still served.
     pub async fn leave(&self) {
+        if let Some(tiering) = &self.broker.tiering {
+            tiering.flush_backup().await;
+        }
         self.broker.remote_replication.iter().for_each(|remote| remote.begin_shutdown());
         // Group members wait for each other in requests that may take minutes.
         self.broker.groups.stop();

@@ -18,6 +18,7 @@ use ottla_runtime::clock;
 use ottla_runtime::log_limit::LogLimit;
 use ottla_store::Store;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
@@ -30,6 +31,8 @@ use super::shared::{Shared, TierError};
 
 /// How long a shutdown waits for its last heartbeat.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a shutdown waits for its last round.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a lasting failure is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -38,11 +41,17 @@ pub struct Backup {
     pub images: Images,
     /// `None` if backups are not configured.
     status: Mutex<Option<BackupStatus>>,
+    /// Whether [`Self::flush`] waits for a round.
+    is_awaited: watch::Sender<bool>,
 }
 
 impl Backup {
     pub fn new(interval: Option<Duration>) -> Arc<Self> {
-        Arc::new(Self { images: Images::default(), status: Mutex::new(interval.map(BackupStatus::new)) })
+        Arc::new(Self {
+            images: Images::default(),
+            status: Mutex::new(interval.map(BackupStatus::new)),
+            is_awaited: watch::Sender::new(false),
+        })
     }
 
     /// Starts the tasks, if backups are configured.
@@ -58,12 +67,25 @@ impl Backup {
         self.status.lock().clone()
     }
 
-    /// Records that the broker has stopped, which spares a restore its wait. The tasks of tiering must have ended.
-    pub async fn mark_stopped(&self, shared: &Shared) {
-        if shared.config.backup_interval.is_some()
+    /// Writes all changes now, before a shutdown moves the leaderships. Gives up after [`FLUSH_TIMEOUT`].
+    pub async fn flush(&self, shared: &Shared) {
+        if self.is_writing(shared) {
+            self.is_awaited.send_replace(true);
+            if timeout(FLUSH_TIMEOUT, self.is_awaited.subscribe().wait_for(|it| !it)).await.is_err() {
+                warn!("timed out writing the last changes to the backup; continuing the shutdown");
+            }
+        }
+    }
+
+    fn is_writing(&self, shared: &Shared) -> bool {
+        shared.config.backup_interval.is_some()
             && self.may_write(shared)
             && shared.storage.store().is_writable()
-        {
+    }
+
+    /// Records that the broker has stopped, which spares a restore its wait. The tasks of tiering must have ended.
+    pub async fn mark_stopped(&self, shared: &Shared) {
+        if self.is_writing(shared) {
             let _ = timeout(STOP_TIMEOUT, write_heartbeat(shared, Heartbeat::STOPPED)).await;
         }
     }
@@ -121,9 +143,12 @@ impl Writer {
             while !self.shared.ownership.is_confirmed() {
                 sleep(PAUSE).await;
             }
-            let began = Instant::now();
-            let scope =
-                if completed_at.is_none_or(|at| began - at >= interval) { Scope::All } else { Scope::Urgent };
+            let (began, is_awaited) = (Instant::now(), *self.backup.is_awaited.borrow());
+            let scope = if is_awaited || completed_at.is_none_or(|at| began - at >= interval) {
+                Scope::All
+            } else {
+                Scope::Urgent
+            };
             match self.round(scope, beat).await {
                 Err(error) => {
                     completed_at = None;
@@ -140,7 +165,10 @@ impl Writer {
                 }
                 Ok(()) => {}
             }
-            sleep(beat).await;
+            if is_awaited {
+                self.backup.is_awaited.send_replace(false);
+            }
+            let _ = timeout(beat, self.backup.is_awaited.subscribe().wait_for(|it| *it)).await;
         }
     }
 

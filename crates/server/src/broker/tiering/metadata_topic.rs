@@ -40,7 +40,7 @@ const CREATE_INTERVAL: Duration = Duration::from_secs(5);
 pub enum MetadataError {
     #[error(
         "the topic {METADATA_TOPIC} has not been created; check that there are as many brokers as its replication \
-         factor"
+         factor, and that their principal has CREATE on it"
     )]
     Missing,
     #[error("cannot {action} partition {index} of {METADATA_TOPIC}: {error}")]
