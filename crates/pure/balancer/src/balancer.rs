@@ -19,7 +19,7 @@ use crate::snapshot::{Partition, PartitionId, Rate, Rates, Snapshot, Topic};
 use crate::status::{Activity, MoveProgress, Status};
 use crate::throttles::{Demand, Throttles, entries_of, marks};
 
-/// The moves have stalled when their bytes left have not fallen for this long.
+/// A move has stalled when its bytes left have not fallen for this long.
 const STALL_MS: i64 = 10 * 60_000;
 /// The time until the next round while a request awaits its effect.
 const FOLLOW_UP_MS: i64 = 1000;
@@ -58,8 +58,8 @@ pub struct Balancer {
     adopted: BTreeMap<PartitionId, Vec<NodeId>>,
     /// When an election was last requested for each partition that still needs one.
     elections: BTreeMap<PartitionId, Millis>,
-    /// The fewest bytes left so far of each move in progress, and when one of them last fell.
-    lows: (BTreeMap<TopicPartition, u64>, Millis),
+    /// The fewest bytes left so far of each move in progress, and when they last fell.
+    lows: BTreeMap<TopicPartition, (u64, Millis)>,
     last_round: Option<Millis>,
     /// The last failure of the last round.
     error: Option<String>,
@@ -385,19 +385,20 @@ fn progress_of(
     }
 }
 
-/// Records the progress of the moves. Returns whether none has started, finished or come closer for [`STALL_MS`].
+/// Records the progress of the moves. Returns whether one of them has not come closer for [`STALL_MS`].
 fn has_stalled(
-    (lows, since): &mut (BTreeMap<TopicPartition, u64>, Millis),
+    lows: &mut BTreeMap<TopicPartition, (u64, Millis)>,
     now: Millis,
     moves: &[MoveProgress],
 ) -> bool {
-    let low =
-        |it: &MoveProgress| lows.get(&it.partition).map_or(it.bytes_left, |low| it.bytes_left.min(*low));
-    let next = moves.iter().map(|it| (it.partition.clone(), low(it))).collect();
-    if next != *lows || moves.is_empty() {
-        (*lows, *since) = (next, now);
-    }
-    now - *since >= STALL_MS
+    let low = |it: &MoveProgress| {
+        lows.get(&it.partition)
+            .copied()
+            .filter(|(low, _)| *low <= it.bytes_left)
+            .unwrap_or((it.bytes_left, now))
+    };
+    *lows = moves.iter().map(|it| (it.partition.clone(), low(it))).collect();
+    lows.values().any(|(_, since)| now - *since >= STALL_MS)
 }
 
 /// Hashes what a plan depends on, except sizes and rates. It does not change when a move of the plan finishes.

@@ -179,6 +179,19 @@ fn move_that_does_not_gain_on_the_writes_is_stalled_after_ten_minutes() {
 }
 
 #[test]
+fn move_that_finishes_does_not_hide_the_stall_of_another() {
+    let (mut cluster, mut balancer, config) = (stuck(2), Balancer::default(), config("retiring.brokers=1"));
+    for minute in 0..11 {
+        cluster.round(&mut balancer, &config);
+        if minute == 5 {
+            cluster.partition("t", 0).isr.push(NodeId(4));
+        }
+        cluster.tick(MINUTE_MS);
+    }
+    assert_eq!(cluster.round(&mut balancer, &config).status.state, State::Stalled);
+}
+
+#[test]
 fn replica_that_only_fell_out_of_the_isr_is_not_throttled() {
     let mut cluster = stuck(1);
     cluster.partition("t", 0).isr.pop();
