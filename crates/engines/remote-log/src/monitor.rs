@@ -141,7 +141,7 @@ impl Monitor {
         let failure = match result.map_err(|error| (error.kind, error)) {
             Err((StoreErrorKind::Source, _)) => return,
             Err((StoreErrorKind::Unavailable | StoreErrorKind::Denied, error)) => Some(error),
-            Ok(_) | Err((StoreErrorKind::Missing, _)) => None,
+            Ok(_) | Err((StoreErrorKind::Missing | StoreErrorKind::Exists, _)) => None,
         };
         if self.probe_prefixes.iter().any(|prefix| key.starts_with(prefix)) {
             return state.record_probe(action, failure);

@@ -12,6 +12,7 @@ mod http_options;
 mod listing;
 mod part_limit;
 mod progress;
+pub(crate) mod signer;
 mod upload;
 
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ use bytes::Bytes;
 use futures_util::stream::TryStreamExt;
 use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
-use object_store::{Attribute, Attributes, GetOptions, ObjectStoreExt};
+use object_store::{Attribute, Attributes, GetOptions, ObjectStoreExt, PutMode, PutOptions};
 
 use self::client::Client;
 use self::listing::Listing;
@@ -157,6 +158,25 @@ impl Store for BucketStore {
         Box::pin(async move {
             let size = bytes.len() as u64;
             self.write(Call::write(key), size, &parts_of(bytes), None).await
+        })
+    }
+
+    fn put_new<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let call = Call::write(key);
+            let (path, options) =
+                (path_of(call)?, PutOptions { mode: PutMode::Create, ..self.attributes.clone().into() });
+            match self.client.attempt(self.client.api.put_opts(&path, bytes.into(), options)).await {
+                Ok(_) => Ok(()),
+                Err(cause) => Err(match (cause.status, cause.code.as_deref()) {
+                    (Some(304 | 412), _) | (_, Some("BlobAlreadyExists")) => call.exists(),
+                    (Some(501), _) => call.error(
+                        StoreErrorKind::Denied,
+                        format_args!("the store has no conditional writes: {}", cause.text),
+                    ),
+                    _ => self.client.error(call, cause),
+                }),
+            }
         })
     }
 

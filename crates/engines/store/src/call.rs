@@ -43,6 +43,10 @@ impl<'a> Call<'a> {
         self.error(StoreErrorKind::Missing, "the object does not exist")
     }
 
+    pub fn exists(self) -> StoreError {
+        self.error(StoreErrorKind::Exists, "the object exists")
+    }
+
     /// Checks that an object of `size` bytes contains `range`, and that the range is not empty.
     pub fn check_range(self, range: &Range<u64>, size: u64) -> Result<(), StoreError> {
         if range.is_empty() {

@@ -9,14 +9,16 @@ mod properties;
 mod tests;
 mod url;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use self::properties::Properties;
 use crate::bucket::BucketStore;
+use crate::bucket::signer::AwsSigner;
+use crate::cloud::Cloud;
 use crate::directory::DirectoryStore;
-use crate::location::{Location, check_prefix};
+use crate::location::{Bucket, Location, check_prefix};
 use crate::store::Store;
 
 const CHUNK_BYTES_DEFAULT: u32 = 4 << 20;
@@ -95,18 +97,41 @@ impl StoreConfig {
         let store = match &self.location {
             Location::Directory(root) => DirectoryStore::open(root).map(|store| Arc::new(store) as _),
             Location::Bucket(bucket) => {
-                let variables = std::env::vars_os()
-                    .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-                BucketStore::open(bucket, variables.collect()).map(|store| Arc::new(store) as _)
+                BucketStore::open(bucket, variables()).map(|store| Arc::new(store) as _)
             }
         };
         store.map_err(|cause| format!("cannot open the store {self}: {cause}"))
+    }
+
+    /// Returns the config of a whole bucket with the same cloud, endpoint and credentials. Fails for a directory.
+    pub fn with_bucket(&self, name: &str) -> Result<Self, String> {
+        let Location::Bucket(mut bucket) = self.location.clone() else {
+            return Err(format!("{self} is not a bucket"));
+        };
+        bucket.name = Bucket::new(bucket.cloud, name)?.name;
+        Ok(Self { location: Location::Bucket(bucket), prefix: String::new(), ..self.clone() })
+    }
+
+    /// Returns a signer with the credentials that [`Self::open`] would use. Fails unless the store is S3.
+    pub fn aws_signer(&self, service: &str, region: &str) -> Result<AwsSigner, String> {
+        match &self.location {
+            Location::Bucket(bucket) if bucket.cloud == Cloud::S3 => {
+                AwsSigner::new(bucket.resolve(&variables())?, service, region)
+            }
+            _ => Err(format!("needs the credentials of an S3 store, but the store is {self}")),
+        }
     }
 
     /// Returns the error that [`Self::open`] would.
     pub fn check(&self) -> Result<(), String> {
         self.open().map(drop)
     }
+}
+
+fn variables() -> BTreeMap<String, String> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
 }
 
 impl fmt::Display for StoreConfig {

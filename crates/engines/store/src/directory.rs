@@ -115,6 +115,17 @@ impl Store for DirectoryStore {
         Box::pin(async move { self.write(Call::write(key), bytes.len() as u64, &parts_of(bytes)).await })
     }
 
+    fn put_new<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
+        let call = Call::write(key);
+        Box::pin(async move {
+            check_key(call)?;
+            let write = move |root: &Root, key: &str| {
+                root.publish_new(append(root, root.stage(key)?, &bytes, true)?, key)
+            };
+            if self.step(call, write).await? { Ok(()) } else { Err(call.exists()) }
+        })
+    }
+
     fn put_parts<'a>(
         &'a self,
         key: &'a str,

@@ -18,6 +18,7 @@ mod memory;
 mod store;
 
 pub use bucket::aws_role::{AwsRole, AwsRoleKeys};
+pub use bucket::signer::AwsSigner;
 pub use config::StoreConfig;
 pub use memory::{Fault, MemoryStore, Outcome};
 pub use store::{BoxFuture, PART_BYTES, Parts, Store, StoreError, StoreErrorKind};

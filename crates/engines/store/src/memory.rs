@@ -135,6 +135,18 @@ impl Store for MemoryStore {
         }))
     }
 
+    fn put_new<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
+        let call = Call::write(key);
+        Box::pin(self.with_fault(call, async move {
+            let objects = &mut self.state.lock().objects;
+            if objects.contains_key(key) {
+                return Err(call.exists());
+            }
+            objects.insert(key.to_owned(), bytes);
+            Ok(())
+        }))
+    }
+
     fn put_parts<'a>(
         &'a self,
         key: &'a str,

@@ -35,6 +35,20 @@ pub trait Store: Debug + Send + Sync {
     /// Creates or replaces an object.
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>>;
 
+    /// Creates an object, or fails with [`StoreErrorKind::Exists`]. Of concurrent calls, at most one succeeds.
+    ///
+    /// The object that exists may be this call's own, if a response was lost. Some servers with S3's API ignore the
+    /// condition, so a caller that depends on it must probe for it. The default rejects the call.
+    fn put_new<'a>(&'a self, key: &'a str, _bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
+        let (key, cause) = (key.to_owned(), "the store has no conditional writes".to_owned());
+        Box::pin(std::future::ready(Err(StoreError {
+            kind: StoreErrorKind::Denied,
+            action: "write",
+            key,
+            cause,
+        })))
+    }
+
     /// Creates or replaces an object of `size` bytes, and holds at most two parts of it in memory.
     ///
     /// Requests each part exactly once and in order, and the next one only after the previous read has returned, so
@@ -81,4 +95,6 @@ pub enum StoreErrorKind {
     Denied,
     /// The [`Parts`] of an upload could not be read.
     Source,
+    /// The store works, but the object of [`Store::put_new`] exists.
+    Exists,
 }

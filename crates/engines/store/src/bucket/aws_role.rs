@@ -1,15 +1,12 @@
 //! The temporary keys of this process's AWS role, for callers that sign requests to other services than S3.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AwsCredentialProvider};
+use object_store::aws::AwsCredentialProvider;
 
-use super::checksum::Checksum;
-use super::client::{RETRIES, configure};
-use super::http::Connector;
-use crate::cause::{self, Cause};
+use super::signer::credentials;
+use crate::cause::Cause;
 use crate::cloud::{COMPANIONS, Cloud};
 
 /// The longest wait for keys. It ends before a command gives up its connection, so that the cause is reported.
@@ -85,13 +82,9 @@ impl AwsRole {
             }
             None => "the instance's role",
         };
-        let connector = Connector { checksum: Arc::new(Checksum::None) };
-        let client = configure(AmazonS3Builder::new(), AmazonS3Builder::with_config, &options)
-            .and_then(|builder| builder.with_retry(RETRIES).with_http_connector(connector).build())
-            .map_err(|error| {
-                format!("{description} cannot be used: {}", cause::of_options(&error, &options))
-            })?;
-        Ok(Self { provider: Arc::clone(client.credentials()), description })
+        let provider =
+            credentials(&options).map_err(|cause| format!("{description} cannot be used: {cause}"))?;
+        Ok(Self { provider, description })
     }
 
     /// Returns the cached keys, or fetches new ones. Blocks, and must not be called inside a runtime.

@@ -100,7 +100,23 @@ impl Root {
             let _ = self.discard(staged);
             return self.check().and(Err(error));
         }
-        // Any directory up to the root may be new, also one that another writer has created and not synced yet.
+        self.sync_ancestors(&path)
+    }
+
+    /// Like [`Self::publish`], but returns false if the object exists. Unlike a rename, a link replaces nothing.
+    pub fn publish_new(&self, staged: Staged, key: &str) -> io::Result<bool> {
+        let path = self.0.join(key);
+        let linked = staged.file.sync_all().and_then(|()| fs::hard_link(&staged.path, &path));
+        let _ = self.discard(staged);
+        match linked {
+            Ok(()) => self.sync_ancestors(&path).map(|()| true),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
+            Err(error) => self.check().and(Err(error)),
+        }
+    }
+
+    /// Any directory up to the root may be new, also one that another writer has created and not synced yet.
+    fn sync_ancestors(&self, path: &Path) -> io::Result<()> {
         for directory in path.ancestors().skip(1).take_while(|directory| directory.starts_with(&self.0)) {
             self.if_present(sync_directory(directory))?;
         }
