@@ -7,12 +7,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_schemas::store::Subject;
-use ottla_schemas::{Cache, Schema, SchemaKey};
+use ottla_schemas::store::{Definition, Subject};
+use ottla_schemas::{Budget, Cache, Schema, SchemaError, SchemaKey};
 use parking_lot::Mutex;
 
 use crate::client::RegistryClient;
-use crate::error::RegistryError;
+use crate::error::{RegistryError, optional};
 
 /// The memory of the parsed schemas.
 const PARSED_BYTES_MAX: usize = 64 << 20;
@@ -85,6 +85,27 @@ impl SchemaCache {
         }
     }
 
+    /// Returns a schema and its memory like [`Self::get`], for a caller that stores the verdict. Failures are neither
+    /// remembered nor limited in rate, so an error is always the registry's response to this call.
+    pub fn get_or_fetch(
+        &self,
+        key: SchemaKey,
+        hint: &Subject,
+    ) -> Result<(Arc<Schema>, usize), RegistryError> {
+        let key = (key, hint.clone());
+        if let Some(entry) =
+            self.state.lock().parsed.get(&key).filter(|it| it.fetched.elapsed() < SCHEMA_AGE_MAX)
+        {
+            return Ok((entry.schema.clone(), entry.bytes));
+        }
+        let mut entry = self.parse(&key, &self.client.schema(key.0, hint)?)?;
+        let budget = Budget::default();
+        entry.schema.prepare(&budget).map_err(SchemaError::from)?;
+        entry.bytes += budget.bytes_held();
+        self.state.lock().insert(key, entry.clone());
+        Ok((entry.schema, entry.bytes))
+    }
+
     fn refresh(&self, state: &mut State, key: &Key) -> Result<Lookup, RegistryError> {
         let is_recent = |at: &Instant| at.elapsed() < FAILURE_AGE_MAX;
         let failures = &mut state.failures[usize::from(matches!(key.0, SchemaKey::Id(LOW_ID_MAX..)))];
@@ -109,11 +130,13 @@ impl SchemaCache {
         Ok(failure)
     }
 
-    fn fetch(&self, (key, hint): &Key) -> Result<Option<Entry>, RegistryError> {
-        let definition = match self.client.schema(*key, hint) {
-            Err(error) if error.is_absent() => return Ok(None),
-            found => found?,
-        };
+    fn fetch(&self, key: &Key) -> Result<Option<Entry>, RegistryError> {
+        optional(self.client.schema(key.0, &key.1))?
+            .map(|definition| self.parse(key, &definition))
+            .transpose()
+    }
+
+    fn parse(&self, (key, hint): &Key, definition: &Definition) -> Result<Entry, RegistryError> {
         // References without a qualifier are in the schema's own context, which only its subjects reveal.
         let users = if definition.references.is_empty() {
             Vec::new()
@@ -121,8 +144,8 @@ impl SchemaCache {
             self.client.versions_of(*key, hint)?
         };
         let context = users.first().map_or(hint, |(subject, _)| subject).context();
-        let (schema, bytes) = self.client.parse(&definition, context)?;
-        Ok(Some(Entry { schema: Arc::new(schema), bytes, fetched: Instant::now() }))
+        let (schema, bytes) = self.client.parse(definition, context)?;
+        Ok(Entry { schema: Arc::new(schema), bytes, fetched: Instant::now() })
     }
 }
 
