@@ -7,11 +7,13 @@
 //! | `print`, `sketch` | types to text, and a digest of a text |
 //! | `compatibility` | whether one schema reads what another has written |
 //! | `wire`, `fault`, `decimal` | the encodings of single values, and errors that name a field |
-//! | `validate`, `decode`, `encode` | payloads |
+//! | `validate`, `decode`, `encode`, `visit` | payloads |
+//! | `container` | files of values with their schema |
 //!
 //! `docs/adr/0015-avro-is-parsed-here.md` says why no library does this.
 
 mod compatibility;
+pub mod container;
 mod decimal;
 mod decode;
 mod defaults;
@@ -25,6 +27,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 mod validate;
+mod visit;
 mod wire;
 
 use ottla_budget::{Budget, OverBudget};
@@ -34,6 +37,7 @@ use self::model::{Kind, Types};
 use self::print::Style;
 use self::source::Source;
 use crate::format::{Import, Incompatibility, Origin, PayloadError, SchemaError};
+use crate::shape::{Builder, Built, Shape, Visitor};
 
 /// A parsed Avro schema, with the named types of its imports.
 #[derive(Debug)]
@@ -139,6 +143,21 @@ impl AvroSchema {
         self.validate(&payload, budget)?;
         out.extend_from_slice(&payload);
         Ok(())
+    }
+
+    pub(crate) fn shape(&self, builder: &mut Builder<'_>) -> Built {
+        visit::shape(&self.types, self.types.root, "value", builder)
+    }
+
+    pub fn visit(
+        &self,
+        payload: &[u8],
+        shape: &Shape,
+        visitor: &mut impl Visitor,
+        budget: &Budget,
+    ) -> Result<(), PayloadError> {
+        let mut visit = visit::Visit { types: &self.types, cursor: wire::Cursor(payload), budget, visitor };
+        visit.any(self.types.root, shape).map_err(|fault| self.error(fault))
     }
 
     fn error(&self, fault: Fault) -> PayloadError {

@@ -109,6 +109,11 @@ impl<'a> Framed<'a> {
         })
     }
 
+    /// Wraps a payload that has no id, and whose schema is known otherwise. In Protobuf it is the first message.
+    pub fn bare(key: SchemaKey, payload: &'a [u8]) -> Self {
+        Self { key, header_rest: Some(&[]), body: payload }
+    }
+
     /// Returns the payload of a format without message paths.
     pub(crate) fn payload(&self) -> &'a [u8] {
         self.body

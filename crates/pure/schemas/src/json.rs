@@ -8,6 +8,7 @@
 //! | `uri`, `meta`, `resolve` | find the target of each `$ref` |
 //! | `link`, `chains`, `unevaluated` | check a schema, and build its graph |
 //! | `validate`, `formats`, `mismatch` | apply a graph to a value |
+//! | `visit` | payloads as typed values |
 //! | `compatibility`, `keywords`, `problems`, `equality` | compare two graphs by Confluent's rules |
 //! | `covers` | proves a compatibility that the rules miss |
 
@@ -36,6 +37,7 @@ mod type_set;
 mod unevaluated;
 mod uri;
 mod validate;
+mod visit;
 
 use std::sync::OnceLock;
 
@@ -48,10 +50,13 @@ use self::charge::{Fault, heap_bytes};
 use self::graph::Graph;
 use self::parse::parse;
 use self::print::{Style, print};
-use self::tree::{Document, Value};
+pub use self::tree::Document;
+use self::tree::Value;
 use self::validate::{Formats, validate};
+pub use self::visit::visit;
 use crate::format::{Import, Incompatibility, Origin, PayloadError, Policy, SchemaError, without_bom};
 use crate::limits::{JSON_VALIDATION_DEPTH_MAX, PAYLOAD_DEPTH_MAX, SCHEMA_DEPTH_MAX};
+use crate::shape::{Builder, Built};
 
 /// A JSON schema. A stored one is linked at its first use, so a lookup costs only the parsing of its JSON.
 ///
@@ -164,7 +169,18 @@ impl JsonSchema {
     /// Checks that a payload is one JSON value that the schema accepts.
     pub fn validate(&self, payload: &[u8], budget: &Budget) -> Result<(), PayloadError> {
         let _temporary = budget.scope();
-        self.check(parse_payload(as_text(payload, budget)?, budget)?.root(), budget)
+        self.validated(payload, budget).map(drop)
+    }
+
+    /// Parses and validates a payload, which stays charged.
+    pub fn validated<'a>(&self, payload: &'a [u8], budget: &Budget) -> Result<Document<'a>, PayloadError> {
+        let document = parse_payload(as_text(payload, budget)?, budget)?;
+        self.check(document.root(), budget).map(|()| document)
+    }
+
+    pub(crate) fn shape(&self, builder: &mut Builder<'_>) -> Built {
+        let graph = self.graph(builder.budget)?.map_err(|reason| SchemaError(reason.to_owned()))?;
+        visit::shape(graph, graph.root, "value", builder)
     }
 
     /// Prints a payload as compact JSON with its digits and its order, without validating it.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `format`, `limits` | the terms, errors and limits that the three formats share |
 //! | `json_text`, `cache` | JSON that is kept as text; the most recently used parsed schemas |
+//! | [`shape`] | the types of any format as one kind of tree, and the visitor of a payload |
 //! | `avro`, `protobuf`, `json` | one format each: parsing, printing, compatibility, and its payloads |
 //! | `frame` | the schema id in front of a payload, or in a header |
 //! | `schema` | a parsed schema of any format |
@@ -24,12 +25,14 @@ mod json_text;
 pub mod limits;
 mod protobuf;
 mod schema;
+pub mod shape;
 pub mod store;
 pub mod validation;
 
+pub use avro::container;
 pub use cache::Cache;
 pub use format::{Format, Import, Incompatibility, Origin, PayloadError, Policy, SchemaError};
 pub use frame::{Framed, Guid, Part, SchemaKey};
 pub use json_text::{CompactJson, Json, JsonObject};
 pub use ottla_budget::{Budget, OverBudget};
-pub use schema::Schema;
+pub use schema::{Payload, Schema};

@@ -56,3 +56,12 @@ pub const JSON_CHAIN_MAX: usize = 100;
 pub const JSON_VALIDATION_DEPTH_MAX: usize = 400;
 /// The deepest nesting of subschemas, through references too, at which two JSON schemas may differ.
 pub const JSON_COMPARISON_DEPTH_MAX: usize = 200;
+
+/// The most scalars of a [`Shape`](crate::shape::Shape), each of which is a column of a table.
+pub const SHAPE_SCALARS_MAX: usize = 2000;
+
+/// The deepest nesting of structs, lists and maps in a shape. Each takes up to three levels of a table's JSON.
+pub const SHAPE_DEPTH_MAX: usize = 32;
+
+/// The most bytes of a field's name in a shape.
+pub const SHAPE_NAME_BYTES_MAX: usize = 255;

@@ -12,6 +12,7 @@
 //! | `compatibility`, `validator` | the comparison of two schemas; the check of a payload |
 //! | `digests` | the sketch of a file, and the numbering of its messages |
 //! | `decoder`, `encoder`, `json_text`, `scalars` | payloads as JSON |
+//! | `visit` | payloads as typed values |
 //!
 //! The parser is as lenient as those of other registries, because it must read what they have stored.
 //!
@@ -41,6 +42,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod validator;
+mod visit;
 mod wire;
 
 use base64::Engine;
@@ -52,6 +54,7 @@ use self::memory::block_bytes;
 use self::printer::Style;
 use self::table::{Counting, Kind, MessageId, Types};
 use crate::format::{Import, Incompatibility, Origin, PayloadError, SchemaError, without_bom};
+use crate::shape::{Builder, Built, Shape, Visitor};
 
 /// A parsed Protobuf schema.
 #[derive(Debug)]
@@ -166,9 +169,31 @@ impl ProtobufSchema {
         encoder::encode(&self.types, self.message(&[0])?, json, out, budget)
     }
 
+    pub(crate) fn shape(&self, id: MessageId, builder: &mut Builder<'_>) -> Built {
+        visit::shape(&self.types, Kind::Message(id), "value", builder)
+    }
+
+    /// Visits a payload for which [`Self::validated`] has returned `id`.
+    pub fn visit(
+        &self,
+        id: MessageId,
+        payload: &[u8],
+        shape: &Shape,
+        visitor: &mut impl Visitor,
+        budget: &Budget,
+    ) -> Result<(), PayloadError> {
+        let mut visit = visit::Visit { decoder: decoder::Decoder::new(&self.types, budget), visitor };
+        visit.value(Kind::Message(id), &[decoder::Occurrence::of(wire::Item::Bytes(payload))], shape)
+    }
+
     /// Returns the message that a valid payload is. If a stored text hides entries, some of its writers count those,
     /// so a payload that is not the message of the text may be that of `protoc`'s descriptor.
-    fn validated(&self, path: &[usize], payload: &[u8], budget: &Budget) -> Result<MessageId, PayloadError> {
+    pub fn validated(
+        &self,
+        path: &[usize],
+        payload: &[u8],
+        budget: &Budget,
+    ) -> Result<MessageId, PayloadError> {
         let validate = |id| validator::validate(&self.types, id, payload, 0, budget).map(|()| id);
         let id = self.message(path)?;
         validate(id).or_else(|error| {

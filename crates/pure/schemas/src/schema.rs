@@ -7,9 +7,10 @@ use crate::format::{
     Format, Import, Incompatibility, Origin, PayloadError, Policy, SchemaError, without_bom,
 };
 use crate::frame::{self, Framed};
-use crate::json::JsonSchema;
+use crate::json::{self, Document, JsonSchema};
 use crate::json_text::CompactJson;
 use crate::protobuf::ProtobufSchema;
+use crate::shape::{Builder, Shape, Visitor};
 
 /// A parsed schema, together with the schemas that it references.
 #[derive(Debug)]
@@ -163,6 +164,22 @@ impl Schema {
         }
     }
 
+    /// Checks a record like [`Self::validate`], and returns its payload for a visit.
+    pub fn validated<'a>(
+        &'a self,
+        record: &Framed<'a>,
+        budget: &Budget,
+    ) -> Result<Payload<'a>, PayloadError> {
+        let bytes = record.payload();
+        Ok(Payload(match &self.0 {
+            Parsed::Avro(it) => it.validate(bytes, budget).map(|()| Valid::Avro(it, bytes))?,
+            Parsed::Protobuf(it) => record.with_message(|path, bytes| {
+                Ok(Valid::Protobuf(it, it.validated(path, bytes, budget)?, bytes))
+            })?,
+            Parsed::Json(it) => Valid::Json(it, it.validated(bytes, budget)?),
+        }))
+    }
+
     /// Decodes a record's payload to JSON.
     pub fn decode(&self, record: &Framed<'_>, budget: &Budget) -> Result<CompactJson, PayloadError> {
         let text = match &self.0 {
@@ -184,5 +201,50 @@ impl Schema {
         }
         any_format!(self, it => it.encode(json, &mut bytes, budget))?;
         Ok(bytes)
+    }
+}
+
+/// A payload that fits its schema.
+#[derive(Debug)]
+pub struct Payload<'a>(Valid<'a>);
+
+#[derive(Debug)]
+enum Valid<'a> {
+    Avro(&'a AvroSchema, &'a [u8]),
+    Protobuf(&'a ProtobufSchema, usize, &'a [u8]),
+    Json(&'a JsonSchema, Document<'a>),
+}
+
+impl Payload<'_> {
+    /// Returns the number of the payload's type within its schema. Only Protobuf has several.
+    pub fn root(&self) -> usize {
+        if let Valid::Protobuf(_, message, _) = self.0 { message } else { 0 }
+    }
+
+    /// Returns the types of all payloads with this schema and [root](Self::root), and leaves them charged.
+    pub fn shape(&self, budget: &Budget) -> Result<Shape, SchemaError> {
+        let builder = &mut Builder::new(budget);
+        match self.0 {
+            Valid::Avro(schema, _) => schema.shape(builder),
+            Valid::Protobuf(schema, message, _) => schema.shape(message, builder),
+            Valid::Json(schema, _) => schema.shape(builder),
+        }
+    }
+
+    /// Passes the values to `visitor`. Fails, possibly halfway, at a value outside the range of its type.
+    ///
+    /// # Panics
+    /// May panic if `shape` is not the [shape](Self::shape) of a payload with this schema and root.
+    pub fn visit(
+        &self,
+        shape: &Shape,
+        visitor: &mut impl Visitor,
+        budget: &Budget,
+    ) -> Result<(), PayloadError> {
+        match &self.0 {
+            Valid::Avro(schema, bytes) => schema.visit(bytes, shape, visitor, budget),
+            Valid::Protobuf(schema, message, bytes) => schema.visit(*message, bytes, shape, visitor, budget),
+            Valid::Json(_, document) => json::visit(document.root(), shape, visitor, budget),
+        }
     }
 }

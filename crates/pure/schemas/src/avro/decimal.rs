@@ -13,8 +13,8 @@ const GROUP: u64 = 10u64.pow(GROUP_DIGITS as u32);
 /// The parameters of a valid decimal type.
 #[derive(Clone, Copy, Debug)]
 pub struct Decimal {
-    precision: u16,
-    scale: u16,
+    pub precision: u16,
+    pub scale: u16,
 }
 
 impl Decimal {

@@ -14,8 +14,20 @@ use super::wire::{self, Cursor};
 use crate::limits::DECODED_VALUES_MAX;
 
 pub fn decode(types: &Types, payload: &[u8], budget: &Budget) -> Result<String, Fault> {
-    let mut decoder = Decoder { types, budget, cursor: Cursor(payload), values: 1, out: String::new() };
-    decoder.any(types.root).map(|()| decoder.out)
+    decode_next(types, types.root, &mut Cursor(payload), budget)
+}
+
+/// Converts the value at the cursor, and advances past it.
+pub fn decode_next<'a>(
+    types: &'a Types,
+    id: TypeId,
+    cursor: &mut Cursor<'a>,
+    budget: &'a Budget,
+) -> Result<String, Fault> {
+    let mut decoder = Decoder { types, budget, cursor: Cursor(cursor.0), values: 1, out: String::new() };
+    decoder.any(id)?;
+    *cursor = decoder.cursor;
+    Ok(decoder.out)
 }
 
 struct Decoder<'a> {

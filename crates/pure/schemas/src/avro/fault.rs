@@ -53,6 +53,11 @@ impl Fault {
         self.0.path.len()
     }
 
+    /// Returns the message without a path.
+    pub fn into_reason(self) -> PayloadError {
+        PayloadError(self.0.reason)
+    }
+
     /// Returns a message such as `Order.items[2].price: expected an int, found "x"`.
     pub fn into_error(self, types: &Types) -> PayloadError {
         let Details { reason, path } = *self.0;

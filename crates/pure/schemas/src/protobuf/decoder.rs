@@ -21,7 +21,7 @@ const FORMAT_STEPS: u64 = 20;
 
 /// Returns the JSON text of a valid payload, which stays charged.
 pub fn decode(types: &Types, id: MessageId, payload: &[u8], budget: &Budget) -> Result<String, PayloadError> {
-    let mut decoder = Decoder { types, budget, out: Buffer::new(budget), values: 0 };
+    let mut decoder = Decoder::new(types, budget);
     decoder.value(Kind::Message(id), &[Occurrence::of(Item::Bytes(payload))], 0)?;
     Ok(decoder.out.keep_text()?)
 }
@@ -30,25 +30,25 @@ type Decoded = Result<(), PayloadError>;
 
 /// One field of a payload.
 #[derive(Clone, Copy)]
-struct Occurrence<'a> {
+pub struct Occurrence<'a> {
     number: u32,
-    item: Item<'a>,
+    pub item: Item<'a>,
 }
 
 impl<'a> Occurrence<'a> {
-    fn of(item: Item<'a>) -> Self {
+    pub fn of(item: Item<'a>) -> Self {
         Self { number: 0, item }
     }
 }
 
 /// Returns the occurrences of one field among the sorted ones of a message.
-fn those<'a, 'p>(all: &'a [Occurrence<'p>], field: &FieldType) -> &'a [Occurrence<'p>] {
+pub fn those<'a, 'p>(all: &'a [Occurrence<'p>], field: &FieldType) -> &'a [Occurrence<'p>] {
     let rest = &all[all.partition_point(|it| it.number < field.number)..];
     &rest[..rest.partition_point(|it| it.number == field.number)]
 }
 
 /// Returns the value of a singular scalar field. An absent one is 0, or has no bytes.
-fn last<'a>(same: &[Occurrence<'a>]) -> Item<'a> {
+pub fn last<'a>(same: &[Occurrence<'a>]) -> Item<'a> {
     same.last().map_or(Item::Number(0), |it| it.item)
 }
 
@@ -56,16 +56,27 @@ fn failed(message: &MessageType, reason: &str) -> PayloadError {
     PayloadError(format!("{}: {reason}", message.full_name))
 }
 
-struct Decoder<'a> {
-    types: &'a Types,
-    budget: &'a Budget,
+pub struct Decoder<'a> {
+    pub types: &'a Types,
+    pub budget: &'a Budget,
     out: Buffer<'a, u8>,
     values: usize,
 }
 
 impl<'a> Decoder<'a> {
+    pub fn new(types: &'a Types, budget: &'a Budget) -> Self {
+        Self { types, budget, out: Buffer::new(budget), values: 0 }
+    }
+
+    /// Returns the JSON of one value, in place of any earlier output.
+    pub fn json(&mut self, kind: Kind, same: &[Occurrence<'_>]) -> Result<&[u8], PayloadError> {
+        self.out.truncate(0);
+        self.value(kind, same, 0)?;
+        Ok(&self.out)
+    }
+
     /// Returns the known fields of all parts of a message, sorted by number. Only the last choice of a oneof remains.
-    fn read<'p>(
+    pub fn read<'p>(
         &self,
         message: &MessageType,
         parts: &[Occurrence<'p>],
@@ -104,7 +115,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Returns whether this is a number that a closed enum does not have.
-    fn is_unknown(&self, kind: Kind, item: Item<'_>) -> Result<bool, PayloadError> {
+    pub fn is_unknown(&self, kind: Kind, item: Item<'_>) -> Result<bool, PayloadError> {
         Ok(match (kind, item) {
             (Kind::Enum(id), Item::Number(number)) if self.types.enums[id].is_closed => {
                 self.types.enums[id].name_of(number as i32, self.budget)?.is_none()

@@ -1,0 +1,209 @@
+//! The changes of a table, as requests to a REST catalog and as new metadata, and the decision after a reload.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use crate::error::{Error, Result, as_id, items};
+use crate::manifest_list::Manifest;
+use crate::metadata::{MAIN, TableMetadata};
+use crate::offsets::{Offsets, PROPERTY};
+use crate::schema::TableSchema;
+
+/// One atomic change of a table. It must fail if the parts that it depends on have changed.
+#[derive(Debug)]
+pub enum Commit<'a> {
+    /// Adds a snapshot and moves the offsets. The snapshot fences other writers, so it is added even without files.
+    Append {
+        /// The new files.
+        append: &'a Append,
+        /// The URL of the list of all manifests.
+        manifest_list: &'a str,
+        /// The offsets after the records of those files.
+        offsets: &'a Offsets,
+    },
+    /// Sets the schema.
+    Schema(&'a TableSchema),
+    /// Removes snapshots.
+    Expire(&'a BTreeSet<i64>),
+}
+
+/// The stored files that the next snapshot will add.
+#[derive(Clone, Debug, Default)]
+pub struct Append {
+    /// The id of that snapshot.
+    pub snapshot_id: i64,
+    /// The manifests of the new data files.
+    pub manifests: Vec<Manifest>,
+    /// The size of those data files.
+    pub bytes: i64,
+}
+
+/// What a reloaded table means for a writer's uncommitted rows and files. No response to a commit decides this: after
+/// a timeout, a server error or even a conflict, the commit may have succeeded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The offsets are unchanged. The files can be committed on the current snapshot.
+    Pending,
+    /// The table has the offsets of the writer's commit.
+    Committed,
+    /// Another writer has moved the offsets. The writer must forget its rows and files, and continue from these.
+    Superseded(Offsets),
+}
+
+impl Outcome {
+    /// Compares the table on which the writer's rows are based with the current one. `sent` are the offsets of a
+    /// commit whose result is unknown.
+    pub fn decide(base: &TableMetadata, current: &TableMetadata, sent: Option<&Offsets>) -> Result<Self> {
+        if base.uuid != current.uuid {
+            return Err(Error("the table has been replaced by another of the same name".into()));
+        }
+        match current.offsets()? {
+            offsets if offsets == base.offsets()? => Ok(Self::Pending),
+            None => Err(Error(format!("the table property {PROPERTY} has been removed"))),
+            offsets if offsets.as_ref() == sent => Ok(Self::Committed),
+            Some(offsets) => Ok(Self::Superseded(offsets)),
+        }
+    }
+}
+
+impl Commit<'_> {
+    /// Returns the request to a REST catalog whose table is at the version `base`.
+    pub fn request(&self, base: &TableMetadata, now_ms: i64) -> Value {
+        let assert_ref = |name: &str| json!({"type": "assert-ref-snapshot-id", "ref": name, "snapshot-id": base.refs.get(name)});
+        let mut requirements = vec![json!({"type": "assert-table-uuid", "uuid": base.uuid})];
+        let updates = match self {
+            Self::Append { append, manifest_list, offsets } => {
+                requirements.push(assert_ref(MAIN));
+                let mut main = main_at(base, append.snapshot_id);
+                (main["action"], main["ref-name"]) = ("set-snapshot-ref".into(), MAIN.into());
+                json!([
+                    {"action": "add-snapshot", "snapshot": append.snapshot(base, manifest_list, now_ms)},
+                    main,
+                    {"action": "set-properties", "updates": {PROPERTY: offsets.text()}},
+                ])
+            }
+            Self::Schema(schema) => {
+                requirements.extend([
+                    json!({"type": "assert-current-schema-id", "current-schema-id": base.schema_id}),
+                    json!({"type": "assert-last-assigned-field-id", "last-assigned-field-id": base.json["last-column-id"]}),
+                ]);
+                let json = schema.to_json(next_schema_id(base));
+                json!([
+                    {"action": "add-schema", "schema": json, "last-column-id": schema.last_column_id},
+                    {"action": "set-current-schema", "schema-id": -1},
+                ])
+            }
+            Self::Expire(ids) => {
+                requirements.extend(base.refs.keys().map(|name| assert_ref(name)));
+                // Older catalogs accept only one snapshot per update.
+                ids.iter().map(|id| json!({"action": "remove-snapshots", "snapshot-ids": [id]})).collect()
+            }
+        };
+        json!({"requirements": requirements, "updates": updates})
+    }
+
+    /// Returns the version after `base`, which is stored at `base_url`. Its log names at most `earlier_max` versions.
+    pub fn apply(
+        &self,
+        base: &TableMetadata,
+        base_url: &str,
+        earlier_max: usize,
+        now_ms: i64,
+    ) -> Result<TableMetadata> {
+        let (mut json, now_ms) = (base.json.clone(), not_before(base, now_ms));
+        match self {
+            Self::Append { append, manifest_list, offsets } => {
+                let id = append.snapshot_id;
+                list(&mut json["snapshots"]).push(append.snapshot(base, manifest_list, now_ms));
+                list(&mut json["snapshot-log"]).push(json!({"timestamp-ms": now_ms, "snapshot-id": id}));
+                json["refs"][MAIN] = main_at(base, id);
+                json["current-snapshot-id"] = id.into();
+                json["last-sequence-number"] = base.next_sequence_number.into();
+                json["properties"][PROPERTY] = offsets.text().into();
+            }
+            Self::Schema(schema) => {
+                list(&mut json["schemas"]).push(schema.to_json(next_schema_id(base)));
+                json["current-schema-id"] = next_schema_id(base).into();
+                json["last-column-id"] = schema.last_column_id.into();
+            }
+            Self::Expire(ids) => {
+                let is_expired = |it: &Value| it["snapshot-id"].as_i64().is_some_and(|id| ids.contains(&id));
+                for name in ["snapshots", "statistics", "partition-statistics"] {
+                    list(&mut json[name]).retain(|it| !is_expired(it));
+                }
+                // With a gap in the log, a query for that time would read the wrong snapshot.
+                let log = list(&mut json["snapshot-log"]);
+                log.drain(..log.iter().rposition(is_expired).map_or(0, |last| last + 1));
+            }
+        }
+        let log = list(&mut json["metadata-log"]);
+        log.push(json!({"timestamp-ms": base.json["last-updated-ms"], "metadata-file": base_url}));
+        log.drain(..log.len().saturating_sub(earlier_max));
+        json["last-updated-ms"] = now_ms.into();
+        TableMetadata::parse(json)
+    }
+}
+
+impl Append {
+    /// Returns the number of new data files, and that of their rows.
+    pub fn counts(&self) -> (i64, i64) {
+        self.manifests.iter().fold((0, 0), |(files, rows), it| (files + it.files[0], rows + it.rows[0]))
+    }
+
+    fn snapshot(&self, base: &TableMetadata, manifest_list: &str, now_ms: i64) -> Value {
+        let parent_id = base.refs.get(MAIN).copied();
+        let parent = items(&base.json["snapshots"]).iter().find(|it| it["snapshot-id"].as_i64() == parent_id);
+        let (mut summary, (files, rows)) =
+            (json!({"operation": "append", "engine-name": "ottla"}), self.counts());
+        let data = [("data-files", files), ("records", rows), ("files-size", self.bytes)];
+        for (name, added) in data {
+            summary[format!("added-{name}")] = added.to_string().into();
+        }
+        for (name, added) in
+            data.into_iter().chain(["delete-files", "position-deletes", "equality-deletes"].map(|it| (it, 0)))
+        {
+            let name = format!("total-{name}");
+            let before = parent.map_or(Some(0_i64), |it| it["summary"][&name].as_str()?.parse().ok());
+            if let Some(total) = before.and_then(|it| it.checked_add(added)) {
+                summary[name] = total.to_string().into();
+            }
+        }
+        let mut snapshot = json!({
+            "snapshot-id": self.snapshot_id, "sequence-number": base.next_sequence_number,
+            "timestamp-ms": not_before(base, now_ms), "manifest-list": manifest_list, "summary": summary,
+            "schema-id": base.schema_id,
+        });
+        if let Some(id) = parent_id {
+            snapshot["parent-snapshot-id"] = id.into();
+        }
+        snapshot
+    }
+}
+
+/// Readers reject a table whose times go backwards.
+fn not_before(base: &TableMetadata, now_ms: i64) -> i64 {
+    base.json["last-updated-ms"].as_i64().map_or(now_ms, |last| now_ms.max(last.saturating_add(1)))
+}
+
+/// Returns the branch `main` at a new snapshot, with the retention that a user has given it.
+fn main_at(base: &TableMetadata, snapshot_id: i64) -> Value {
+    let mut main = base.json["refs"][MAIN].clone();
+    (main["snapshot-id"], main["type"]) = (snapshot_id.into(), "branch".into());
+    main
+}
+
+fn next_schema_id(base: &TableMetadata) -> i64 {
+    items(&base.json["schemas"])
+        .iter()
+        .filter_map(|it| as_id(&it["schema-id"]))
+        .max()
+        .map_or(0, |last| last + 1)
+}
+
+fn list(value: &mut Value) -> &mut Vec<Value> {
+    if !value.is_array() {
+        *value = json!([]);
+    }
+    value.as_array_mut().expect("invariant: it is an array now")
+}

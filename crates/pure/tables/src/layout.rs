@@ -1,0 +1,159 @@
+//! The columns and the partition fields of the data files that are written for one version of a table.
+
+use std::ops::Range;
+
+use ottla_schemas::shape::{Kind, Scalar};
+use serde_json::Value;
+
+use crate::error::{Error, Result, as_id, items};
+use crate::metadata::TableMetadata;
+use crate::partition::Transform;
+use crate::schema::{Field, KAFKA_COLUMNS, TableSchema};
+
+/// The form of a table's data files.
+#[derive(Debug, PartialEq)]
+pub struct Layout {
+    /// The top-level columns, without those of types that no record is mapped to.
+    pub columns: Vec<Column>,
+    /// The scalar columns at all levels, in the order of a file.
+    pub leaves: Vec<Column>,
+    /// The table's schema.
+    pub schema: TableSchema,
+    pub(crate) schema_id: i64,
+    pub(crate) spec: Value,
+    pub(crate) partition_fields: Vec<PartitionField>,
+    /// The positions of the [`KAFKA_COLUMNS`].
+    pub(crate) kafka: [u16; KAFKA_COLUMNS.len()],
+}
+
+/// A column with its place in a Parquet file.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Column {
+    /// The field id.
+    pub id: i32,
+    /// The name.
+    pub name: String,
+    /// The type.
+    pub kind: Kind,
+    /// Whether it is never null.
+    pub is_required: bool,
+    /// The columns inside it.
+    pub children: Vec<Column>,
+    /// The definition level of a value that is not null.
+    pub definition: i16,
+    /// The number of lists and maps around it.
+    pub repetition: i16,
+    /// Its part of [`Layout::leaves`].
+    pub(crate) leaves: Range<usize>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct PartitionField {
+    pub id: i64,
+    pub name: String,
+    /// The position of a top-level column.
+    pub source: usize,
+    pub transform: Transform,
+    pub result: Scalar,
+}
+
+impl Layout {
+    /// Returns the layout for a table's current schema. If its default partition spec has a transform such as `bucket`,
+    /// the newest spec without one is used, which Iceberg allows.
+    ///
+    /// # Errors
+    /// Fails if another tool has changed the table so that it cannot hold every record.
+    pub fn of(table: &TableMetadata) -> Result<Self> {
+        let (schema, mut leaves, mut kafka) = (table.schema()?, Vec::new(), [0; KAFKA_COLUMNS.len()]);
+        let columns = columns(&schema.fields, 0, 0, &mut leaves);
+        if leaves.len() > usize::from(u16::MAX) {
+            return Err(Error(format!("the table has more than {} columns", u16::MAX)));
+        }
+        for (position, wanted) in kafka.iter_mut().zip(&TableSchema::default().fields) {
+            let found = columns.iter().position(|it| is_like(it, wanted)).ok_or_else(|| {
+                Error(format!(
+                    "the table's column {} is missing or has been changed; restore it",
+                    wanted.name
+                ))
+            })?;
+            *position = found as u16;
+        }
+        let is_ours = |id| kafka.iter().any(|it| i64::from(columns[usize::from(*it)].id) == id);
+        if let Some(name) = schema.fields.iter().filter(|it| !is_ours(it.id)).find_map(required) {
+            return Err(Error(format!("the table's column {name} is required; make it optional")));
+        }
+        let bind = |spec: &Value| {
+            spec["fields"].as_array()?.iter().map(|it| partition_field(it, &columns)).collect()
+        };
+        let specs = items(&table.json["partition-specs"]).iter().filter(|it| as_id(&it["spec-id"]).is_some());
+        let (spec, partition_fields) = specs
+            .filter_map(|spec| Option::zip(Some(spec.clone()), bind(spec)))
+            .max_by_key(|(spec, _)| spec["spec-id"] == table.json["default-spec-id"])
+            .ok_or_else(|| {
+                Error(
+                    "the table has no partition spec of only top-level columns, year, month, day and hour"
+                        .into(),
+                )
+            })?;
+        Ok(Self { columns, leaves, schema, schema_id: table.schema_id, spec, partition_fields, kafka })
+    }
+
+    pub(crate) fn spec_id(&self) -> i64 {
+        self.spec["spec-id"].as_i64().unwrap_or_default()
+    }
+}
+
+fn is_like(column: &Column, wanted: &Field) -> bool {
+    column.name.eq_ignore_ascii_case(&wanted.name)
+        && Ok(column.kind) == wanted.kind
+        && (wanted.is_required || !column.is_required)
+        && column.children.len() == wanted.children.len()
+        && column.children.iter().zip(&wanted.children).all(|(column, wanted)| is_like(column, wanted))
+}
+
+/// Returns the name of a required field that is not the key of a map.
+fn required(field: &Field) -> Option<String> {
+    let mut children = field.children.iter().skip(usize::from(field.kind == Ok(Kind::Map)));
+    match field.is_required {
+        true => Some(field.name.clone()),
+        false => children.find_map(required).map(|name| format!("{}.{name}", field.name)),
+    }
+}
+
+fn is_writable(field: &Field) -> bool {
+    match field.kind {
+        Ok(Kind::Struct) => field.children.iter().any(is_writable),
+        Ok(_) => field.children.iter().all(is_writable),
+        Err(_) => false,
+    }
+}
+
+fn columns(fields: &[Field], definition: i16, repetition: i16, leaves: &mut Vec<Column>) -> Vec<Column> {
+    let column = |field: &Field| {
+        let (kind, first) = (*field.kind.as_ref().ok().filter(|_| is_writable(field))?, leaves.len());
+        let definition = definition + i16::from(!field.is_required);
+        let repeats = i16::from(matches!(kind, Kind::List | Kind::Map));
+        let column = Column {
+            id: field.id as i32,
+            name: field.name.clone(),
+            kind,
+            is_required: field.is_required,
+            children: columns(&field.children, definition + repeats, repetition + repeats, leaves),
+            definition,
+            repetition,
+            leaves: first..leaves.len().max(first + 1),
+        };
+        if column.children.is_empty() {
+            leaves.push(column.clone());
+        }
+        Some(column)
+    };
+    fields.iter().filter_map(column).collect()
+}
+
+fn partition_field(json: &Value, columns: &[Column]) -> Option<PartitionField> {
+    let source = columns.iter().position(|it| json["source-id"] == it.id)?;
+    let transform = Transform::named(json["transform"].as_str()?)?;
+    let (id, name) = (as_id(&json["field-id"])?, json["name"].as_str()?.to_owned());
+    Some(PartitionField { id, name, source, transform, result: transform.result(columns[source].kind)? })
+}

@@ -1,0 +1,160 @@
+//! A table's metadata. The JSON is kept whole, and the parts that decisions depend on are checked when it is read.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::error::{Error, Result, as_id, items, member};
+use crate::offsets::{Offsets, PROPERTY};
+use crate::partition::{FIRST_FIELD_ID, Partitioning};
+use crate::schema::TableSchema;
+
+pub(crate) const MAIN: &str = "main";
+
+/// Returns the name of a topic's table.
+pub fn table_name(topic: &str) -> String {
+    topic.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphanumeric(), "_")
+}
+
+/// One version of a table.
+#[derive(Clone, Debug)]
+pub struct TableMetadata {
+    /// The id that tells it from other tables that had its name.
+    pub uuid: String,
+    /// The URL below which its files are stored, without a final slash.
+    pub location: String,
+    /// The snapshots by id.
+    pub snapshots: BTreeMap<i64, Snapshot>,
+    /// The snapshot of each branch and tag.
+    pub(crate) refs: BTreeMap<String, i64>,
+    pub(crate) schema_id: i64,
+    pub(crate) next_sequence_number: i64,
+    pub(crate) json: Value,
+}
+
+/// The state of a table after one commit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Snapshot {
+    /// Its id.
+    pub id: i64,
+    /// The URL of its manifest list.
+    pub manifest_list: String,
+    pub(crate) timestamp_ms: i64,
+    /// The number of its data files, if its summary states that.
+    pub(crate) data_files: Option<i64>,
+}
+
+impl TableMetadata {
+    /// Reads the metadata of a table of format version 2.
+    pub fn parse(json: Value) -> Result<Self> {
+        let version = member(&json, "format-version", Value::as_i64)?;
+        if version != 2 {
+            return Err(Error(format!("the table has format version {version}, but only 2 is supported")));
+        }
+        for name in ["snapshots", "snapshot-log", "metadata-log"] {
+            member(&json, name, |it| (it.is_null() || it.is_array()).then_some(()))?;
+        }
+        for name in ["refs", "properties"] {
+            member(&json, name, |it| (it.is_null() || it.is_object()).then_some(()))?;
+        }
+        let mut snapshots = BTreeMap::new();
+        for it in items(&json["snapshots"]) {
+            let snapshot = Snapshot {
+                id: member(it, "snapshot-id", Value::as_i64)?,
+                manifest_list: member(it, "manifest-list", Value::as_str)?.to_owned(),
+                timestamp_ms: member(it, "timestamp-ms", Value::as_i64)?,
+                data_files: it["summary"]["total-data-files"].as_str().and_then(|it| it.parse().ok()),
+            };
+            snapshots.insert(snapshot.id, snapshot);
+        }
+        let current = json["current-snapshot-id"].as_i64().filter(|id| *id != -1);
+        let mut refs = BTreeMap::from_iter(current.map(|id| (MAIN.to_owned(), id)));
+        for (name, it) in json["refs"].as_object().into_iter().flatten() {
+            refs.insert(name.clone(), member(it, "snapshot-id", Value::as_i64)?);
+        }
+        if let Some((name, id)) = refs.iter().find(|it| !snapshots.contains_key(it.1)) {
+            return Err(Error(format!("the snapshot {id} of {name} is missing")));
+        }
+        Ok(Self {
+            uuid: member(&json, "table-uuid", Value::as_str)?.to_owned(),
+            location: member(&json, "location", Value::as_str)?.trim_end_matches('/').to_owned(),
+            snapshots,
+            refs,
+            schema_id: member(&json, "current-schema-id", as_id)?,
+            next_sequence_number: member(&json, "last-sequence-number", |it| it.as_i64()?.checked_add(1))?,
+            json,
+        })
+    }
+
+    /// Returns the whole JSON.
+    pub fn json(&self) -> &Value {
+        &self.json
+    }
+
+    /// Returns the snapshot of the branch `main`.
+    pub fn current_snapshot(&self) -> Option<&Snapshot> {
+        self.snapshots.get(self.refs.get(MAIN)?)
+    }
+
+    /// Returns the property `ottla.offsets`, or `None` if the table does not have it.
+    pub fn offsets(&self) -> Result<Option<Offsets>> {
+        let parsed =
+            self.json["properties"].get(PROPERTY).map(|it| Offsets::parse(it.as_str().unwrap_or_default()));
+        parsed
+            .transpose()
+            .map_err(|cause| Error(format!("the table property {PROPERTY} is invalid: {cause}")))
+    }
+
+    pub(crate) fn schema(&self) -> Result<TableSchema> {
+        let json = member(&self.json, "schemas", |all| {
+            items(all).iter().find(|it| it["schema-id"] == self.schema_id)
+        })?;
+        let fields = items(&self.json["partition-specs"]).iter().flat_map(|spec| items(&spec["fields"]));
+        let reserved = fields.filter_map(|it| it["name"].as_str().map(String::from)).collect();
+        TableSchema::parse(json, member(&self.json, "last-column-id", as_id)?, reserved)
+    }
+}
+
+/// A table that is to be created. A catalog may renumber its fields.
+#[derive(Clone, Debug)]
+pub struct NewTable {
+    schema: TableSchema,
+    spec: Value,
+    properties: Value,
+}
+
+impl NewTable {
+    /// Describes a table that will start at `offsets`. Fails if the schema does not allow the partitioning.
+    pub fn new(schema: TableSchema, partitioning: &Partitioning, offsets: &Offsets) -> Result<Self> {
+        let properties = json!({
+            PROPERTY: offsets.text(),
+            "write.parquet.compression-codec": "zstd",
+            "write.metadata.delete-after-commit.enabled": "true",
+        });
+        Ok(Self { spec: partitioning.bind(&schema)?, schema, properties })
+    }
+
+    /// Returns the request to a REST catalog.
+    pub fn request(&self, name: &str) -> Value {
+        let mut request = json!({
+            "name": name, "schema": self.schema.to_json(0), "partition-spec": self.spec, "stage-create": false,
+            "properties": self.properties,
+        });
+        request["properties"]["format-version"] = "2".into();
+        request
+    }
+
+    /// Returns the first version of the table, for a catalog without a server.
+    pub fn metadata(&self, uuid: &str, location: &str, now_ms: i64) -> Result<TableMetadata> {
+        TableMetadata::parse(json!({
+            "format-version": 2, "table-uuid": uuid, "location": location,
+            "last-sequence-number": 0, "last-updated-ms": now_ms, "last-column-id": self.schema.last_column_id,
+            "current-schema-id": 0, "schemas": [self.schema.to_json(0)],
+            "default-spec-id": 0, "partition-specs": [self.spec],
+            "last-partition-id": FIRST_FIELD_ID - 1 + items(&self.spec["fields"]).len() as i64,
+            "default-sort-order-id": 0, "sort-orders": [{"order-id": 0, "fields": []}],
+            "properties": self.properties,
+            "current-snapshot-id": -1, "refs": {}, "snapshots": [], "snapshot-log": [], "metadata-log": [],
+        }))
+    }
+}

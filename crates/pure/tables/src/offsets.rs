@@ -1,0 +1,135 @@
+//! The table property `ottla.offsets`, which is the only source of a table's position in its topic.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::error::{Error, Result, member};
+
+pub(crate) const PROPERTY: &str = "ottla.offsets";
+
+/// The records that a table has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Offsets {
+    /// The topic that the offsets belong to.
+    pub source: Source,
+    /// By partition. One that is absent was added later, and starts at 0.
+    pub positions: BTreeMap<i32, Position>,
+    /// The time of the commit, or `None` for a new table. It grows with each commit, so no value of the property recurs.
+    pub committed_ms: Option<i64>,
+}
+
+/// The identity of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    /// The name.
+    pub topic: String,
+    /// The id of its cluster.
+    pub cluster_id: String,
+    /// Its id, which brokers before Kafka 2.8 do not have.
+    pub topic_id: Option<String>,
+}
+
+/// The position in one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    /// The offset of the next record.
+    pub offset: i64,
+    /// The leader epoch of the record before it, by which a truncation of the log is detected.
+    pub leader_epoch: Option<i32>,
+}
+
+impl From<i64> for Position {
+    fn from(offset: i64) -> Self {
+        Self { offset, leader_epoch: None }
+    }
+}
+
+impl Source {
+    /// Checks that offsets which were stored for this source apply to the topic as it is now.
+    pub fn check(&self, now: &Self) -> Result<()> {
+        let topic = &now.topic;
+        let (what, stored, current) = if self.topic != *topic {
+            return Err(Error(format!(
+                "the table belongs to the topic {}, whose name collides with {topic}; copy {topic} with another \
+                 iceberg.namespace",
+                self.topic
+            )));
+        } else if self.cluster_id != now.cluster_id {
+            ("cluster id", &self.cluster_id, now.cluster_id.as_str())
+        } else if let Some(stored) = self.topic_id.as_ref().filter(|_| self.topic_id != now.topic_id) {
+            ("topic id", stored, now.topic_id.as_deref().unwrap_or("unknown"))
+        } else {
+            return Ok(());
+        };
+        Err(Error(format!(
+            "the table's offsets belong to the {what} {stored}, but the {what} is now {current}. If the topic has the \
+             same records at the same offsets, as after a mirror's failover, run `ottla iceberg adopt FILE {topic}`; \
+             if it has other records, add --to-earliest"
+        )))
+    }
+}
+
+impl Offsets {
+    /// Returns the position in a partition.
+    pub fn position(&self, partition: i32) -> Position {
+        self.positions.get(&partition).copied().unwrap_or_default()
+    }
+
+    /// Checks that a partition's log does not end before its position.
+    pub fn check_end(&self, partition: i32, log_end: i64) -> Result<()> {
+        match self.position(partition).offset {
+            next if next > log_end => Err(Error(format!(
+                "the table's next offset {next} is past the log end {log_end} of partition {partition}, so new records \
+                 would be skipped. To copy the whole topic again, run `ottla iceberg adopt FILE {} --to-earliest`",
+                self.source.topic
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns these offsets with the time of a new commit.
+    pub fn stamped(&self, now_ms: i64) -> Self {
+        Self {
+            committed_ms: self.committed_ms.map(|it| it.saturating_add(1)).max(Some(now_ms)),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Result<Self> {
+        let json: Value = text.parse().map_err(|error| Error(format!("it is not JSON: {error}")))?;
+        member(&json, "version", |it| (*it == 1).then_some(()))?;
+        let position = |(partition, offset): (&String, &Value)| {
+            let leader_epoch = json["leader_epochs"][partition].as_i64().and_then(|it| it.try_into().ok());
+            Some((
+                partition.parse().ok()?,
+                Position { offset: offset.as_i64().filter(|it| *it >= 0)?, leader_epoch },
+            ))
+        };
+        let text = |name| member(&json, name, Value::as_str).map(String::from);
+        let topic_id =
+            if json.get("topic_id") == Some(&Value::Null) { None } else { Some(text("topic_id")?) };
+        Ok(Self {
+            source: Source { topic: text("topic")?, cluster_id: text("cluster_id")?, topic_id },
+            positions: member(&json, "offsets", |it| it.as_object()?.iter().map(position).collect())?,
+            committed_ms: json["committed_ms"].as_i64(),
+        })
+    }
+
+    pub(crate) fn text(&self) -> String {
+        let by_partition = |value: fn(&Position) -> Option<i64>| -> Value {
+            self.positions
+                .iter()
+                .filter_map(|(partition, it)| Some((partition.to_string(), value(it)?)))
+                .collect()
+        };
+        let Source { topic, cluster_id, topic_id } = &self.source;
+        let json = json!({
+            "version": 1, "cluster_id": cluster_id, "topic": topic, "topic_id": topic_id,
+            "offsets": by_partition(|it| Some(it.offset)),
+            "leader_epochs": by_partition(|it| it.leader_epoch.map(i64::from)),
+            "committed_ms": self.committed_ms,
+        });
+        json.to_string()
+    }
+}

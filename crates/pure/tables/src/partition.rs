@@ -1,0 +1,200 @@
+//! Partition specs: as users write them, as tables store them, and their transforms.
+
+use std::str::FromStr;
+
+use ottla_schemas::shape::{Kind, Scalar, Value};
+use serde_json::json;
+
+use crate::error::{Error, Result};
+use crate::row::Items;
+use crate::schema::{TableSchema, type_name};
+
+const MICROS_PER_HOUR: i64 = 3_600_000_000;
+const FIELDS_MAX: usize = 16;
+/// Iceberg numbers partition fields from here.
+pub(crate) const FIRST_FIELD_ID: i64 = 1000;
+
+/// The partitioning of a new table, such as `(region, day(kafka_timestamp))`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Partitioning(Vec<(Transform, String)>);
+
+/// The values that the rows of one partition share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionKey(pub(crate) Vec<u8>);
+
+impl PartitionKey {
+    /// Returns the value of each partition field.
+    pub fn values(&self) -> impl Iterator<Item = Value<'_>> {
+        Items(&self.0).filter_map(|(_, value)| value)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Transform {
+    Identity,
+    Year,
+    Month,
+    Day,
+    Hour,
+}
+
+impl Transform {
+    fn name(self) -> &'static str {
+        ["identity", "year", "month", "day", "hour"][self as usize]
+    }
+
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Identity, Self::Year, Self::Month, Self::Day, Self::Hour]
+            .into_iter()
+            .find(|it| it.name().eq_ignore_ascii_case(name))
+    }
+
+    /// Returns the type of the result, if the transform applies to this type.
+    pub fn result(self, source: Kind) -> Option<Scalar> {
+        let Kind::Scalar(source) = source else { return None };
+        match (self, source) {
+            (_, Scalar::Float | Scalar::Double) | (Self::Hour, Scalar::Date) => None,
+            (Self::Identity, _) => Some(source),
+            (_, Scalar::Date | Scalar::Timestamp | Scalar::LocalTimestamp) => {
+                Some(if self == Self::Day { Scalar::Date } else { Scalar::Int })
+            }
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub fn apply(self, source: Kind, value: Value<'_>) -> Value<'_> {
+        let Value::Integer(time) = value else { return value };
+        let hours =
+            if source == Kind::Scalar(Scalar::Date) { time * 24 } else { time.div_euclid(MICROS_PER_HOUR) };
+        Value::Integer(match self {
+            Self::Identity => time,
+            Self::Year => months(hours.div_euclid(24)).div_euclid(12),
+            Self::Month => months(hours.div_euclid(24)),
+            Self::Day => hours.div_euclid(24),
+            Self::Hour => hours.clamp(i32::MIN.into(), i32::MAX.into()),
+        })
+    }
+}
+
+/// Converts days since 1970 to months since 1970. Years are counted from March, which puts the leap day last.
+fn months(days: i64) -> i64 {
+    const DAYS_PER_400_YEARS: i64 = 146_097;
+    const MARCH_OF_YEAR_0: i64 = -719_468;
+    let quarter_days = 4 * (days - MARCH_OF_YEAR_0) + 3;
+    let century = quarter_days.div_euclid(DAYS_PER_400_YEARS);
+    let in_century = quarter_days.rem_euclid(DAYS_PER_400_YEARS) | 3;
+    let (year, day) = (100 * century + in_century / 1461, in_century % 1461 / 4);
+    (year - 1970) * 12 + 2 + (5 * day + 2) / 153
+}
+
+impl FromStr for Partitioning {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let malformed = || {
+            Error(format!(
+                "must be a list in parentheses of at most {FIELDS_MAX} top-level columns, each alone or in year(), \
+                 month(), day() or hour(), such as (region, day(kafka_timestamp)); () for none"
+            ))
+        };
+        let list = text.trim().strip_prefix('(').and_then(|it| it.strip_suffix(')')).ok_or_else(malformed)?;
+        let mut fields = Vec::new();
+        for term in list.split(',').map(str::trim).filter(|_| !list.trim().is_empty()) {
+            let (name, column) =
+                term.strip_suffix(')').and_then(|it| it.split_once('(')).unwrap_or(("identity", term));
+            let (transform, column) = (Transform::named(name.trim()).ok_or_else(malformed)?, column.trim());
+            if column.is_empty() || column.contains(['(', ')']) || fields.len() == FIELDS_MAX {
+                return Err(malformed());
+            } else if fields
+                .iter()
+                .any(|(_, other): &(_, String)| other.to_lowercase() == column.to_lowercase())
+            {
+                return Err(Error(format!("names the column {column} twice")));
+            }
+            fields.push((transform, column.to_owned()));
+        }
+        // No value can add a column with this prefix.
+        let fixed = fields.iter().filter(|it| it.1.to_lowercase().starts_with("kafka_"));
+        Self(fixed.cloned().collect()).bind(&TableSchema::default()).map(|_| Self(fields))
+    }
+}
+
+impl Partitioning {
+    /// Returns the first of its columns that a schema lacks.
+    pub fn missing_column(&self, schema: &TableSchema) -> Option<&str> {
+        let is_missing =
+            |name: &&str| !schema.fields.iter().any(|it| it.name.to_lowercase() == name.to_lowercase());
+        self.0.iter().map(|it| it.1.as_str()).find(is_missing)
+    }
+
+    /// Returns the JSON of the spec for a table with this schema.
+    pub(crate) fn bind(&self, schema: &TableSchema) -> Result<serde_json::Value> {
+        let find = |name: &str| schema.fields.iter().find(|it| it.name.to_lowercase() == name.to_lowercase());
+        let mut fields = Vec::new();
+        for (id, (transform, column)) in (FIRST_FIELD_ID..).zip(&self.0) {
+            let source = find(column).ok_or_else(|| Error(format!("the table has no column {column}")))?;
+            if let Some(kind) = source.kind.as_ref().ok().filter(|it| transform.result(**it).is_none()) {
+                let (transform, kind) = (transform.name(), type_name(*kind));
+                return Err(Error(format!("cannot partition by {transform}({column}): its type is {kind}")));
+            }
+            let mut name = source.name.clone();
+            while *transform != Transform::Identity && find(&name).is_some() {
+                name = format!("{name}_{}", transform.name());
+            }
+            fields.push(
+                json!({"name": name, "transform": transform.name(), "source-id": source.id, "field-id": id}),
+            );
+        }
+        Ok(json!({"spec-id": 0, "fields": fields}))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn months_follow_the_calendar_before_and_after_1970() {
+        // 1570 is 400 years before 1970.
+        let mut day = -146_097;
+        for month in -4800..6000_i64 {
+            let year = 1970 + month.div_euclid(12);
+            let leap = i64::from(year % 4 == 0 && (year % 100 != 0 || year % 400 == 0));
+            let length =
+                [31, 28 + leap, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31][month.rem_euclid(12) as usize];
+            assert_eq!((months(day), months(day + length - 1)), (month, month));
+            day += length;
+        }
+    }
+
+    #[test]
+    fn transforms_round_down_and_fit_an_int() {
+        for transform in [Transform::Year, Transform::Month, Transform::Day, Transform::Hour] {
+            let apply = |time| transform.apply(Kind::Scalar(Scalar::Timestamp), Value::Integer(time));
+            assert_eq!([apply(-1), apply(0)], [Value::Integer(-1), Value::Integer(0)]);
+            assert!(
+                apply(i64::MAX) <= Value::Integer(i32::MAX.into())
+                    && apply(i64::MIN) >= Value::Integer(i32::MIN.into())
+            );
+        }
+    }
+
+    #[test]
+    fn spec_is_rejected_unless_it_lists_usable_columns() {
+        for valid in ["()", "( )", " ( region , DAY( kafka_timestamp ) ) ", "(identity(a))"] {
+            valid.parse::<Partitioning>().unwrap();
+        }
+        let invalid = [
+            "",
+            "day(a)",
+            "(a,)",
+            "(bucket(4,a))",
+            "(a,day(A))",
+            "(day(kafka_key))",
+            "(kafka_time)",
+            "(day())",
+        ];
+        assert_eq!(invalid.iter().find(|it| it.parse::<Partitioning>().is_ok()), None);
+    }
+}
