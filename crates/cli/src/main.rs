@@ -108,6 +108,8 @@ enum Command {
     Balancer(ottla_commands::balancer::Args),
     /// Copy topics from another Kafka cluster at the same offsets, and switch over to the copies
     Mirrors(ottla_commands::mirrors::Args),
+    /// Copy topics into Apache Iceberg tables, exactly once
+    Iceberg(ottla_commands::iceberg::Args),
     /// Reassign partitions to other brokers
     Reassign(reassign::Args),
     /// Elect preferred or unclean partition leaders
@@ -191,6 +193,7 @@ fn main() -> ExitCode {
         Command::Scrub(args) => scrub::run(args),
         Command::Balancer(args) => ottla_commands::balancer::run(args),
         Command::Mirrors(args) => ottla_commands::mirrors::run(args),
+        Command::Iceberg(args) => ottla_commands::iceberg::run(args),
         Command::Reassign(args) => reassign::run(args),
         Command::Elect(args) => elect::run(args),
         Command::Quorum(args) => quorum::run(args),

@@ -309,7 +309,7 @@ fn with_port(addresses: &str, config: &str) -> String {
 }
 
 /// Waits for the first metadata response, and fails quickly if no server responds.
-async fn reach(client: &Client, config: &ClientConfig) -> Result<()> {
+pub(crate) async fn reach(client: &Client, config: &ClientConfig) -> Result<()> {
     let mut failing_since = None;
     let limit = CONNECT_TIMEOUT.min(config.millis("default.api.timeout.ms"));
     let mut ticks = tokio::time::interval(Duration::from_millis(50));

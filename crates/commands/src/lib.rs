@@ -16,6 +16,7 @@ pub mod dump;
 pub mod elect;
 pub mod features;
 pub mod groups;
+pub mod iceberg;
 pub mod journal;
 pub mod load;
 pub mod log_dirs;

@@ -3,10 +3,12 @@
 //! Both formats escape the control characters of every message and field, because the log is also the audit log.
 
 use std::fmt;
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Result;
+use indicatif::{ProgressBar, WeakProgressBar};
 use ottla_runtime::log_levels;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
@@ -31,6 +33,7 @@ pub enum Format {
 }
 
 static IS_JSON: AtomicBool = AtomicBool::new(false);
+static BAR: Mutex<Option<WeakProgressBar>> = Mutex::new(None);
 
 /// Sends events to stderr. `filter` is a level, or directives such as `info,ottla_raft=debug`; clients can change
 /// it while the process runs.
@@ -50,7 +53,7 @@ pub fn start(filter: &str, format: Format) -> Result<()> {
         .fmt_fields(EscapedFields)
         .event_format(Lines(format::format().with_timer(Clock).with_target(false)))
         .with_env_filter(parsed)
-        .with_writer(io::stderr)
+        .with_writer(|| Stderr)
         .with_filter_reloading();
     let handle = log.reload_handle();
     log.init();
@@ -61,6 +64,29 @@ pub fn start(filter: &str, format: Format) -> Result<()> {
         }
     });
     Ok(())
+}
+
+/// Keeps a progress bar below the lines of the log for as long as it exists, and returns it.
+pub(crate) fn write_above(bar: ProgressBar) -> ProgressBar {
+    if let Ok(mut current) = BAR.lock() {
+        *current = Some(bar.downgrade());
+    }
+    bar
+}
+
+/// Writes each line whole, while no progress bar is drawn.
+struct Stderr;
+
+impl Write for Stderr {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let write = || io::stderr().write_all(line).map(|()| line.len());
+        let bar = BAR.lock().ok().and_then(|bar| bar.as_ref()?.upgrade());
+        bar.map_or_else(write, |bar| bar.suspend(write))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Parses a filter. A lone word must be a level or a logger, because any other would silence the log.

@@ -13,6 +13,7 @@ const ONLY: &[(&str, &str)] = &[
     ("metadata controller coordinator", "model protocol metadata auth assignor patterns"),
     ("lag", "model protocol record"),
     ("mirroring", "model protocol record metadata auth patterns"),
+    ("tables", "schemas"),
     ("znodes", "record zk-protocol"),
     // Storage knows no network.
     ("commit-log", "model record"),
@@ -25,11 +26,11 @@ const ONLY: &[(&str, &str)] = &[
 const NEVER: &[(&str, &str)] = &[
     // Clients and black-box tests contain no part of a node.
     (
-        "client admin console registry mirror kubernetes zk-client http e2e bench xtask",
+        "client admin console registry mirror iceberg kubernetes zk-client http e2e bench xtask",
         "server commit-log raft runtime znodes",
     ),
     (
-        "client admin console registry mirror kubernetes zk-client http e2e bench xtask",
+        "client admin console registry mirror iceberg kubernetes zk-client http e2e bench xtask",
         "controller coordinator replication delivery",
     ),
     ("client http zk-client ensemble", "metadata"),

@@ -1,0 +1,212 @@
+//! `ottla iceberg`: copies topics into Apache Iceberg tables, shows their lag, and lets a table accept another topic.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures_util::{StreamExt, stream};
+use ottla_client::Admin;
+use ottla_iceberg::{Config, Error, Inspector, Monitor, Restart, Until};
+
+use crate::confirm::Consent;
+use crate::exit::{Failures, Usage};
+use crate::interrupt::Interrupt;
+use crate::table::{Format, Table};
+use crate::utc::Timestamp;
+use crate::{connect, progress, terminal_log, text};
+
+/// The tables that `status` loads at once.
+const CONCURRENT_LOADS: usize = 8;
+const THREADS_MAX: usize = 8;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// The lag in offsets from which a run without an end shows its progress.
+const BACKFILL_OFFSETS_MIN: u64 = 1000;
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The output format
+    #[arg(long, global = true, value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
+    output: Format,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(clap::Args)]
+struct File {
+    /// A properties file with a client's configs, remote.storage.url, iceberg.topics and other iceberg.* configs
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+}
+
+#[derive(clap::Subcommand)]
+enum Action {
+    /// Copy the topics into their tables. Ctrl-C or SIGTERM commits what is buffered, and exits
+    Run {
+        #[command(flatten)]
+        config: File,
+        /// Exit when the tables have all records up to the current last stable offsets
+        #[arg(long)]
+        until_end: bool,
+        /// The log level: error, warn, info, debug, trace, or a filter such as info,ottla_iceberg=debug
+        #[arg(long, env = "OTTLA_LOG", default_value = "info", value_name = "LEVEL")]
+        log_level: String,
+        /// The format of the log on stderr
+        #[arg(long, env = "OTTLA_LOG_FORMAT", value_enum, default_value_t, value_name = "FORMAT")]
+        log_format: terminal_log::Format,
+    },
+    /// Show the next offset and the lag of each table, by partition
+    Status(File),
+    /// Let a table accept a new cluster id or topic id, after a failover or after its topic was created again
+    Adopt {
+        #[command(flatten)]
+        config: File,
+        /// The topic
+        #[arg(value_name = "TOPIC")]
+        name: String,
+        /// Continue at the log start instead of at the table's offsets. The table keeps its rows
+        #[arg(long)]
+        to_earliest: bool,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+pub fn run(Args { output, action }: Args) -> Result<()> {
+    let result = match action {
+        Action::Run { config, until_end, log_level, log_format } => {
+            terminal_log::start(&log_level, log_format)?;
+            copy(load(&config.file)?, if until_end { Until::End } else { Until::Stopped })
+        }
+        Action::Status(config) => connect::run(status(load(&config.file)?, output)),
+        Action::Adopt { config, name, to_earliest, consent } => {
+            let restart = if to_earliest { Restart::Earliest } else { Restart::Kept };
+            connect::run(adopt(load(&config.file)?, &name, restart, &consent, output))
+        }
+    };
+    result.map_err(|error| match error.downcast_ref() {
+        Some(Error::Config(text)) => Usage(text.clone()).into(),
+        _ => error,
+    })
+}
+
+fn load(file: &Path) -> Result<Config> {
+    let path = file.display();
+    let pairs = text::read_properties(file).map_err(|error| Usage(format!("cannot read {path}: {error}")))?;
+    let (config, warnings) = Config::load(pairs).map_err(|error| Usage(format!("{path}: {error}")))?;
+    for text in warnings {
+        if terminal_log::is_json() { tracing::warn!("{path}: {text}") } else { warning!("{path}: {text}") }
+    }
+    Ok(config)
+}
+
+fn copy(config: Config, until: Until) -> Result<()> {
+    let mut interrupt = Interrupt::listen().context("listen for signals")?;
+    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build();
+    let (runtime, monitor) = (runtime.context("start the runtime")?, Monitor::default());
+    let result = runtime.block_on(async {
+        tokio::select! {
+            biased;
+            result = ottla_iceberg::run(config, until, monitor.clone(), Box::pin(interrupt.received())) => result,
+            never = show_progress(&monitor, until) => never,
+        }
+    });
+    // A request to a registry or a catalog that does not respond must not delay the exit.
+    runtime.shutdown_background();
+    Ok(result?)
+}
+
+/// Draws a bar whenever the tables are far behind, until they have caught up.
+async fn show_progress(monitor: &Monitor, until: Until) -> ! {
+    let (mut bar, mut start) = (None, 0);
+    loop {
+        let (read, left) = monitor.progress();
+        if until == Until::Stopped && left < BACKFILL_OFFSETS_MIN {
+            (bar, start) = (None, read);
+        } else if let total @ 1.. = read.saturating_sub(start) + left {
+            let bar =
+                bar.get_or_insert_with(|| terminal_log::write_above(progress::bar("records", Some(total))));
+            bar.set_length(total);
+            bar.set_position(total - left);
+        }
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+    }
+}
+
+async fn inspector(config: Config) -> Result<Inspector> {
+    let admin = Admin::new(&config.client)?;
+    connect::reach(admin.client(), &config.client).await?;
+    Ok(Inspector::new(config, admin)?)
+}
+
+async fn status(config: Config, format: Format) -> Result<()> {
+    let (inspector, mut failures) = (inspector(config).await?, Failures::default());
+    let mut table =
+        Table::new(&["topic", "table", "partition", "next_offset", "end_offset", "lag", "last_commit"]);
+    let topics = inspector.topics().await?;
+    let states: Vec<_> =
+        stream::iter(&topics).map(|it| inspector.status(it)).buffered(CONCURRENT_LOADS).collect().await;
+    for (topic, state) in topics.iter().zip(states) {
+        let Some(state) = failures.check(topic, state) else { continue };
+        let applies = failures.check(topic, state.problem.map_or(Ok(()), Err));
+        for it in state.partitions {
+            table.row([
+                (**topic).into(),
+                state.table.as_str().into(),
+                it.partition.into(),
+                it.next_offset.into(),
+                it.end_offset.into(),
+                applies.map(|()| (it.end_offset - it.next_offset).max(0)).into(),
+                state.last_commit_ms.map(|ms| Timestamp(ms).to_string()).into(),
+            ]);
+        }
+    }
+    let reason = if topics.is_empty() { "no topic matches iceberg.topics" } else { "no table could be read" };
+    failures.or(table.print_or(format, reason))
+}
+
+async fn adopt(
+    config: Config,
+    topic: &str,
+    restart: Restart,
+    consent: &Consent,
+    format: Format,
+) -> Result<()> {
+    let inspector = inspector(config).await?;
+    let plan = inspector.plan_adoption(topic, restart).await?;
+    let mut table = Table::new(&["topic", "table", "partition", "old_offset", "next_offset", "end_offset"]);
+    let name = plan.after.table.clone();
+    for it in &plan.after.partitions {
+        let old = plan.before.as_ref().map(|before| before.position(it.partition).offset);
+        table.row([
+            topic.into(),
+            name.as_str().into(),
+            it.partition.into(),
+            old.into(),
+            it.next_offset.into(),
+            it.end_offset.into(),
+        ]);
+    }
+    table.print(format)?;
+    for (when, offsets) in [("the table has", plan.before.as_ref()), ("the topic has", Some(plan.offsets()))]
+    {
+        if let Some(source) = offsets.map(|it| &it.source) {
+            note!(
+                "{when} cluster id {} and topic id {}",
+                source.cluster_id,
+                source.topic_id.as_deref().unwrap_or("none")
+            );
+        }
+    }
+    consent.confirm(&match restart {
+        Restart::Kept => {
+            format!("continue {name} at these offsets, and never copy the records of {topic} before them")
+        }
+        Restart::Earliest => {
+            format!("copy all records of {topic} into {name}, which duplicates any that it has already")
+        }
+    })?;
+    inspector.adopt(plan).await?;
+    note!("adopted {topic}; restart `ottla iceberg run` if the table has stopped");
+    Ok(())
+}

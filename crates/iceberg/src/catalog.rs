@@ -1,0 +1,91 @@
+//! The catalog, whose atomic comparison is the only fence between writers.
+
+mod directory;
+mod http;
+mod rest;
+
+use std::sync::Arc;
+
+use ottla_tables::{Commit, NewTable, TableMetadata};
+
+use self::directory::Directory;
+use self::rest::Rest;
+use crate::config::Config;
+use crate::error::{Error, Result};
+use crate::files::Files;
+
+/// The tables of one namespace, and their files.
+pub struct Catalog {
+    pub files: Arc<Files>,
+    kind: Kind,
+}
+
+enum Kind {
+    Directory(Directory),
+    Rest(Box<Rest>),
+}
+
+/// A table as a catalog has returned it.
+pub struct Version {
+    pub metadata: TableMetadata,
+    /// The number of its file in a directory catalog.
+    number: u64,
+}
+
+impl Catalog {
+    /// Prepares the clients, without sending a request.
+    pub fn new(config: &Config, files: Files) -> Result<Self> {
+        let files = Arc::new(files);
+        let kind = match &config.rest {
+            None => Kind::Directory(Directory::new(Arc::clone(&files), &config.namespace)),
+            Some(rest) => Kind::Rest(Rest::new(rest, config)?.into()),
+        };
+        Ok(Self { files, kind })
+    }
+
+    /// Creates a missing local directory, and checks that the catalog can be used for commits.
+    pub async fn prepare(&self) -> Result<()> {
+        self.files.store.create().await?;
+        match &self.kind {
+            Kind::Directory(it) => it.probe().await,
+            Kind::Rest(it) => it.namespaces_url().await.map(drop),
+        }
+    }
+
+    /// Returns the current version, or `None` if the catalog states that it has no such table. Changes nothing.
+    pub async fn load(&self, table: &str) -> Result<Option<Version>> {
+        match &self.kind {
+            Kind::Directory(it) => it.load(table).await,
+            Kind::Rest(it) => it.load(table).await,
+        }
+    }
+
+    /// Returns the current version of a table that has existed, and completes a commit that was interrupted.
+    pub async fn reload(&self, table: &str) -> Result<Version> {
+        let version = self.load(table).await?.ok_or_else(|| {
+            Error::Permanent(format!(
+                "the table {table} no longer exists; a restart copies the topic to a new one"
+            ))
+        })?;
+        if let Kind::Directory(it) = &self.kind {
+            it.update_hint(table, version.number).await?;
+        }
+        Ok(version)
+    }
+
+    /// Creates a table, or fails with [`Error::Changed`] if it exists.
+    pub async fn create(&self, table: &str, new: &NewTable) -> Result<Version> {
+        match &self.kind {
+            Kind::Directory(it) => it.create(table, new).await,
+            Kind::Rest(it) => it.create(table, new).await,
+        }
+    }
+
+    /// Commits a change, and returns the new version. After any error, the change may have been committed.
+    pub async fn commit(&self, table: &str, base: &Version, commit: &Commit<'_>) -> Result<Version> {
+        match &self.kind {
+            Kind::Directory(it) => it.commit(table, base, commit).await,
+            Kind::Rest(it) => it.commit(table, base, commit).await,
+        }
+    }
+}

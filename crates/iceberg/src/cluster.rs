@@ -1,0 +1,142 @@
+//! The topics to copy, their identities and their offsets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_admin::internal_topics::InternalTopics;
+use ottla_admin::selection::partitions_of;
+use ottla_client::consumer::OffsetSpec;
+use ottla_client::metadata::{Metadata, TopicMetadata};
+use ottla_client::{Admin, ClientConfig, Consumer};
+use ottla_model::{ErrorCode, Offset, TopicPartition};
+use ottla_patterns::Pattern;
+use ottla_tables::{Offsets, Source};
+
+use crate::error::{Error, Result};
+
+/// The group whose offsets show the lag to other tools. They are never read.
+const GROUP: &str = "ottla-iceberg";
+/// The time after which an outage of the brokers is reported.
+pub const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An offset of each partition of one topic.
+pub type ByPartition = BTreeMap<i32, i64>;
+
+pub struct Cluster {
+    pub admin: Admin,
+    config: ClientConfig,
+}
+
+/// A topic as the client's metadata has it.
+pub struct Topic {
+    pub source: Source,
+    pub partitions: Vec<TopicPartition>,
+}
+
+impl Cluster {
+    pub fn new(admin: Admin, config: &ClientConfig) -> Self {
+        Self { admin, config: config.clone() }
+    }
+
+    /// Returns a consumer without a group, which reads only committed records and never resets a position.
+    pub fn consumer(&self) -> Result<Consumer> {
+        Ok(Consumer::with_client(self.admin.client().clone(), &self.config)?)
+    }
+
+    pub async fn refresh(&self) -> Result<Arc<Metadata>> {
+        Ok(self.admin.client().updated_metadata_within(TIMEOUT).await?)
+    }
+
+    pub async fn internal_topics(&self) -> Result<InternalTopics> {
+        let metadata = self.refresh().await?;
+        InternalTopics::fetch(&self.admin, &metadata).await.map_err(|error| Error::Outage(error.to_string()))
+    }
+
+    /// Returns the topics of the last metadata that are to be copied, by name.
+    pub fn matching(&self, pattern: &Pattern, internal: &InternalTopics) -> Result<Vec<Arc<TopicMetadata>>> {
+        let mut found = Vec::new();
+        for topic in self.admin.client().metadata().topics.values() {
+            let too_complex =
+                |cause| Error::Config(format!("iceberg.topics: cannot match {}: {cause}", topic.name));
+            if !topic.partitions.is_empty()
+                && !internal.contains(topic)
+                && pattern.matches_name(&topic.name).map_err(too_complex)?
+            {
+                found.push(Arc::clone(topic));
+            }
+        }
+        found.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(found)
+    }
+
+    /// Returns a topic of the last metadata, or `None` if that does not have it.
+    pub fn topic(&self, name: &str) -> Result<Option<Topic>> {
+        let metadata = self.admin.client().metadata();
+        let Some(topic) = metadata.topic(name) else { return Ok(None) };
+        if let Some(code @ ErrorCode::TopicAuthorizationFailed) = topic.error {
+            return Err(ottla_client::Error::broker(code, Some(name)).into());
+        }
+        let cluster_id = metadata
+            .cluster_id
+            .as_deref()
+            .ok_or_else(|| Error::Outage("the brokers report no cluster id".into()))?;
+        let topic_id = (!topic.id.is_zero()).then(|| topic.id.to_string());
+        let source = Source { topic: name.to_owned(), cluster_id: cluster_id.to_owned(), topic_id };
+        Ok(Some(Topic { source, partitions: partitions_of(topic).collect() })
+            .filter(|it| !it.partitions.is_empty()))
+    }
+
+    /// Returns the log start offsets or the high watermarks.
+    pub async fn offsets(&self, topic: &Topic, spec: OffsetSpec) -> Result<ByPartition> {
+        let mut all = BTreeMap::new();
+        for (partition, found) in self.admin.list_offsets(&topic.partitions, spec).await {
+            all.extend(found?.map(|it| (partition, it.offset)));
+        }
+        self.complete(topic, all)
+    }
+
+    pub async fn last_stable_offsets(&self, topic: &Topic) -> Result<ByPartition> {
+        self.complete(topic, self.consumer()?.end_offsets(&topic.partitions).await?)
+    }
+
+    /// Offsets are requested by name, so they could be those of a topic that was created again meanwhile.
+    fn complete(&self, topic: &Topic, found: BTreeMap<TopicPartition, Offset>) -> Result<ByPartition> {
+        let is_same = self.topic(&topic.source.topic)?.is_some_and(|now| now.source == topic.source);
+        if !is_same || found.len() != topic.partitions.len() {
+            return Err(Error::Changed("the topic has changed while its offsets were listed".into()));
+        }
+        Ok(found.into_iter().map(|(partition, offset)| (partition.partition, offset.0)).collect())
+    }
+
+    /// Returns the offsets of a table that has none of the topic's records.
+    pub async fn earliest(&self, topic: &Topic) -> Result<Offsets> {
+        let positions =
+            self.offsets(topic, OffsetSpec::Earliest).await?.into_iter().map(|it| (it.0, it.1.into()));
+        Ok(Offsets { source: topic.source.clone(), positions: positions.collect(), committed_ms: None })
+    }
+
+    /// Checks that offsets belong to a topic, and that none is past its log end.
+    pub async fn check(&self, topic: &Topic, offsets: &Offsets) -> Result<()> {
+        offsets.source.check(&topic.source)?;
+        let ends = self.offsets(topic, OffsetSpec::Latest).await?;
+        Ok(ends.into_iter().try_for_each(|(partition, end)| offsets.check_end(partition, end))?)
+    }
+
+    /// Commits a table's offsets to the group.
+    pub async fn show_lag(&self, offsets: &Offsets) -> Result<(), String> {
+        let mut all = BTreeMap::new();
+        for (partition, position) in &offsets.positions {
+            all.insert(
+                TopicPartition::new(offsets.source.topic.as_str(), *partition),
+                Offset(position.offset).into(),
+            );
+        }
+        let committed = tokio::time::timeout(TIMEOUT, self.admin.commit_offsets(GROUP, &all)).await;
+        let committed = committed
+            .map_or_else(|_| Err("timed out".to_owned()), |it| it.map_err(|error| error.to_string()));
+        committed.map_err(|cause| {
+            format!("cannot commit offsets to the group {GROUP}, which only shows the lag: {cause}")
+        })
+    }
+}

@@ -1,0 +1,142 @@
+//! Turns the batches of a fetch into rows of a table. A record needs no allocation and no wait once its plan is known.
+
+use std::sync::{Arc, Weak};
+
+use ottla_client::RecordRef;
+use ottla_client::consumer::EncodedBatch;
+use ottla_tables::{Envelope, Error as Invalid, Layout};
+use tracing::warn;
+
+use crate::cluster::ByPartition;
+use crate::config::{InvalidAction, Mode, TopicConfig};
+use crate::context::Context;
+use crate::decoder::{Decoder, Obstacle, Upcoming, payload_budget};
+use crate::error::{Error, Result};
+use crate::reader::{end_of, position};
+use crate::system::Warned;
+use crate::table::Table;
+
+pub struct Converter<'a> {
+    context: &'a Context,
+    topic: &'a Arc<str>,
+    config: &'a TopicConfig,
+    decoder: Option<Decoder>,
+    /// The layout of the decoder's plans.
+    planned_for: Weak<Layout>,
+    invalid: Warned,
+}
+
+impl<'a> Converter<'a> {
+    pub fn new(context: &'a Context, topic: &'a Arc<str>) -> Self {
+        let (config, decoder) = (context.config.of_topic(topic), context.decoder(topic));
+        Self { context, topic, config, decoder, planned_for: Weak::new(), invalid: Warned::default() }
+    }
+
+    /// Frees the memory that only a reading table needs.
+    pub fn clear(&mut self) {
+        self.decoder.iter_mut().for_each(Decoder::clear);
+    }
+
+    /// Adds the records before `ends` to a table. After an error, its offsets are those after the last added record.
+    pub async fn add(
+        &mut self,
+        batches: &[EncodedBatch],
+        ends: Option<&ByPartition>,
+        table: &mut Table,
+    ) -> Result<()> {
+        let context = self.context;
+        self.follow_layout(table);
+        if let (Some(decoder), Mode::LatestSchema, [_, ..]) = (&mut self.decoder, self.config.mode, batches) {
+            context.interruptible(decoder.use_latest(context.missing())).await?;
+        }
+        for (index, batch) in batches.iter().enumerate() {
+            let (partition, (batch, _permit)) =
+                (batch.partition().partition, context.memory.decode(batch).await?);
+            let (mut records, end) = (batch.iter(), end_of(ends, partition));
+            while let Some(record) = records.next().filter(|it| it.offset().0 < end) {
+                while let Err(obstacle) = self.push(&record, table) {
+                    match obstacle {
+                        Obstacle::Invalid(cause) => {
+                            self.reject(&record, &cause, table)?;
+                            break;
+                        }
+                        Obstacle::Schema(key) => {
+                            let ends = context.monitor.of(self.topic).ends.clone();
+                            let upcoming =
+                                Upcoming { records: records.clone(), batches: &batches[index..], ends };
+                            context.interruptible(self.decoder().load(key, upcoming)).await?;
+                        }
+                        Obstacle::Plan(key, shape) => {
+                            let (shapes, plan) = (shape.index + 1, table.plan(shape).await?);
+                            self.follow_layout(table);
+                            self.decoder().set_plan(key, shapes, plan);
+                        }
+                    }
+                }
+                table
+                    .offsets
+                    .positions
+                    .insert(partition, position(record.offset().0 + 1, record.leader_epoch()));
+                if table.is_full() {
+                    table.relieve().await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn decoder(&mut self) -> &mut Decoder {
+        self.decoder.as_mut().expect("invariant: only a decoder needs schemas and plans")
+    }
+
+    fn follow_layout(&mut self, table: &Table) {
+        if self.planned_for.as_ptr() != Arc::as_ptr(&table.layout) {
+            self.planned_for = Arc::downgrade(&table.layout);
+            self.decoder.iter_mut().for_each(Decoder::clear_plans);
+        }
+    }
+
+    fn push(&mut self, record: &RecordRef<'_>, table: &mut Table) -> Result<(), Obstacle> {
+        let (partition, offset, timestamp_ms) = (record.partition(), record.offset().0, record.timestamp().0);
+        let envelope = Envelope { partition, offset, timestamp_ms, key: record.key() };
+        table.encoder.start(envelope, record.headers()).map_err(Obstacle::Invalid)?;
+        match (&mut self.decoder, record.value()) {
+            (Some(decoder), Some(value)) => {
+                let budget = payload_budget();
+                let (schema, plan, payload) = decoder.decode(record, &budget)?;
+                table
+                    .encoder
+                    .decoded(schema, plan, &payload, value.len(), &budget)
+                    .map_err(Obstacle::Invalid)?;
+            }
+            (_, value) => table.encoder.raw(value),
+        }
+        table.push();
+        Ok(())
+    }
+
+    fn reject(&mut self, record: &RecordRef<'_>, cause: &Invalid, table: &mut Table) -> Result<()> {
+        self.context.monitor.of(self.topic).invalid_records += 1;
+        let place =
+            format_args!("the record at offset {} of partition {}", record.offset(), record.partition());
+        let consequence = match self.config.on_invalid {
+            InvalidAction::Stop => {
+                return Err(Error::Permanent(format!(
+                    "{place} is invalid, and invalid.record.action is stop: {cause}"
+                )));
+            }
+            InvalidAction::Drop => "dropped",
+            InvalidAction::Keep => {
+                let schema =
+                    self.decoder.as_ref().and_then(|it| it.frame(record)).map(|it| it.key.to_string());
+                table.encoder.invalid(schema.as_deref(), cause, record.value());
+                table.push();
+                "kept with kafka_error"
+            }
+        };
+        if self.invalid.is_due() {
+            warn!(topic = &**self.topic, "{place} is invalid, and is {consequence}: {cause}");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,259 @@
+//! The schemas of one topic's records, and their plans.
+//!
+//! A row with an error stays in its table, so a schema counts as unusable only if a registry that works says so twice,
+//! [`CONFIRMATION_DELAY`] apart. That verdict holds only for the records that existed before it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::RecordRef;
+use ottla_client::consumer::{EncodedBatch, RecordRefs};
+use ottla_registry_client::{RegistryClient, RegistryError, SchemaCache};
+use ottla_schemas::limits::PAYLOAD_STEPS_MAX;
+use ottla_schemas::shape::Shape;
+use ottla_schemas::store::{Deleted, Selector, Subject};
+use ottla_schemas::{Budget, Cache, Framed, Part, Payload, Schema, SchemaKey};
+use ottla_tables::{Error as Invalid, Plan};
+
+use crate::cluster::ByPartition;
+use crate::error::{Error, Result};
+use crate::memory::SMALL_BATCH_BYTES;
+use crate::system::blocking;
+
+/// The time that an instance of a registry gets to learn of a new schema.
+const CONFIRMATION_DELAY: Duration = Duration::from_secs(5);
+/// The most ids that share one such wait.
+const CONFIRMED_AT_ONCE_MAX: usize = 20_000;
+/// The most verdicts that are kept for later fetches.
+const VERDICTS_KEPT_MAX: usize = 1000;
+/// The memory of a reading table's schemas, and that of its plans.
+const CACHE_BYTES_MAX: usize = 4 << 20;
+/// The most memory that a plan needs for one type.
+const PLAN_BYTES_PER_SHAPE: usize = 512;
+/// The memory for validating and visiting one payload.
+const PAYLOAD_BYTES_MAX: usize = 64 << 20;
+
+pub struct Registry {
+    client: RegistryClient,
+    cache: SchemaCache,
+}
+
+impl Registry {
+    pub fn new(client: RegistryClient) -> Arc<Self> {
+        Arc::new(Self { cache: SchemaCache::new(client.clone()), client })
+    }
+}
+
+pub struct Decoder {
+    registry: Arc<Registry>,
+    subject: Subject,
+    /// The schema of all records, if they name none.
+    latest: Option<SchemaKey>,
+    schemas: Cache<SchemaKey, Loaded>,
+    plans: Cache<PlanKey, Result<Plan, Invalid>>,
+    /// The cause, and the end offsets of the records that it holds for.
+    unusable: BTreeMap<SchemaKey, (Invalid, Arc<ByPartition>)>,
+    loads: u64,
+}
+
+struct Loaded {
+    schema: Arc<Schema>,
+    /// The value of `kafka_schema`.
+    name: String,
+    /// A registry that was replaced may have another schema under this id, which the old plans do not fit.
+    load: u64,
+}
+
+/// A loaded schema, and one of its root types.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PlanKey(u64, usize);
+
+/// The reason why a value cannot be put into columns now.
+pub enum Obstacle {
+    Invalid(Invalid),
+    /// The caller must [load](Decoder::load) the schema.
+    Schema(SchemaKey),
+    /// The value is valid, and the caller must [set a plan](Decoder::set_plan) for its shape.
+    Plan(PlanKey, Shape),
+}
+
+/// The records of a fetch after the current one.
+pub struct Upcoming<'a> {
+    pub records: RecordRefs<'a>,
+    /// The current batch, and the later ones.
+    pub batches: &'a [EncodedBatch],
+    /// End offsets that the topic is known to have had.
+    pub ends: ByPartition,
+}
+
+pub fn payload_budget() -> Budget {
+    Budget::new(PAYLOAD_STEPS_MAX, PAYLOAD_BYTES_MAX)
+}
+
+impl Decoder {
+    pub fn new(registry: Arc<Registry>, topic: &str) -> Self {
+        let (schemas, plans) = (Cache::new(CACHE_BYTES_MAX), Cache::new(CACHE_BYTES_MAX));
+        let subject = Subject::new(&format!("{topic}-value"));
+        Self { registry, subject, latest: None, schemas, plans, unusable: BTreeMap::new(), loads: 0 }
+    }
+
+    /// Frees the memory that only a reading table needs.
+    pub fn clear(&mut self) {
+        self.schemas = Cache::new(CACHE_BYTES_MAX);
+        self.clear_plans();
+        self.trim_verdicts();
+    }
+
+    pub fn clear_plans(&mut self) {
+        self.plans = Cache::new(CACHE_BYTES_MAX);
+    }
+
+    fn trim_verdicts(&mut self) {
+        if self.unusable.len() > VERDICTS_KEPT_MAX {
+            self.unusable.clear();
+        }
+    }
+
+    /// Returns a record's value with the schema that it names.
+    #[inline]
+    pub fn frame<'a>(&self, record: &RecordRef<'a>) -> Option<Framed<'a>> {
+        if let Some(key) = self.latest {
+            return Some(Framed::bare(key, record.value()?));
+        }
+        let header = record.headers().filter(|it| it.0 == Part::Value.header().as_bytes()).last();
+        Framed::parse(record.value()?, header.and_then(|it| it.1))
+    }
+
+    /// Validates a value that is not null. Returns it with the name of its schema and its plan.
+    pub fn decode<'a>(
+        &'a mut self,
+        record: &RecordRef<'a>,
+        budget: &Budget,
+    ) -> Result<(&'a str, &'a Plan, Payload<'a>), Obstacle> {
+        let framed =
+            self.frame(record).filter(|it| !matches!(it.key, SchemaKey::Id(..0))).ok_or_else(|| {
+                Obstacle::Invalid(Invalid(
+                    "the value has no schema id, neither in front nor in a header".into(),
+                ))
+            })?;
+        let Some(Loaded { schema, name, load }) = self.schemas.get(&framed.key) else {
+            let verdict = self
+                .unusable
+                .get(&framed.key)
+                .filter(|it| Some(&record.offset().0) < it.1.get(&record.partition()));
+            return Err(verdict.map_or(Obstacle::Schema(framed.key), |it| Obstacle::Invalid(it.0.clone())));
+        };
+        let payload = schema.validated(&framed, budget).map_err(|cause| Obstacle::Invalid(cause.into()))?;
+        let key = PlanKey(*load, payload.root());
+        if self.plans.get(&key).is_none() {
+            match payload.shape(&Budget::default()) {
+                Ok(shape) => return Err(Obstacle::Plan(key, shape)),
+                Err(cause) => drop(self.plans.insert(key, Err(cause.into()), 0)),
+            }
+        }
+        match self.plans.get(&key).expect("invariant: a cache keeps its newest entry") {
+            Ok(plan) => Ok((name, plan, payload)),
+            Err(cause) => Err(Obstacle::Invalid(cause.clone())),
+        }
+    }
+
+    /// Sets the plan for a tree of this many types.
+    pub fn set_plan(&mut self, key: PlanKey, shapes: usize, plan: Result<Plan, Invalid>) {
+        self.plans.insert(key, plan, shapes * PLAN_BYTES_PER_SHAPE);
+    }
+
+    /// Makes the subject's latest version the schema of all records. Called after a fetch, it is never older than they
+    /// are. `missing` builds the error for a subject without versions.
+    pub async fn use_latest(&mut self, missing: fn(String) -> Error) -> Result<()> {
+        for delay in [Duration::ZERO, CONFIRMATION_DELAY] {
+            tokio::time::sleep(delay).await;
+            let (client, subject) = (self.registry.client.clone(), self.subject.clone());
+            match blocking(move || client.version(&subject, Selector::Latest, Deleted::Hidden)).await {
+                Err(error) if is_verdict(&error) => {}
+                found => return Ok(found.map(|it| self.latest = Some(SchemaKey::Id(it.id)))?),
+            }
+        }
+        Err(missing(format!(
+            "the schema registry has no subject {}, which value_schema_latest needs",
+            self.subject
+        )))
+    }
+
+    /// Loads a schema. If it is unusable, confirms that together with the other schemas of the fetch.
+    pub async fn load(&mut self, key: SchemaKey, upcoming: Upcoming<'_>) -> Result<()> {
+        if self.fetch(key).await?.is_none() {
+            return Ok(());
+        }
+        let (others, ends) = self.scan(upcoming);
+        let mut doubtful = Vec::new();
+        for other in others {
+            if other != key && self.fetch(other).await?.is_some() {
+                doubtful.push(other);
+            }
+        }
+        doubtful.push(key);
+        tokio::time::sleep(CONFIRMATION_DELAY).await;
+        self.trim_verdicts();
+        for key in doubtful {
+            if let Some(cause) = self.fetch(key).await? {
+                self.unusable.insert(key, (cause, Arc::clone(&ends)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the schemas that records name, and end offsets that include those records.
+    fn scan(
+        &self,
+        Upcoming { records, batches, mut ends }: Upcoming<'_>,
+    ) -> (BTreeSet<SchemaKey>, Arc<ByPartition>) {
+        let mut keys = BTreeSet::new();
+        let mut add = |records: RecordRefs<'_>| {
+            for key in records.filter_map(|it| self.frame(&it)).map(|it| it.key) {
+                if keys.len() < CONFIRMED_AT_ONCE_MAX && !matches!(key, SchemaKey::Id(..0)) {
+                    keys.insert(key);
+                }
+            }
+        };
+        add(records);
+        batches
+            .iter()
+            .skip(1)
+            .filter_map(|it| it.decode(SMALL_BATCH_BYTES).ok()?)
+            .for_each(|it| add(it.iter()));
+        for batch in batches {
+            let end = ends.entry(batch.partition().partition).or_default();
+            *end = batch.offsets().end.0.max(*end);
+        }
+        (keys, Arc::new(ends))
+    }
+
+    /// Returns the cause if the registry says that the schema is unusable.
+    async fn fetch(&mut self, key: SchemaKey) -> Result<Option<Invalid>> {
+        if self.schemas.get(&key).is_some() {
+            return Ok(None);
+        }
+        let (registry, subject) = (Arc::clone(&self.registry), self.subject.clone());
+        match blocking(move || registry.cache.get_or_fetch(key, &subject)).await {
+            Ok((schema, bytes)) => {
+                self.loads += 1;
+                self.unusable.remove(&key);
+                self.schemas.insert(key, Loaded { schema, name: key.to_string(), load: self.loads }, bytes);
+                Ok(None)
+            }
+            // Not every registry has the call for a guid.
+            Err(error) if is_verdict(&error) || (error.is_absent() && matches!(key, SchemaKey::Guid(_))) => {
+                let state = if error.is_absent() { "is unknown to the registry" } else { "cannot be used" };
+                Ok(Some(Invalid(format!("schema {key} {state}: {:.300}", error.to_string()))))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Returns whether a registry has judged the schema or the subject. A status without one of the API's longer codes may
+/// come from a proxy or a wrong URL.
+fn is_verdict(error: &RegistryError) -> bool {
+    error.is_specific() && error.code().is_none_or(|code| code >= 1000)
+}

@@ -1,0 +1,80 @@
+//! Errors, sorted by what the loop of a table does about them.
+
+use ottla_model::ErrorCode;
+use ottla_registry_client::RegistryError;
+use ottla_store::{StoreError, StoreErrorKind};
+
+/// The result type of this crate.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The reason why a step has failed. Its text contains no secret.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Error {
+    /// The state has changed meanwhile, for example through another writer. The step is repeated soon.
+    #[error("{0}")]
+    Changed(String),
+    /// The registry, the store or the catalog does not work now. The step is repeated without end.
+    #[error("{0}")]
+    Outage(String),
+    /// A repetition would fail too, so the table stops.
+    #[error("{0}")]
+    Permanent(String),
+    /// A config cannot be used.
+    #[error("{0}")]
+    Config(String),
+    /// A request to the brokers has failed.
+    #[error("{0}")]
+    Client(#[from] ottla_client::Error),
+}
+
+impl Error {
+    pub(crate) fn is_permanent(&self) -> bool {
+        use ottla_client::Error::{Authentication, Invalid};
+        match self {
+            Self::Changed(_) | Self::Outage(_) => false,
+            Self::Permanent(_) | Self::Config(_) => true,
+            // A login that has worked fails while an identity provider is down. A consumer whose topic has been created
+            // again has no position, and the next step finds the cause.
+            Self::Client(Authentication { .. } | Invalid(_)) => false,
+            Self::Client(error) => {
+                !error.is_retriable() && error.code() != Some(ErrorCode::UnknownServerError)
+            }
+        }
+    }
+
+    /// Returns the error for a file of a table that has an invalid content.
+    pub(crate) fn damaged(url: &str, cause: impl std::fmt::Display) -> Self {
+        Self::Permanent(format!("cannot use {url}: {cause}"))
+    }
+}
+
+impl From<ottla_tables::Error> for Error {
+    fn from(error: ottla_tables::Error) -> Self {
+        Self::Permanent(error.0)
+    }
+}
+
+impl From<StoreError> for Error {
+    fn from(error: StoreError) -> Self {
+        let text = format!("the store {error}");
+        match error.kind {
+            StoreErrorKind::Unavailable | StoreErrorKind::Source => Self::Outage(text),
+            StoreErrorKind::Exists => Self::Changed(text),
+            StoreErrorKind::Missing | StoreErrorKind::Denied => Self::Permanent(text),
+        }
+    }
+}
+
+impl From<RegistryError> for Error {
+    fn from(error: RegistryError) -> Self {
+        match error {
+            RegistryError::Config(text) => Self::Config(text),
+            RegistryError::Authentication(_) | RegistryError::Schema(_) => Self::Permanent(error.to_string()),
+            RegistryError::Rejected { status: 403, .. } => {
+                Self::Permanent(format!("the schema registry denies access: {error}"))
+            }
+            RegistryError::Rejected { .. } => Self::Outage(format!("the schema registry fails: {error}")),
+            RegistryError::Unreachable(_) | RegistryError::Malformed(_) => Self::Outage(error.to_string()),
+        }
+    }
+}

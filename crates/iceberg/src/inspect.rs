@@ -1,0 +1,168 @@
+//! Compares tables with their topics, and makes a table accept another topic. Outages are reported, not waited for.
+
+use std::sync::Arc;
+
+use ottla_client::Admin;
+use ottla_tables::{Offsets, table_name};
+
+use crate::catalog::Catalog;
+use crate::cluster::{Cluster, Topic};
+use crate::config::Config;
+use crate::error::{Error, Result};
+use crate::files::Files;
+use crate::memory::Memory;
+use crate::open::stored_offsets;
+use crate::system::Retries;
+use crate::table::Table;
+
+const ADOPT_ATTEMPTS: usize = 5;
+
+/// The access to the topics and the tables of one config.
+pub struct Inspector {
+    config: Config,
+    cluster: Cluster,
+    catalog: Arc<Catalog>,
+}
+
+/// The state of one topic's table.
+pub struct TableStatus {
+    /// The namespace and the name.
+    pub table: String,
+    /// Each partition of the topic.
+    pub partitions: Vec<PartitionStatus>,
+    /// The time of the last commit of offsets.
+    pub last_commit_ms: Option<i64>,
+    /// The reason why the offsets do not apply to the topic. The lag is then unknown.
+    pub problem: Option<Error>,
+}
+
+/// The position of a table in one partition.
+pub struct PartitionStatus {
+    /// The partition.
+    pub partition: i32,
+    /// The next offset to copy. Without a table, it is the log start offset.
+    pub next_offset: i64,
+    /// The last stable offset.
+    pub end_offset: i64,
+}
+
+/// Where an adopted topic is continued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restart {
+    /// At the table's offsets.
+    Kept,
+    /// At the log start offsets.
+    Earliest,
+}
+
+/// The change of a table's offsets. It fails if they change before it is committed.
+pub struct AdoptPlan {
+    /// The stored offsets, if the table has any.
+    pub before: Option<Offsets>,
+    /// The state afterwards.
+    pub after: TableStatus,
+    table: Table,
+}
+
+impl Inspector {
+    /// Prepares the catalog, without sending a request.
+    pub fn new(config: Config, admin: Admin) -> Result<Self> {
+        let catalog = Arc::new(Catalog::new(&config, Files::open(&config.store)?)?);
+        Ok(Self { cluster: Cluster::new(admin, &config.client), catalog, config })
+    }
+
+    /// Returns the sorted names of the topics to copy.
+    pub async fn topics(&self) -> Result<Vec<Arc<str>>> {
+        let found = self.cluster.matching(&self.config.topics, &self.cluster.internal_topics().await?)?;
+        Ok(found.iter().map(|it| Arc::clone(&it.name)).collect())
+    }
+
+    fn topic(&self, name: &str) -> Result<Topic> {
+        self.cluster.topic(name)?.ok_or_else(|| Error::Permanent(format!("the topic {name} does not exist")))
+    }
+
+    /// Returns the state of one of the [topics](Self::topics). Changes nothing.
+    pub async fn status(&self, name: &str) -> Result<TableStatus> {
+        let (topic, version) = (self.topic(name)?, self.catalog.load(&table_name(name)).await?);
+        match version.map_or(Ok(None), |it| stored_offsets(&it.metadata, name))? {
+            Some(offsets) => self.compare(&topic, &offsets).await,
+            None => self.compare(&topic, &self.cluster.earliest(&topic).await?).await,
+        }
+    }
+
+    async fn compare(&self, topic: &Topic, offsets: &Offsets) -> Result<TableStatus> {
+        let status = |(partition, end_offset)| PartitionStatus {
+            partition,
+            next_offset: offsets.position(partition).offset,
+            end_offset,
+        };
+        Ok(TableStatus {
+            table: format!("{}.{}", self.config.namespace, table_name(&topic.source.topic)),
+            partitions: self.cluster.last_stable_offsets(topic).await?.into_iter().map(status).collect(),
+            last_commit_ms: offsets.committed_ms,
+            problem: self.cluster.check(topic, offsets).await.err(),
+        })
+    }
+
+    /// Plans that a table takes the current ids of its topic. Fails if kept offsets are past the topic's end.
+    pub async fn plan_adoption(&self, name: &str, restart: Restart) -> Result<AdoptPlan> {
+        let (topics, topic) = (self.topics().await?, self.topic(name)?);
+        if !topics.contains(&name.into()) {
+            return Err(Error::Config(format!("iceberg.topics does not select the topic {name}")));
+        }
+        let version = self.catalog.load(&table_name(name)).await?;
+        let version =
+            version.ok_or_else(|| Error::Permanent(format!("the topic {name} has no table yet")))?;
+        let (before, mut after) = (version.metadata.offsets()?, self.cluster.earliest(&topic).await?);
+        if let Some(owner) = before.as_ref().map(|it| &it.source).filter(|it| it.topic != name)
+            && (restart == Restart::Kept || self.cluster.topic(&owner.topic)?.is_some())
+        {
+            owner.check(&topic.source)?;
+        }
+        if restart == Restart::Kept
+            && let Some(kept) = stored_offsets(&version.metadata, name)?
+        {
+            kept.positions
+                .keys()
+                .filter(|it| !after.positions.contains_key(it))
+                .try_for_each(|it| kept.check_end(*it, 0))?;
+            // The leader epochs are those of the earlier log.
+            after
+                .positions
+                .iter_mut()
+                .for_each(|(partition, it)| *it = kept.position(*partition).offset.into());
+        }
+        after.committed_ms = before.as_ref().and_then(|it| it.committed_ms);
+        let status = self.compare(&topic, &after).await?;
+        status.problem.clone().map_or(Ok(()), Err)?;
+        let table = Table::new(
+            Arc::clone(&self.catalog),
+            version,
+            after,
+            Memory::new(self.config.buffer_bytes).share(),
+        )?;
+        Ok(AdoptPlan { before, after: status, table })
+    }
+
+    /// Commits the new offsets with an empty snapshot, which fences any writer that still has the old ones.
+    pub async fn adopt(&self, AdoptPlan { mut table, .. }: AdoptPlan) -> Result<()> {
+        self.catalog.prepare().await?;
+        let mut retries = Retries::default();
+        for _ in 1..ADOPT_ATTEMPTS {
+            match table.commit().await {
+                Err(error) if table.is_committing() && !error.is_permanent() => {
+                    retries.failed(None, &error).await
+                }
+                result => return result,
+            }
+        }
+        table.commit().await
+    }
+}
+
+impl AdoptPlan {
+    /// Returns the offsets that will be committed.
+    pub fn offsets(&self) -> &Offsets {
+        &self.table.offsets
+    }
+}

@@ -1,0 +1,43 @@
+//! Copies topics into Apache Iceberg tables, exactly once, through the client. `ottla-tables` has the decisions.
+//!
+//! | module | job |
+//! |---|---|
+//! | `config`, `error`, `system` | the file that users write; outages and permanent errors; the clock and randomness |
+//! | `files`, `catalog` | the stores behind a table's URLs; a directory or a REST catalog |
+//! | `data_file`, `snapshots` | Parquet; manifest lists, the merging of manifests, and expiry |
+//! | `memory`, `table` | `iceberg.buffer.bytes`; one table's uncommitted rows and files, and their commit |
+//! | `cluster`, `reader`, `decoder` | topics and their offsets; a table's turn at a consumer; the schemas of its records |
+//! | `monitor`, `context` | the metrics; what all tables share |
+//! | `open`, `convert`, `worker`, `run` | the start of a table; records to rows; the loop of a table; all tables |
+//! | `inspect` | `status` and `adopt` |
+//!
+//! Every step keeps its state when it fails, so the loop of a table handles all outages by repeating it.
+
+#![warn(missing_docs)]
+
+mod catalog;
+mod cluster;
+mod config;
+mod context;
+mod convert;
+mod data_file;
+mod decoder;
+mod error;
+mod files;
+mod inspect;
+mod memory;
+mod monitor;
+mod open;
+mod reader;
+mod run;
+mod snapshots;
+mod system;
+mod table;
+mod worker;
+
+pub use config::Config;
+pub use context::Until;
+pub use error::{Error, Result};
+pub use inspect::{AdoptPlan, Inspector, PartitionStatus, Restart, TableStatus};
+pub use monitor::Monitor;
+pub use run::run;

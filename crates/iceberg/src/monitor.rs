@@ -1,0 +1,98 @@
+//! The state of all tables, for the metrics and the progress bar.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_http::metrics::{CONTENT_TYPE, Labels, Page, process};
+use ottla_http::{Handler, Method, Request, Response, StatusCode, origin, response, text};
+use ottla_tables::Offsets;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+
+use crate::cluster::ByPartition;
+use crate::reader::distance;
+
+/// A view of a [`run`](crate::run()). Clones share it.
+#[derive(Clone, Default)]
+pub struct Monitor(Arc<Mutex<BTreeMap<Arc<str>, TopicState>>>);
+
+#[derive(Default)]
+pub(crate) struct TopicState {
+    /// The last high watermarks that were listed.
+    pub ends: ByPartition,
+    pub committed: Option<Offsets>,
+    /// The offsets that this process has read, and those that it has yet to read.
+    pub progress: (u64, u64),
+    pub invalid_records: i64,
+    pub skipped_offsets: i64,
+    pub has_changes: bool,
+    pub is_stopped: bool,
+}
+
+impl Monitor {
+    /// Returns the number of offsets that have been read, and of those that are left, in all topics.
+    pub fn progress(&self) -> (u64, u64) {
+        let all = self.0.lock();
+        let running = all.values().filter(|it| !it.is_stopped);
+        (all.values().map(|it| it.progress.0).sum(), running.map(|it| it.progress.1).sum())
+    }
+
+    pub(crate) fn of(&self, topic: &Arc<str>) -> MappedMutexGuard<'_, TopicState> {
+        MutexGuard::map(self.0.lock(), |all| all.entry(Arc::clone(topic)).or_default())
+    }
+
+    /// Returns the handler of the listener. On loopback it rejects foreign host names, against DNS rebinding.
+    pub(crate) fn handler(&self, loopback_host: Option<String>) -> Handler {
+        let (monitor, hosts) = (self.clone(), Vec::from_iter(loopback_host));
+        Handler::new(move |request| std::future::ready(monitor.respond(&request, &hosts)))
+    }
+
+    fn respond(&self, request: &Request, hosts: &[String]) -> Response {
+        let headers = request.headers();
+        if !hosts.is_empty() && headers.contains_key("host") && origin::own_host(headers, hosts).is_none() {
+            text(StatusCode::FORBIDDEN, "use localhost or an IP address as the host")
+        } else if request.uri().path() != "/metrics" {
+            text(StatusCode::NOT_FOUND, "this listener serves only /metrics")
+        } else if ![Method::GET, Method::HEAD].contains(request.method()) {
+            text(StatusCode::METHOD_NOT_ALLOWED, "use GET")
+        } else {
+            response(StatusCode::OK, CONTENT_TYPE, self.page().into())
+        }
+    }
+
+    /// A value that is unknown has no sample.
+    fn page(&self) -> String {
+        let mut page = Page::default();
+        let mut add = |name: &str, help, value: fn(&TopicState) -> Option<i64>| {
+            let mut family =
+                if name.ends_with("_total") { page.counter(name, help) } else { page.gauge(name, help) };
+            for (topic, value) in
+                self.0.lock().iter().filter_map(|(topic, state)| Some((topic, value(state)?)))
+            {
+                family.sample(&Labels::of("topic", &**topic), value);
+            }
+        };
+        add(
+            "ottla_iceberg_lag_records",
+            "Offsets between the table's last commit and the high watermarks.",
+            |it| Some(distance(it.committed.as_ref().filter(|_| !it.ends.is_empty())?, &it.ends)),
+        );
+        add(
+            "ottla_iceberg_last_commit_timestamp_seconds",
+            "The time of the table's last commit of offsets.",
+            |it| Some(it.committed.as_ref()?.committed_ms? / 1000),
+        );
+        add("ottla_iceberg_invalid_records_total", "Records that could not be put into columns.", |it| {
+            Some(it.invalid_records)
+        });
+        add(
+            "ottla_iceberg_skipped_offsets_total",
+            "Offsets that were deleted before they were copied.",
+            |it| Some(it.skipped_offsets),
+        );
+        add("ottla_iceberg_stopped", "Whether a permanent error has stopped the table.", |it| {
+            Some(it.is_stopped.into())
+        });
+        process::write(&mut page);
+        page.finish()
+    }
+}

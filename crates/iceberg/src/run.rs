@@ -1,0 +1,210 @@
+//! Finds the topics, runs a task for each, and ends them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_admin::internal_topics::InternalTopics;
+use ottla_admin::selection::partitions_of;
+use ottla_client::Admin;
+use ottla_client::consumer::OffsetSpec;
+use ottla_http::HttpListener;
+use ottla_registry_client::RegistryClient;
+use ottla_store::BoxFuture;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use crate::catalog::Catalog;
+use crate::cluster::Cluster;
+use crate::config::Config;
+use crate::context::{Context, Until};
+use crate::decoder::Registry;
+use crate::error::{Error, Result};
+use crate::files::Files;
+use crate::memory::Memory;
+use crate::monitor::Monitor;
+use crate::system::Retries;
+use crate::worker;
+
+/// How often topics and their high watermarks are listed.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for the last commits, which could otherwise wait for an outage without end.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Copies topics until the run ends, or `shutdown` completes. It then commits what is buffered.
+///
+/// # Errors
+/// Fails if the configs or the login cannot be used, if all tables have stopped, with [`Until::End`] if any has, and
+/// if the last commits take too long.
+pub fn run(
+    config: Config,
+    until: Until,
+    monitor: Monitor,
+    shutdown: BoxFuture<'_, ()>,
+) -> BoxFuture<'_, Result<()>> {
+    // A boxed future is compiled in this crate, with its optimisation, and not in the caller's.
+    Box::pin(copy_all(config, until, monitor, shutdown))
+}
+
+async fn copy_all(config: Config, until: Until, monitor: Monitor, shutdown: BoxFuture<'_, ()>) -> Result<()> {
+    let context = Arc::new(Context {
+        until,
+        cluster: Cluster::new(Admin::new(&config.client)?, &config.client),
+        catalog: Arc::new(Catalog::new(&config, Files::open(&config.store)?)?),
+        registry: RegistryClient::from_config(&config.client)?.map(Registry::new),
+        memory: Memory::new(config.buffer_bytes),
+        turns: Default::default(),
+        monitor,
+        shutdown: watch::Sender::new(false),
+        config,
+    });
+    let mut background = JoinSet::new();
+    if let Some(address) = &context.config.metrics {
+        let listener = HttpListener::bind(&address.host, address.port, None).await;
+        let listener =
+            listener.map_err(|cause| Error::Permanent(format!("iceberg.metrics.listener: {cause}")))?;
+        info!("serving metrics at {}/metrics", listener.url());
+        let handler =
+            context.monitor.handler(listener.address().ip().is_loopback().then(|| address.host.clone()));
+        background.spawn(listener.serve(handler));
+    }
+    let mut tables =
+        Tables { context, tasks: JoinSet::new(), started: BTreeSet::new(), failures: Vec::new() };
+    let result = tokio::select! {
+        biased;
+        () = shutdown => Ok(()),
+        result = tables.supervise(&mut background) => result,
+    };
+    tables.finish().await.and(result)
+}
+
+struct Tables {
+    context: Arc<Context>,
+    /// Each returns the cause if its table has stopped.
+    tasks: JoinSet<Option<String>>,
+    started: BTreeSet<Arc<str>>,
+    failures: Vec<String>,
+}
+
+impl Tables {
+    /// Starts the tables, and returns when none is left.
+    async fn supervise(&mut self, background: &mut JoinSet<()>) -> Result<()> {
+        let context = Arc::clone(&self.context);
+        let internal = connect(&context).await?;
+        background.spawn(survey(Arc::clone(&context), internal.clone()));
+        self.start_new(&internal)?;
+        if self.started.is_empty() {
+            warn!(
+                "no topic that this user may describe matches iceberg.topics={}",
+                context.config.topics.as_str()
+            );
+        }
+        loop {
+            match timeout(SURVEY_INTERVAL, self.join_all()).await {
+                Ok(()) if self.started.is_empty() && context.until == Until::Stopped => {
+                    sleep(SURVEY_INTERVAL).await
+                }
+                Ok(()) => return Ok(()),
+                Err(_) => {}
+            }
+            if context.until == Until::Stopped {
+                self.start_new(&internal)?;
+            }
+        }
+    }
+
+    fn start_new(&mut self, internal: &InternalTopics) -> Result<()> {
+        for topic in self.context.cluster.matching(&self.context.config.topics, internal)? {
+            if self.started.insert(Arc::clone(&topic.name)) {
+                let (context, name) = (Arc::clone(&self.context), Arc::clone(&topic.name));
+                self.tasks.spawn(async move {
+                    let error = worker::copy(&context, &name).await.err()?;
+                    context.monitor.of(&name).is_stopped = true;
+                    Some(format!("the table of {name} has stopped: {error}"))
+                });
+            }
+        }
+        Ok(())
+    }
+
+    async fn join_all(&mut self) {
+        while let Some(ended) = self.tasks.join_next().await {
+            self.failures.extend(ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())));
+        }
+    }
+
+    async fn finish(mut self) -> Result<()> {
+        // An orderly shutdown is no failure because of a table that stopped long before it.
+        if self.context.until == Until::Stopped && !self.tasks.is_empty() {
+            self.failures.clear();
+        }
+        self.context.shutdown.send_replace(true);
+        let _ = timeout(SHUTDOWN_TIMEOUT, self.join_all()).await;
+        for name in &self.started {
+            let state = self.context.monitor.of(name);
+            if state.has_changes && !state.is_stopped {
+                self.failures.push(format!(
+                    "the last commit of {name} did not finish within {SHUTDOWN_TIMEOUT:?}; the next run continues from \
+                     the table's offsets"
+                ));
+            }
+        }
+        if self.failures.is_empty() { Ok(()) } else { Err(Error::Permanent(self.failures.join("\n"))) }
+    }
+}
+
+/// Waits until the catalog and the brokers work. A login that is rejected now is taken for a wrong config.
+async fn connect(context: &Context) -> Result<InternalTopics> {
+    let mut retries = Retries::default();
+    loop {
+        let attempt = async {
+            let internal = context.cluster.internal_topics().await?;
+            context.catalog.prepare().await.map(|()| internal)
+        };
+        match attempt.await {
+            Err(Error::Client(error)) if error.is_authentication() => return Err(error.into()),
+            Err(error) if !error.is_permanent() => retries.failed(None, &error).await,
+            result => return result,
+        }
+    }
+}
+
+/// Keeps the metadata and the high watermarks current, and logs an outage of the brokers.
+async fn survey(context: Arc<Context>, internal: InternalTopics) {
+    let (Context { cluster, config, monitor, .. }, mut retries) = (&*context, Retries::default());
+    loop {
+        let (mut led, mut failure) = (Vec::new(), cluster.refresh().await.err());
+        // The supervisor reports an error of the pattern.
+        for topic in
+            cluster.matching(&config.topics, &internal).ok().filter(|_| failure.is_none()).unwrap_or_default()
+        {
+            for (partition, state) in partitions_of(&topic).zip(&topic.partitions) {
+                match state.leader {
+                    Some(_) => led.push(partition),
+                    None => failure = Some(Error::Changed(format!("{partition} has no leader"))),
+                }
+            }
+        }
+        if !led.is_empty() {
+            for (partition, found) in cluster.admin.list_offsets(&led, OffsetSpec::Latest).await {
+                match found {
+                    Ok(found) => monitor
+                        .of(&partition.topic)
+                        .ends
+                        .extend(found.map(|it| (partition.partition, it.offset.0))),
+                    Err(error) => {
+                        failure =
+                            Some(Error::Outage(format!("cannot list the offsets of {partition}: {error}")))
+                    }
+                }
+            }
+        }
+        match failure {
+            Some(error) => retries.failed(None, &error).await,
+            None => retries.succeeded(None),
+        }
+        sleep(SURVEY_INTERVAL).await;
+    }
+}

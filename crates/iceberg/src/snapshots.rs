@@ -1,0 +1,89 @@
+//! Adds and expires the snapshots of a table.
+
+use std::sync::Arc;
+
+use ottla_tables::{
+    Append, Commit, Expiry, Layout, Manifest, ManifestWriter, OWN_MANIFEST_PREFIX, Offsets, Snapshot,
+    TableMetadata, expired_snapshots,
+};
+use tracing::debug;
+
+use crate::catalog::{Catalog, Version};
+use crate::error::{Error, Result};
+use crate::files::Files;
+use crate::system::uuid;
+
+/// Stores a manifest under a new name.
+pub async fn store_manifest(
+    files: &Files,
+    table: &TableMetadata,
+    writer: &ManifestWriter,
+) -> Result<Manifest> {
+    let (manifest, file) =
+        writer.finish(format!("{}/metadata/{OWN_MANIFEST_PREFIX}{}-m0.avro", table.location, uuid()));
+    files.put(&manifest.path, file.into()).await.map(|()| manifest)
+}
+
+async fn read_list(files: &Files, snapshot: &Snapshot) -> Result<Vec<Manifest>> {
+    let url = &snapshot.manifest_list;
+    Manifest::read_list(&files.get(url).await?, snapshot).map_err(|cause| Error::damaged(url, cause))
+}
+
+/// Writes a manifest list on the current snapshot of `base`, and sends one commit with it and the offsets.
+pub async fn append(
+    catalog: &Catalog,
+    table: &str,
+    base: &Version,
+    layout: &Arc<Layout>,
+    append: &Append,
+    offsets: &Offsets,
+) -> Result<Version> {
+    let (files, metadata, id) = (&catalog.files, &base.metadata, append.snapshot_id);
+    let mut manifests = append.manifests.clone();
+    if let Some(parent) = metadata.current_snapshot() {
+        // A manifest that has only deleted entries is needed only by the snapshot that deleted them.
+        manifests.extend(read_list(files, parent).await?.into_iter().filter(|it| it.files[..2] != [0, 0]));
+    }
+    let mut merged = ManifestWriter::new(Arc::clone(layout), id);
+    for small in Manifest::take_mergeable(&mut manifests, layout) {
+        let file = files.get(&small.path).await?;
+        while !merged.merge(&small, &file).map_err(|cause| Error::damaged(&small.path, cause))? {
+            manifests.push(store_manifest(files, metadata, &merged).await?);
+            merged = ManifestWriter::new(Arc::clone(layout), id);
+        }
+    }
+    if !merged.is_empty() {
+        manifests.push(store_manifest(files, metadata, &merged).await?);
+    }
+    let manifest_list = &format!("{}/metadata/snap-{id}-1-{}.avro", metadata.location, uuid());
+    files.put(manifest_list, Manifest::write_list(&manifests, metadata, id).into()).await?;
+    catalog.commit(table, base, &Commit::Append { append, manifest_list, offsets }).await
+}
+
+/// Removes the snapshots from before a time, and then deletes the manifests and lists that only they have used.
+pub async fn expire(catalog: &Catalog, table: &str, base: &Version, before_ms: i64) -> Result<()> {
+    let (expired, files) = (expired_snapshots(&base.metadata, before_ms), &catalog.files);
+    if expired.is_empty() {
+        return Ok(());
+    }
+    let mut expiry = Expiry::default();
+    for id in &expired {
+        let snapshot = &base.metadata.snapshots[id];
+        match read_list(files, snapshot).await {
+            Err(error) if error.is_permanent() => debug!(table, "{error}; its files are kept"),
+            manifests => expiry.add_expired(snapshot, &manifests?),
+        }
+    }
+    let committed = catalog.commit(table, base, &Commit::Expire(&expired)).await.map(drop);
+    // Whatever the response was, only the table shows which snapshots are left.
+    let current = catalog.reload(table).await?.metadata;
+    if current.uuid == base.metadata.uuid {
+        for snapshot in current.snapshots.values() {
+            expiry.add_retained(snapshot, &read_list(files, snapshot).await?);
+        }
+        for url in expiry.unused(&current)? {
+            files.delete(&url).await?;
+        }
+    }
+    committed
+}

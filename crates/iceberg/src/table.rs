@@ -1,0 +1,262 @@
+//! One table's uncommitted rows and files, and their commit.
+//!
+//! Invariant: the records between the committed offsets and [`Table::offsets`] are each in exactly one place of
+//! [`Pending`]. A call that fails leaves them there, or discards all of them and returns to the table's offsets.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_schemas::shape::Shape;
+use ottla_tables::{
+    Append, Buffers, Commit, DataFile, Layout, ManifestWriter, Offsets, Outcome, Plan, RowEncoder, Rows,
+    table_name,
+};
+use tracing::{info, warn};
+
+use crate::catalog::{Catalog, Version};
+use crate::error::{Error, Result};
+use crate::memory::Share;
+use crate::system::{Warned, blocking, now_ms, snapshot_id, uuid};
+use crate::{data_file, snapshots};
+
+pub struct Table {
+    /// The positions after the rows that have been pushed. They must not move while [`Self::is_committing`].
+    pub offsets: Offsets,
+    pub committed: Offsets,
+    pub layout: Arc<Layout>,
+    pub encoder: RowEncoder,
+    name: String,
+    catalog: Arc<Catalog>,
+    version: Version,
+    pending: Pending,
+    share: Share,
+    superseded: Warned,
+}
+
+/// The stages through which a row passes.
+struct Pending {
+    buffers: Buffers,
+    /// A partition's rows that did not fit into the last file.
+    rest: Option<Rows>,
+    upload: Option<(DataFile, Bytes)>,
+    manifest: ManifestWriter,
+    append: Append,
+    /// The offsets of a commit that may have been sent.
+    sent: Option<Offsets>,
+}
+
+impl Pending {
+    fn new(layout: &Arc<Layout>) -> Self {
+        let append = Append { snapshot_id: snapshot_id(), ..Append::default() };
+        let manifest = ManifestWriter::new(Arc::clone(layout), append.snapshot_id);
+        Self { buffers: Buffers::default(), rest: None, upload: None, manifest, append, sent: None }
+    }
+
+    #[inline]
+    fn bytes(&self) -> usize {
+        self.buffers.bytes()
+            + self.rest.as_ref().map_or(0, Rows::bytes)
+            + self.upload.as_ref().map_or(0, |it| it.1.len())
+    }
+}
+
+impl Table {
+    /// Opens a table whose rows end at `offsets`.
+    pub fn new(catalog: Arc<Catalog>, version: Version, offsets: Offsets, share: Share) -> Result<Self> {
+        catalog.files.locate(&format!("{}/data", version.metadata.location))?;
+        let layout = Arc::new(Layout::of(&version.metadata)?);
+        Ok(Self {
+            name: table_name(&offsets.source.topic),
+            committed: offsets.clone(),
+            offsets,
+            encoder: RowEncoder::new(Arc::clone(&layout)),
+            pending: Pending::new(&layout),
+            layout,
+            catalog,
+            version,
+            share,
+            superseded: Warned::default(),
+        })
+    }
+
+    /// Buffers the encoder's row. The caller moves the offsets past it before any other call.
+    #[inline]
+    pub fn push(&mut self) {
+        assert!(!self.is_committing(), "invariant: a commit with an unknown result is not changed");
+        self.pending.buffers.push(&mut self.encoder);
+        self.share.set(self.pending.bytes());
+    }
+
+    pub fn has_changes(&self) -> bool {
+        self.offsets != self.committed
+    }
+
+    /// Returns whether [`Self::commit`] has failed, and must be repeated before more is read.
+    pub fn is_committing(&self) -> bool {
+        self.pending.sent.is_some()
+    }
+
+    /// Returns whether [`Self::relieve`] has work.
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        self.share.is_excessive() || self.pending.upload.is_some() || self.pending.rest.is_some()
+    }
+
+    /// Writes the largest buffers, until the memory suffices.
+    pub async fn relieve(&mut self) -> Result<()> {
+        while self.is_full() && self.write_file().await? {}
+        Ok(())
+    }
+
+    /// Stores all rows in data files, and lists those in manifests.
+    async fn flush(&mut self) -> Result<()> {
+        while self.write_file().await? {}
+        if self.pending.manifest.is_empty() { Ok(()) } else { self.write_manifest().await }
+    }
+
+    /// Returns false if there are no rows.
+    async fn write_file(&mut self) -> Result<bool> {
+        if self.pending.manifest.is_full() {
+            self.write_manifest().await?;
+        }
+        if self.pending.upload.is_none()
+            && let Some(rows) = self.pending.rest.take().or_else(|| self.pending.buffers.take_largest())
+        {
+            self.build_file(rows).await?;
+        }
+        let Some((file, bytes)) = &self.pending.upload else { return Ok(false) };
+        self.catalog.files.put(&file.path, bytes.clone()).await?;
+        self.pending.manifest.add(file);
+        self.pending.append.bytes += file.bytes;
+        self.pending.upload = None;
+        self.share.set(self.pending.bytes());
+        Ok(true)
+    }
+
+    async fn build_file(&mut self, mut rows: Rows) -> Result<()> {
+        let (memory, layout) = (Arc::clone(&self.share.memory), Arc::clone(&self.layout));
+        let (path, limit) =
+            (format!("{}/data/{}.parquet", self.version.metadata.location, uuid()), memory.limit);
+        let _permit = memory.builders.acquire().await;
+        match blocking(move || data_file::build(&mut rows, &layout, path, limit).map(|file| (file, rows)))
+            .await
+        {
+            Ok((file, rest)) => {
+                (self.pending.upload, self.pending.rest) =
+                    (Some(file), Some(rest).filter(|it| it.bytes() > 0));
+                self.share.set(self.pending.bytes());
+                Ok(())
+            }
+            Err(error) => {
+                self.restart_at(self.committed.clone());
+                Err(Error::Permanent(format!("cannot build a data file: {error}")))
+            }
+        }
+    }
+
+    async fn write_manifest(&mut self) -> Result<()> {
+        let Pending { manifest, append, .. } = &mut self.pending;
+        append
+            .manifests
+            .push(snapshots::store_manifest(&self.catalog.files, &self.version.metadata, manifest).await?);
+        *manifest = ManifestWriter::new(Arc::clone(&self.layout), append.snapshot_id);
+        Ok(())
+    }
+
+    /// Forgets all pending rows and files. The files stay in the store, because a commit may have added them.
+    fn restart_at(&mut self, offsets: Offsets) {
+        (self.committed, self.offsets) = (offsets.clone(), offsets);
+        self.pending = Pending::new(&self.layout);
+        self.share.set(0);
+    }
+
+    /// Takes a newer version as the base. Fails with [`Error::Changed`] if the offsets are now another writer's.
+    async fn rebase(&mut self, version: Version) -> Result<()> {
+        let outcome = Outcome::decide(&self.version.metadata, &version.metadata, self.pending.sent.as_ref())?;
+        self.version = version;
+        match outcome {
+            Outcome::Pending => {}
+            Outcome::Committed => {
+                let (files, records) = self.pending.append.counts();
+                info!(table = self.name, records, files, "committed");
+                let sent = self.pending.sent.take().expect("invariant: only a sent commit is found");
+                self.restart_at(sent);
+            }
+            Outcome::Superseded(offsets) => {
+                let cause = "another writer has committed to the table";
+                if self.superseded.is_due() {
+                    warn!(
+                        table = self.name,
+                        "{cause}; continuing from its offsets. One writer per table is enough"
+                    );
+                }
+                self.restart_at(offsets);
+                return Err(Error::Changed(cause.into()));
+            }
+        }
+        let layout = Layout::of(&self.version.metadata)?;
+        if layout != *self.layout {
+            self.flush().await?;
+            self.layout = Arc::new(layout);
+            self.encoder = RowEncoder::new(Arc::clone(&self.layout));
+            self.pending.manifest =
+                ManifestWriter::new(Arc::clone(&self.layout), self.pending.append.snapshot_id);
+        }
+        Ok(())
+    }
+
+    async fn reload(&mut self) -> Result<()> {
+        let version = self.catalog.reload(&self.name).await?;
+        self.rebase(version).await
+    }
+
+    /// Commits all rows together with the offsets.
+    pub async fn commit(&mut self) -> Result<()> {
+        self.flush().await?;
+        self.pending.sent.get_or_insert_with(|| self.offsets.stamped(now_ms()));
+        match self.attempt().await {
+            // Another tool's commit or expiry can also show as a rejection, or as a missing manifest list.
+            Err(error) if error.is_permanent() && self.is_committing() => self.attempt().await,
+            result => result,
+        }
+    }
+
+    async fn attempt(&mut self) -> Result<()> {
+        self.reload().await?;
+        let Pending { append, sent: Some(offsets), .. } = &self.pending else { return Ok(()) };
+        let version =
+            snapshots::append(&self.catalog, &self.name, &self.version, &self.layout, append, offsets)
+                .await?;
+        self.rebase(version).await?;
+        if self.is_committing() {
+            // The snapshot may be there without the offsets, so a repetition could add the files twice.
+            self.restart_at(self.committed.clone());
+            return Err(Error::Permanent(
+                "the catalog has accepted a commit, but not stored the property ottla.offsets".into(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Adds and widens columns as a shape needs, which can change the layout. The inner error makes its records invalid.
+    pub async fn plan(&mut self, shape: Shape) -> Result<ottla_tables::Result<Plan>> {
+        if self.layout.schema.evolved(&shape) != Ok(None) {
+            self.reload().await?;
+        }
+        match self.layout.schema.evolved(&shape) {
+            Err(cause) => return Ok(Err(cause)),
+            Ok(None) => {}
+            Ok(Some(schema)) => {
+                let version =
+                    self.catalog.commit(&self.name, &self.version, &Commit::Schema(&schema)).await?;
+                info!(table = self.name, "added or widened columns");
+                self.rebase(version).await?;
+            }
+        }
+        Plan::new(shape, &self.layout).map(Ok).map_err(|cause| Error::Changed(cause.0))
+    }
+
+    pub async fn expire(&self, retention_ms: i64) -> Result<()> {
+        snapshots::expire(&self.catalog, &self.name, &self.version, now_ms() - retention_ms).await
+    }
+}

@@ -1,0 +1,260 @@
+//! The loop of one table. Each step commits if that is due, or else reads one fetch.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_client::consumer::OffsetSpec;
+use ottla_model::ErrorCode;
+use tokio::time::sleep;
+use tracing::{error, warn};
+
+use crate::cluster::{ByPartition, Topic};
+use crate::context::{Context, Until};
+use crate::convert::Converter;
+use crate::error::{Error, Result};
+use crate::open::open;
+use crate::reader::{Reader, TICK, distance};
+use crate::system::{Retries, Warned};
+use crate::table::Table;
+
+/// How long a topic must be absent from the metadata to count as deleted. A broker's metadata may be behind.
+const ABSENCE: Duration = Duration::from_secs(10);
+/// The longest pause of a table that has read everything and has given its turn to another.
+const REST_MAX: Duration = Duration::from_secs(30);
+/// How often expiry runs within `snapshot.retention.ms`. It reads the manifest lists of all snapshots.
+const EXPIRIES_PER_RETENTION: u32 = 4;
+
+/// Copies a topic until the run ends. After a permanent error, commits the rows before it if it can, and returns it.
+pub async fn copy(context: &Context, name: &Arc<str>) -> Result<()> {
+    let (mut worker, mut table) = (Worker::new(context, name), None);
+    loop {
+        let stepped = worker.step(&mut table).await;
+        worker.publish(table.as_ref());
+        let error = match stepped {
+            Ok(Continue(())) => continue,
+            Ok(Break(())) => return worker.failure.map_or(Ok(()), Err),
+            Err(error) => error,
+        };
+        worker.reader = Reader::default();
+        worker.converter.clear();
+        if matches!(&error, Error::Client(it) if it.code() == Some(ErrorCode::OffsetOutOfRange)) {
+            worker.must_check_range = true;
+            worker.retries.failed(Some(name), &Error::Changed(error.to_string())).await;
+        } else if !error.is_permanent() {
+            worker.retries.failed(Some(name), &error).await;
+        } else if let Some(first) = worker.failure {
+            if first.to_string() != error.to_string() {
+                warn!(topic = &**name, "cannot commit the records before the error: {error}");
+            }
+            return Err(first);
+        } else {
+            error!(topic = &**name, "stopping the table: {error}");
+            worker.failure = Some(error);
+        }
+    }
+}
+
+struct Worker<'a> {
+    context: &'a Context,
+    name: &'a Arc<str>,
+    target_lag: Duration,
+    reader: Reader,
+    converter: Converter<'a>,
+    /// The offsets at which [`Until::End`] ends.
+    ends: Option<ByPartition>,
+    /// The sum of the positions when the table was opened.
+    first_positions: Option<i64>,
+    must_check_range: bool,
+    last_commit: Instant,
+    last_expiry: Option<Instant>,
+    rests_until: Instant,
+    /// When the metadata last had the topic, or `None` after its absence has been logged.
+    last_seen: Option<Instant>,
+    failure: Option<Error>,
+    retries: Retries,
+    group_warning: Warned,
+}
+
+impl<'a> Worker<'a> {
+    fn new(context: &'a Context, name: &'a Arc<str>) -> Self {
+        Self {
+            context,
+            name,
+            target_lag: context.config.of_topic(name).target_lag,
+            reader: Reader::default(),
+            converter: Converter::new(context, name),
+            ends: None,
+            first_positions: None,
+            must_check_range: false,
+            last_commit: Instant::now(),
+            last_expiry: None,
+            rests_until: Instant::now(),
+            last_seen: Some(Instant::now()),
+            failure: None,
+            retries: Retries::default(),
+            group_warning: Warned::default(),
+        }
+    }
+
+    async fn step(&mut self, table: &mut Option<Table>) -> Result<ControlFlow<()>> {
+        let context = self.context;
+        let is_complete =
+            table.as_ref().zip(self.ends.as_ref()).is_some_and(|(it, ends)| distance(&it.offsets, ends) == 0);
+        let is_ending = is_complete || self.failure.is_some() || *context.shutdown.borrow();
+        if is_ending {
+            self.reader = Reader::default();
+        }
+        if let Some(table) = table.as_mut().filter(|it| it.has_changes()) {
+            // The rows of a deleted topic exist nowhere else.
+            if is_ending
+                || table.is_committing()
+                || self.last_commit.elapsed() >= self.target_lag
+                || self.last_seen.is_none()
+            {
+                self.commit(table).await?;
+            }
+            table.relieve().await?;
+        }
+        let topic = context.cluster.topic(self.name);
+        // Another writer's offsets, which a commit can bring, may be those of another topic.
+        if let (Some(table), Ok(Some(topic)), None) = (&table, &topic, &self.failure) {
+            table.offsets.source.check(&topic.source)?;
+        }
+        if is_ending {
+            return Ok(Break(()));
+        }
+        let Some(topic) = topic? else { return self.await_topic().await.map(Continue) };
+        self.last_seen = Some(Instant::now());
+        match table {
+            Some(table) => self.read(table, &topic).await.map(Continue),
+            None => {
+                *table = context.interruptible(self.open(&topic)).await?;
+                Ok(if table.is_none() && context.until == Until::End { Break(()) } else { Continue(()) })
+            }
+        }
+    }
+
+    async fn open(&mut self, topic: &Topic) -> Result<Option<Table>> {
+        if self.context.until == Until::End && self.ends.is_none() {
+            self.ends = Some(self.context.cluster.last_stable_offsets(topic).await?);
+        }
+        let ends = self.context.monitor.of(self.name).ends.clone();
+        let table = open(self.context, topic).await?;
+        self.retries.succeeded(Some(self.name));
+        while table.is_none() && self.ends.is_none() && self.context.monitor.of(self.name).ends == ends {
+            sleep(TICK).await;
+        }
+        Ok(table)
+    }
+
+    async fn await_topic(&mut self) -> Result<()> {
+        self.reader = Reader::default();
+        if self.last_seen.take_if(|at| at.elapsed() >= ABSENCE).is_some() {
+            let cause = "the topic has been deleted, or this user may no longer describe it";
+            if self.context.until == Until::End {
+                return Err(Error::Permanent(cause.into()));
+            }
+            warn!(topic = &**self.name, "{cause}; its table is kept");
+            self.converter.clear();
+            self.context.monitor.of(self.name).ends.clear();
+        }
+        sleep(TICK).await;
+        Ok(())
+    }
+
+    async fn read(&mut self, table: &mut Table, topic: &Topic) -> Result<()> {
+        let context = self.context;
+        if self.must_check_range {
+            context.interruptible(self.check_range(table, topic)).await?;
+        }
+        if !self.wants_turn(table) {
+            sleep(TICK).await;
+            return Ok(());
+        }
+        let ends = self.ends.as_ref();
+        let batches = self.reader.poll(&context.turns, &context.cluster, topic, &table.offsets, ends).await?;
+        self.converter.add(&batches, ends, table).await?;
+        self.reader.advance(&mut table.offsets, ends);
+        let is_following = self.reader.is_at_end() && ends.is_none();
+        if self.reader.give_way(&context.turns) {
+            self.converter.clear();
+            if is_following {
+                self.rests_until = Instant::now() + REST_MAX.min(self.target_lag / 4);
+            }
+        }
+        if !batches.is_empty() {
+            self.retries.succeeded(Some(self.name));
+            // A poll per record would cost more CPU time, and a request to the registry with `value_schema_latest`.
+            if is_following { sleep(TICK / 2).await } else { tokio::task::yield_now().await }
+        }
+        Ok(())
+    }
+
+    fn wants_turn(&self, table: &Table) -> bool {
+        let has_news = |ends: &ByPartition| {
+            ends.is_empty() || ends.iter().any(|(it, end)| table.offsets.position(*it).offset != *end)
+        };
+        self.reader.is_active()
+            || self.ends.is_some()
+            || (self.rests_until <= Instant::now() && has_news(&self.context.monitor.of(self.name).ends))
+    }
+
+    /// Fails if a position is past its log end, and moves those below their log start.
+    async fn check_range(&mut self, table: &mut Table, topic: &Topic) -> Result<()> {
+        self.context.cluster.check(topic, &table.offsets).await?;
+        for (partition, start) in self.context.cluster.offsets(topic, OffsetSpec::Earliest).await? {
+            let next = table.offsets.position(partition).offset;
+            if next < start {
+                let (topic, count) = (&**self.name, start - next);
+                warn!(
+                    topic,
+                    partition,
+                    "skipped {count} offsets from {next} to the log start {start}: they were deleted before they were copied"
+                );
+                self.context.monitor.of(self.name).skipped_offsets += count;
+                table.offsets.positions.insert(partition, start.into());
+            }
+        }
+        self.must_check_range = false;
+        Ok(())
+    }
+
+    async fn commit(&mut self, table: &mut Table) -> Result<()> {
+        table.commit().await?;
+        self.last_commit = Instant::now();
+        self.retries.succeeded(Some(self.name));
+        self.publish(Some(table));
+        let (cluster, topic) = (&self.context.cluster, &**self.name);
+        if matches!(cluster.topic(topic), Ok(Some(now)) if now.source == table.committed.source)
+            && let Err(error) = cluster.show_lag(&table.committed).await
+            && self.group_warning.is_due()
+        {
+            warn!(topic, "{error}");
+        }
+        if let Some(retention_ms) = self.context.config.snapshot_retention_ms
+            && self.last_expiry.is_none_or(|at| {
+                at.elapsed() >= Duration::from_millis(retention_ms as u64) / EXPIRIES_PER_RETENTION
+            })
+        {
+            match table.expire(retention_ms).await {
+                Ok(()) => self.last_expiry = Some(Instant::now()),
+                Err(error) => warn!(topic, "cannot expire snapshots; the next commit tries again: {error}"),
+            }
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, table: Option<&Table>) {
+        let Some(table) = table else { return };
+        let mut state = self.context.monitor.of(self.name);
+        if state.committed.as_ref() != Some(&table.committed) {
+            state.committed = Some(table.committed.clone());
+        }
+        let positions = table.offsets.positions.values().fold(0_i64, |sum, it| sum.saturating_add(it.offset));
+        let read = positions - *self.first_positions.get_or_insert(positions);
+        state.progress =
+            (read.max(0) as u64, distance(&table.offsets, self.ends.as_ref().unwrap_or(&state.ends)) as u64);
+        state.has_changes = table.has_changes();
+    }
+}
