@@ -256,3 +256,57 @@ impl Encoded {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(schema: &str, codec: &str, count: i64, block: &[u8]) -> Vec<u8> {
+        let mut out = Encoded(MAGIC.to_vec());
+        out.array([(SCHEMA, schema), (CODEC, codec)].iter(), |out, it| {
+            out.bytes(it.0.as_bytes()).bytes(it.1.as_bytes())
+        });
+        out.raw(&[7; 16]).long(count).bytes(block).raw(&[7; 16]);
+        out.0
+    }
+
+    fn sum(file: &[u8], bytes_max: usize) -> Result<i64, PayloadError> {
+        let mut sum = 0;
+        Container::read(file, bytes_max)?.for_each(|it, _| {
+            sum += it.integer().unwrap_or(0);
+            Ok(())
+        })?;
+        Ok(sum)
+    }
+
+    #[test]
+    fn every_codec_is_read_within_the_limit() {
+        let (plain, mut deflated) = (vec![4; 1000], Vec::new());
+        flate2::read::DeflateEncoder::new(&plain[..], flate2::Compression::fast())
+            .read_to_end(&mut deflated)
+            .unwrap();
+        let snappy = [
+            snap::raw::Encoder::new().compress_vec(&plain).unwrap(),
+            crc32fast::hash(&plain).to_be_bytes().into(),
+        ];
+        let zstd = zstd::encode_all(&plain[..], 1).unwrap();
+        for (codec, block) in
+            [("null", plain), ("deflate", deflated), ("snappy", snappy.concat()), ("zstandard", zstd)]
+        {
+            let read = |count, bytes_max| sum(&file("\"int\"", codec, count, &block), bytes_max).ok();
+            assert_eq!(
+                [read(1000, 1000), read(1000, 999), read(999, 1000), read(1001, 1000)],
+                [Some(2000), None, None, None],
+                "{codec}"
+            );
+        }
+    }
+
+    #[test]
+    fn values_without_bytes_are_limited() {
+        assert_eq!(
+            sum(&file("\"null\"", "null", i64::MAX, &[]), 0).unwrap_err().0,
+            "the file has too many values"
+        );
+    }
+}

@@ -1,0 +1,168 @@
+//! Commits, manifests and expiry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_schemas::container::Container;
+use ottla_tables::{
+    Append, Commit, DataFile, Expiry, Manifest, ManifestWriter, Outcome, Source, expired_snapshots,
+};
+use serde_json::json;
+
+use crate::table::{LOCATION, Table, fails, offsets};
+
+type Files = BTreeMap<String, Vec<u8>>;
+
+fn manifests(table: &Table, files: &Files, id: i64) -> Vec<Manifest> {
+    table
+        .metadata
+        .snapshots
+        .get(&id)
+        .map_or(Vec::new(), |it| Manifest::read_list(&files[&it.manifest_list], it).unwrap())
+}
+
+/// Returns a table in which snapshot N adds a file of day N.
+fn history(snapshots: i64) -> (Table, Files) {
+    let (mut table, mut files) = (Table::new(), Files::new());
+    for id in 1..=snapshots {
+        table.buffers.push(&mut table.row(id * 86_400_000));
+        let (partition, path) =
+            (table.buffers.take_largest().unwrap().partition, format!("{LOCATION}/data/{id}.parquet"));
+        let mut writer = ManifestWriter::new(Arc::clone(&table.layout), id);
+        writer.add(&DataFile {
+            path,
+            partition,
+            rows: 2,
+            bytes: 9,
+            columns: Vec::new(),
+            split_offsets: vec![4],
+        });
+        let (manifest, file) = writer.finish(format!("{LOCATION}/metadata/ottla-{id}.avro"));
+        files.insert(manifest.path.clone(), file);
+        let append = &Append { snapshot_id: id, manifests: vec![manifest], bytes: 9 };
+        let all = [append.manifests.clone(), manifests(&table, &files, id - 1)].concat();
+        let manifest_list = &format!("{LOCATION}/metadata/snap-{id}.avro");
+        files.insert(manifest_list.clone(), Manifest::write_list(&all, &table.metadata, id));
+        table.commit(&Commit::Append { append, manifest_list, offsets: &offsets(id) });
+    }
+    (table, files)
+}
+
+#[test]
+fn offsets_move_with_a_snapshot_in_one_fenced_commit_that_keeps_unknown_fields() {
+    let mut table = history(1)
+        .0
+        .edited(|json| (json["future"], json["refs"]["main"]["max-ref-age-ms"]) = (1.into(), 2.into()))
+        .unwrap();
+    let commit = Commit::Append {
+        append: &Append { snapshot_id: 9, ..Append::default() },
+        manifest_list: "l",
+        offsets: &offsets(5),
+    };
+    let request = commit.request(&table.metadata, 0);
+    assert_eq!(
+        request["requirements"],
+        json!([{"type": "assert-table-uuid", "uuid": "uuid"}, {"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": 1}])
+    );
+    let actions = Vec::from_iter(request["updates"].as_array().unwrap().iter().map(|it| &it["action"]));
+    assert_eq!(actions, ["add-snapshot", "set-snapshot-ref", "set-properties"]);
+    table.commit(&commit);
+    let json = table.metadata.json();
+    assert_eq!(
+        (table.metadata.offsets(), &json["snapshots"][1]),
+        (Ok(Some(offsets(5))), &request["updates"][0]["snapshot"])
+    );
+    assert_eq!([&json["future"], &json["refs"]["main"]["max-ref-age-ms"]], [1, 2]);
+    assert_eq!(json["snapshots"][1]["summary"]["total-records"], "2");
+}
+
+#[test]
+fn only_the_stored_offsets_decide_what_a_commit_has_done() {
+    let base = history(1).0;
+    let decide = |current: &Table| Outcome::decide(&base.metadata, &current.metadata, Some(&offsets(2)));
+    let rewritten =
+        history(3).0.edited(|json| json["properties"] = base.metadata.json()["properties"].clone());
+    assert_eq!(decide(&rewritten.unwrap()), Ok(Outcome::Pending));
+    assert_eq!(decide(&history(2).0), Ok(Outcome::Committed));
+    assert_eq!(decide(&history(3).0), Ok(Outcome::Superseded(offsets(3))));
+    fails(decide(&base.edited(|json| json["table-uuid"] = "other".into()).unwrap()), "replaced");
+    fails(decide(&base.edited(|json| json["properties"] = json!({})).unwrap()), "removed");
+    fails(decide(&base.edited(|json| json["properties"]["ottla.offsets"] = "{}".into()).unwrap()), "invalid");
+    fails(base.edited(|json| json["snapshots"] = json!([])), "snapshot 1 of main is missing");
+    assert_ne!(offsets(1).stamped(5), offsets(1).stamped(5).stamped(5));
+}
+
+#[test]
+fn offsets_apply_only_to_their_topic() {
+    let own = || offsets(0).source;
+    fails(own().check(&Source { cluster_id: "new".into(), ..own() }), "cluster id is now new");
+    fails(own().check(&Source { topic_id: None, ..own() }), "adopt");
+    fails(own().check(&Source { topic: "Orders".into(), ..own() }), "collides");
+    fails(offsets(5).check_end(0, 4), "past the log end");
+    assert_eq!(Source { topic_id: None, ..own() }.check(&own()).and(offsets(5).check_end(0, 5)), Ok(()));
+}
+
+#[test]
+fn hundred_manifests_merge_into_one_that_keeps_snapshots_and_sequence_numbers() {
+    let (table, files) = history(100);
+    assert_eq!(Manifest::take_mergeable(&mut manifests(&table, &files, 99), &table.layout), []);
+    let mut writer = ManifestWriter::new(Arc::clone(&table.layout), 101);
+    for small in Manifest::take_mergeable(&mut manifests(&table, &files, 100), &table.layout) {
+        assert_eq!(writer.merge(&small, &files[&small.path]), Ok(true));
+    }
+    let ((merged, file), mut ids) = (writer.finish("merged".into()), (1..=100).rev());
+    assert_eq!((merged.files, merged.rows), ([0, 100, 0], [0, 200, 0]));
+    let checked = Container::read(&file, 1 << 20).unwrap().for_each(|entry, _| {
+        let id = ids.next();
+        assert_eq!([0, 1, 3, 4].map(|field| entry.field(field).integer()), [Some(0), id, id, id]);
+        assert_eq!(entry.field(2).field(102).field(1000).integer(), id);
+        Ok(())
+    });
+    assert_eq!((checked, ids.next()), (Ok(()), None));
+    assert!(format!("{merged:?}").contains("lower: Some([1, 0, 0, 0]), upper: Some([100, 0, 0, 0])"));
+}
+
+#[test]
+fn truncated_list_or_manifest_is_never_taken_for_a_shorter_one() {
+    let (table, files) = history(1);
+    let (snapshot, manifest) = (&table.metadata.snapshots[&1], &manifests(&table, &files, 1)[0]);
+    let cuts =
+        |path: &str| (1..300).map(|cut| files[path][..files[path].len() - cut].to_vec()).collect::<Vec<_>>();
+    assert!(cuts(&snapshot.manifest_list).iter().all(|it| Manifest::read_list(it, snapshot).is_err()));
+    assert!(
+        cuts(&manifest.path)
+            .iter()
+            .all(|it| ManifestWriter::new(Arc::clone(&table.layout), 2).merge(manifest, it).is_err())
+    );
+}
+
+#[test]
+fn expiry_deletes_only_own_files_that_no_remaining_snapshot_uses() {
+    let (old, files) = history(4);
+    let mut table =
+        old.edited(|json| json["refs"]["audit"] = json!({"type": "tag", "snapshot-id": 2})).unwrap();
+    let shared = table.edited(|json| json["properties"]["gc.enabled"] = "false".into()).unwrap();
+    assert_eq!(
+        [expired_snapshots(&shared.metadata, 99), expired_snapshots(&table.metadata, 3)],
+        [[].into(), [1].into()]
+    );
+    table.commit(&Commit::Expire(&expired_snapshots(&table.metadata, 99)));
+    assert_eq!(Vec::from_iter(table.metadata.snapshots.keys()), [&2, &4]);
+    let unused = |retained: &[i64]| {
+        let (mut expiry, mut listed) = (Expiry::default(), manifests(&old, &files, 4));
+        listed[0].path = format!("{LOCATION}/data/file.avro");
+        listed[1].path = format!("{LOCATION}_copy/metadata/other.avro");
+        listed[2].path = format!("{LOCATION}/metadata/replaced.avro");
+        listed[3].path = listed[3].path.replace("s3:", "s3a:");
+        expiry.add_expired(&old.metadata.snapshots[&3], &listed);
+        retained.iter().for_each(|id| {
+            expiry.add_retained(&table.metadata.snapshots[id], &manifests(&table, &files, *id))
+        });
+        expiry.unused(&table.metadata)
+    };
+    fails(unused(&[4]), "snapshot 2 are unknown");
+    assert_eq!(
+        unused(&[2, 4]).unwrap(),
+        ["replaced", "snap-3"].map(|it| format!("{LOCATION}/metadata/{it}.avro"))
+    );
+}
