@@ -340,3 +340,6 @@ fn listener(text: &str) -> Parsed<HttpAddress> {
     let address = text.parse().ok().filter(|it: &HttpAddress| !it.is_https);
     address.ok_or_else(|| "must be HOST:PORT, such as 127.0.0.1:9405; it does not serve HTTPS".into())
 }
+
+#[cfg(test)]
+mod tests;

@@ -117,3 +117,44 @@ fn split(url: &str) -> Option<(&str, &str, &str)> {
         _ => (scheme, bucket, path),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open(pairs: &[(&str, &str)]) -> Files {
+        Files::open(&StoreConfig::from_properties(pairs.iter().copied()).unwrap().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn local_location_must_be_below_the_configured_directory() {
+        let files = open(&[("remote.storage.url", "file:///my%20lake/")]);
+        for url in ["file:///my lake/a/b", "file:/my lake/a/b", "/my lake/a/b"] {
+            assert_eq!(files.locate(url).unwrap().1, "a/b");
+        }
+        for url in [
+            "/my lake2/a",
+            "/my lake/../a",
+            "/my lake//a",
+            "my lake/a",
+            "file://host/my lake/a",
+            "s3://lake/a",
+        ] {
+            assert!(files.locate(url).unwrap_err().is_permanent(), "{url}");
+        }
+    }
+
+    #[test]
+    fn other_bucket_has_its_own_store_in_the_same_cloud() {
+        let files = open(&[
+            ("remote.storage.url", "s3://lake/prefix"),
+            ("remote.storage.endpoint", "http://127.0.0.1:9"),
+            ("remote.storage.option.aws_access_key_id", "key"),
+            ("remote.storage.option.aws_secret_access_key", "secret"),
+        ]);
+        let locate =
+            |url| files.locate(url).ok().map(|(store, key)| (Arc::ptr_eq(&store, &files.store), key));
+        assert_eq!(["s3a://lake/a", "s3://other/b"].map(locate), [Some((true, "a")), Some((false, "b"))]);
+        assert_eq!(["gs://lake/a", "/prefix/a", "s3://a@b/c"].map(locate), [None; 3]);
+    }
+}

@@ -19,6 +19,7 @@ mod health;
 mod hints;
 mod hosted_balancer;
 mod http_callers;
+mod iceberg;
 mod input;
 mod internal_topics;
 mod journal;

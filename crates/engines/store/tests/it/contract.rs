@@ -15,6 +15,7 @@ pub async fn check(store: &dyn Store) {
     uploads_in_parts_are_complete(store).await;
     parts_are_read_once_and_one_after_the_other(store).await;
     failed_upload_changes_nothing(store).await;
+    only_one_of_two_conditional_writes_succeeds(store).await;
     for (key, _) in store.list("").await.unwrap() {
         store.delete(&key).await.unwrap();
     }
@@ -42,6 +43,17 @@ pub fn pattern(range: Range<u64>) -> BoxFuture<'static, Result<Bytes, String>> {
     let (start, length) = ((range.start % 251) as usize, (range.end - range.start) as usize);
     let periods = Vec::from_iter(0..251).repeat(length / 251 + 2);
     Box::pin(std::future::ready(Ok(Bytes::from(periods).slice(start..start + length))))
+}
+
+async fn only_one_of_two_conditional_writes_succeeds(store: &dyn Store) {
+    let (winner, error) =
+        match tokio::join!(store.put_new("new/v1", "a".into()), store.put_new("new/v1", "b".into())) {
+            (Ok(()), Err(error)) => ("a", error),
+            (Err(error), Ok(())) => ("b", error),
+            both => panic!("{both:?}"),
+        };
+    assert_eq!(error.kind, StoreErrorKind::Exists, "{error}");
+    assert_eq!(store.get("new/v1", None).await.unwrap(), winner);
 }
 
 async fn reads_return_the_last_write(store: &dyn Store) {

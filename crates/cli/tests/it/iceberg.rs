@@ -1,0 +1,308 @@
+//! `ottla iceberg` with a directory as its catalog. The black-box tests have other readers, buckets and REST.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Output};
+
+use ottla_schemas::container::Container;
+use ottla_tables::{Manifest, TableMetadata};
+use parquet::file::reader::SerializedFileReader;
+use parquet::record::Field;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::commands::{json, prints, produce};
+use crate::node::{Home, Node, replace};
+use crate::{stderr, stdout};
+
+/// A node with a registry, and a directory for tables.
+struct Lake {
+    node: Node,
+    home: Home,
+    address: String,
+    registry: String,
+    configs: String,
+}
+
+impl Lake {
+    fn start(configs: &str) -> Self {
+        let ([broker, registry], home) = (ottla_ports::free_ports().unwrap(), Home::new());
+        let (address, registry) = (broker.to_string(), format!("http://{registry}"));
+        let node = Self::start_node(&home, &address, &registry, "data");
+        prints(&address, "topics create orders -p 1");
+        Self { node, home, address, registry, configs: configs.to_owned() }
+    }
+
+    fn start_node(home: &Home, address: &str, registry: &str, data: &str) -> Node {
+        let (port, listener) =
+            (address.rsplit(':').next().unwrap(), format!("schema.registry.listener={registry}"));
+        let mut node = home.dev(&["--port", port, "--data", data, "--override", &listener]);
+        node.wait_for("(CONTROLLER)");
+        node
+    }
+
+    fn restart_node(&mut self, data: &str) {
+        self.node = Self::start_node(&self.home, &self.address, &self.registry, data);
+    }
+
+    fn send(&self, topic: &str, values: &str) {
+        produce(&self.address, &format!("produce {topic}"), &values.replace(' ', "\n"));
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let (Self { address, registry, configs, .. }, home) = (self, self.home.path());
+        let text = format!(
+            "bootstrap.servers={address}\nschema.registry.url={registry}\nremote.storage.url=file://{}/lake\n\
+             iceberg.topics=.*\niceberg.metrics.listener=127.0.0.1:0\n{configs}",
+            home.display()
+        );
+        fs::write(home.join("FILE"), text).unwrap();
+        self.home.shell(&format!("exec ottla iceberg {words}"))
+    }
+
+    #[track_caller]
+    fn expect(&self, words: &str, code: i32, remark: &str) -> Output {
+        let output = self.command(words).output().unwrap();
+        assert!(output.status.code() == Some(code) && stderr(&output).contains(remark), "{output:?}");
+        output
+    }
+
+    #[track_caller]
+    fn copy(&self, code: i32, remark: &str) {
+        self.expect("run FILE --until-end", code, remark);
+    }
+
+    fn follow(&self) -> Node {
+        Node::spawn(&mut self.command("run FILE"))
+    }
+
+    /// Returns the first object that a command prints, which must have the fields of the reference.
+    fn first_row(&self, words: &str, code: i32) -> Value {
+        let rows: Value = stdout(&self.expect(&format!("{words} --output json"), code, "")).parse().unwrap();
+        let fields =
+            Vec::from_iter(rows[0].as_object().unwrap().keys().map(|it| format!("`{it}`"))).join(" ");
+        assert!(
+            include_str!("../../../../docs/operations/iceberg-reference.md")
+                .contains(&format!("| {fields} |"))
+        );
+        rows[0].clone()
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.home.path().join("lake/kafka").join(path)
+    }
+
+    fn metadata_file(&self, table: &str) -> PathBuf {
+        let version = fs::read_to_string(self.path(table).join("metadata/version-hint.text")).unwrap();
+        self.path(table).join(format!("metadata/v{version}.metadata.json"))
+    }
+
+    fn metadata(&self, table: &str) -> TableMetadata {
+        TableMetadata::parse(fs::read_to_string(self.metadata_file(table)).unwrap().parse().unwrap()).unwrap()
+    }
+
+    /// Returns the values of a column in the current snapshot that are not null, sorted.
+    fn column(&self, table: &str, name: &str) -> String {
+        let path = |url: &str| PathBuf::from(url.strip_prefix("file://").unwrap());
+        let read = |url: &str| fs::read(path(url)).unwrap();
+        let (metadata, mut files) = (self.metadata(table), Vec::new());
+        let snapshot = metadata.current_snapshot().unwrap();
+        for manifest in Manifest::read_list(&read(&snapshot.manifest_list), snapshot).unwrap() {
+            let listed = Container::read(&read(&manifest.path), 1 << 24).unwrap().for_each(|entry, _| {
+                files.push(path(str::from_utf8(entry.field(2).field(100).bytes().unwrap()).unwrap()));
+                Ok(())
+            });
+            listed.unwrap();
+        }
+        let rows =
+            files.into_iter().flat_map(|it| SerializedFileReader::new(fs::File::open(it).unwrap()).unwrap());
+        let cells =
+            rows.flat_map(|it| it.unwrap().into_columns()).filter(|it| it.0 == name && it.1 != Field::Null);
+        let mut values = Vec::from_iter(cells.map(|(_, cell)| match cell {
+            Field::Bytes(bytes) => bytes.data().escape_ascii().to_string(),
+            other => other.to_string(),
+        }));
+        values.sort();
+        values.join(" ")
+    }
+
+    fn values(&self) -> String {
+        self.column("orders", "kafka_value")
+    }
+}
+
+fn metrics(writer: &Node) -> ureq::RequestBuilder<ureq::typestate::WithoutBody> {
+    ureq::get(writer.log.split_whitespace().find(|it| it.ends_with("/metrics")).unwrap())
+        .config()
+        .proxy(None)
+        .build()
+}
+
+#[test]
+fn runs_continue_at_the_tables_offsets_and_expire_no_data() {
+    let lake = Lake::start("iceberg.snapshot.retention.ms=0");
+    lake.send("orders", "a b");
+    lake.copy(0, "committed");
+    // Neither the group nor the hint is the position.
+    prints(&lake.address, "groups reset ottla-iceberg orders --to-earliest --yes");
+    fs::write(lake.path("orders/metadata/version-hint.text"), "1").unwrap();
+    lake.copy(0, "");
+    assert_eq!(lake.values(), "a b");
+    lake.send("orders --transactional-id t", "c");
+    lake.send("orders --transactional-id t", "");
+    let status = lake.first_row("status FILE", 0);
+    assert_eq!(
+        json!(["table", "next_offset", "end_offset", "lag"].map(|it| &status[it])),
+        json!(["kafka.orders", 2, 4, 2])
+    );
+    lake.copy(0, "");
+    assert_eq!((lake.values(), lake.metadata("orders").snapshots.len()), ("a b c".into(), 1));
+    assert_eq!(json(&lake.address, "groups describe ottla-iceberg")[0]["partitions"][0]["lag"], 0);
+    let count = |folder, part| {
+        lake.path(folder).read_dir().unwrap().filter(|it| format!("{it:?}").contains(part)).count()
+    };
+    assert_eq!([count("", ""), count("orders/data", ""), count("orders/metadata", "/snap-")], [1, 2, 1]);
+}
+
+#[test]
+fn invalid_records_are_kept_dropped_or_stop_their_table_and_sigterm_commits() {
+    let lake = Lake::start(
+        "iceberg.mode=value_schema_id_prefix\niceberg.topic.drop.invalid.record.action=drop\n\
+         iceberg.topic.stop.invalid.record.action=stop\niceberg.topic.stop.partition.spec=(value)",
+    );
+    produce(&lake.address, &format!("schemas register n - --registry {}", lake.registry), "\"int\"");
+    let mut writer = lake.follow();
+    for (topic, remark) in
+        [("orders", "is kept"), ("drop", "is dropped"), ("stop", "offset 1 of partition 0 is invalid")]
+    {
+        lake.send(
+            &format!("{topic} --create -p 0 -X linger.ms=1000"),
+            "\0\0\0\0\x01\x02 bad \0\0\0\0\x01\x04",
+        );
+        writer.wait_for(remark);
+    }
+    assert!(writer.stop(Signal::TERM).success(), "{}", writer.log);
+    assert_eq!(["orders", "drop", "stop"].map(|it| lake.column(it, "value")), ["1 2", "1 2", "1"]);
+    assert_eq!(["orders", "drop"].map(|it| lake.column(it, "kafka_value")), ["bad", ""]);
+    assert!(lake.column("orders", "kafka_error").contains("no schema id"));
+    lake.copy(1, "the table of stop has stopped");
+}
+
+#[test]
+fn other_topic_or_cluster_stops_the_table_until_it_is_adopted() {
+    let mut lake = Lake::start("iceberg.target.lag.ms=1000");
+    lake.send("orders", "a b");
+    let mut writer = lake.follow();
+    writer.wait_for("committed");
+    prints(&lake.address, "topics delete orders --yes");
+    lake.send("orders --create -p 0", "c d e");
+    assert!(writer.end().code() == Some(1) && writer.log.contains("topic id is now"), "{}", writer.log);
+    assert_eq!(lake.first_row("status FILE", 1)["lag"], Value::Null);
+    lake.expect("adopt FILE orders --to-earliest", 2, "pass --yes");
+    assert_eq!(lake.first_row("adopt FILE orders --to-earliest --yes", 0)["old_offset"], 2);
+    lake.copy(0, "");
+    assert_eq!((lake.values(), lake.metadata("orders").snapshots.len()), ("a b c d e".into(), 3));
+
+    lake.node.stop(Signal::KILL);
+    lake.restart_node("standby");
+    lake.send("orders --create -p 0", "c d");
+    lake.copy(1, "cluster id is now");
+    lake.expect("adopt FILE orders --yes", 1, "past the log end");
+    lake.send("orders -p 0", "e f");
+    lake.expect("adopt FILE orders --yes", 0, "adopted");
+    lake.copy(0, "");
+    assert_eq!(lake.values(), "a b c d e f");
+    replace(&lake.metadata_file("orders"), r#"{\"0\":4"#, r#"{\"0\":9"#);
+    lake.copy(1, "next offset 9 is past the log end 4");
+}
+
+#[test]
+fn writer_continues_past_deleted_records_an_outage_and_new_partitions() {
+    let mut lake = Lake::start("iceberg.target.lag.ms=1000");
+    lake.send("orders", "a");
+    lake.copy(0, "");
+    lake.send("orders", "lost lost b");
+    prints(&lake.address, "records delete orders:0 --before 3 --yes");
+    let mut writer = lake.follow();
+    writer.wait_for("skipped 2 offsets");
+    writer.wait_for("records=1");
+    let page = metrics(&writer).call().unwrap().body_mut().read_to_string().unwrap();
+    assert!(page.contains("ottla_iceberg_skipped_offsets_total{topic=\"orders\"} 2\n"), "{page}");
+    assert!(matches!(
+        metrics(&writer).header("host", "other.example").call(),
+        Err(ureq::Error::StatusCode(403))
+    ));
+    lake.node.stop(Signal::TERM);
+    lake.restart_node("data");
+    prints(&lake.address, "topics grow orders -p 2");
+    lake.send("orders -p 1", "c");
+    writer.wait_for("records=1");
+    assert!(writer.stop(Signal::TERM).success());
+    assert_eq!(lake.values(), "a b c");
+}
+
+#[test]
+fn log_that_was_truncated_and_has_grown_again_stops_the_table() {
+    let mut lake = Lake::start("");
+    lake.send("orders", "a");
+    let segment = lake.home.path().join("data/orders-0/00000000000000000000.log");
+    let first = fs::read(&segment).unwrap();
+    lake.send("orders", "b");
+    lake.copy(0, "");
+    lake.node.stop(Signal::KILL);
+    fs::write(&segment, first).unwrap();
+    lake.restart_node("data");
+    lake.send("orders", "c d");
+    lake.copy(1, "was truncated below the table's next offset 2");
+    assert_eq!(lake.values(), "a b");
+}
+
+#[test]
+fn two_writers_with_a_small_buffer_copy_more_topics_than_can_read_at_once() {
+    let lake = Lake::start("iceberg.buffer.bytes=20000\niceberg.target.lag.ms=1000");
+    let values = Vec::from_iter((100..300).map(|n| n.to_string())).join(" ");
+    let topics = Vec::from_iter((0..12).map(|n| format!("t{n}")));
+    topics.iter().for_each(|topic| lake.send(&format!("{topic} --create"), &values));
+    let [mut follower, mut backfill] =
+        ["run FILE", "run FILE --until-end"].map(|it| lake.command(it)).map(|mut it| Node::spawn(&mut it));
+    follower.wait_for("copying to");
+    assert!(
+        backfill.end().success() && follower.stop(Signal::TERM).success(),
+        "{}{}",
+        backfill.log,
+        follower.log
+    );
+    topics.iter().for_each(|topic| assert_eq!(lake.column(topic, "kafka_value"), values));
+}
+
+#[test]
+fn table_of_another_topic_or_with_lost_files_is_not_written() {
+    let mut lake = Lake::start("");
+    lake.send("orders", "a");
+    lake.copy(0, "");
+    lake.send("Orders --create", "other");
+    lake.send("orders", "b");
+    lake.copy(1, "belongs to the topic orders");
+    lake.expect("adopt FILE Orders --to-earliest --yes", 1, "collides");
+    assert_eq!(lake.values(), "a b");
+
+    lake.configs = "iceberg.topics=orders".into();
+    lake.send("orders", "c");
+    fs::remove_file(&lake.metadata("orders").current_snapshot().unwrap().manifest_list["file://".len()..])
+        .unwrap();
+    lake.copy(1, ".avro: it does not exist");
+    replace(&lake.metadata_file("orders"), "ottla.offsets", "other");
+    lake.copy(1, "no property ottla.offsets");
+    assert!(
+        lake.home
+            .shell("cp -r lake/kafka lake/copy && rm lake/kafka/orders/metadata/v*")
+            .status()
+            .unwrap()
+            .success()
+    );
+    lake.copy(1, "no v<N>.metadata.json");
+    lake.configs += "\niceberg.namespace=copy";
+    lake.copy(1, "moved or copied");
+    lake.configs += "\niceberg.other=1";
+    lake.copy(2, "unknown config iceberg.other");
+}
