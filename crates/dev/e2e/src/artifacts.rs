@@ -214,6 +214,26 @@ pub fn zookeeper_clients() -> Result<(String, PathBuf)> {
     Ok((format!("{}:{jars}", classes.display()), python))
 }
 
+/// Returns the directory with a `python` that has PyIceberg, DuckDB and PySpark, and the class path of Iceberg for Spark.
+pub fn iceberg_readers() -> Result<(PathBuf, String)> {
+    tier::require(Need::Iceberg)?;
+    let programs = python_programs("iceberg-python", "clients/iceberg/requirements.txt")?;
+    Ok((programs, maven_jars("clients/iceberg/pom.xml", "iceberg-spark")?))
+}
+
+/// Returns the class path for `RestCatalog`, which serves Apache Iceberg's own implementation.
+pub fn iceberg_catalog() -> Result<String> {
+    tier::require(Need::Iceberg)?;
+    let jars = maven_jars("clients/iceberg/pom.xml", "iceberg-catalog")?;
+    Ok(format!("{}:{jars}", compile_java("iceberg", &jars, &["-Xlint:all", "-Werror"])?.display()))
+}
+
+/// Returns the class path of Kafka Connect 4.3.1 with Apache Iceberg's sink, and a converter for Avro.
+pub fn iceberg_sink() -> Result<String> {
+    let jars = maven_jars("clients/iceberg-sink/pom.xml", "iceberg-sink-jars")?;
+    Ok(format!("{}:{jars}", compile_java("iceberg-sink", &jars, &["-Xlint:all,-path", "-Werror"])?.display()))
+}
+
 /// Returns the directory with the programs of a Python environment.
 fn python_programs(name: &str, requirements: &str) -> Result<PathBuf> {
     let requirements = crate_dir().join(requirements);

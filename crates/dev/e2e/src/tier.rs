@@ -30,6 +30,8 @@ pub enum Need {
     Chromium,
     /// MinIO and Azurite.
     ObjectStores,
+    /// Apache Iceberg's catalog, PyIceberg, DuckDB and Spark, which are a large download.
+    Iceberg,
     /// A build of the last release, from the repository's history.
     LastRelease,
     /// More time than the standard tier can spare. No code requires it.
@@ -49,6 +51,7 @@ impl fmt::Display for Need {
             Need::Packages => "the packages",
             Need::Chromium => "Chromium",
             Need::ObjectStores => "MinIO and Azurite",
+            Need::Iceberg => "the readers of Iceberg tables",
             Need::LastRelease => "a build of the last release",
             Need::Time => "more time",
         })

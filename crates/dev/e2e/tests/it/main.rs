@@ -19,6 +19,7 @@ mod group_migration;
 mod groups;
 mod harness;
 mod hostile;
+mod iceberg;
 mod intruders;
 mod journal;
 mod kubernetes;
@@ -88,6 +89,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("remote_replication", remote_replication::TESTS),
     ("old_brokers", old_brokers::TESTS),
     ("mirrors", mirrors::TESTS),
+    ("iceberg", iceberg::TESTS),
     ("readme", readme::TESTS),
     ("packages", packages::TESTS),
     ("kubernetes", kubernetes::TESTS),

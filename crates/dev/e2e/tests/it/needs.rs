@@ -1,8 +1,8 @@
 //! The tests that only the full tier runs, and why. Every other test runs in both tiers.
 
 use ottla_e2e::tier::Need::{
-    self, ApacheKafka, Chromium, Frameworks, Kerberos, LastRelease, LibrdkafkaBuild, ObjectStores, Packages,
-    Prometheus, ReleaseBuild, Root, Time,
+    self, ApacheKafka, Chromium, Frameworks, Iceberg, Kerberos, LastRelease, LibrdkafkaBuild, ObjectStores,
+    Packages, Prometheus, ReleaseBuild, Root, Time,
 };
 
 /// Test names, in which one `*` matches any text, with a need. A test has the needs of all rows that match it.
@@ -45,6 +45,9 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("old_brokers::*", ApacheKafka),
     ("mirrors::kafka_*", ApacheKafka),
     ("mirrors::ottla_*", Time),
+    ("iceberg::*", Iceberg),
+    ("iceberg::*", ObjectStores),
+    ("iceberg::*_apache", ApacheKafka),
     ("packages::*", Packages),
     ("packages::*", Root),
     ("kubernetes::*", Packages),

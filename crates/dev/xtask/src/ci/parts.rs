@@ -186,7 +186,7 @@ fn ruff() -> Result<()> {
         run(ruff
             .args(check)
             .args(["--no-cache", "transactions", "security", "groups", "recipes", "registry", "telemetry"])
-            .arg("kubernetes")
+            .args(["kubernetes", "iceberg"])
             .current_dir(command::root().join("crates/dev/e2e/clients")))?;
     }
     Ok(())
