@@ -169,18 +169,22 @@ impl JsonSchema {
     /// Checks that a payload is one JSON value that the schema accepts.
     pub fn validate(&self, payload: &[u8], budget: &Budget) -> Result<(), PayloadError> {
         let _temporary = budget.scope();
-        self.validated(payload, budget).map(drop)
+        self.check(parse_payload(as_text(payload, budget)?, budget)?.root(), Formats::Checked, budget)
     }
 
-    /// Parses and validates a payload, which stays charged.
+    /// Parses and validates a payload, which stays charged. A string need not have its `format`, which most serializers
+    /// do not check.
     pub fn validated<'a>(&self, payload: &'a [u8], budget: &Budget) -> Result<Document<'a>, PayloadError> {
         let document = parse_payload(as_text(payload, budget)?, budget)?;
-        self.check(document.root(), budget).map(|()| document)
+        let check = |formats| self.check(document.root(), formats, budget);
+        // A `oneOf` may need the formats to tell its branches apart.
+        check(Formats::Ignored).or_else(|error| check(Formats::Checked).map_err(|_| error))?;
+        Ok(document)
     }
 
     pub(crate) fn shape(&self, builder: &mut Builder<'_>) -> Built {
         let graph = self.graph(builder.budget)?.map_err(|reason| SchemaError(reason.to_owned()))?;
-        visit::shape(graph, graph.root, "value", builder)
+        visit::shape(graph, [(graph.root, true)].into(), "value", builder)
     }
 
     /// Prints a payload as compact JSON with its digits and its order, without validating it.
@@ -196,18 +200,18 @@ impl JsonSchema {
     pub fn encode(&self, json: &str, out: &mut Vec<u8>, budget: &Budget) -> Result<(), PayloadError> {
         let _temporary = budget.scope();
         let document = parse_payload(json, budget)?;
-        self.check(document.root(), budget)?;
+        self.check(document.root(), Formats::Checked, budget)?;
         let payload = print(document.root(), Style::Given, budget)?;
         budget.allocate(out.len() + payload.len())?;
         out.extend_from_slice(payload.as_bytes());
         Ok(())
     }
 
-    fn check(&self, value: Value<'_>, budget: &Budget) -> Result<(), PayloadError> {
+    fn check(&self, value: Value<'_>, formats: Formats, budget: &Budget) -> Result<(), PayloadError> {
         let graph = self.graph(budget)?.and_then(|graph| graph.defect.as_deref().map_or(Ok(graph), Err));
         let graph =
             graph.map_err(|reason| PayloadError(format!("the schema cannot validate records: {reason}")))?;
-        match validate((graph, graph.root), value, Formats::Checked, JSON_VALIDATION_DEPTH_MAX, budget) {
+        match validate((graph, graph.root), value, formats, JSON_VALIDATION_DEPTH_MAX, budget) {
             Ok(None) => Ok(()),
             Ok(Some(mismatch)) => Err(PayloadError(mismatch.describe(budget)?)),
             Err(OverBudget::Depth) => Err(PayloadError(format!(

@@ -164,7 +164,7 @@ impl Schema {
         }
     }
 
-    /// Checks a record like [`Self::validate`], and returns its payload for a visit.
+    /// Checks a record like [`Self::validate`], apart from JSON Schema's `format`, and returns its payload.
     pub fn validated<'a>(
         &'a self,
         record: &Framed<'a>,

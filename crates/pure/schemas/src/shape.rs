@@ -11,7 +11,7 @@ use crate::limits::{SHAPE_DEPTH_MAX, SHAPE_NAME_BYTES_MAX, SHAPE_SCALARS_MAX};
 
 /// A type at one place in a schema. Any value but a map's key may be null.
 ///
-/// A union of several types is a struct with a field for each. A recursive, empty or free-form type is a string of JSON.
+/// A union of several types is a struct with a field for each. A recursive, empty or free-form type is JSON text.
 #[derive(Clone, Debug)]
 pub struct Shape {
     /// Numbers the types of a tree from 0, each after its children.

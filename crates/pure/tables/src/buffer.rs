@@ -9,7 +9,7 @@ use crate::encoder::RowEncoder;
 use crate::partition::PartitionKey;
 
 /// Chunks grow to this size, so that many small partitions take little memory and a large one is never copied.
-const CHUNK_BYTES_MAX: usize = 256 << 10;
+const CHUNK_BYTES_MAX: usize = 64 << 10;
 /// The memory of a partition without rows.
 const PARTITION_BYTES: usize = 384;
 
@@ -55,8 +55,11 @@ impl Buffers {
     fn push_chunk(&mut self, key: &[u8], row: &[u8]) {
         let (key, mut buffer) =
             self.partitions.remove_entry(key).unwrap_or_else(|| (key.into(), Buffer::default()));
-        let size = (buffer.bytes / 4).min(CHUNK_BYTES_MAX);
-        let mut chunk = Vec::with_capacity(if row.len() > size / 4 { row.len() } else { size });
+        // With few distinct sizes, the allocator can reuse what other partitions have freed.
+        let size = (buffer.bytes / 8).next_power_of_two().min(CHUNK_BYTES_MAX);
+        // An allocator has about four sizes between two powers of two, and its rounding is counted too.
+        let alone = row.len().next_multiple_of(row.len().next_power_of_two().div_ceil(8));
+        let mut chunk = Vec::with_capacity(if row.len() > size / 4 { alone } else { size });
         chunk.extend_from_slice(row);
         let added = chunk.capacity()
             + if buffer.bytes == 0 { PARTITION_BYTES + key.len() } else { 2 * size_of_val(&chunk) };

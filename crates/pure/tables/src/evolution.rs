@@ -9,13 +9,18 @@ use ottla_schemas::shape::{Kind, Scalar, Shape};
 use crate::error::{Error, Result};
 use crate::schema::{Field, TableSchema, type_name};
 
+/// The columns that Iceberg itself adds to a query. Spark cannot read a table that has one of them.
+const METADATA_COLUMNS: [&str; 7] =
+    ["_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number"];
+
 /// A type of a value, and the name of its column.
 pub(crate) type Named<'a> = (String, &'a Shape);
 
 /// Returns the top-level columns of a value: the fields of a record, or else the value itself.
 pub(crate) fn top_level(root: &Shape) -> Vec<Named<'_>> {
     let mut columns = if root.name.is_empty() { children(root) } else { vec![(root.name.clone(), root)] };
-    for (name, _) in columns.iter_mut().filter(|it| it.0.to_lowercase().starts_with("kafka_")) {
+    let is_reserved = |name: &str| name.starts_with("kafka_") || METADATA_COLUMNS.contains(&name);
+    for (name, _) in columns.iter_mut().filter(|it| is_reserved(&it.0.to_lowercase())) {
         name.insert_str(0, "value_");
     }
     columns
@@ -52,7 +57,11 @@ impl TableSchema {
         let is_reserved =
             |it: &&Field| self.reserved_names.iter().any(|name| name.eq_ignore_ascii_case(&it.name));
         if let Some(field) = next.fields[self.fields.len()..].iter().find(is_reserved) {
-            return Err(Error(format!("the field {} has the name of a partition field", field.name)));
+            return Err(Error(format!(
+                "the field {} has the name of a current or former partition field; rename the field, or copy the topic to \
+                 a new table",
+                field.name
+            )));
         }
         if count_columns(&next.fields, "", &mut BTreeSet::new())? > SHAPE_SCALARS_MAX {
             return Err(Error(format!("the table would have more than {SHAPE_SCALARS_MAX} columns")));
@@ -88,7 +97,8 @@ fn merge(
             other => {
                 let has = other.as_ref().map_or_else(ToString::to_string, |it| type_name(*it));
                 return Err(Error(format!(
-                    "the column {path}{} has the type {has}, and cannot be changed to {}",
+                    "the column {path}{} has the type {has}, and cannot be changed to {}; if you rename it in the \
+                     table, later records get a new column",
                     field.name,
                     type_name(shape.kind)
                 )));

@@ -1,19 +1,42 @@
 //! The snapshots that have expired, and the evidence that their manifests and lists are no longer used.
 
 use std::collections::BTreeSet;
+use std::iter::successors;
 
 use crate::error::{Error, Result};
 use crate::manifest_list::Manifest;
 use crate::metadata::{Snapshot, TableMetadata};
 
-/// Returns the snapshots from before a time that no branch or tag names. A table with `gc.enabled=false` has none,
-/// because it shares its files with another.
-pub fn expired_snapshots(table: &TableMetadata, before_ms: i64) -> BTreeSet<i64> {
-    let is_enabled =
-        table.json["properties"]["gc.enabled"].as_str().is_none_or(|it| it.eq_ignore_ascii_case("true"));
-    let named = BTreeSet::from_iter(table.refs.values());
-    let is_expired = |it: &&Snapshot| is_enabled && it.timestamp_ms < before_ms && !named.contains(&it.id);
-    table.snapshots.values().filter(is_expired).map(|it| it.id).collect()
+const AGE: &str = "max-snapshot-age-ms";
+const COUNT: &str = "min-snapshots-to-keep";
+
+/// Returns the snapshots older than `retention_ms` that no branch or tag names, and that no retention which a user has
+/// set on the table or on a branch covers. A table with `gc.enabled=false` has none, because it shares its files.
+pub fn expired_snapshots(table: &TableMetadata, now_ms: i64, retention_ms: i64) -> BTreeSet<i64> {
+    let property = |name: &str| table.json["properties"][name].as_str();
+    if property("gc.enabled").is_some_and(|it| !it.eq_ignore_ascii_case("true")) {
+        return BTreeSet::new();
+    }
+    // A retention that cannot be read keeps everything.
+    let of_table =
+        |name| property(&format!("history.expire.{name}")).map(|it| it.trim().parse().unwrap_or(i64::MAX));
+    let is_older = |snapshot: &Snapshot, age_ms| now_ms.saturating_sub(snapshot.timestamp_ms) > age_ms;
+    let age_ms = retention_ms.max(of_table(AGE).unwrap_or(0));
+    let mut expired =
+        BTreeSet::from_iter(table.snapshots.values().filter(|it| is_older(it, age_ms)).map(|it| it.id));
+    for (name, head) in &table.refs {
+        let own = &table.json["refs"][name];
+        let count =
+            own[COUNT].as_i64().or(of_table(COUNT)).filter(|_| own["type"] != "tag").unwrap_or(1).max(1);
+        let ancestors = successors(table.snapshots.get(head), |it| table.snapshots.get(&it.parent_id?));
+        for (index, snapshot) in (0..table.snapshots.len() as i64).zip(ancestors) {
+            if index >= count && is_older(snapshot, own[AGE].as_i64().unwrap_or(age_ms)) {
+                break;
+            }
+            expired.remove(&snapshot.id);
+        }
+    }
+    expired
 }
 
 /// The files of expired snapshots, and those that other snapshots use.

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::error::{Error, Result, as_id, items};
 use crate::metadata::TableMetadata;
-use crate::partition::Transform;
+use crate::partition::{Partitioning, Transform};
 use crate::schema::{Field, KAFKA_COLUMNS, TableSchema};
 
 /// The form of a table's data files.
@@ -96,6 +96,20 @@ impl Layout {
                 )
             })?;
         Ok(Self { columns, leaves, schema, schema_id: table.schema_id, spec, partition_fields, kafka })
+    }
+
+    /// Returns whether the table has other columns than those of every table.
+    pub fn has_value_columns(&self) -> bool {
+        self.columns.len() > self.kafka.len()
+    }
+
+    /// Returns whether the files are partitioned like this.
+    pub fn is_partitioned_by(&self, partitioning: &Partitioning) -> bool {
+        let own = self
+            .partition_fields
+            .iter()
+            .map(|it| (it.transform, self.columns[it.source].name.to_lowercase()));
+        own.eq(partitioning.0.iter().map(|it| (it.0, it.1.to_lowercase())))
     }
 
     pub(crate) fn spec_id(&self) -> i64 {

@@ -17,6 +17,8 @@ use crate::partition::PartitionKey;
 
 const EXISTING: i64 = 0;
 const ADDED: i64 = 1;
+/// With a longer partition value, a manifest gets no summaries, which every later manifest list would repeat.
+const SUMMARY_BYTES_MAX: usize = 256;
 
 /// A Parquet file.
 #[derive(Clone, Debug)]
@@ -57,6 +59,8 @@ pub struct ManifestWriter {
     entries: Encoded,
     manifest: Manifest,
     partitions: Vec<FieldSummary>,
+    /// Whether a merged manifest has no summaries.
+    is_unsummarized: bool,
 }
 
 impl ManifestWriter {
@@ -65,7 +69,14 @@ impl ManifestWriter {
         let manifest = Manifest { spec_id: layout.spec_id(), snapshot_id, ..Manifest::default() };
         let summary = FieldSummary { has_nan: Some(false), ..FieldSummary::default() };
         let partitions = vec![summary; layout.partition_fields.len()];
-        Self { layout, header: None, entries: Encoded::default(), manifest, partitions }
+        Self {
+            layout,
+            header: None,
+            entries: Encoded::default(),
+            manifest,
+            partitions,
+            is_unsummarized: false,
+        }
     }
 
     /// Returns whether it has no entry.
@@ -134,9 +145,8 @@ impl ManifestWriter {
         })?;
         merged.files[1] += count;
         let summaries = manifest.partitions.as_deref().unwrap_or_default();
-        if count != manifest.files[0].saturating_add(manifest.files[1])
-            || summaries.len() != self.partitions.len()
-        {
+        self.is_unsummarized |= summaries.len() != self.partitions.len();
+        if count != manifest.files[0].saturating_add(manifest.files[1]) {
             return Err(Error("its entries differ from what the manifest list states".into()));
         }
         for ((field, summary), other) in
@@ -164,7 +174,9 @@ impl ManifestWriter {
             ])
         });
         let file = Container::write(&header, self.manifest.files.iter().sum(), &self.entries);
-        let (length, partitions) = (file.len() as i64, Some(self.partitions.clone()));
+        let mut bounds = self.partitions.iter().flat_map(|it| it.bounds.lower.iter().chain(&it.bounds.upper));
+        let is_summarized = !self.is_unsummarized && bounds.all(|it| it.len() <= SUMMARY_BYTES_MAX);
+        let (length, partitions) = (file.len() as i64, is_summarized.then(|| self.partitions.clone()));
         (Manifest { path, length, partitions, ..self.manifest.clone() }, file)
     }
 }

@@ -39,6 +39,7 @@ pub struct Snapshot {
     pub id: i64,
     /// The URL of its manifest list.
     pub manifest_list: String,
+    pub(crate) parent_id: Option<i64>,
     pub(crate) timestamp_ms: i64,
     /// The number of its data files, if its summary states that.
     pub(crate) data_files: Option<i64>,
@@ -62,6 +63,7 @@ impl TableMetadata {
             let snapshot = Snapshot {
                 id: member(it, "snapshot-id", Value::as_i64)?,
                 manifest_list: member(it, "manifest-list", Value::as_str)?.to_owned(),
+                parent_id: it["parent-snapshot-id"].as_i64(),
                 timestamp_ms: member(it, "timestamp-ms", Value::as_i64)?,
                 data_files: it["summary"]["total-data-files"].as_str().and_then(|it| it.parse().ok()),
             };

@@ -15,7 +15,7 @@ pub struct Offsets {
     pub source: Source,
     /// By partition. One that is absent was added later, and starts at 0.
     pub positions: BTreeMap<i32, Position>,
-    /// The time of the commit, or `None` for a new table. It grows with each commit, so no value of the property recurs.
+    /// The time of the commit, or `None` for a new table. It always grows, so no value of the property recurs.
     pub committed_ms: Option<i64>,
 }
 

@@ -16,7 +16,7 @@ pub(crate) const FIRST_FIELD_ID: i64 = 1000;
 
 /// The partitioning of a new table, such as `(region, day(kafka_timestamp))`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Partitioning(Vec<(Transform, String)>);
+pub struct Partitioning(pub(crate) Vec<(Transform, String)>);
 
 /// The values that the rows of one partition share.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,44 +4,54 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_budget::{Budget, OverBudget};
 
-use super::graph::{Graph, Id, Keyword, Node};
+use super::graph::{Edge, Graph, Id, Keyword, Node};
 use super::number::Number;
 use super::print::{Printer, Style};
 use super::tree;
 use super::type_set::Types;
 use crate::format::PayloadError;
+use crate::limits::JSON_CHAIN_MAX;
 use crate::shape::{Builder, Built, Conversion, Kind, Scalar, Shape, Value, Visitor};
 
-pub fn shape(graph: &Graph, id: Id, name: &str, builder: &mut Builder<'_>) -> Built {
-    let (id, types) = essence(graph, id);
-    let node = &graph.nodes[id];
+/// The subschemas that describe one value, each with whether it always applies, or only in a branch such as `oneOf`.
+type Parts = BTreeSet<(Id, bool)>;
+
+pub fn shape(graph: &Graph, parts: Parts, name: &str, builder: &mut Builder<'_>) -> Built {
+    builder.budget.spend(JSON_CHAIN_MAX as u64 * parts.len() as u64)?;
+    let essences = Vec::from_iter(parts.into_iter().map(|(id, is_certain)| (essence(graph, id), is_certain)));
+    let parts = Parts::from_iter(essences.iter().map(|((id, _), is_certain)| (*id, *is_certain)));
+    // What always applies decides the type. Otherwise the type must hold the values of every branch.
+    let is_certain = parts.iter().any(|it| it.1);
+    let deciding = essences.iter().filter(|it| it.1 == is_certain).map(|it| it.0);
+    let types = deciding.clone().map(|it| it.1).reduce(|a, b| if is_certain { a & b } else { a | b });
+    let types = types.unwrap_or(Types::ALL);
     let is = |wanted: Types| types.overlaps(wanted) && (wanted | Types::NULL).includes(types);
+    let has = |keyword| {
+        let mut each = deciding.clone().map(|it| graph.nodes[it.0].has(keyword));
+        if is_certain { each.any(|it| it) } else { each.all(|it| it) }
+    };
     let recurses_through = |keywords: &[Keyword]| {
-        builder.is_recursive(id, |id, all| {
+        let next = |id: Id, all: &mut Vec<Id>| {
             let edges = graph.nodes[id].edges.iter();
-            all.extend(
-                edges
-                    .filter(|it| it.keyword <= Keyword::OneOf || keywords.contains(&it.keyword))
-                    .map(|it| it.to),
-            );
-        })
+            all.extend(edges.filter(|it| describes(it) || keywords.contains(&it.keyword)).map(|it| it.to));
+        };
+        parts.iter().try_fold(false, |found, it| builder.is_recursive(it.0, next).map(|is| is || found))
     };
     // Many schemas leave out `"type": "object"`.
-    if node.has(Keyword::Properties) && (is(Types::OBJECT) || types == Types::ALL) {
+    if has(Keyword::Properties) && (is(Types::OBJECT) || types == Types::ALL) {
         if !builder.is_at_root() && recurses_through(&[Keyword::Properties, Keyword::Items])? {
             return builder.json(name);
         }
-        let properties = properties(graph, id, builder.budget)?;
+        let properties = children(graph, parts, Keyword::Properties, builder.budget)?;
         return builder.record(name, |builder| {
-            properties.into_iter().map(|(name, id)| shape(graph, id, name, builder)).collect()
+            properties.into_iter().map(|(name, parts)| shape(graph, parts, name, builder)).collect()
         });
     }
-    if let Some(item) = node.one(Keyword::Items)
-        && is(Types::ARRAY)
-        && !node.has(Keyword::PrefixItems)
-        && !recurses_through(&[Keyword::Items])?
-    {
-        return builder.nested(name, Kind::List, |builder| Ok(vec![shape(graph, item, "element", builder)?]));
+    let is_tuple = parts.iter().any(|it| graph.nodes[it.0].has(Keyword::PrefixItems));
+    if has(Keyword::Items) && is(Types::ARRAY) && !is_tuple && !recurses_through(&[Keyword::Items])? {
+        let items = children(graph, parts, Keyword::Items, builder.budget)?.into_values().flatten().collect();
+        return builder
+            .nested(name, Kind::List, |builder| Ok(vec![shape(graph, items, "element", builder)?]));
     }
     let scalars = [
         (Types::BOOLEAN, Scalar::Boolean),
@@ -53,6 +63,11 @@ pub fn shape(graph: &Graph, id: Id, name: &str, builder: &mut Builder<'_>) -> Bu
         Some((_, scalar)) => builder.scalar(name, scalar, Conversion::None),
         None => builder.json(name),
     }
+}
+
+/// Returns whether a subschema says more about the value of its parent, and is not only a test of it.
+fn describes(edge: &Edge) -> bool {
+    edge.is_in_place() && !matches!(edge.keyword, Keyword::Not | Keyword::If)
 }
 
 /// The values of an `enum` give the type only if the subschema has none, so that another value changes no column.
@@ -77,15 +92,24 @@ fn essence(graph: &Graph, mut id: Id) -> (Id, Types) {
     }
 }
 
-/// Returns the properties of an object, with those that it inherits through `allOf` and `$ref`.
-fn properties<'a>(graph: &'a Graph, id: Id, budget: &Budget) -> Result<BTreeMap<&'a str, Id>, OverBudget> {
-    let (mut all, mut seen, mut pending) = (BTreeMap::new(), BTreeSet::new(), vec![id]);
-    while let Some(node) = pending.pop().map(|id| &graph.nodes[id]) {
+/// Returns the properties or the items of a value by name, with those of `$ref`, `allOf`, `oneOf` and the like.
+fn children<'a>(
+    graph: &'a Graph,
+    mut seen: Parts,
+    keyword: Keyword,
+    budget: &Budget,
+) -> Result<BTreeMap<&'a str, Parts>, OverBudget> {
+    let (mut all, mut pending) = (BTreeMap::<_, Parts>::new(), Vec::from_iter(seen.iter().copied()));
+    while let Some((id, is_certain)) = pending.pop() {
+        let node = &graph.nodes[id];
         budget.spend(4 * node.size())?;
-        for edge in node.all(Keyword::Properties) {
-            all.entry(&*edge.name).or_insert(edge.to);
+        for edge in node.all(keyword) {
+            all.entry(&*edge.name).or_default().insert((edge.to, is_certain));
         }
-        pending.extend(node.all(Keyword::AllOf).iter().map(|it| it.to).filter(|it| seen.insert(*it)));
+        let inner = node.edges.iter().filter(|it| describes(it));
+        pending.extend(
+            inner.map(|it| (it.to, is_certain && it.keyword == Keyword::AllOf)).filter(|it| seen.insert(*it)),
+        );
     }
     Ok(all)
 }
@@ -117,14 +141,15 @@ pub fn visit(
         (tree::Kind::Boolean, Kind::Scalar(Scalar::Boolean)) => Value::Integer(json.is_true().into()),
         (tree::Kind::String, Kind::Scalar(Scalar::String)) => Value::Bytes(json.text().as_bytes()),
         (tree::Kind::Number, Kind::Scalar(Scalar::Long)) => {
-            let integer = Number::read(json.text(), budget)?.floor().and_then(|it| it.try_into().ok());
+            let number = Number::read(json.text(), budget)?;
+            let integer = number.floor().filter(|_| number.is_integer()).and_then(|it| it.try_into().ok());
             Value::Integer(integer.ok_or_else(|| out_of_range("long"))?)
         }
         (tree::Kind::Number, Kind::Scalar(Scalar::Double)) => {
             let real = json.text().parse().ok().filter(|it: &f64| it.is_finite());
             Value::Real(real.ok_or_else(|| out_of_range("double"))?)
         }
-        _ => return Err(shape.misfit("expected an object, because the schema has properties")),
+        _ => return Err(shape.misfit("the value does not have the type of its column")),
     };
     visitor.value(shape, value)
 }

@@ -143,10 +143,10 @@ fn expiry_deletes_only_own_files_that_no_remaining_snapshot_uses() {
         old.edited(|json| json["refs"]["audit"] = json!({"type": "tag", "snapshot-id": 2})).unwrap();
     let shared = table.edited(|json| json["properties"]["gc.enabled"] = "false".into()).unwrap();
     assert_eq!(
-        [expired_snapshots(&shared.metadata, 99), expired_snapshots(&table.metadata, 3)],
+        [expired_snapshots(&shared.metadata, 99, 0), expired_snapshots(&table.metadata, 3, 0)],
         [[].into(), [1].into()]
     );
-    table.commit(&Commit::Expire(&expired_snapshots(&table.metadata, 99)));
+    table.commit(&Commit::Expire(&expired_snapshots(&table.metadata, 99, 0)));
     assert_eq!(Vec::from_iter(table.metadata.snapshots.keys()), [&2, &4]);
     let unused = |retained: &[i64]| {
         let (mut expiry, mut listed) = (Expiry::default(), manifests(&old, &files, 4));
@@ -164,5 +164,24 @@ fn expiry_deletes_only_own_files_that_no_remaining_snapshot_uses() {
     assert_eq!(
         unused(&[2, 4]).unwrap(),
         ["replaced", "snap-3"].map(|it| format!("{LOCATION}/metadata/{it}.avro"))
+    );
+}
+
+#[test]
+fn expiry_honours_the_retention_of_the_table_and_of_a_branch() {
+    let expired = |place: &str, name: &str, value: serde_json::Value| {
+        let table = history(6).0.edited(|json| json[place][name] = value).unwrap();
+        Vec::from_iter(expired_snapshots(&table.metadata, 10, 0))
+    };
+    assert_eq!(expired("properties", "history.expire.min-snapshots-to-keep", "4".into()), [1, 2]);
+    assert_eq!(expired("properties", "history.expire.max-snapshot-age-ms", "8".into()), [1]);
+    assert_eq!(expired("properties", "history.expire.max-snapshot-age-ms", "7d".into()), [0; 0]);
+    assert_eq!(
+        expired("refs", "b", json!({"type": "branch", "snapshot-id": 3, "min-snapshots-to-keep": 2})),
+        [1, 4, 5]
+    );
+    assert_eq!(
+        expired("refs", "b", json!({"type": "branch", "snapshot-id": 3, "max-snapshot-age-ms": 9})),
+        [4, 5]
     );
 }

@@ -144,3 +144,21 @@ fn other_tools_columns_are_kept_unless_no_record_can_fill_them() {
         "kafka_offset is missing",
     );
 }
+
+#[test]
+fn json_members_of_branches_and_refinements_have_columns() {
+    let [int, text] = ["integer", "string"].map(|it| json!({"type": it}));
+    let schema = json!({
+        "properties": {"_deleted": int, "a": {"minimum": 0}, "n": {"properties": {"y": int}}, "t": {"type": "string", "format": "date-time"}},
+        "allOf": [{"properties": {"a": int, "n": {"properties": {"x": int}}}}],
+        "anyOf": [{"properties": {"card": int, "id": int}}, {"properties": {"iban": text, "id": text}}],
+        "if": {"required": ["a"]}, "then": {"properties": {"b": text}},
+    });
+    let (mut table, schema) = (Table::new(), parse(Format::Json, schema));
+    table.add(&schema, br#"{"t": "2026-01-02T03:04:05"}"#).unwrap();
+    assert_eq!(
+        table.columns(),
+        "value__deleted:long a:long b:string card:long iban:string id:string n:{x:long y:long} t:string"
+    );
+    fails(table.add(&schema, br#"{"card": 1.5}"#), "card: 1.5");
+}
