@@ -17,7 +17,7 @@ use crate::{connect, progress, terminal_log, text};
 
 /// The tables that `status` loads at once.
 const CONCURRENT_LOADS: usize = 8;
-const THREADS_MAX: usize = 8;
+
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// The lag in offsets from which a run without an end shows its progress.
 const BACKFILL_OFFSETS_MIN: u64 = 1000;
@@ -101,8 +101,9 @@ fn load(file: &Path) -> Result<Config> {
 
 fn copy(config: Config, until: Until) -> Result<()> {
     let mut interrupt = Interrupt::listen().context("listen for signals")?;
-    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build();
+    // Rows are allocated on one thread, and files are built on another. The allocator keeps freed memory with the thread
+    // that has allocated it, so each further thread could hold another `iceberg.buffer.bytes`.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let (runtime, monitor) = (runtime.context("start the runtime")?, Monitor::default());
     let result = runtime.block_on(async {
         tokio::select! {
@@ -150,6 +151,9 @@ async fn status(config: Config, format: Format) -> Result<()> {
         let Some(state) = failures.check(topic, state) else { continue };
         let applies = failures.check(topic, state.problem.map_or(Ok(()), Err));
         for it in state.partitions {
+            if let (Some(()), lost @ 1..) = (applies, it.start_offset - it.next_offset) {
+                warning!("{topic}-{}: {lost} offsets were deleted before they were copied", it.partition);
+            }
             table.row([
                 (**topic).into(),
                 state.table.as_str().into(),

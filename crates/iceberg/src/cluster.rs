@@ -8,7 +8,8 @@ use ottla_admin::internal_topics::InternalTopics;
 use ottla_admin::selection::partitions_of;
 use ottla_client::consumer::OffsetSpec;
 use ottla_client::metadata::{Metadata, TopicMetadata};
-use ottla_client::{Admin, ClientConfig, Consumer};
+use ottla_client::protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
+use ottla_client::{Admin, ClientConfig, Consumer, Target};
 use ottla_model::{ErrorCode, Offset, TopicPartition};
 use ottla_patterns::Pattern;
 use ottla_tables::{Offsets, Source};
@@ -70,12 +71,33 @@ impl Cluster {
         Ok(found)
     }
 
+    /// Returns the topics that a pattern like `a|b` names, but this user may not describe. A listing omits them.
+    pub async fn denied(&self, pattern: &Pattern) -> Result<Vec<String>> {
+        let (client, text) = (self.admin.client(), pattern.as_str().replace("[.]", ".").replace("\\.", "."));
+        let is_name = |name: &&str| name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
+        let names = text.split(['|', '(', ')', '^', '$']).filter(is_name);
+        let absent = names.filter(|it| {
+            pattern.matches_name(it) == Ok(true) && !it.is_empty() && client.metadata().topic(it).is_none()
+        });
+        let topics = Vec::from_iter(
+            absent.map(|it| MetadataRequestTopic { name: Some(it.into()), ..Default::default() }),
+        );
+        if topics.is_empty() {
+            return Ok(Vec::new());
+        }
+        let request =
+            MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
+        let found = client.call(Target::Any, request).await?.topics.into_iter();
+        let denied = found.filter(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code());
+        Ok(denied.filter_map(|it| Some(it.name?.to_string())).collect())
+    }
+
     /// Returns a topic of the last metadata, or `None` if that does not have it.
     pub fn topic(&self, name: &str) -> Result<Option<Topic>> {
         let metadata = self.admin.client().metadata();
         let Some(topic) = metadata.topic(name) else { return Ok(None) };
-        if let Some(code @ ErrorCode::TopicAuthorizationFailed) = topic.error {
-            return Err(ottla_client::Error::broker(code, Some(name)).into());
+        if topic.error == Some(ErrorCode::TopicAuthorizationFailed) {
+            return Err(Error::denied());
         }
         let cluster_id = metadata
             .cluster_id

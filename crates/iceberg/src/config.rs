@@ -206,7 +206,7 @@ fn client(mut pairs: Vec<(String, String)>, buffer_bytes: usize) -> Result<(Clie
         .extract_if(.., is_overruled)
         .map(|it| format!("ignoring {}: the tables hold the position", it.0));
     let overruled = Vec::from_iter(overruled);
-    let fetch_bytes = (buffer_bytes / 128).clamp(256 << 10, 16 << 20).to_string();
+    let fetch_bytes = (buffer_bytes / 256).clamp(256 << 10, 16 << 20).to_string();
     let defaults = [
         ("bootstrap.servers", "localhost:9092"),
         ("client.id", "ottla-iceberg"),

@@ -80,6 +80,7 @@ impl<'a> Converter<'a> {
                 if table.is_full() {
                     table.relieve().await?;
                 }
+                tokio::task::consume_budget().await;
             }
         }
         Ok(())
@@ -122,7 +123,7 @@ impl<'a> Converter<'a> {
         let consequence = match self.config.on_invalid {
             InvalidAction::Stop => {
                 return Err(Error::Permanent(format!(
-                    "{place} is invalid, and invalid.record.action is stop: {cause}"
+                    "{place} is invalid: {cause}; to continue past it, set invalid.record.action to keep or drop"
                 )));
             }
             InvalidAction::Drop => "dropped",

@@ -19,31 +19,35 @@ const CHUNKS_MAX: usize = 10_000;
 /// The columns that have bounds in a manifest, as in Iceberg's Java library.
 const METRICS_COLUMNS_MAX: usize = 100;
 const BOUND_BYTES_MAX: usize = 32;
+const PAGE_BYTES: usize = 256 << 10;
 /// A column with more distinct values is stored plainly, and no longer hashed.
 const DICTIONARY_BYTES_MAX: usize = 128 << 10;
 
-/// Converts rows to a file of about a quarter of `buffer_bytes` at most, and leaves the others in `rows`.
+/// Converts rows to a file of about an eighth of `buffer_bytes` at most, and leaves the others in `rows`.
 pub fn build(
     rows: &mut Rows,
     layout: &Layout,
     path: String,
     buffer_bytes: usize,
 ) -> Result<(DataFile, Bytes)> {
-    let file_bytes = (buffer_bytes / 4).clamp(4 << 20, 512 << 20);
+    let file_bytes = (buffer_bytes / 8).clamp(4 << 20, 512 << 20);
     let properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
+        .set_data_page_size_limit(PAGE_BYTES)
         .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
         .set_statistics_enabled(EnabledStatistics::Chunk)
         .set_statistics_truncate_length(Some(BOUND_BYTES_MAX));
     let schema = Type::group_type_builder("table").with_fields(types(&layout.columns)?).build()?;
-    let out = Vec::with_capacity(rows.bytes().min(file_bytes + file_bytes / 4));
+    // Growing would copy the file. Incompressible rows need a little more than their own size.
+    let size = rows.bytes().min(file_bytes + file_bytes / 2);
+    let out = Vec::with_capacity(size + size / 32);
     let mut writer = SerializedFileWriter::new(out, schema.into(), properties.build().into())?;
     while rows.bytes() > 0
         && writer.bytes_written() < file_bytes
         && writer.flushed_row_groups().len() * layout.leaves.len() < CHUNKS_MAX
     {
         let mut group = writer.next_row_group()?;
-        for cells in RowGroup::take(rows, layout, file_bytes / 4).columns {
+        for cells in RowGroup::take(rows, layout, file_bytes / 2).columns {
             let mut column = group.next_column()?.expect("invariant: the file has the layout's columns");
             write(column.untyped(), cells)?;
             column.close()?;

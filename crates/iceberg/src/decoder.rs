@@ -13,8 +13,9 @@ use ottla_registry_client::{RegistryClient, RegistryError, SchemaCache};
 use ottla_schemas::limits::PAYLOAD_STEPS_MAX;
 use ottla_schemas::shape::Shape;
 use ottla_schemas::store::{Deleted, Selector, Subject};
-use ottla_schemas::{Budget, Cache, Framed, Part, Payload, Schema, SchemaKey};
+use ottla_schemas::{Budget, Cache, Format, Framed, Part, Payload, Schema, SchemaKey};
 use ottla_tables::{Error as Invalid, Plan};
+use tracing::info;
 
 use crate::cluster::ByPartition;
 use crate::error::{Error, Result};
@@ -144,7 +145,16 @@ impl Decoder {
                 .filter(|it| Some(&record.offset().0) < it.1.get(&record.partition()));
             return Err(verdict.map_or(Obstacle::Schema(framed.key), |it| Obstacle::Invalid(it.0.clone())));
         };
-        let payload = schema.validated(&framed, budget).map_err(|cause| Obstacle::Invalid(cause.into()))?;
+        let payload = schema.validated(&framed, budget).map_err(|cause| {
+            let has_id =
+                self.latest.is_some() && record.value().is_some_and(|it| Framed::parse(it, None).is_some());
+            let hint = if has_id {
+                "; if the value starts with a schema id, use value_schema_id_prefix"
+            } else {
+                ""
+            };
+            Obstacle::Invalid(Invalid(cause.0 + hint))
+        })?;
         let key = PlanKey(*load, payload.root());
         if self.plans.get(&key).is_none() {
             match payload.shape(&Budget::default()) {
@@ -171,6 +181,14 @@ impl Decoder {
             let (client, subject) = (self.registry.client.clone(), self.subject.clone());
             match blocking(move || client.version(&subject, Selector::Latest, Deleted::Hidden)).await {
                 Err(error) if is_verdict(&error) => {}
+                // Another version would not fail, but put the values into the wrong columns.
+                Ok(found) if found.definition.format == Format::Avro && found.version > 1 => {
+                    return Err(Error::Permanent(format!(
+                        "{} has several versions, and an Avro value can be read only with the one that wrote it; \
+                         value_schema_latest is for Protobuf and JSON",
+                        self.subject
+                    )));
+                }
                 found => return Ok(found.map(|it| self.latest = Some(SchemaKey::Id(it.id)))?),
             }
         }
@@ -186,6 +204,7 @@ impl Decoder {
             return Ok(());
         }
         let (others, ends) = self.scan(upcoming);
+        info!(subject = %self.subject, "the registry has no usable schema {key}; asking again in {} s", CONFIRMATION_DELAY.as_secs());
         let mut doubtful = Vec::new();
         for other in others {
             if other != key && self.fetch(other).await?.is_some() {

@@ -24,7 +24,7 @@ pub enum Error {
     Config(String),
     /// A request to the brokers has failed.
     #[error("{0}")]
-    Client(#[from] ottla_client::Error),
+    Client(#[source] ottla_client::Error),
 }
 
 impl Error {
@@ -42,9 +42,24 @@ impl Error {
         }
     }
 
+    /// Returns the error for a topic that the ACLs do not allow.
+    pub(crate) fn denied() -> Self {
+        Self::Permanent(format!("{}; grant this user READ on the topic", ErrorCode::TopicAuthorizationFailed))
+    }
+
     /// Returns the error for a file of a table that has an invalid content.
     pub(crate) fn damaged(url: &str, cause: impl std::fmt::Display) -> Self {
         Self::Permanent(format!("cannot use {url}: {cause}"))
+    }
+}
+
+impl From<ottla_client::Error> for Error {
+    fn from(error: ottla_client::Error) -> Self {
+        if error.code() == Some(ErrorCode::TopicAuthorizationFailed) {
+            Self::denied()
+        } else {
+            Self::Client(error)
+        }
     }
 }
 
@@ -73,7 +88,9 @@ impl From<RegistryError> for Error {
             RegistryError::Rejected { status: 403, .. } => {
                 Self::Permanent(format!("the schema registry denies access: {error}"))
             }
-            RegistryError::Rejected { .. } => Self::Outage(format!("the schema registry fails: {error}")),
+            RegistryError::Rejected { .. } => {
+                Self::Outage(format!("the server at schema.registry.url fails: {error}"))
+            }
             RegistryError::Unreachable(_) | RegistryError::Malformed(_) => Self::Outage(error.to_string()),
         }
     }

@@ -42,6 +42,8 @@ pub struct PartitionStatus {
     pub partition: i32,
     /// The next offset to copy. Without a table, it is the log start offset.
     pub next_offset: i64,
+    /// The log start offset.
+    pub start_offset: i64,
     /// The last stable offset.
     pub end_offset: i64,
 }
@@ -71,14 +73,17 @@ impl Inspector {
         Ok(Self { cluster: Cluster::new(admin, &config.client), catalog, config })
     }
 
-    /// Returns the sorted names of the topics to copy.
+    /// Returns the names of the topics to copy, with those that the config names and the ACLs hide.
     pub async fn topics(&self) -> Result<Vec<Arc<str>>> {
         let found = self.cluster.matching(&self.config.topics, &self.cluster.internal_topics().await?)?;
-        Ok(found.iter().map(|it| Arc::clone(&it.name)).collect())
+        let denied = self.cluster.denied(&self.config.topics).await?.into_iter().map(Arc::from);
+        Ok(found.iter().map(|it| Arc::clone(&it.name)).chain(denied).collect())
     }
 
     fn topic(&self, name: &str) -> Result<Topic> {
-        self.cluster.topic(name)?.ok_or_else(|| Error::Permanent(format!("the topic {name} does not exist")))
+        self.cluster.topic(name)?.ok_or_else(|| {
+            Error::Permanent(format!("the topic {name} does not exist, or this user lacks READ on it"))
+        })
     }
 
     /// Returns the state of one of the [topics](Self::topics). Changes nothing.
@@ -91,7 +96,9 @@ impl Inspector {
     }
 
     async fn compare(&self, topic: &Topic, offsets: &Offsets) -> Result<TableStatus> {
+        let starts = self.cluster.earliest(topic).await?;
         let status = |(partition, end_offset)| PartitionStatus {
+            start_offset: starts.position(partition).offset,
             partition,
             next_offset: offsets.position(partition).offset,
             end_offset,

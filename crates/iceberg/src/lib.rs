@@ -6,7 +6,7 @@
 //! | `files`, `catalog` | the stores behind a table's URLs; a directory or a REST catalog |
 //! | `data_file`, `snapshots` | Parquet; manifest lists, the merging of manifests, and expiry |
 //! | `memory`, `table` | `iceberg.buffer.bytes`; one table's uncommitted rows and files, and their commit |
-//! | `cluster`, `reader`, `decoder` | topics and their offsets; a table's turn at a consumer; the schemas of its records |
+//! | `cluster`, `reader`, `decoder` | topics and offsets; a table's turn at a consumer; its records' schemas |
 //! | `monitor`, `context` | the metrics; what all tables share |
 //! | `open`, `convert`, `worker`, `run` | the start of a table; records to rows; the loop of a table; all tables |
 //! | `inspect` | `status` and `adopt` |

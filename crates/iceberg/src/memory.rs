@@ -1,7 +1,7 @@
 //! The memory that all tables share.
 //!
-//! No table waits for another, which may be stuck in an outage. At `iceberg.buffer.bytes`, the tables that hold at least
-//! the average write their largest buffer. An eighth above it, all do that hold more than their part of another eighth.
+//! No table waits for the rows of another, which may be stuck in an outage. At `iceberg.buffer.bytes`, the tables with
+//! at least the average write their largest buffer. A little above it, all do that exceed their part of an eighth.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -11,9 +11,12 @@ use ottla_client::consumer::{EncodedBatch, RecordBatch};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::error::{Error, Result};
+use crate::system::OwnThread;
 
-/// The data files that are built at once.
-const BUILDERS_MAX: usize = 2;
+/// The small data files that are built or uploaded at once, and the places that a large one takes. The allocator cannot
+/// make a file out of the memory that its rows have freed, so files in flight add to the buffer.
+const FILE_PLACES: usize = 16;
+const LARGE_FILE_PLACES: usize = 12;
 /// Only one batch at a time is decompressed to more than this.
 pub const SMALL_BATCH_BYTES: usize = 4 << 20;
 /// The size that a decompressed batch may have with any buffer.
@@ -22,8 +25,10 @@ const LARGE_BATCH_BYTES_MIN: usize = 64 << 20;
 pub struct Memory {
     /// `iceberg.buffer.bytes`.
     pub limit: usize,
-    pub builders: Semaphore,
+    /// Builds all data files. The allocator keeps what a thread has freed, so each of a pool would hold many megabytes.
+    pub builder: OwnThread,
     large_batch: Semaphore,
+    files: Semaphore,
     used: AtomicUsize,
     /// The tables that use any.
     users: AtomicUsize,
@@ -37,12 +42,25 @@ pub struct Share {
 
 impl Memory {
     pub fn new(limit: usize) -> Arc<Self> {
-        let (builders, large_batch) = (Semaphore::new(BUILDERS_MAX), Semaphore::new(1));
-        Arc::new(Self { limit, builders, large_batch, used: 0.into(), users: 0.into() })
+        let (builder, large_batch) = (OwnThread::default(), Semaphore::new(1));
+        Arc::new(Self {
+            limit,
+            builder,
+            large_batch,
+            files: Semaphore::new(FILE_PLACES),
+            used: 0.into(),
+            users: 0.into(),
+        })
     }
 
     pub fn share(self: &Arc<Self>) -> Share {
         Share { memory: Arc::clone(self), bytes: 0 }
+    }
+
+    /// Waits for room to build a file from rows of this size, and to try its upload once.
+    pub async fn reserve_file(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        let place_bytes = (self.limit / 4 / FILE_PLACES).max(1 << 20);
+        self.files.acquire_many(bytes.div_ceil(place_bytes).min(LARGE_FILE_PLACES) as u32).await.ok()
     }
 
     /// Decompresses a batch. The caller keeps the permit as long as the records.
@@ -78,7 +96,7 @@ impl Share {
     #[inline]
     pub fn is_excessive(&self) -> bool {
         let (limit, used) = (self.memory.limit, self.memory.used.load(Relaxed));
-        let allowed = if used < limit + limit / 8 { used } else { limit / 8 };
+        let allowed = if used < limit + limit / 16 { used } else { limit / 8 };
         used >= limit && self.bytes * self.memory.users.load(Relaxed) >= allowed
     }
 }
@@ -99,9 +117,9 @@ mod tests {
         let (mut stuck, mut small, idle) = (memory.share(), memory.share(), memory.share());
         stuck.set(7900);
         assert!(!stuck.is_excessive());
-        small.set(1000);
+        small.set(550);
         assert!(stuck.is_excessive() && !small.is_excessive());
-        small.set(1100);
+        small.set(600);
         assert!(small.is_excessive() && !idle.is_excessive());
         drop(stuck);
         assert!(!small.is_excessive());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use ottla_http::metrics::{CONTENT_TYPE, Labels, Page, process};
 use ottla_http::{Handler, Method, Request, Response, StatusCode, origin, response, text};
@@ -11,6 +12,9 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use crate::cluster::ByPartition;
 use crate::reader::distance;
 
+/// The lag is unknown if the high watermarks are older. It would stand still in an outage, like that of an idle topic.
+const ENDS_AGE_MAX: Duration = Duration::from_secs(10);
+
 /// A view of a [`run`](crate::run()). Clones share it.
 #[derive(Clone, Default)]
 pub struct Monitor(Arc<Mutex<BTreeMap<Arc<str>, TopicState>>>);
@@ -19,6 +23,8 @@ pub struct Monitor(Arc<Mutex<BTreeMap<Arc<str>, TopicState>>>);
 pub(crate) struct TopicState {
     /// The last high watermarks that were listed.
     pub ends: ByPartition,
+    /// When those of all partitions were listed.
+    pub listed: Option<Instant>,
     pub committed: Option<Offsets>,
     /// The offsets that this process has read, and those that it has yet to read.
     pub progress: (u64, u64),
@@ -74,7 +80,14 @@ impl Monitor {
         add(
             "ottla_iceberg_lag_records",
             "Offsets between the table's last commit and the high watermarks.",
-            |it| Some(distance(it.committed.as_ref().filter(|_| !it.ends.is_empty())?, &it.ends)),
+            |it| {
+                Some(distance(
+                    it.committed
+                        .as_ref()
+                        .filter(|_| it.listed.is_some_and(|at| at.elapsed() < ENDS_AGE_MAX))?,
+                    &it.ends,
+                ))
+            },
         );
         add(
             "ottla_iceberg_last_commit_timestamp_seconds",
@@ -94,5 +107,28 @@ impl Monitor {
         });
         process::write(&mut page);
         page.finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_tables::Source;
+
+    use super::*;
+
+    #[test]
+    fn lag_has_no_series_while_the_high_watermarks_are_stale() {
+        let (monitor, topic) = (Monitor::default(), "t".into());
+        let source = Source { topic: "t".into(), cluster_id: "c".into(), topic_id: None };
+        let committed = Some(Offsets { source, positions: [(0, 2.into())].into(), committed_ms: None });
+        *monitor.of(&topic) = TopicState {
+            ends: [(0, 5)].into(),
+            listed: Some(Instant::now()),
+            committed,
+            ..Default::default()
+        };
+        assert!(monitor.page().contains("lag_records{topic=\"t\"} 3\n"));
+        monitor.of(&topic).listed = Instant::now().checked_sub(ENDS_AGE_MAX);
+        assert!(!monitor.page().contains("lag_records{"));
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_client::consumer::EncodedBatch;
 use ottla_tables::{NewTable, Offsets, TableMetadata, TableSchema, table_name};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::cluster::{ByPartition, Topic};
 use crate::config::Mode;
@@ -49,7 +49,15 @@ pub async fn open(context: &Context, topic: &Topic) -> Result<Option<Table>> {
     // Brokers that have been upgraded report a topic id for the first time.
     offsets.source = topic.source.clone();
     info!(topic = topic.source.topic, "copying to {}", version.metadata.location);
-    Table::new(Arc::clone(catalog), version, offsets, context.memory.share()).map(Some)
+    let table = Table::new(Arc::clone(catalog), version, offsets, context.memory.share())?;
+    let wanted = config.of_topic(&topic.source.topic);
+    if wanted.mode == Mode::KeyValue && table.layout.has_value_columns() {
+        warn!(table = name, "the mode is key_value, so new rows leave the table's other columns null");
+    }
+    if !table.layout.is_partitioned_by(&wanted.partitioning) {
+        warn!(table = name, "the table keeps its partitioning: partition.spec applies only to a new table");
+    }
+    Ok(Some(table))
 }
 
 /// Returns the schema of a new table. If it is partitioned by fields of the value, reads until records have them.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_admin::internal_topics::InternalTopics;
 use ottla_admin::selection::partitions_of;
@@ -92,7 +92,14 @@ impl Tables {
     /// Starts the tables, and returns when none is left.
     async fn supervise(&mut self, background: &mut JoinSet<()>) -> Result<()> {
         let context = Arc::clone(&self.context);
-        let internal = connect(&context).await?;
+        let (internal, denied) = connect(&context).await?;
+        for topic in denied {
+            let cause = format!("{topic} is not copied: {}", Error::denied());
+            warn!("{cause}");
+            // Without an end, the topic starts as soon as it is allowed.
+            context.monitor.of(&topic.into()).is_stopped = true;
+            self.failures.extend((context.until == Until::End).then_some(cause));
+        }
         background.spawn(survey(Arc::clone(&context), internal.clone()));
         self.start_new(&internal)?;
         if self.started.is_empty() {
@@ -119,6 +126,7 @@ impl Tables {
         for topic in self.context.cluster.matching(&self.context.config.topics, internal)? {
             if self.started.insert(Arc::clone(&topic.name)) {
                 let (context, name) = (Arc::clone(&self.context), Arc::clone(&topic.name));
+                context.monitor.of(&name).is_stopped = false;
                 self.tasks.spawn(async move {
                     let error = worker::copy(&context, &name).await.err()?;
                     context.monitor.of(&name).is_stopped = true;
@@ -136,32 +144,34 @@ impl Tables {
     }
 
     async fn finish(mut self) -> Result<()> {
-        // An orderly shutdown is no failure because of a table that stopped long before it.
-        if self.context.until == Until::Stopped && !self.tasks.is_empty() {
-            self.failures.clear();
-        }
-        self.context.shutdown.send_replace(true);
+        let (context, is_interrupted) = (Arc::clone(&self.context), !self.tasks.is_empty());
+        self.started.retain(|name| !context.monitor.of(name).is_stopped);
+        context.shutdown.send_replace(true);
         let _ = timeout(SHUTDOWN_TIMEOUT, self.join_all()).await;
-        for name in &self.started {
-            let state = self.context.monitor.of(name);
-            if state.has_changes && !state.is_stopped {
-                self.failures.push(format!(
-                    "the last commit of {name} did not finish within {SHUTDOWN_TIMEOUT:?}; the next run continues from \
-                     the table's offsets"
-                ));
-            }
+        match context.until {
+            // An orderly shutdown fails only if it cannot commit.
+            Until::Stopped if is_interrupted => self.failures.clear(),
+            Until::End if is_interrupted => warn!("interrupted before the end; the next run copies the rest"),
+            _ => {}
+        }
+        for name in self.started.iter().filter(|it| context.monitor.of(it).has_changes) {
+            self.failures.push(format!(
+                "the last commit of {name} has failed or timed out; the next run copies its records"
+            ));
         }
         if self.failures.is_empty() { Ok(()) } else { Err(Error::Permanent(self.failures.join("\n"))) }
     }
 }
 
-/// Waits until the catalog and the brokers work. A login that is rejected now is taken for a wrong config.
-async fn connect(context: &Context) -> Result<InternalTopics> {
+/// Waits until the catalog and the brokers work, and returns the internal and the denied topics. A login that is
+/// rejected now is taken for a wrong config.
+async fn connect(context: &Context) -> Result<(InternalTopics, Vec<String>)> {
     let mut retries = Retries::default();
     loop {
         let attempt = async {
             let internal = context.cluster.internal_topics().await?;
-            context.catalog.prepare().await.map(|()| internal)
+            let denied = context.cluster.denied(&context.config.topics).await?;
+            context.catalog.prepare().await.map(|()| (internal, denied))
         };
         match attempt.await {
             Err(Error::Client(error)) if error.is_authentication() => return Err(error.into()),
@@ -173,38 +183,36 @@ async fn connect(context: &Context) -> Result<InternalTopics> {
 
 /// Keeps the metadata and the high watermarks current, and logs an outage of the brokers.
 async fn survey(context: Arc<Context>, internal: InternalTopics) {
-    let (Context { cluster, config, monitor, .. }, mut retries) = (&*context, Retries::default());
+    let mut retries = Retries::default();
     loop {
-        let (mut led, mut failure) = (Vec::new(), cluster.refresh().await.err());
-        // The supervisor reports an error of the pattern.
-        for topic in
-            cluster.matching(&config.topics, &internal).ok().filter(|_| failure.is_none()).unwrap_or_default()
-        {
-            for (partition, state) in partitions_of(&topic).zip(&topic.partitions) {
-                match state.leader {
-                    Some(_) => led.push(partition),
-                    None => failure = Some(Error::Changed(format!("{partition} has no leader"))),
-                }
-            }
-        }
-        if !led.is_empty() {
-            for (partition, found) in cluster.admin.list_offsets(&led, OffsetSpec::Latest).await {
-                match found {
-                    Ok(found) => monitor
-                        .of(&partition.topic)
-                        .ends
-                        .extend(found.map(|it| (partition.partition, it.offset.0))),
-                    Err(error) => {
-                        failure =
-                            Some(Error::Outage(format!("cannot list the offsets of {partition}: {error}")))
-                    }
-                }
-            }
-        }
-        match failure {
-            Some(error) => retries.failed(None, &error).await,
-            None => retries.succeeded(None),
+        match list_ends(&context, &internal).await {
+            Ok(()) => retries.succeeded(None),
+            Err(error) => retries.failed(None, &error).await,
         }
         sleep(SURVEY_INTERVAL).await;
     }
+}
+
+/// Updates the high watermarks of all partitions that respond, and returns the error of one that does not.
+async fn list_ends(
+    Context { cluster, config, monitor, .. }: &Context,
+    internal: &InternalTopics,
+) -> Result<()> {
+    cluster.refresh().await?;
+    let (topics, mut result) = (cluster.matching(&config.topics, internal)?, Ok(()));
+    let partitions = topics.iter().flat_map(|topic| partitions_of(topic).zip(&topic.partitions));
+    let led = Vec::from_iter(partitions.filter(|it| it.1.leader.is_some()).map(|it| it.0));
+    let found = cluster.admin.list_offsets(&led, OffsetSpec::Latest).await;
+    for topic in topics {
+        let (mut state, mut listed) = (monitor.of(&topic.name), Some(Instant::now()));
+        for partition in partitions_of(&topic) {
+            match found.get(&partition) {
+                Some(Ok(Some(end))) => drop(state.ends.insert(partition.partition, end.offset.0)),
+                Some(Err(error)) => (listed, result) = (None, Err(error.clone().into())),
+                _ => (listed, result) = (None, Err(Error::Changed(format!("{partition} has no leader")))),
+            }
+        }
+        state.listed = listed.or(state.listed);
+    }
+    result
 }

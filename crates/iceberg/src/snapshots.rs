@@ -11,7 +11,7 @@ use tracing::debug;
 use crate::catalog::{Catalog, Version};
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::system::uuid;
+use crate::system::{now_ms, uuid};
 
 /// Stores a manifest under a new name.
 pub async fn store_manifest(
@@ -60,9 +60,10 @@ pub async fn append(
     catalog.commit(table, base, &Commit::Append { append, manifest_list, offsets }).await
 }
 
-/// Removes the snapshots from before a time, and then deletes the manifests and lists that only they have used.
-pub async fn expire(catalog: &Catalog, table: &str, base: &Version, before_ms: i64) -> Result<()> {
-    let (expired, files) = (expired_snapshots(&base.metadata, before_ms), &catalog.files);
+/// Removes the snapshots that are too old, and then deletes the manifests and lists that only they have used.
+pub async fn expire(catalog: &Catalog, table: &str, base: &Version, retention_ms: i64) -> Result<()> {
+    let now_ms = now_ms();
+    let (expired, files) = (expired_snapshots(&base.metadata, now_ms, retention_ms), &catalog.files);
     if expired.is_empty() {
         return Ok(());
     }
@@ -74,7 +75,12 @@ pub async fn expire(catalog: &Catalog, table: &str, base: &Version, before_ms: i
             manifests => expiry.add_expired(snapshot, &manifests?),
         }
     }
-    let committed = catalog.commit(table, base, &Commit::Expire(&expired)).await.map(drop);
+    // A REST catalog cannot be asked to fail if a tag has been added, so the time for that is kept short.
+    let latest = catalog.reload(table).await?;
+    if !expired.is_subset(&expired_snapshots(&latest.metadata, now_ms, retention_ms)) {
+        return Err(Error::Changed("another tool has changed the snapshots".into()));
+    }
+    let committed = catalog.commit(table, &latest, &Commit::Expire(&expired)).await.map(drop);
     // Whatever the response was, only the table shows which snapshots are left.
     let current = catalog.reload(table).await?.metadata;
     if current.uuid == base.metadata.uuid {

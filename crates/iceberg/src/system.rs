@@ -1,10 +1,12 @@
 //! The clock, random names, blocking calls, and the pauses between attempts.
 
+use std::sync::{OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 use ottla_admin::utc::Timestamp;
 use ottla_model::Backoff;
 use ottla_schemas::Guid;
+use tokio::sync::oneshot;
 use tracing::{debug, info, warn};
 
 use crate::error::Error;
@@ -43,6 +45,25 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // The runtime is shutting down, and drops the caller next.
         Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// A thread that runs jobs in order. It starts with the first, and ends when this is dropped.
+#[derive(Default)]
+pub struct OwnThread(OnceLock<mpsc::Sender<Job>>);
+
+impl OwnThread {
+    pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        let jobs = self.0.get_or_init(|| {
+            let (jobs, queue) = mpsc::channel::<Job>();
+            std::thread::spawn(|| queue.into_iter().for_each(|job| job()));
+            jobs
+        });
+        let (sender, result) = oneshot::channel();
+        let _ = jobs.send(Box::new(|| drop(sender.send(work()))));
+        result.await.expect("invariant: no job panics")
     }
 }
 

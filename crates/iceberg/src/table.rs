@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use crate::catalog::{Catalog, Version};
 use crate::error::{Error, Result};
 use crate::memory::Share;
-use crate::system::{Warned, blocking, now_ms, snapshot_id, uuid};
+use crate::system::{Warned, now_ms, snapshot_id, uuid};
 use crate::{data_file, snapshots};
 
 pub struct Table {
@@ -119,9 +119,12 @@ impl Table {
         if self.pending.manifest.is_full() {
             self.write_manifest().await?;
         }
+        let memory = Arc::clone(&self.share.memory);
+        let _places;
         if self.pending.upload.is_none()
             && let Some(rows) = self.pending.rest.take().or_else(|| self.pending.buffers.take_largest())
         {
+            _places = memory.reserve_file(rows.bytes()).await;
             self.build_file(rows).await?;
         }
         let Some((file, bytes)) = &self.pending.upload else { return Ok(false) };
@@ -137,10 +140,8 @@ impl Table {
         let (memory, layout) = (Arc::clone(&self.share.memory), Arc::clone(&self.layout));
         let (path, limit) =
             (format!("{}/data/{}.parquet", self.version.metadata.location, uuid()), memory.limit);
-        let _permit = memory.builders.acquire().await;
-        match blocking(move || data_file::build(&mut rows, &layout, path, limit).map(|file| (file, rows)))
-            .await
-        {
+        let build = move || data_file::build(&mut rows, &layout, path, limit).map(|file| (file, rows));
+        match memory.builder.run(build).await {
             Ok((file, rest)) => {
                 (self.pending.upload, self.pending.rest) =
                     (Some(file), Some(rest).filter(|it| it.bytes() > 0));
@@ -238,7 +239,7 @@ impl Table {
         Ok(())
     }
 
-    /// Adds and widens columns as a shape needs, which can change the layout. The inner error makes its records invalid.
+    /// Adds and widens columns as a shape needs, which can change the layout. The inner error makes records invalid.
     pub async fn plan(&mut self, shape: Shape) -> Result<ottla_tables::Result<Plan>> {
         if self.layout.schema.evolved(&shape) != Ok(None) {
             self.reload().await?;
@@ -257,6 +258,6 @@ impl Table {
     }
 
     pub async fn expire(&self, retention_ms: i64) -> Result<()> {
-        snapshots::expire(&self.catalog, &self.name, &self.version, now_ms() - retention_ms).await
+        snapshots::expire(&self.catalog, &self.name, &self.version, retention_ms).await
     }
 }

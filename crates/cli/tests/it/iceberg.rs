@@ -166,7 +166,7 @@ fn runs_continue_at_the_tables_offsets_and_expire_no_data() {
 
 #[test]
 fn invalid_records_are_kept_dropped_or_stop_their_table_and_sigterm_commits() {
-    let lake = Lake::start(
+    let mut lake = Lake::start(
         "iceberg.mode=value_schema_id_prefix\niceberg.topic.drop.invalid.record.action=drop\n\
          iceberg.topic.stop.invalid.record.action=stop\niceberg.topic.stop.partition.spec=(value)",
     );
@@ -186,6 +186,20 @@ fn invalid_records_are_kept_dropped_or_stop_their_table_and_sigterm_commits() {
     assert_eq!(["orders", "drop"].map(|it| lake.column(it, "kafka_value")), ["bad", ""]);
     assert!(lake.column("orders", "kafka_error").contains("no schema id"));
     lake.copy(1, "the table of stop has stopped");
+
+    lake.configs = "iceberg.topics=stop".into();
+    lake.copy(0, "leave the table's other columns null");
+    lake.copy(0, "keeps its partitioning");
+    lake.configs = "iceberg.topics=orders\niceberg.mode=value_schema_latest".into();
+    for schema in ["\"int\"", "\"long\""] {
+        produce(
+            &lake.address,
+            &format!("schemas register orders-value - --registry {}", lake.registry),
+            schema,
+        );
+    }
+    lake.send("orders", "\x02");
+    lake.copy(1, "orders-value has several versions");
 }
 
 #[test]
@@ -223,6 +237,7 @@ fn writer_continues_past_deleted_records_an_outage_and_new_partitions() {
     lake.copy(0, "");
     lake.send("orders", "lost lost b");
     prints(&lake.address, "records delete orders:0 --before 3 --yes");
+    lake.expect("status FILE", 0, "2 offsets were deleted");
     let mut writer = lake.follow();
     writer.wait_for("skipped 2 offsets");
     writer.wait_for("records=1");
@@ -305,4 +320,22 @@ fn table_of_another_topic_or_with_lost_files_is_not_written() {
     lake.copy(1, "moved or copied");
     lake.configs += "\niceberg.other=1";
     lake.copy(2, "unknown config iceberg.other");
+}
+
+#[test]
+fn topic_that_the_acls_hide_is_an_error_and_the_group_is_optional() {
+    let home = Home::new();
+    let mut node = home.dev(&["--port", "0", "--authorizer", "--user", "alice", "--security-dir", "users"]);
+    node.wait_for("(CONTROLLER)");
+    let script = r#"set -e; export OTTLA_CLIENT_CONFIG=users/client.properties
+        for topic in open hidden; do ottla produce $topic --create --value a; done
+        ottla acls add alice --consumer --topic open --group other >&2
+        { cat users/client-alice.properties; echo 'iceberg.topics=open|hidden'; echo "remote.storage.url=file://$PWD/lake"; } > FILE
+        ottla iceberg run FILE --until-end || echo $?
+        ottla iceberg status FILE >&2 || echo $?"#;
+    let output = home.shell(script).env("OTTLA_BOOTSTRAP", node.address()).output().unwrap();
+    assert_eq!(stdout(&output), "1\n1\n", "{output:?}");
+    for remark in ["error: hidden is not copied", "grant this user READ", "records=1", "only shows the lag"] {
+        assert!(stderr(&output).contains(remark), "{output:?}");
+    }
 }

@@ -214,7 +214,7 @@ pub fn zookeeper_clients() -> Result<(String, PathBuf)> {
     Ok((format!("{}:{jars}", classes.display()), python))
 }
 
-/// Returns the directory with a `python` that has PyIceberg, DuckDB and PySpark, and the class path of Iceberg for Spark.
+/// Returns a directory whose `python` has PyIceberg, DuckDB and PySpark, and the class path of Iceberg for Spark.
 pub fn iceberg_readers() -> Result<(PathBuf, String)> {
     tier::require(Need::Iceberg)?;
     let programs = python_programs("iceberg-python", "clients/iceberg/requirements.txt")?;

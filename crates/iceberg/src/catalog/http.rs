@@ -56,7 +56,7 @@ impl Response {
             }
             409 => Error::Changed(text),
             // A proxy responds like this while it has no catalog behind it.
-            404 if self.json.get("error").is_none() => {
+            404 if !self.json["error"].is_object() => {
                 Error::Outage(format!("{text}; check iceberg.catalog.uri"))
             }
             408 | 425 | 429 | 500.. => Error::Outage(text),

@@ -42,11 +42,12 @@ impl Rest {
         let fetch = || async move {
             let query =
                 warehouse.as_ref().map(|it| format!("?warehouse={}", utf8_percent_encode(it, ESCAPED)));
-            let json = self
-                .http
-                .call(&format!("{uri}/v1/config{}", query.unwrap_or_default()), None)
-                .await?
-                .into_json()?;
+            let response =
+                self.http.call(&format!("{uri}/v1/config{}", query.unwrap_or_default()), None).await?;
+            if uri.ends_with("/v1") && matches!(response.status, 400 | 404) {
+                return Err(Error::Config("iceberg.catalog.uri: remove the /v1 at its end".into()));
+            }
+            let json = response.into_json()?;
             let prefix = json["overrides"]["prefix"].as_str().or(json["defaults"]["prefix"].as_str());
             Ok(match prefix.unwrap_or_default().trim_matches('/') {
                 "" => format!("{uri}/v1/namespaces"),

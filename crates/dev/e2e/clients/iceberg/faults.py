@@ -156,7 +156,7 @@ def outages(lake):
             return request.forward()
         failures.append(request.path)
         # A gateway's 404 says nothing about a schema, a file or a table.
-        return [None, error(500, "down"), reply(404, {"message": "no route"})][
+        return [None, error(500, "down"), reply(404, {"error": "Not Found"})][
             len(failures) % 3
         ]
 

@@ -50,6 +50,18 @@ def backfill(lake):
     ).to_pylist() == [{"a": count, "b": count}]
 
 
+def many_tables(lake):
+    """Twelve tables share the default buffer, and upload at the same time."""
+    topics, count = [f"t{n}" for n in range(12)], 1000
+    for topic in topics:
+        for _ in range(count):
+            lake.send(topic, random.randbytes(100_000), None)
+        lake.flush()
+    configs = {"iceberg.mode": "key_value", "iceberg.target.lag.ms": 30_000}
+    assert peak_of_copy(lake, topics, configs) < 2 * 256 * MIB
+    assert all(len(lake.readers.duckdb(it, "kafka_offset")) == count for it in topics)
+
+
 def sparse_rows(lake):
     """Small records that stand for very many cells."""
     wide = {

@@ -79,6 +79,7 @@ def types(lake):
         lake.await_commit(".*")
     writer.stop()
     for topic in lake.expected:
+        # Iceberg for Spark rejects a table with a time column.
         lake.check(topic, spark=topic != "times")
     # The bounds of a file must not hide its rows, also after their column was widened.
     for topic, column, conditions in [
@@ -156,7 +157,13 @@ def partitions(lake):
             }
             lake.send(topic, encode(value), value)
     lake.send("extreme", None, None, timestamp=2**62)
+    lake.config["iceberg.topic.keys.partition.spec"] = "(kafka_key)"
+    for key in [b"a" * 100_000, b"b"]:
+        lake.send("keys", None, {"kafka_key": key}, key=key)
     lake.copy()
+    lake.readers.check("keys", lake.expected["keys"], True, "kafka_key IS NOT NULL")
+    keys = lake.readers.table("keys")
+    assert len(keys.io.new_input(keys.current_snapshot().manifest_list)) < 10_000
     for topic, spec in specs.items():
         lake.check(topic, spark=True)
         # Without partitions, only the change of the schema ends a file.
@@ -204,7 +211,7 @@ def maintenance(lake):
         .deleted_manifest_lists_count
         > 100
     )
-    sql(orphans.replace(")", ", prefix_listing => true)") if lake.uri else orphans)
+    sql(orphans)
     sql("ALTER TABLE lake.kafka.orders ADD COLUMN note string FIRST")
     sql("ALTER TABLE lake.kafka.orders ADD PARTITION FIELD bucket(4, n)")
     sql(

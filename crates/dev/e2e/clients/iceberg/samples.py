@@ -125,11 +125,20 @@ def avro_types(lake):
     encode = avro(
         "avro",
         record(
-            "All", kafka_offset="string", **{key: it[0] for key, it in cases.items()}
+            "All",
+            kafka_offset="string",
+            _deleted="int",
+            **{key: it[0] for key, it in cases.items()},
         ),
     )
-    value = {key: it[1] for key, it in cases.items()} | {"kafka_offset": "mine"}
-    row = {key: it[-1] for key, it in cases.items()} | {"value_kafka_offset": "mine"}
+    value = {key: it[1] for key, it in cases.items()} | {
+        "kafka_offset": "mine",
+        "_deleted": 1,
+    }
+    row = {key: it[-1] for key, it in cases.items()} | {
+        "value_kafka_offset": "mine",
+        "value__deleted": 1,
+    }
     encoded, latest = (
         encode(value),
         json.loads(http(f"{REGISTRY}/subjects/avro-value/versions/latest")),

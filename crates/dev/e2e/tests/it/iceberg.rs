@@ -38,6 +38,7 @@ pub const TESTS: &[Named] = &[
     ("oauth", || run(Ottla, "access.oauth rest")),
     ("signatures", || run(Ottla, "access.signatures rest")),
     ("backfill_memory", || run(Ottla, "memory.backfill directory")),
+    ("many_tables_memory", || run(Ottla, "memory.many_tables bucket")),
     ("sparse_memory", || run(Ottla, "memory.sparse_rows directory")),
     ("progress", || run(Ottla, "reading.progress directory")),
 ];
