@@ -26,6 +26,7 @@ mod schemas;
 mod segment_recovery;
 mod stored_record;
 mod subscription_regex;
+mod tables;
 mod zookeeper;
 mod zookeeper_import;
 mod zookeeper_migration;
@@ -76,6 +77,8 @@ pub const STORED_RECORD: Target =
 /// An expression has at most 200,000 instructions, and a match remembers at most 8 MiB of choices.
 pub const SUBSCRIPTION_REGEX: Target =
     Target { name: "subscription_regex", check: subscription_regex::check, memory_base: 64 << 20 };
+/// A decompressed file of 16 KiB may have 16 values for each byte.
+pub const TABLES: Target = Target { name: "tables", check: tables::check, memory_base: 32 << 20 };
 pub const ZOOKEEPER: Target = Target { name: "zookeeper", check: zookeeper::check, memory_base: 1 << 20 };
 pub const ZOOKEEPER_IMPORT: Target =
     Target { name: "zookeeper_import", check: zookeeper_import::check, memory_base: 1 << 20 };
@@ -85,7 +88,7 @@ pub const ZOOKEEPER_PEER: Target =
     Target { name: "zookeeper_peer", check: zookeeper_peer::check, memory_base: 1 << 20 };
 
 /// All targets, sorted by name.
-pub const TARGETS: [Target; 23] = [
+pub const TARGETS: [Target; 24] = [
     CERTIFICATE_PATH,
     CHECKPOINT,
     CONFIG_VALUE,
@@ -105,6 +108,7 @@ pub const TARGETS: [Target; 23] = [
     SEGMENT_RECOVERY,
     STORED_RECORD,
     SUBSCRIPTION_REGEX,
+    TABLES,
     ZOOKEEPER,
     ZOOKEEPER_IMPORT,
     ZOOKEEPER_MIGRATION,

@@ -1,4 +1,4 @@
-//! Parses two schemas of one format, compares them, and validates, decodes and encodes a payload.
+//! Parses two schemas of one format, compares them, and validates, visits, decodes and encodes a payload.
 //!
 //! The first byte selects the format. If it is below 128, two schemas and a payload follow, with a zero byte after each
 //! schema. Otherwise the rest are the choices of a [`grammar`], whose schemas nearly always parse. The second schema is
@@ -47,6 +47,9 @@ fn check_texts(format: Format, first: &str, second: &str, payload: &[u8]) {
     let bytes = [&[0, 0, 0, 0, 1], payload].concat();
     let record = Framed::parse(&bytes, None).unwrap();
     let _ = (schema.record_name(&record), schema.validate(&record, &budget()));
+    if let Ok(payload) = schema.validated(&record, &budget()) {
+        crate::tables::check_row(&payload, &budget());
+    }
     let decoded = schema.decode(&record, &budget());
     if let Ok(encoded) = decoded.and_then(|value| schema.encode(1, value.text(), &budget())) {
         schema.validate(&Framed::parse(&encoded, None).unwrap(), &Budget::default()).unwrap();
