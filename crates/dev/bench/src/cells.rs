@@ -54,6 +54,7 @@ fn timed() -> Vec<Cell> {
         groups::cells(),
         security::cells(),
         mirror::cells(),
+        crate::iceberg::cells(),
         // On three nodes.
         throughput::replicated_cells(),
         vec![application::REPLICATED_SYNCED.cell()],

@@ -24,6 +24,7 @@ mod fetch;
 mod first_record;
 mod foreign;
 mod groups;
+mod iceberg;
 mod latency;
 mod launch;
 mod limit;

@@ -24,7 +24,7 @@ use crate::repeat::least;
 use crate::report::Target;
 use crate::subject::free_ports;
 
-const FIELD_PAIRS: u32 = 8;
+pub const FIELD_PAIRS: u32 = 8;
 const TEXT: &[u8] = b"customer-0123456789";
 const NUMBER: u32 = 1_700_000_000;
 /// The bytes of a batch's header, and the most that the framing of a record adds to its value.
@@ -53,13 +53,17 @@ pub fn cells() -> Vec<Cell> {
     ]
 }
 
-fn avro() -> Format {
+/// Returns a record in which strings and longs alternate.
+pub fn avro_schema() -> String {
     let field = |n| ["string", "long"].map(|kind| json!({ "name": format!("{kind}{n}"), "type": kind }));
     let fields: Vec<_> = (0..FIELD_PAIRS).flat_map(field).collect();
+    json!({ "type": "record", "name": "R", "fields": fields }).to_string()
+}
+
+fn avro() -> Format {
     // The zigzag encoding doubles a positive number.
     let pair = Body::new().varint(2 * TEXT.len() as u32).raw(TEXT).varint(2 * NUMBER);
-    let schema = json!({ "type": "record", "name": "R", "fields": fields }).to_string();
-    Format { schema_type: "AVRO", schema, payload: pair.0.repeat(FIELD_PAIRS as usize) }
+    Format { schema_type: "AVRO", schema: avro_schema(), payload: pair.0.repeat(FIELD_PAIRS as usize) }
 }
 
 fn protobuf() -> Format {
