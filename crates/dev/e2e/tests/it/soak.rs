@@ -1,12 +1,15 @@
 //! The soak: three nodes with mutual TLS run every workload and feature at once, and three more mirror their topics,
-//! while nodes are killed, disks run full and the object store fails.
+//! while nodes are killed or lose their power, disks run full or flip bits, and the object store fails.
 //!
-//! `E2E_SOAK_MINUTES` sets the duration, as `cargo xtask soak` does. [`workloads`] and [`features`] describe the load
-//! and its checks for lost and duplicated records. With `E2E_CANDIDATE=apache`, only the workloads and the kills run.
+//! `E2E_SOAK_MINUTES` sets the duration, as `cargo xtask soak` does. [`workloads`], [`features`], [`waiting`] and
+//! [`lake`] describe the load and its checks for lost, duplicated and early records. With `E2E_CANDIDATE=apache`, only
+//! the workloads and the kills run.
 //!
 //! | Minute | Fault |
 //! |---|---|
 //! | Each | In each cluster, one of two nodes gets `kill -9`, and restarts at once or after 10 seconds. |
+//! | Each | One replica of the first cluster gets a flipped bit, and must be repaired before the next one does. |
+//! | Two of three | The kill in the first cluster is a power cut. |
 //! | Odd | The disk of one node of the first cluster is full for 12 seconds. |
 //! | Even | The store is stopped or frozen, from before the first kill until after the restart. |
 //!
@@ -19,19 +22,23 @@ mod bucket;
 mod checker_tests;
 mod checkers;
 mod cleanup;
-mod features;
+mod damage;
+mod durability;
+pub mod features;
 mod feeder;
 mod groups;
+mod lake;
 mod mirror;
 pub mod reader;
 mod resources;
 pub mod run;
 mod shares;
-mod site;
+pub mod site;
 mod streams;
 mod tiering;
 mod transactions;
 mod validation;
+mod waiting;
 pub mod workloads;
 
 use std::sync::Arc;
@@ -43,7 +50,8 @@ use ottla_e2e::disk::Disk;
 use ottla_e2e::node::Implementation;
 use ottla_e2e::object_store::{Api, ObjectStore};
 
-use self::run::{Phase, Run};
+use self::damage::Damage;
+use self::run::{PARTITIONS, Phase, Run};
 use self::site::{Site, Work};
 use crate::Named;
 
@@ -52,6 +60,7 @@ pub const TESTS: &[Named] = &[
     ("sequence_detects_loss_and_duplicate", checker_tests::sequence),
     ("group_ledger_detects_loss_and_duplicate", checker_tests::group_ledger),
     ("share_ledger_detects_loss_and_duplicate", checker_tests::share_ledger),
+    ("checks_detect_early_records", checker_tests::early_records),
     ("scan_detects_loss_and_duplicate", checker_tests::scan),
     ("progress_detects_stall_and_missing_records", checker_tests::progress),
     ("bucket_check_detects_leaked_and_missing_objects", checker_tests::bucket),
@@ -70,6 +79,9 @@ const DOWNTIME: Duration = Duration::from_secs(10);
 const FULL_TIME: Duration = Duration::from_secs(12);
 /// How long the store is down before the kill, and again after the restart. It outlasts the timeout of an upload.
 const OUTAGE_MARGIN: Duration = Duration::from_secs(5);
+
+/// After a full disk, the journal opens again only if 1 GiB is free.
+const DISK_MIB: u32 = 1280;
 
 /// The indexes of the clusters in [`Soak::sites`].
 const SOURCE: usize = 0;
@@ -97,6 +109,8 @@ struct Soak {
     run: Arc<Run>,
     minutes: u32,
     begun: Instant,
+    /// The last damage, until its repair has been checked.
+    damage: Option<Damage>,
 }
 
 impl Soak {
@@ -104,32 +118,40 @@ impl Soak {
         let (implementation, duration) = (Implementation::under_test(), minutes * MINUTE);
         let store =
             (implementation == Implementation::Ottla).then(|| ObjectStore::start(Api::S3)).transpose()?;
-        let shape = Shape { disk: Disk::Loop(512), ..workloads::shape(implementation)? };
+        let mut shape = Shape { disk: Disk::Loop(DISK_MIB), ..workloads::shape(implementation)? };
+        shape.extra.push_str(damage::PROPERTIES);
         let mut sites = vec![Site::start("source", &shape, store.as_ref(), duration)?];
-        if store.is_some() {
-            let shape = Shape { cluster_id: mirror::CLUSTER_ID, security: None, disk: Disk::Plain, ..shape };
-            sites.push(Site::start("destination", &shape, store.as_ref(), duration)?);
+        (1..=3).for_each(|id| sites[SOURCE].cluster.node_mut(id).launcher.expects_damage = true);
+        if let Some(store) = &store {
+            sites.push(Site::start_destination(shape, store, duration)?);
+        }
+        for Site { survivor, name, .. } in &sites {
+            eprintln!("soak: node {survivor} of the {name} is never killed");
         }
         let run = Run::new(sites[SOURCE].config.clone());
-        Ok(Soak { sites, store, run, minutes, begun: Instant::now() })
+        Ok(Soak { sites, store, run, minutes, begun: Instant::now(), damage: None })
     }
 
     fn run(&mut self) -> Result<()> {
         workloads::prepare(&mut self.sites[SOURCE].cluster, &self.run)?;
-        if let [source, destination] = &mut self.sites[..] {
+        if let ([source, destination], Some(store)) = (&mut self.sites[..], &self.store) {
             features::start(source, destination, &self.run)?;
+            waiting::start(source, &self.run)?;
+            lake::start(source, store, &self.run)?;
         }
         workloads::start(&self.run);
         self.begun = Instant::now();
         for minute in 1..=self.minutes {
             self.run_minute(minute).with_context(|| format!("in minute {minute}"))?;
         }
+        self.await_repair()?;
         workloads::drain(&mut self.sites[SOURCE].cluster, &self.run).context("after the last minute")?;
         eprintln!("{}", self.run.progress().summary());
         if let ([source, destination], Some(store)) = (&mut self.sites[..], &self.store) {
             features::check(source, destination, store, &self.run).context("after the last minute")?;
+            lake::check(source, store, &self.run)?;
             if self.minutes >= 2 {
-                source.check_work(&[Work::BytesDirectInOutage])?;
+                source.check_work(&[Work::BytesDirectInOutage, Work::Repairs])?;
             }
         }
         for site in &mut self.sites {
@@ -138,18 +160,24 @@ impl Soak {
             site.resources.check().with_context(|| format!("in the {}", site.name))?;
         }
         let kills = self.minutes as usize * self.sites.len();
-        eprintln!("soak: passed: {} minutes, {kills} kills, nothing lost or duplicated", self.minutes);
+        eprintln!("soak: passed: {} minutes, {kills} kills, nothing lost, duplicated or early", self.minutes);
         Ok(())
     }
 
     fn run_minute(&mut self, minute: u32) -> Result<()> {
         let (start, mut faults) = (self.begun + (minute - 1) * MINUTE, Vec::new());
+        let (produced, counted) = (self.run.progress().produced(0), Instant::now());
         self.watch_until(start + 5 * SECOND)?;
         if self.store.is_some() && minute % 2 == 1 {
             faults.push(self.fill_disk(minute as i32 / 2 % 3 + 1)?);
         }
         self.watch_until(start + 25 * SECOND)?;
         self.sites[SOURCE].await_in_sync()?;
+        if self.store.is_some() {
+            self.watch_until(counted + damage::AGE)?;
+            // Half of the batches are in the active segment or just before it.
+            faults.push(self.damage(minute, (produced - 1 - i64::from(minute % 2) * 1000).max(0))?);
+        }
         let is_frozen = minute.is_multiple_of(4);
         if let Some(store) = self.store.as_mut().filter(|_| minute.is_multiple_of(2)) {
             if is_frozen { store.pause() } else { store.stop() }?;
@@ -185,12 +213,26 @@ impl Soak {
         site.count_work(victim)?;
         self.run.enter(Phase::Rushing);
         self.run.wait(RUSH);
-        site.kill(victim)?;
+        let is_cut = index == SOURCE && self.store.is_some() && !turn.is_multiple_of(3);
+        if is_cut { site.cut_power(victim) } else { site.kill(victim) }?;
         self.run.enter(Phase::Paced);
         let downtime = if turn % 4 < 2 { DOWNTIME } else { Duration::ZERO };
         self.watch_for(downtime)?;
         self.sites[index].restart()?;
-        Ok(format!("killed node {victim} of the {name} for {} s", downtime.as_secs()))
+        let fault = if is_cut { "cut the power of" } else { "killed" };
+        Ok(format!("{fault} node {victim} of the {name} for {} s", downtime.as_secs()))
+    }
+
+    /// Damages the batch with this offset in one of the source's replicas, which `turn` selects. Returns a description.
+    fn damage(&mut self, turn: u32, offset: i64) -> Result<String> {
+        self.await_repair()?;
+        let (id, partition) = ((turn + turn / 3) as i32 % 3 + 1, turn as i32 % PARTITIONS);
+        self.damage = Some(Damage::cause(self.sites[SOURCE].cluster.node(id), partition, offset)?);
+        Ok(format!("damaged offset {offset} of partition {partition} on node {id}"))
+    }
+
+    fn await_repair(&mut self) -> Result<()> {
+        self.damage.take().map_or(Ok(()), Damage::await_repair)
     }
 
     /// Keeps the disk of one of the source's nodes full for a while. Returns a description.

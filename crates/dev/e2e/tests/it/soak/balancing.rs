@@ -10,6 +10,7 @@ use ottla_client::admin::{ConfigResourceType, ReplicationFactorChange};
 use ottla_client::blocking::Admin;
 use ottla_client::model::{NodeId, TopicPartition};
 
+use super::durability::UNREPLICATED;
 use super::run::{PARTITIONS, Run, Workload};
 use super::tiering::TIERED;
 use super::workloads::set_configs;
@@ -18,7 +19,11 @@ use super::workloads::set_configs;
 const INTERVAL: Duration = Duration::from_secs(35);
 
 pub fn prepare(admin: &Admin) -> Result<()> {
-    let configs = [("balancer.mode", "continuous"), ("balancer.interval.ms", "3000")];
+    let configs = [
+        ("balancer.mode", "continuous"),
+        ("balancer.interval.ms", "3000"),
+        ("balancer.exclude.topics", UNREPLICATED),
+    ];
     set_configs(admin, ConfigResourceType::Broker, "", &configs)
 }
 

@@ -2,8 +2,10 @@
 //! topic, and that neither the log start offset nor the retention has passed.
 //!
 //! That excludes deleted topics, expired segments, abandoned copies, probes and the objects of remote replication.
+//! Apart from segments, each cluster must have one marker and a backup.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
@@ -17,10 +19,14 @@ use ottla_tier::SegmentObject::{Indexes, Log, Manifest};
 use ottla_tier::{Catalog, METADATA_TOPIC, ObjectKeys, SegmentState, TierRecord};
 
 use super::groups::POLL;
+use super::lake;
 use super::run::PARTITIONS;
 use super::site::Site;
 use super::tiering::{RETENTION, TIERED};
 use crate::tiering::Bucket;
+
+/// A backup keeps 16 images, and a few objects of each broker. More would be a leak.
+const BACKUP_OBJECTS: RangeInclusive<usize> = 4..=40;
 
 /// Waits until the bucket has no other objects than those that these clusters need.
 pub fn check(store: &ObjectStore, sites: &[&Site]) -> Result<()> {
@@ -29,10 +35,18 @@ pub fn check(store: &ObjectStore, sites: &[&Site]) -> Result<()> {
     let mut tiers = sites.iter().map(|site| Tier::open(site)).collect::<Result<Vec<_>>>()?;
     let count = eventually_within(TIMEOUT, || {
         let mut needed = BTreeSet::new();
+        let mut found: BTreeSet<_> = bucket.keys("")?.into_iter().collect();
+        found.retain(|key| !key.starts_with(lake::PREFIX));
         for tier in &mut tiers {
             needed.extend(tier.needed_keys(expired_ms)?);
+            for (name, expected) in [("_cluster-", 1..=1), ("_backup/", BACKUP_OBJECTS)] {
+                let (prefix, before) = (format!("{}{name}", tier.prefix), found.len());
+                found.retain(|key| !key.starts_with(&prefix));
+                let count = before - found.len();
+                ensure!(expected.contains(&count), "{count} keys start with {prefix}, not {expected:?}");
+            }
         }
-        compare(&bucket.keys("")?.into_iter().collect(), &needed).map(|()| needed.len())
+        compare(&found, &needed).map(|()| needed.len())
     })?;
     ensure!(count > 0, "the bucket is empty, although topics are tiered");
     eprintln!("soak: the bucket has exactly the {count} objects of the live segments");

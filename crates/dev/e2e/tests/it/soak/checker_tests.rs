@@ -1,12 +1,12 @@
 //! Tests that the checks of the soak pass a correct history, and fail for the defect that each is meant to find.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 
 use super::MINUTE;
 use super::bucket;
-use super::checkers::{GroupLedger, Sequence, ShareLedger};
+use super::checkers::{GroupLedger, Sequence, ShareLedger, check_delay};
 use super::cleanup::superseded_by;
 use super::resources::{Resources, Usage};
 use super::run::{PARTITIONS, Progress, STALL_MAX, Workload};
@@ -48,6 +48,19 @@ pub fn share_ledger() -> Result<()> {
     ledger.accept(2, later);
     ensure!((ledger.unaccepted, ledger.remembered()) == (4, 2), "the ledger keeps old records");
     fails_with(ledger.deliver(1, later), "duplicate: record 1")
+}
+
+pub fn early_records() -> Result<()> {
+    check_delay(1000, SECOND, UNIX_EPOCH + 2 * SECOND)?;
+    fails_with(check_delay(1001, SECOND, UNIX_EPOCH + 2 * SECOND), "early")?;
+
+    let (mut ledger, start) = (ShareLedger::default(), Instant::now());
+    let (released, due) = (start + SECOND, start + 2 * SECOND);
+    ledger.pause(3, released..due);
+    ledger.check_pause(2, released, released)?;
+    ledger.check_pause(3, start, released)?;
+    ledger.check_pause(3, released, due)?;
+    fails_with(ledger.check_pause(3, released, released), "early: record 3")
 }
 
 /// Scans a compacted log of 60 records, in which record 51 has the key of record 1, and 50 has not that of record 0.

@@ -1,9 +1,10 @@
-//! The checks for lost and duplicated records. Each covers one partition, whose records are numbered from 0.
+//! The checks for lost, duplicated and early records. Each covers one partition, whose records are numbered from 0.
 //!
 //! Their memory does not grow with the duration of the soak.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::ops::Range;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 
@@ -39,6 +40,13 @@ impl Sequence {
     }
 }
 
+/// Checks that a record of a delayed topic, which was appended at `timestamp_ms`, is due.
+pub fn check_delay(timestamp_ms: i64, delay: Duration, now: SystemTime) -> Result<()> {
+    let age = now.duration_since(UNIX_EPOCH)?.saturating_sub(Duration::from_millis(timestamp_ms.try_into()?));
+    ensure!(age >= delay, "early: a record is read after {age:?}");
+    Ok(())
+}
+
 /// Checks that a group skips no record, and reads none again after its commit was confirmed.
 #[derive(Default)]
 pub struct GroupLedger {
@@ -72,7 +80,7 @@ struct Acceptance {
     confirmed: Option<Instant>,
 }
 
-/// Checks that a share group delivers no record after its acceptance was confirmed.
+/// Checks that a share group delivers no record after its acceptance was confirmed, or during its back-off.
 ///
 /// A record that is lost, or is not delivered again after a release, stops [`Self::unaccepted`].
 #[derive(Default)]
@@ -82,6 +90,8 @@ pub struct ShareLedger {
     /// The records before this one were accepted so long ago that their locks have expired many times over.
     forgotten: i64,
     accepted: BTreeMap<i64, Acceptance>,
+    /// The time from the confirmation of a record's release until the earliest end of its back-off.
+    paused: BTreeMap<i64, Range<Instant>>,
 }
 
 impl ShareLedger {
@@ -95,6 +105,21 @@ impl ShareLedger {
         Ok(())
     }
 
+    pub fn pause(&mut self, number: i64, pause: Range<Instant>) {
+        self.paused.insert(number, pause);
+    }
+
+    /// Checks that a delivery between `arrived_after` and `now` is not during a back-off.
+    pub fn check_pause(&self, number: i64, arrived_after: Instant, now: Instant) -> Result<()> {
+        let pause = self.paused.get(&number).filter(|pause| pause.start <= arrived_after);
+        let left = pause.map_or(Duration::ZERO, |pause| pause.end.saturating_duration_since(now));
+        ensure!(
+            left.is_zero(),
+            "early: record {number} is delivered {left:?} before the end of its back-off"
+        );
+        Ok(())
+    }
+
     pub fn accept(&mut self, number: i64, now: Instant) {
         self.accepted.entry(number).or_insert(Acceptance { sent: now, confirmed: None }).sent = now;
         while self.accepted.contains_key(&self.unaccepted) {
@@ -102,6 +127,7 @@ impl ShareLedger {
         }
         while self.accepted.get(&self.forgotten).is_some_and(|oldest| now - oldest.sent > STALL_MAX) {
             self.accepted.remove(&self.forgotten);
+            self.paused.remove(&self.forgotten);
             self.forgotten += 1;
         }
     }

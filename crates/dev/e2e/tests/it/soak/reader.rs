@@ -1,14 +1,14 @@
 //! A `read_committed` consumer without a group, which must see each of the feeder's numbers once and in order.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
 use ottla_client::ClientConfig;
 use ottla_client::blocking::Consumer;
 use ottla_client::model::TopicPartition;
 
-use super::checkers::Sequence;
+use super::checkers::{self, Sequence};
 use super::feeder::{self, EVENTS};
 use super::groups::POLL;
 use super::run::{Group, PARTITIONS, Phase, Run};
@@ -23,6 +23,8 @@ pub enum Delay {
     None,
     /// Far enough that a tiered topic has its next records only in the store.
     PastLocalRetention,
+    /// By the topic's `delivery.delay.ms`, which the reader checks.
+    OfTopic(Duration),
 }
 
 /// Starts to read a topic from its start, in the cluster that `config` names.
@@ -40,7 +42,8 @@ fn read(run: &Run, group: Group, config: ClientConfig, topic: &str, delay: Delay
     let number = if topic == EVENTS { feeder::number } else { feeder::parse };
     let (mut sequences, begun) = (<[Sequence; PARTITIONS as usize]>::default(), Instant::now());
     while run.pace() {
-        let is_paused = delay != Delay::None && begun.elapsed().as_secs() % PERIOD_SECONDS < PAUSE_SECONDS;
+        let is_paused =
+            delay == Delay::PastLocalRetention && begun.elapsed().as_secs() % PERIOD_SECONDS < PAUSE_SECONDS;
         if is_paused && run.phase() == Phase::Paced {
             // Otherwise the consumer would keep fetching in the background, from the local segments.
             partitions.iter().try_for_each(|partition| consumer.pause(partition))?;
@@ -51,6 +54,10 @@ fn read(run: &Run, group: Group, config: ClientConfig, topic: &str, delay: Delay
             for record in &records {
                 let sequence = &mut sequences[record.partition() as usize];
                 sequence.add(number(&record)?).with_context(|| feeder::position(&record))?;
+                if let Delay::OfTopic(delay) = delay {
+                    checkers::check_delay(record.timestamp().0, delay, SystemTime::now())
+                        .with_context(|| feeder::position(&record))?;
+                }
                 run.report(group, record.partition(), sequence.next);
             }
         }

@@ -52,6 +52,14 @@ pub enum Workload {
     Balanced,
     /// Topics that were deleted after some of their segments were tiered.
     Deleted,
+    /// Records of an fsync topic with one replica that were acknowledged, or read.
+    Synced,
+    /// Records that a consumer has read from a delayed topic.
+    Delayed,
+    /// Like [`Self::Share`], with a back-off.
+    Retried,
+    /// Offsets that were committed to an Iceberg table.
+    Tables,
 }
 
 impl Workload {
@@ -67,7 +75,19 @@ impl Workload {
 
     fn reads_every_event(self) -> bool {
         use Workload::*;
-        matches!(self, Classic | Consumer | Streams | Share | Transactions | Reread | Mirrored)
+        matches!(
+            self,
+            Classic
+                | Consumer
+                | Streams
+                | Share
+                | Transactions
+                | Reread
+                | Mirrored
+                | Synced
+                | Delayed
+                | Retried
+        )
     }
 }
 
@@ -283,7 +303,7 @@ impl Progress {
 
     /// Returns the number of the feeder's acknowledged records in a partition.
     pub fn produced(&self, partition: i32) -> i64 {
-        self.counters[&(Workload::Produced.alone(), partition)].records
+        self.counters.get(&(Workload::Produced.alone(), partition)).map_or(0, |counter| counter.records)
     }
 
     /// Fails unless every workload has made progress, and those that read the feeder's records have handled all.

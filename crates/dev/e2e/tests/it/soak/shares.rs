@@ -1,7 +1,7 @@
 //! Share groups, whose members release every tenth record at its first delivery, and accept all other deliveries.
 
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use ottla_client::Acknowledgement::{Accept, Release};
@@ -22,13 +22,22 @@ pub const GROUP_CONFIGS: [(&str, &str); 3] = [
 type Ledgers = Mutex<[ShareLedger; PARTITIONS as usize]>;
 
 pub fn start(run: &Arc<Run>) {
-    for group in Workload::Share.groups() {
-        let ledgers = Ledgers::default();
-        run.spawn_members(group, move |run, stays| member(run, group, &ledgers, stays));
-    }
+    Workload::Share.groups().for_each(|group| start_group(run, group, Duration::ZERO));
 }
 
-fn member(run: &Run, group: Group, ledgers: &Ledgers, stays: &dyn Fn() -> bool) -> Result<()> {
+/// Starts the members of a group that is configured with this back-off.
+pub fn start_group(run: &Arc<Run>, group: Group, backoff: Duration) {
+    let ledgers = Ledgers::default();
+    run.spawn_members(group, move |run, stays| member(run, group, backoff, &ledgers, stays));
+}
+
+fn member(
+    run: &Run,
+    group: Group,
+    backoff: Duration,
+    ledgers: &Ledgers,
+    stays: &dyn Fn() -> bool,
+) -> Result<()> {
     let mut consumer = ShareConsumer::new(&run.config_with(&[
         ("group.id", &group.to_string()),
         ("share.acknowledgement.mode", "explicit"),
@@ -42,24 +51,32 @@ fn member(run: &Run, group: Group, ledgers: &Ledgers, stays: &dyn Fn() -> bool) 
     while stays() {
         let begun = Instant::now();
         let Some(records) = run.tolerate(consumer.poll(POLL))? else { continue };
-        let mut accepted = Vec::new();
+        let mut acknowledged = Vec::new();
         for record in &records {
             let number = feeder::number(&record)?;
             let ledger = &mut lock(ledgers)[record.partition() as usize];
             ledger.deliver(number, arrived_after).with_context(|| feeder::position(&record))?;
-            if number % 10 == 3 && record.delivery_count() == Some(1) {
-                consumer.acknowledge(&record, Release)?;
-            } else {
-                consumer.acknowledge(&record, Accept)?;
+            // Only a first delivery may have been in a buffer since before the release.
+            let (is_first, now) = (record.delivery_count() == Some(1), Instant::now());
+            ledger
+                .check_pause(number, if is_first { arrived_after } else { now }, now)
+                .with_context(|| feeder::position(&record))?;
+            let is_released = number % 10 == 3 && is_first;
+            consumer.acknowledge(&record, if is_released { Release } else { Accept })?;
+            if !is_released {
                 ledger.accept(number, begun);
-                accepted.push((record.topic_partition(), number));
             }
+            acknowledged.push((record.topic_partition(), number, is_released));
         }
         arrived_after = begun;
         let results = consumer.commit()?;
         let (now, mut ledgers) = (Instant::now(), lock(ledgers));
-        for (of, number) in accepted.into_iter().filter(|(of, _)| results.get(*of) == Some(&Ok(()))) {
-            ledgers[of.partition as usize].confirm(number, now);
+        acknowledged.retain(|(of, ..)| results.get(*of) == Some(&Ok(())));
+        for (of, number, is_released) in acknowledged {
+            match is_released {
+                true => ledgers[of.partition as usize].pause(number, now..begun + backoff),
+                false => ledgers[of.partition as usize].confirm(number, now),
+            }
         }
         for (of, result) in results {
             run.report(group, of.partition, ledgers[of.partition as usize].unaccepted);

@@ -7,18 +7,20 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use ottla_client::ClientConfig;
 use ottla_e2e::cluster::{Cluster, Shape};
+use ottla_e2e::disk::Disk;
 use ottla_e2e::node::free_ports;
 use ottla_e2e::object_store::ObjectStore;
 use ottla_e2e::prometheus;
 
 use super::resources::Resources;
-use super::workloads;
+use super::{mirror, workloads};
 
 /// Short intervals, and uploads of any size. The cache is so small that it is full before its memory is measured.
 const FEATURE_PROPERTIES: &str = "broker.rack=zone-{id}
 remote.log.storage.system.enable=true
 remote.log.manager.task.interval.ms=2000
 rlmm.config.remote.log.metadata.topic.num.partitions=3
+remote.backup.interval.ms=5000
 remote.storage.cache.bytes=2097152
 remote.replication.object.min.bytes=1
 remote.replication.object.retention.ms=20000
@@ -34,9 +36,13 @@ pub enum Work {
     BytesDirectInOutage,
     BatchesRejected,
     Moves,
+    JournalCommits,
+    Repairs,
 }
 
-const METRICS: [(Work, &str); 4] = [
+const METRICS: [(Work, &str); 6] = [
+    (Work::JournalCommits, "ottla_journal_commits_total"),
+    (Work::Repairs, r#"ottla_scrub_repairs_total{source="replica""#),
     (Work::BlocksReadFromTier, "ottla_tier_cache_misses_total"),
     (Work::BytesByReference, "ottla_remote_replication_reference_bytes_total"),
     (Work::BytesDirectInOutage, r#"ottla_remote_replication_direct_bytes_total{cause="store_unavailable""#),
@@ -84,7 +90,6 @@ impl Site {
         cluster.explained(launched)?;
         // The first active controller is a victim, so the quorum fails over at least once.
         let survivor = cluster.active_controller()? % 3 + 1;
-        eprintln!("soak: node {survivor} of the {name} is never killed");
         let (config, resources) = (workloads::client_config(shape, &cluster)?, Resources::new(duration));
         Ok(Site {
             name,
@@ -96,6 +101,12 @@ impl Site {
             listeners,
             work: BTreeMap::new(),
         })
+    }
+
+    /// Starts the cluster that mirrors one of this shape.
+    pub fn start_destination(source: Shape, store: &ObjectStore, duration: Duration) -> Result<Site> {
+        let shape = Shape { cluster_id: mirror::CLUSTER_ID, security: None, disk: Disk::Plain, ..source };
+        Site::start("destination", &shape, Some(store), duration)
     }
 
     pub fn registry(&self) -> SocketAddr {
@@ -120,6 +131,13 @@ impl Site {
     pub fn kill(&mut self, id: i32) -> Result<()> {
         self.victim = Some(id);
         self.cluster.kill(&[id])
+    }
+
+    /// Like [`Self::kill`], but the node also loses all that it has not synced.
+    pub fn cut_power(&mut self, id: i32) -> Result<()> {
+        self.cluster.node(id).disk()?.lose_power()?;
+        self.kill(id)?;
+        self.cluster.node(id).disk()?.restore()
     }
 
     /// Starts the killed node.

@@ -33,7 +33,7 @@ pub fn start(run: &Arc<Run>) {
     let group = Workload::Rejected.alone();
     run.spawn(group, move |run| {
         let producer = Producer::new(&run.config_with(&[("delivery.timeout.ms", "180000")])?)?;
-        let values = ["no id".to_owned(), format!("\0\0\0\0\x02{:0200}", 0), format!("{SCHEMA_ID}too short")];
+        let values = ["no id".to_owned(), format!("\0\0\0\0\x7f{:0200}", 0), format!("{SCHEMA_ID}too short")];
         for (round, value) in (1..).zip(values.iter().cycle()).take_while(|_| run.pace()) {
             for partition in 0..PARTITIONS {
                 match producer.send(Record::to(EVENTS).partition(partition).value(value))?.wait() {

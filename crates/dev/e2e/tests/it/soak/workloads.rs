@@ -51,6 +51,9 @@ share.coordinator.state.topic.segment.bytes=1048576
 share.coordinator.state.topic.prune.interval.ms=60000
 ";
 
+/// Bounds the disk use of a long run, and is far longer than any stall that the soak allows.
+pub const TEN_MINUTES: [(&str, &str); 2] = [("retention.ms", "600000"), ("segment.ms", "60000")];
+
 /// Returns three nodes on loopback with mutual TLS.
 pub fn shape(implementation: Implementation) -> Result<Shape> {
     Ok(Shape {
@@ -94,13 +97,11 @@ pub fn prepare(cluster: &mut Cluster, run: &Run) -> Result<()> {
     cluster.await_in_sync()?;
     let admin = Admin::new(run.config())?;
     let create = |name: &str, configs: &[(&str, &str)]| admin.create_topic(&new_topic(name, configs));
-    // Bounds the disk use of a long run, and is far longer than any stall that the soak allows.
-    let ten_minutes = [("retention.ms", "600000"), ("segment.ms", "60000")];
-    create(EVENTS, &ten_minutes)?;
+    create(EVENTS, &TEN_MINUTES)?;
     create(cleanup::COMPACTED, cleanup::COMPACTED_CONFIGS)?;
     let retention_ms = cleanup::RETENTION.as_millis().to_string();
     create(cleanup::EXPIRING, &[("retention.ms", &retention_ms), ("segment.ms", "5000")])?;
-    Workload::Transactions.groups().try_for_each(|group| create(&group.to_string(), &ten_minutes))?;
+    Workload::Transactions.groups().try_for_each(|group| create(&group.to_string(), &TEN_MINUTES))?;
     for group in Workload::Share.groups() {
         set_configs(&admin, ConfigResourceType::Group, &group.to_string(), &shares::GROUP_CONFIGS)?;
     }
