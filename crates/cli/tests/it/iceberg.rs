@@ -339,3 +339,21 @@ fn topic_that_the_acls_hide_is_an_error_and_the_group_is_optional() {
         assert!(stderr(&output).contains(remark), "{output:?}");
     }
 }
+
+#[test]
+fn until_end_waits_for_the_records_of_a_delayed_topic() {
+    let lake = Lake::start("");
+    prints(
+        &lake.address,
+        "topics set orders delivery.delay.ms=1h message.timestamp.type=LogAppendTime --yes",
+    );
+    lake.send("orders", "a b");
+    lake.send("plain --create", "c");
+    let mut writer = Node::spawn(&mut lake.command("run FILE --until-end"));
+    writer.wait_for("committed");
+    let status = lake.first_row("status FILE", 0);
+    assert_eq!((&status["topic"], &status["lag"]), (&json!("orders"), &json!(2)));
+    prints(&lake.address, "topics set orders delivery.delay.ms=1 --yes");
+    writer.wait_for("records=2");
+    assert_eq!(lake.values(), "a b");
+}
