@@ -101,7 +101,7 @@ fn load(file: &Path) -> Result<Config> {
 
 fn copy(config: Config, until: Until) -> Result<()> {
     let mut interrupt = Interrupt::listen().context("listen for signals")?;
-    // Rows are allocated on one thread, and files are built on another. The allocator keeps freed memory with the thread
+    // Rows are allocated on one thread, and files built on another. The allocator keeps freed memory with the thread
     // that has allocated it, so each further thread could hold another `iceberg.buffer.bytes`.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let (runtime, monitor) = (runtime.context("start the runtime")?, Monitor::default());
@@ -145,6 +145,9 @@ async fn status(config: Config, format: Format) -> Result<()> {
     let mut table =
         Table::new(&["topic", "table", "partition", "next_offset", "end_offset", "lag", "last_commit"]);
     let topics = inspector.topics().await?;
+    if let Some(path) = inspector.missing_directory() {
+        warning!("{path} does not exist or is not mounted, so a run would copy everything into new tables");
+    }
     let states: Vec<_> =
         stream::iter(&topics).map(|it| inspector.status(it)).buffered(CONCURRENT_LOADS).collect().await;
     for (topic, state) in topics.iter().zip(states) {

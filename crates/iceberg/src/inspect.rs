@@ -80,6 +80,12 @@ impl Inspector {
         Ok(found.iter().map(|it| Arc::clone(&it.name)).chain(denied).collect())
     }
 
+    /// Returns the path of a local catalog that does not exist, as before the first run. It then has no tables.
+    pub fn missing_directory(&self) -> Option<&str> {
+        let path = self.catalog.files.root.strip_prefix("file://").filter(|_| self.config.rest.is_none())?;
+        matches!(std::fs::exists(path), Ok(false)).then_some(path)
+    }
+
     fn topic(&self, name: &str) -> Result<Topic> {
         self.cluster.topic(name)?.ok_or_else(|| {
             Error::Permanent(format!("the topic {name} does not exist, or this user lacks READ on it"))
@@ -88,7 +94,11 @@ impl Inspector {
 
     /// Returns the state of one of the [topics](Self::topics). Changes nothing.
     pub async fn status(&self, name: &str) -> Result<TableStatus> {
-        let (topic, version) = (self.topic(name)?, self.catalog.load(&table_name(name)).await?);
+        let topic = self.topic(name)?;
+        let version = match self.missing_directory() {
+            Some(_) => None,
+            None => self.catalog.load(&table_name(name)).await?,
+        };
         match version.map_or(Ok(None), |it| stored_offsets(&it.metadata, name))? {
             Some(offsets) => self.compare(&topic, &offsets).await,
             None => self.compare(&topic, &self.cluster.earliest(&topic).await?).await,

@@ -37,7 +37,7 @@ impl Lake {
         let (port, listener) =
             (address.rsplit(':').next().unwrap(), format!("schema.registry.listener={registry}"));
         let mut node = home.dev(&["--port", port, "--data", data, "--override", &listener]);
-        node.wait_for("(CONTROLLER)");
+        node.wait_for("the schema registry is at");
         node
     }
 
@@ -142,6 +142,7 @@ fn metrics(writer: &Node) -> ureq::RequestBuilder<ureq::typestate::WithoutBody> 
 fn runs_continue_at_the_tables_offsets_and_expire_no_data() {
     let lake = Lake::start("iceberg.snapshot.retention.ms=0");
     lake.send("orders", "a b");
+    lake.expect("status FILE", 0, "does not exist or is not mounted");
     lake.copy(0, "committed");
     // Neither the group nor the hint is the position.
     prints(&lake.address, "groups reset ottla-iceberg orders --to-earliest --yes");
@@ -326,7 +327,7 @@ fn table_of_another_topic_or_with_lost_files_is_not_written() {
 fn topic_that_the_acls_hide_is_an_error_and_the_group_is_optional() {
     let home = Home::new();
     let mut node = home.dev(&["--port", "0", "--authorizer", "--user", "alice", "--security-dir", "users"]);
-    node.wait_for("(CONTROLLER)");
+    node.wait_for("client configs are in");
     let script = r#"set -e; export OTTLA_CLIENT_CONFIG=users/client.properties
         for topic in open hidden; do ottla produce $topic --create --value a; done
         ottla acls add alice --consumer --topic open --group other >&2
