@@ -1,14 +1,16 @@
 """Scenarios about credentials, and about servers that cannot be used or trusted."""
 
 import json
+import os
 import re
+import ssl
+import subprocess
 from pathlib import Path
 from urllib.parse import parse_qs
 
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-
 from lake import http, until
 from proxy import CATALOG, STORE, error, intercept, reply
 from readers import KEY, SECRET
@@ -65,6 +67,20 @@ def permanent_errors(lake):
     lake.check("healthy")
     lake.copy(configs, code=1)
     lake.start(configs | {"iceberg.topics": "denied|local"}).finish(1)
+
+
+def https(lake):
+    command = "openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=catalog"
+    extensions = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+    subprocess.run(f"{command} {extensions}".split(), check=True)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain("cert.pem", "key.pem")
+    configs = intercept(lake, lambda request: request.forward(), CATALOG, tls=tls)
+    lake.numbers("orders", 3)
+    assert "certificate" in lake.copy(configs, code=1)
+    os.environ["SSL_CERT_FILE"] = str(Path("cert.pem").resolve())
+    lake.copy(configs)
+    lake.check()
 
 
 def oauth(lake):

@@ -13,7 +13,6 @@ from pathlib import Path
 
 import fastavro
 from confluent_kafka import Producer
-
 from readers import Readers
 
 OTTLA = os.environ["OTTLA_BIN"]

@@ -57,7 +57,7 @@ class Request(BaseHTTPRequestHandler):
     do_GET = do_PUT = do_POST = do_DELETE = serve
 
 
-def intercept(lake, react, *configs):
+def intercept(lake, react, *configs, tls=None):
     """Returns configs that lead through `react`, which returns a response, or None to disconnect."""
     overrides = {}
     for name in lake.config.keys() & configs:
@@ -67,6 +67,10 @@ def intercept(lake, react, *configs):
             react,
             name,
         )
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        overrides[name] = f"http://127.0.0.1:{server.server_port}"
+        overrides[name] = (
+            f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}"
+        )
     return overrides

@@ -16,7 +16,6 @@ from google.protobuf import (
     message_factory,
 )
 from grpc_tools import protoc
-
 from lake import BOOTSTRAP, REGISTRY, TIMEOUT, avro, http, prefix, record, register
 
 MOMENT = datetime(2024, 2, 29, 23, 59, 58, 123000, UTC)

@@ -35,6 +35,7 @@ pub const TESTS: &[Named] = &[
     ("lagging_registry", || run(Ottla, "faults.lagging_registry directory")),
     ("store_without_conditions", || run(Ottla, "access.store_without_conditions bucket")),
     ("permanent_errors", || run(Ottla, "access.permanent_errors rest")),
+    ("https", || run(Ottla, "access.https rest")),
     ("oauth", || run(Ottla, "access.oauth rest")),
     ("signatures", || run(Ottla, "access.signatures rest")),
     ("backfill_memory", || run(Ottla, "memory.backfill directory")),
