@@ -20,7 +20,7 @@ const DIFFERENT: &[(&str, &str, &str)] = &[
 ];
 
 /// What is no setting of Apache Kafka's clients.
-const OWN: &[&str] = &["partitioner"];
+const OWN: &[&str] = &["partitioner", "fetch.include.delayed"];
 
 struct Captured<'a> {
     client: &'a str,

@@ -244,9 +244,15 @@ fn without_acknowledgements_records_find_a_new_leader() {
     block_on(admin.create_topic(&topic)).unwrap();
     let producer = Producer::new(&config.with("acks", 0).unwrap()).unwrap();
     let partition = TopicPartition::new("t", 0);
-    let end = || {
+    let created = Instant::now();
+    let end = || loop {
         let ends = block_on(admin.list_offsets(std::slice::from_ref(&partition), OffsetSpec::Latest));
-        ends[&partition].clone().unwrap().unwrap().offset
+        // The broker that the client asks may not know the topic yet.
+        let is_unknown =
+            ends[&partition].as_ref().is_err_and(|it| it.code() == Some(ErrorCode::UnknownTopicOrPartition));
+        if !is_unknown || created.elapsed() > Duration::from_secs(60) {
+            break ends[&partition].clone().unwrap().unwrap().offset;
+        }
     };
     let send_until_one_arrives = || {
         let (begun, before) = (Instant::now(), end());

@@ -157,8 +157,8 @@ impl SourceGroups<'_> {
         unlisted.into_inner()
     }
 
-    /// Returns the configs that are set for a group in the source, and have another value here. They cause only a note, so
-    /// the mirror's user needs no right to read them.
+    /// Returns the configs that are set for a group in the source, and have another value here. They cause only a note,
+    /// so the mirror's user needs no right to read them.
     async fn missing_configs(&self, id: &str) -> Vec<String> {
         let resource = Resource { kind: ConfigResourceType::Group, name: id.to_owned() };
         let both = try_join(self.admin.describe_configs(&resource), self.local.describe_configs(&resource));

@@ -18,7 +18,8 @@ impl RedeliveryBackoff {
         self.first_ms.min(self.pause_ms_max) > 0
     }
 
-    /// Returns the pause after the `failures`th failed delivery. It has no jitter, which would split the window's spans.
+    /// Returns the pause after the `failures`th failed delivery. It has no jitter, which would split the window's
+    /// spans.
     pub fn pause_ms(&self, failures: i16) -> i64 {
         let factor = self.multiplier.max(1.0).powi(i32::from(failures) - 1);
         ((self.first_ms as f64 * factor).round() as i64).min(self.pause_ms_max)

@@ -1,4 +1,5 @@
-//! `GET /topics/{topic}/partitions/{partition}/records`. It reads committed records that are due, and keeps no position.
+//! `GET /topics/{topic}/partitions/{partition}/records`. It reads committed records that are due, and keeps no
+//! position.
 //!
 //! At the end of the log, a fetch polls the last stable offset. It thus holds no place, connection or batch until there
 //! are records to read.

@@ -206,14 +206,13 @@ fn share_group_that_moves_first_keeps_its_dead_letters_and_stop_names_its_missin
     let (source, site) = (broker(), Site::start());
     let (from, to) = (&source.bootstrap_servers(), &site.at);
     mirrored(from, &site, (1, 0));
-    prints(from, "topics create dlq.t -p 1");
+    prints(from, "topics create dlq.t -p 1 --config errors.deadletterqueue.group.enable=true");
     block_on(admin(from).alter_share_offsets("workers", &[(TopicPartition::new("t", 0), Offset(0))].into()))
         .unwrap();
     let dead_letters = "configs set group workers errors.deadletterqueue.topic.name=dlq.t";
     prints(from, &format!("{dead_letters} share.isolation.level=read_committed"));
     prints(to, "mirrors start m dlq.t");
     sync(&site);
-    prints(to, "topics set dlq.t errors.deadletterqueue.group.enable=true");
     prints(to, dead_letters);
     prints(to, "consume t --share --group workers --ack reject -n 1");
     remarks(to, "mirrors stop m --yes", 0, "has in the source: share.isolation.level=read_committed\n");

@@ -1,6 +1,7 @@
 //! A rolling upgrade from the last release to the binary under test, and a rolling downgrade, under the soak's
 //! [`workloads`] and [`features`] with their checks. Three nodes have a tier, a backup, schemas and fsync topics, and
-//! three more mirror them. No feature is in use that the last release lacks, except for the journal of the fsync topics.
+//! three more mirror them. No feature is in use that the last release lacks, except for the journal of the fsync
+//! topics.
 //!
 //! The last release formats the nodes. The active controller restarts last in both directions, so a controller of each
 //! version runs with brokers of the other. Every workload must advance in every partition after each restart. After
@@ -125,7 +126,8 @@ fn await_progress(sites: &mut [Site], run: &Run) -> Result<()> {
     sites.iter_mut().try_for_each(Site::await_in_sync)
 }
 
-/// Checks that a binary finds the tiered records, the schemas and the groups' offsets in the backup of a stopped cluster.
+/// Checks that a binary finds the tiered records, the schemas and the groups' offsets in the backup of a stopped
+/// cluster.
 fn check_backup(site: &Site, binary: &Path) -> Result<()> {
     let mut command = process::bound(&binary.to_string_lossy());
     command.args(["restore", "--from", &format!("s3://{BUCKET}/{}", site.name), "--dry-run"]);

@@ -48,8 +48,8 @@ impl ShareLeader {
 
     /// Returns the waiting records of a share-partition that this broker leads, if it knows them.
     ///
-    /// For a group without a session here, it reads the stored state, because the offsets may have been reset. That does
-    /// not show scheduled records.
+    /// For a group without a session here, it reads the stored state, because the offsets may have been reset. That
+    /// does not show scheduled records.
     pub async fn waiting(&self, share_key: &ShareKey, deadline: Instant) -> Option<Waiting> {
         let (group_id, key) = share_key;
         let loaded =
