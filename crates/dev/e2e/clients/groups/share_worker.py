@@ -26,14 +26,20 @@ def poll(name, timeout_ms):
         if record.error():
             raise KafkaException(record.error())
     polled[name] = records
-    return [f"{r.partition()}:{r.offset()}:{r.delivery_count()}:{r.value().decode()}" for r in records]
+    return [
+        f"{r.partition()}:{r.offset()}:{r.delivery_count()}:{r.value().decode()}"
+        for r in records
+    ]
 
 
 def acknowledge(name, *types):
     for record, kind in zip(polled[name], types, strict=True):
         consumers[name].acknowledge(record, AcknowledgeType[kind])
     results = consumers[name].commit_sync().items()
-    return [f"{of.partition}:{error.args[0].name() if error else 'ok'}" for of, error in results]
+    return [
+        f"{of.partition}:{error.args[0].name() if error else 'ok'}"
+        for of, error in results
+    ]
 
 
 def close(name):
@@ -41,7 +47,12 @@ def close(name):
     return []
 
 
-COMMANDS = {"subscribe": subscribe, "poll": poll, "acknowledge": acknowledge, "close": close}
+COMMANDS = {
+    "subscribe": subscribe,
+    "poll": poll,
+    "acknowledge": acknowledge,
+    "close": close,
+}
 
 for line in sys.stdin:
     command, *arguments = line.split()
