@@ -241,7 +241,7 @@ enum Pushed {
 impl PendingProduce<'_> {
     /// Checks that the sender may write to a topic, before anything can reveal whether it exists.
     fn authorize(&self, topic: &TopicProduceData) -> Result<(), ErrorCode> {
-        // The leader of a share-partition needs no right if it also leads the dead-letter topic.
+        // A broker's dead letters need no WRITE, whether it appends them itself or sends them to this leader.
         if schemas::is_dead_letter(self.broker, &self.context)
             && takes_dead_letters(&self.broker.context, topic.topic_id)
             && self.context.api_version >= TOPIC_ID_VERSION
