@@ -2,14 +2,16 @@
 //!
 //! A note never changes the status. It ends with its remedy, which is a command where one exists.
 
+mod dead_letters;
 mod delays;
 mod mirrors;
+mod remote_replication;
 mod voters;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join3, join5};
 use ottla_client::admin::{ConfigResourceType, LogDir, VoterEndpoint};
 use ottla_client::{Admin, CallOptions, Client, Peers, Target};
 use ottla_model::NodeId;
@@ -79,10 +81,14 @@ async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<St
         Quorum::Active(view) => {
             let up: Vec<_> =
                 health.metadata.brokers.keys().copied().filter(|id| is_up(health, *id)).collect();
-            let of_mirrors = mirrors::notes(admin.client(), &up, timeout);
-            let of_delays = delays::notes(admin.client(), &health.metadata, &up, timeout);
-            let (details, of_mirrors, of_delays) =
-                join3(Details::fetch(admin, health, timeout), of_mirrors, of_delays).await;
+            let (details, of_mirrors, of_delays, of_dead_letters, of_uploads) = join5(
+                Details::fetch(admin, health, timeout),
+                mirrors::notes(admin.client(), &up, timeout),
+                delays::notes(admin.client(), &health.metadata, &up, timeout),
+                dead_letters::notes(admin.client(), &up, timeout),
+                remote_replication::note(admin.client(), &up, timeout),
+            )
+            .await;
             let mut notes = voters::notes(health, view, |id| Some(&details.configs.get(&id)?.values));
             notes.extend(displaced_leaders(health));
             notes.extend(details.reassignments());
@@ -90,7 +96,7 @@ async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<St
                 notes.extend(directories.iter().filter_map(|directory| log_directory(*id, directory)));
             }
             notes.extend(details.unused_brokers(health));
-            notes.extend(of_mirrors.into_iter().chain(of_delays));
+            notes.extend(of_mirrors.into_iter().chain(of_delays).chain(of_dead_letters).chain(of_uploads));
             notes.extend(details.unchecked());
             notes
         }

@@ -7,7 +7,7 @@ use ottla_admin::quorum::QuorumView;
 use ottla_admin::{configs, health_notes, reassign};
 use ottla_client::admin::{ConfigResourceType, ElectionType, NewTopic, ReplicationFactorChange, Resource};
 use ottla_client::blocking::block_on;
-use ottla_client::{Admin, ClientConfig, Error};
+use ottla_client::{Admin, ClientConfig, Error, Producer, Record};
 use ottla_model::{NodeId, TopicPartition};
 use ottla_protocol::ApiKey;
 use ottla_testing::{Fault, TestBroker, TestCluster};
@@ -83,6 +83,64 @@ fn unfinished_work_on_brokers_and_partitions_is_noted_until_it_is_done() {
         cluster.broker(2).stop().await;
         assign(1, [1, 2]).await;
         expect(&admin, Status::Degraded, &["reassignment of 1 partition", "cordoned"]).await;
+    });
+}
+
+#[test]
+fn dead_letter_topic_is_noted_until_it_can_take_records() {
+    block_on(async {
+        let broker = TestBroker::start().await;
+        let admin = Admin::new(&ClientConfig::new(&broker.bootstrap_servers())).unwrap();
+        let set = async |kind, name: &str, config: &str, value: &str| {
+            let change = (format!("errors.deadletterqueue.{config}"), value.into());
+            configs::alter(&admin, &Resource { kind, name: name.into() }, &[change], &[]).await.unwrap();
+        };
+        for (topic, note) in [
+            ("dlq.a\nb", "group g would be lost, because topic dlq.a\\nb has an invalid name"),
+            ("failed", "topic failed lacks the prefix \"dlq.\""),
+            ("dlq.t", "`ottla topics create dlq.t --config"),
+        ] {
+            set(ConfigResourceType::Group, "g", "topic.name", topic).await;
+            expect(&admin, Status::Healthy, &[note]).await;
+        }
+        set(ConfigResourceType::Broker, "", "auto.create.topics.enable", "true").await;
+        expect(&admin, Status::Healthy, &[]).await;
+
+        admin.create_topic(&NewTopic { name: "dlq.t".into(), ..Default::default() }).await.unwrap();
+        set(ConfigResourceType::Group, "h", "topic.name", "dlq.t").await;
+        let note = "group g and 1 other group would be lost, because topic dlq.t does not accept them";
+        expect(&admin, Status::Healthy, &[note]).await;
+        set(ConfigResourceType::Topic, "dlq.t", "group.enable", "true").await;
+        expect(&admin, Status::Healthy, &[]).await;
+    });
+}
+
+#[test]
+fn remote_replication_is_noted_while_its_uploads_fail() {
+    block_on(async {
+        let store = tempfile::tempdir().unwrap();
+        let obstacle = store.path().join("_wal");
+        std::fs::write(&obstacle, "").unwrap();
+        let cluster = TestCluster::of(3, |id, broker| {
+            broker
+                .property("broker.rack", id)
+                .property("remote.storage.url", format!("file://{}", store.path().display()))
+                .property("remote.replication.interval.ms", 10)
+                .property("remote.replication.object.min.bytes", 1)
+        })
+        .await;
+        let config = ClientConfig::new(&cluster.bootstrap_servers());
+        let (admin, producer) = (Admin::new(&config).unwrap(), Producer::new(&config).unwrap());
+        let configs = [("remote.replication.enable".into(), "true".into())].into();
+        let topic =
+            NewTopic { name: "t".into(), assignments: vec![vec![1, 2, 3]], configs, ..Default::default() };
+        admin.create_topic(&topic).await.unwrap();
+        for _ in 0..3 {
+            producer.send(Record::to("t").value("value")).await.unwrap().await.unwrap();
+        }
+        expect(&admin, Status::Healthy, &["sends all records of broker 1 directly"]).await;
+        std::fs::remove_file(obstacle).unwrap();
+        expect(&admin, Status::Healthy, &[]).await;
     });
 }
 

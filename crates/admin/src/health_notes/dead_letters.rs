@@ -1,0 +1,97 @@
+//! The notes about share groups whose dead letters would be lost, because their topic cannot take any.
+//!
+//! A broker accepts such configs, as Apache Kafka does: the topic may be created later. A group or a topic whose configs
+//! this principal may not read is not reported.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_client::admin::ConfigResourceType::{self, Broker, Group, Topic};
+use ottla_client::{Client, Result, Target};
+use ottla_model::{ErrorCode, NodeId};
+use ottla_protocol::api::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResult,
+};
+use ottla_protocol::api::list_config_resources::ListConfigResourcesRequest;
+
+use crate::units::plural;
+
+const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
+const TOPIC_ENABLE: &str = "errors.deadletterqueue.group.enable";
+const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
+
+/// Returns a note for each such topic, according to the first broker of `up`.
+pub(super) async fn notes(client: &Client, up: &[NodeId], timeout: Duration) -> Vec<String> {
+    let Some(broker) = up.first() else { return Vec::new() };
+    client.within(timeout, "checking dead-letter topics", check(client, *broker)).await.unwrap_or_default()
+}
+
+async fn check(client: &Client, broker: NodeId) -> Result<Vec<String>> {
+    let request = ListConfigResourcesRequest { resource_types: vec![Group as i8] };
+    let configured = client.call(Target::Node(broker), request).await?.config_resources;
+    let names = Vec::from_iter(configured.iter().map(|it| it.resource_name.as_str()));
+    let groups = describe(client, broker, Group, &names, &[TOPIC_NAME]).await?;
+    let mut users = BTreeMap::<&str, BTreeSet<&str>>::new();
+    for group in &groups {
+        if let Some(topic) = value(group, TOPIC_NAME).filter(|name| !name.is_empty()) {
+            users.entry(topic).or_default().insert(&group.resource_name);
+        }
+    }
+    if users.is_empty() {
+        return Ok(Vec::new());
+    }
+    let rules = describe(client, broker, Broker, &[&broker.to_string()], &[PREFIX, AUTO_CREATE]).await?;
+    let (rules, names) =
+        (rules.into_iter().next().unwrap_or_default(), Vec::from_iter(users.keys().copied()));
+    let topics = describe(client, broker, Topic, &names, &[TOPIC_ENABLE]).await?;
+    let notes = topics.iter().filter_map(|topic| {
+        let (problem, groups) = (problem(topic, &rules)?, users.get(topic.resource_name.as_str())?);
+        let (name, first) = (topic.resource_name.escape_debug(), groups.first()?.escape_debug());
+        let groups = match groups.len() - 1 {
+            0 => first.to_string(),
+            others => format!("{first} and {}", plural(others, "other group")),
+        };
+        Some(format!("the dead letters of group {groups} would be lost, because topic {name} {problem}"))
+    });
+    Ok(notes.collect())
+}
+
+/// Returns why a topic takes no dead letters from a broker with the configs `rules`, and the remedy.
+fn problem(topic: &DescribeConfigsResult, rules: &DescribeConfigsResult) -> Option<String> {
+    let (name, error) = (topic.resource_name.as_str(), ErrorCode::from_wire(topic.error_code));
+    if error == ErrorCode::InvalidTopicException {
+        Some(format!("has an invalid name; correct {TOPIC_NAME}"))
+    } else if let Some(prefix) = value(rules, PREFIX).filter(|prefix| !name.starts_with(prefix)) {
+        Some(format!("lacks the prefix {prefix:?}; correct {TOPIC_NAME}"))
+    } else if error == ErrorCode::UnknownTopicOrPartition {
+        (value(rules, AUTO_CREATE)? == "false")
+            .then(|| format!("does not exist; run `ottla topics create {name} --config {TOPIC_ENABLE}=true`"))
+    } else {
+        (value(topic, TOPIC_ENABLE)? == "false")
+            .then(|| format!("does not accept them; run `ottla topics set {name} {TOPIC_ENABLE}=true`"))
+    }
+}
+
+async fn describe(
+    client: &Client,
+    broker: NodeId,
+    kind: ConfigResourceType,
+    names: &[&str],
+    keys: &[&str],
+) -> Result<Vec<DescribeConfigsResult>> {
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let resources = names.iter().map(|name| DescribeConfigsResource {
+        resource_type: kind as i8,
+        resource_name: (*name).into(),
+        configuration_keys: Some(keys.iter().map(|key| (*key).into()).collect()),
+    });
+    let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+    Ok(client.call(Target::Node(broker), request).await?.results)
+}
+
+fn value<'a>(described: &'a DescribeConfigsResult, name: &str) -> Option<&'a str> {
+    described.configs.iter().find(|it| it.name.as_str() == name)?.value.as_deref()
+}
