@@ -86,6 +86,8 @@ struct View {
     /// It stays the same allocation while only barriers are appended.
     catalog: Arc<Catalog>,
     exists: bool,
+    /// Whether the topic has records, but none that a registry has written.
+    is_foreign: bool,
     barrier: Option<Barrier>,
 }
 

@@ -25,6 +25,8 @@ use crate::error::{ApiError, STORE_FAILED};
 
 /// The config that a mirror topic has.
 const MIRROR_NAME: &str = "mirror.name";
+/// The member that every key of a registry has.
+const KEY_TYPE: &[u8] = br#""keytype""#;
 /// The longest wait of one poll, after which the position is checked.
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 /// The most bytes to which a batch is decompressed.
@@ -71,6 +73,8 @@ struct State {
     catalog: Arc<Catalog>,
     barrier: Option<Barrier>,
     unreadable: usize,
+    /// Whether any record has a registry's key, even if it is unreadable.
+    has_own_records: bool,
 }
 
 impl Reader {
@@ -92,6 +96,7 @@ impl Reader {
                         return Ok(View {
                             catalog: Arc::new(Catalog::new(config.level)),
                             exists: false,
+                            is_foreign: false,
                             barrier: None,
                         });
                     };
@@ -107,8 +112,14 @@ impl Reader {
             let is_replaced = metadata.topic(&config.name).is_none_or(|it| it.id != current.topic_id);
             match result {
                 Ok(()) if !is_replaced => {
-                    let State { catalog, barrier, .. } = &current.state;
-                    return Ok(View { catalog: catalog.clone(), exists: true, barrier: *barrier });
+                    let State { catalog, barrier, unreadable, has_own_records } = &current.state;
+                    let is_foreign = *unreadable > 0 && !has_own_records;
+                    return Ok(View {
+                        catalog: catalog.clone(),
+                        exists: true,
+                        is_foreign,
+                        barrier: *barrier,
+                    });
                 }
                 Err(error @ Error::TimedOut { .. }) if !is_replaced => return Err(failed(error)),
                 result => {
@@ -224,6 +235,8 @@ impl State {
                     warn!("skipping the record at offset {offset} of {topic}: {}", reason.escape_debug());
                 }
             }
+            self.has_own_records =
+                self.has_own_records || key.windows(KEY_TYPE.len()).any(|it| it == KEY_TYPE);
         }
         let mut watched = watched.lock();
         watched.is_found |= watched.batch == Some(batch.producer());

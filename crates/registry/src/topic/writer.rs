@@ -129,12 +129,19 @@ impl SchemaTopic {
         ))
     }
 
-    /// Creates the topic, or checks that it still keeps its records.
+    /// Creates the topic, or checks that it is a registry's and still keeps its records.
     async fn prepare_topic(&self, admin: &Admin, view: &View, writer: &mut Writer) -> Result<(), ApiError> {
+        let (name, client) = (&self.0.config.name, admin.client());
+        if view.is_foreign {
+            let message = format!(
+                "The topic {name} has only records that no schema registry has written, so it belongs to another \
+                 application. Configure another topic for the registry"
+            );
+            return Err(ApiError::new(STORE_FAILED, message));
+        }
         if view.exists && writer.layout_checked.is_some_and(|at| at.elapsed() < LAYOUT_CHECKED_FOR) {
             return Ok(());
         }
-        let (name, client) = (&self.0.config.name, admin.client());
         let failed = |action, error| ApiError::of_client(format_args!("{action} the topic {name}"), &error);
         if !view.exists {
             self.create(admin).await.map_err(|error| failed("create", error))?;

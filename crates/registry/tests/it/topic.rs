@@ -65,6 +65,21 @@ async fn topic_that_could_lose_or_reorder_schemas_is_not_served() {
 }
 
 #[tokio::test]
+async fn topic_of_another_application_is_not_written() {
+    let broker = TestBroker::start().await;
+    create(&broker, 1, "compact").await;
+    let (producer, api) = (Producer::new(&client_config(&broker)).unwrap(), start(&broker));
+    let send = async |key: &str| producer.send(Record::to("_schemas").key(key).value("{}")).await?.await;
+    for key in ["customer-1", r#"{"id":2}"#] {
+        send(key).await.unwrap();
+    }
+    assert!(api.fails(50001, "POST /subjects/s/versions", schema("x")).await.contains("another application"));
+    assert_eq!(end_offset(&broker).await, 2);
+    send(r#"{"keytype":"NOOP","magic":0}"#).await.unwrap();
+    assert_eq!(api.register("s", schema("x")).await, 1);
+}
+
+#[tokio::test]
 async fn nothing_is_served_or_decided_before_the_topic_is_loaded() {
     let broker = TestBroker::start().await;
     create(&broker, 1, "compact").await;
