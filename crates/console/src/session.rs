@@ -4,7 +4,7 @@
 //! A browser has a random id in a cookie. Its HMAC is the CSRF token and the key in this table, so a visitor who has
 //! not logged in occupies no memory. Ending a session closes its client, which also ends its streams and its sampling.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
@@ -30,6 +30,8 @@ use crate::load::Load;
 
 /// The time for which a changed password or a deleted user can still read.
 const VERIFIED_FOR: Duration = Duration::from_secs(30);
+/// The number of a session's latest submissions whose repetition is detected.
+const SUBMISSIONS_MAX: usize = 1000;
 
 type Table = Mutex<HashMap<String, Arc<Session>>>;
 
@@ -48,6 +50,7 @@ pub struct Session {
     started: Instant,
     used: Mutex<Instant>,
     verified: Mutex<Instant>,
+    submissions: Mutex<VecDeque<u64>>,
 }
 
 impl Session {
@@ -73,7 +76,19 @@ impl Session {
             started: now,
             used: Mutex::new(now),
             verified: Mutex::new(now),
+            submissions: Mutex::default(),
         })
+    }
+
+    /// Records the submission of the form with this random id, and returns whether it is the first.
+    pub fn record_submission(&self, id: u64) -> bool {
+        let mut submissions = self.submissions.lock();
+        let is_first = !submissions.contains(&id);
+        if is_first {
+            submissions.truncate(SUBMISSIONS_MAX - 1);
+            submissions.push_front(id);
+        }
+        is_first
     }
 
     /// Returns how long to wait for figures that a page can do without.

@@ -169,12 +169,20 @@ pub async fn copy(visit: &Visit) -> Outcome {
             return Form::review(visit, "Copy records", topic.url(""))
                 .hidden("cursor", format_cursor(&found.start))
                 .hidden("basis", basis)
+                .hidden("review", u64::from_le_bytes(ottla_login::random_bytes()))
                 .hidden("count", found.records.len())
                 .text("Consumers of the target topic will receive these records. Produced records cannot be taken back.")
                 .fact("Records", Cell::count(found.records.len() as i64))
                 .fact("From", Cell::code(&topic.name))
                 .fact("To", Cell::code(&target.name))
                 .confirm_on(page, None);
+        }
+        if params
+            .number("review", "The review's id")?
+            .is_some_and(|id| !visit.session().record_submission(id))
+        {
+            let message = "It was not repeated. Check the target topic before you copy these records again.";
+            return Err(Failure::new(StatusCode::CONFLICT, "This copy was already submitted", message));
         }
         send(visit, &found, &target).await?;
         Reply::done(target.url(""), format!("Copied {count} from {}.", topic.name))

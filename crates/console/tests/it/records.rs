@@ -279,6 +279,7 @@ async fn copy_sends_the_reviewed_records_to_an_existing_topic() {
     let review = browser.fill("/topics/t/copy", &fields("small")).await;
     world.send(Record::to("t").partition(2).value("fizz, too late")).await;
     browser.submit(&review, &[]).await.shows(200, "Copied 2 records from t.");
+    browser.submit(&review, &[]).await.shows(409, "This copy was already submitted");
     let copied = browser.get("/topics/small/export?file=jsonl").await.html;
     let lines = copied.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let copied: Vec<_> =
