@@ -340,6 +340,10 @@ fn run_case(session: &mut Session, series: &Series<'_>, case: &str, request: &Va
             session.await_listeners()?;
         } else if sample.key.is_served_on(Listener::Controller) {
             session.await_metadata()?;
+        } else if sample.key == ApiKey::JoinGroup && session.node.implementation() == Implementation::Apache {
+            // Kafka responds before it has committed the removal of an empty group. A stable fetch waits for that.
+            let fetch = json!({"Groups": [{"GroupId": "{group}", "Topics": []}], "RequireStable": true});
+            session.send(ApiKey::OffsetFetch, &fetch).context("wait for the coordinator")?;
         }
         fixtures::await_markers(session)?;
         let mut state = session.send(effect.key, &effect.request).context("read the effect")?;
