@@ -40,7 +40,8 @@ use crate::negotiation;
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 use ottla_runtime::clock;
 
-/// How long a throttled partition waits before the quota is checked again.
+/// The interval at which the quota is checked again. All throttled partitions wait until the same multiple of it, or
+/// the one that is due first could take the whole quota every time.
 const THROTTLED_MS: i64 = 100;
 
 /// The initial backoff after a failure. It doubles with each further failure, up to `replica.fetch.backoff.ms`.
@@ -171,7 +172,7 @@ impl Fetcher {
         let exceeded = self.any_throttled && self.quotas.is_exceeded(broker, Side::Follower, now);
         FetchLimits {
             partition_bytes_max: broker.config.replication.fetch_bytes_max,
-            throttled_until: exceeded.then(|| now + THROTTLED_MS),
+            throttled_until: exceeded.then(|| now + (THROTTLED_MS - now.0.rem_euclid(THROTTLED_MS))),
             node_id: broker.node_id,
         }
     }
