@@ -1,7 +1,7 @@
 //! The notes about share groups whose dead letters would be lost, because their topic cannot take any.
 //!
-//! A broker accepts such configs, as Apache Kafka does: the topic may be created later. A group or a topic whose configs
-//! this principal may not read is not reported.
+//! A broker accepts such configs, as Apache Kafka does: the topic may be created later. A group or a topic whose
+//! configs this principal may not read is not reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
