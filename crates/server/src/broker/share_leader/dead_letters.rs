@@ -106,7 +106,15 @@ impl DeadLetterWriter {
     }
 
     /// Returns when the dead letters are replicated, or cannot be written at all.
-    pub async fn write(&self, group: &Group, source: &PartitionHandle, letters: &[DeadLetters]) {
+    ///
+    /// Does not retry once `is_loaded` is false, because the share-partition's successor writes the same letters.
+    pub async fn write(
+        &self,
+        group: &Group,
+        source: &PartitionHandle,
+        letters: &[DeadLetters],
+        is_loaded: impl Fn() -> bool,
+    ) {
         let mut unwritten = VecDeque::new();
         for DeadLetters { offsets, delivery_count, cause } in letters {
             unwritten
@@ -137,6 +145,9 @@ impl DeadLetterWriter {
                         );
                     }
                     sleep(pause).await;
+                    if !is_loaded() {
+                        return;
+                    }
                     continue;
                 }
                 Err(reason) => {

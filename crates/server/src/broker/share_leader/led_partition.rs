@@ -395,7 +395,9 @@ impl LedPartition {
         source: Arc<PartitionHandle>,
         letters: Vec<DeadLetters>,
     ) -> Vec<DeadLetters> {
-        self.services.dead_letters.write(&self.group, &source, &letters).await;
+        // A failed update closes the share-partition for good, so unwritten letters are not reported as written.
+        let is_loaded = || self.update(|_, _| ()).is_ok();
+        self.services.dead_letters.write(&self.group, &source, &letters, is_loaded).await;
         letters
     }
 }
