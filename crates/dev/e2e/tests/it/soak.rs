@@ -148,8 +148,8 @@ impl Soak {
         workloads::drain(&mut self.sites[SOURCE].cluster, &self.run).context("after the last minute")?;
         eprintln!("{}", self.run.progress().summary());
         if let ([source, destination], Some(store)) = (&mut self.sites[..], &self.store) {
-            features::check(source, destination, store, &self.run).context("after the last minute")?;
             lake::check(source, store, &self.run)?;
+            features::check(source, destination, store, &self.run).context("after the last minute")?;
             if self.minutes >= 2 {
                 source.check_work(&[Work::BytesDirectInOutage, Work::Repairs])?;
             }

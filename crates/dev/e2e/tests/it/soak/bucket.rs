@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -27,13 +27,15 @@ use crate::tiering::Bucket;
 
 /// A backup keeps 16 images, and a few objects of each broker. More would be a leak.
 const BACKUP_OBJECTS: RangeInclusive<usize> = 4..=40;
+/// After repeated outages, remote replication pauses for up to 32 s, and then uploads the objects of a trial for 64 s.
+const STORE_TRIAL_MAX: Duration = Duration::from_secs(32 + 64);
 
 /// Waits until the bucket has no other objects than those that these clusters need.
 pub fn check(store: &ObjectStore, sites: &[&Site]) -> Result<()> {
     let bucket = Bucket::open(&store.properties("soak"))?;
     let expired_ms = (SystemTime::now() - RETENTION).duration_since(UNIX_EPOCH)?.as_millis() as i64;
     let mut tiers = sites.iter().map(|site| Tier::open(site)).collect::<Result<Vec<_>>>()?;
-    let count = eventually_within(TIMEOUT, || {
+    let count = eventually_within(STORE_TRIAL_MAX + TIMEOUT, || {
         let mut needed = BTreeSet::new();
         let mut found: BTreeSet<_> = bucket.keys("")?.into_iter().collect();
         found.retain(|key| !key.starts_with(lake::PREFIX));
