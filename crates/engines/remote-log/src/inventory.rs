@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use ottla_model::Offset;
 use ottla_store::{Store, StoreError, StoreErrorKind};
 use ottla_tier::{Manifest, ObjectKeys, PartitionId, RemoteSegment, SegmentObject};
 
@@ -34,14 +35,28 @@ impl RemoteStorage {
     /// offsets.
     pub async fn inventory(
         &self,
-        (topic, partition): (&str, PartitionId),
+        partition: (&str, PartitionId),
         known: &[Arc<RemoteSegment>],
         count_max: usize,
     ) -> Result<Inventory, StoreError> {
+        self.inventory_up_to(partition, known, count_max, Offset::MAX).await
+    }
+
+    /// As [`Self::inventory`], without the segments that begin after `offset`.
+    pub async fn inventory_up_to(
+        &self,
+        (topic, partition): (&str, PartitionId),
+        known: &[Arc<RemoteSegment>],
+        count_max: usize,
+        offset: Offset,
+    ) -> Result<Inventory, StoreError> {
         let objects: BTreeMap<_, _> = self.objects(topic, partition).await?.into_iter().collect();
         let known: BTreeSet<_> = known.iter().map(|it| self.keys(it).of(SegmentObject::Manifest)).collect();
-        let is_wanted =
-            |key: &&String| key.ends_with(SegmentObject::Manifest.suffix()) && !known.contains(*key);
+        let is_wanted = |key: &&String| {
+            key.ends_with(SegmentObject::Manifest.suffix())
+                && !known.contains(*key)
+                && ObjectKeys::base_offset(key) <= Some(offset)
+        };
         let reads: Vec<_> = objects
             .keys()
             .rev()

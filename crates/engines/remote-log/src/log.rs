@@ -150,6 +150,31 @@ impl RemoteLog {
         self.outcome(plan.map(|plan| plan.to_bytes().expect("the plan is in memory")))
     }
 
+    /// Returns the headers of the batches with `offset` in the local log and in `segment`, which `tier` need not have.
+    /// The result is `None` if either has no such batch, or a legacy format. It waits while the store is unavailable.
+    pub async fn local_and_stored_header(
+        &self,
+        tier: &Arc<Tier>,
+        segment: &Arc<RemoteSegment>,
+        offset: Offset,
+    ) -> Result<Option<(BatchHeader, BatchHeader)>, ReadError> {
+        let segment_at =
+            |it| segment.contains(it).then(|| (tier.clone(), segment.clone())).ok_or(Miss::Local(it));
+        let block = loop {
+            let changed = self.loads.storage.changed.notified();
+            match self.outcome(self.find_in(offset, segment_at))? {
+                RemoteRead::Ready(found) => break found.block,
+                RemoteRead::Pending => _ = timeout(RECHECK, changed).await,
+                RemoteRead::Local(_) => return Ok(None),
+            }
+        };
+        let local = loops::run_long_here(|| self.local.read_bytes(offset, self.local.log_end_offset(), 1))?;
+        let header = |bytes: &[u8]| {
+            BatchHeader::parse(bytes).ok().filter(|it| magic(bytes) >= 2 && it.base_offset <= offset)
+        };
+        Ok(header(&local).zip(header(block.bytes_of(block.batches_from(offset)))))
+    }
+
     /// As [`LogView::read_run`].
     pub fn read_run(
         &self,

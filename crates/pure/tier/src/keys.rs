@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use ottla_protocol::Decoder;
 
+use ottla_model::Offset;
+
 use crate::segment::{PartitionId, RemoteSegment};
 
 const PREFIX_TAG: u32 = 1;
@@ -31,6 +33,12 @@ impl SegmentObject {
 pub struct ObjectKeys(String);
 
 impl ObjectKeys {
+    /// Returns the base offset in the key of a segment's object.
+    pub fn base_offset(key: &str) -> Option<Offset> {
+        let (_, name) = key.rsplit_once('/')?;
+        name.split_once('-')?.0.parse().ok().map(Offset)
+    }
+
     /// Returns the keys below `prefix`, unless the segment's custom metadata says where the plug-in has stored it.
     pub fn new(prefix: &str, segment: &RemoteSegment) -> Self {
         let RemoteSegment { topic, partition, start, id, custom_metadata, .. } = segment;

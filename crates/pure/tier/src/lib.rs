@@ -24,7 +24,7 @@ pub use copy::CopyLag;
 pub use expiry::{Facts, Garbage, Retention, StartReason};
 pub use keys::{ObjectKeys, SegmentObject};
 pub use manifest::{IndexRanges, Manifest, ManifestError};
-pub use rebuild::{RebuildPlan, continuation, overwritten};
+pub use rebuild::{RebuildPlan, continuation, newest_unlisted};
 pub use record::{METADATA_TOPIC, SegmentUpdate, TierRecord, TierRecordError, metadata_partition};
 pub use segment::{EpochStart, PartitionId, RemoteSegment, SegmentState};
 pub use tier::{LocalLog, Tier, complete_epochs};

@@ -79,16 +79,13 @@ pub fn continuation<'a>(
     Some(newest).filter(|it| is_behind && it.end > log.log_start)
 }
 
-/// Returns the newest segment in the store if the catalog does not list it, and a later epoch of `log` has taken some
-/// of its offsets.
-pub fn overwritten<'a>(
+/// Returns the newest segment in the store, if the catalog does not list it and `log` has not deleted its offsets.
+pub fn newest_unlisted<'a>(
     listed: &[Arc<RemoteSegment>],
-    unlisted: impl IntoIterator<Item = &'a Arc<RemoteSegment>>,
+    unlisted: &'a [Arc<RemoteSegment>],
     log: &LocalLog,
 ) -> Option<&'a Arc<RemoteSegment>> {
     let age = |it: &RemoteSegment| (it.last_epoch(), it.end);
-    let newest = unlisted.into_iter().max_by_key(|it| age(it))?;
-    let (_, later_start) = log.epochs.iter().find(|(epoch, _)| *epoch > newest.last_epoch())?;
-    let is_newest = listed.iter().all(|it| age(it) < age(newest));
-    (is_newest && newest.end > log.log_start.max(*later_start)).then_some(newest)
+    let newest = unlisted.iter().max_by_key(|it| age(it))?;
+    (newest.end > log.log_start && listed.iter().all(|it| age(it) < age(newest))).then_some(newest)
 }

@@ -14,6 +14,7 @@ mod claim;
 mod continuation;
 mod copier;
 mod deletion;
+mod divergence;
 mod failures;
 mod log_start;
 mod metadata_topic;

@@ -1,5 +1,7 @@
 //! An operator's slips with a tier or a backup. Each deletes nothing, shows in `cluster health`, and can be undone.
 
+mod rollback;
+
 use std::collections::BTreeMap;
 
 use ottla_backup::{BackupKeys, Heartbeat, Object};

@@ -7,12 +7,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_model::LeaderEpoch;
+use ottla_commit_log::LocalStart;
+use ottla_commit_log::producer_state::{decode_snapshot, encode_snapshot};
+use ottla_model::{LeaderEpoch, Offset};
 use ottla_store::StoreErrorKind;
-use ottla_tier::{ObjectKeys, RemoteSegment, SegmentObject, continuation, overwritten};
+use ottla_tier::{ObjectKeys, RemoteSegment, SegmentObject, continuation, newest_unlisted};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
+use super::divergence::has_diverged;
 use super::metadata_topic::MetadataError;
 use super::shared::{Shared, TierError, partition_id};
 use super::snapshot::Snapshot;
@@ -79,7 +82,8 @@ pub async fn check_unwritten(
 /// Compares a leader's log with the store, because the catalog may be as stale as the log. Returns whether the leader
 /// was behind, and now continues after the tier.
 ///
-/// Errors: [`TierError::EarlierLog`] if it has appended already.
+/// Errors: [`TierError::EarlierLog`] if it has appended already, or if the store has its epoch or a later one. The
+/// cluster's metadata is then stale too.
 pub async fn compare(
     shared: &Shared,
     handle: &PartitionHandle,
@@ -103,19 +107,42 @@ pub async fn compare(
         // A restore leaves segments out on purpose.
         unlisted.retain(|it| it.copied_at > taken_over_at);
     }
+    if unlisted.iter().any(|it| it.last_epoch() >= epoch) {
+        // A successor of this leader lists a segment before it uploads it.
+        shared.metadata.catch_up(id, Instant::now()).await?;
+        unlisted.retain(|it| shared.metadata.state(it).is_none());
+    }
     shared.ownership.confirm().await?;
     let snapshot = Snapshot::take(shared, handle).await?;
     handle.check_leader_epoch(epoch)?;
     remove_replaced(&mut unlisted, handle, &snapshot);
     let (listed, log) = (readable(&snapshot), &snapshot.local.log);
-    let Some(last) = overwritten(&listed, unlisted.iter().filter(|it| it.last_epoch() < epoch), log) else {
-        return Ok(false);
-    };
-    if log.log_end == handle.epoch_start() && continuation([last], log).is_some() {
-        return lead(shared, handle, epoch, Some(last), &snapshot).await.map(|()| true);
+    let Some(last) = newest_unlisted(&listed, &unlisted, log) else { return Ok(false) };
+    let later_epoch = log.epochs.iter().find(|(epoch, _)| *epoch > last.last_epoch());
+    let is_overlapping = last.end > later_epoch.map_or(handle.epoch_start(), |(_, start)| *start);
+    let is_only_behind = last.last_epoch() < epoch
+        && log.log_end == handle.epoch_start()
+        && continuation([last], log).is_some();
+    if is_overlapping && !is_only_behind || has_diverged(shared, handle, &snapshot, last.end).await? {
+        let key = ObjectKeys::new(shared.storage.prefix(), last).of(SegmentObject::Manifest);
+        return Err(TierError::EarlierLog { last: last.end + -1, key });
     }
-    let key = ObjectKeys::new(shared.storage.prefix(), last).of(SegmentObject::Manifest);
-    Err(TierError::EarlierLog { last: last.end + -1, key })
+    if is_overlapping {
+        let mut start = shared.storage.start_after(last, log.log_start).await?;
+        forget_idle_producers(&mut start);
+        lead_from(shared, handle, epoch, Some(start), log.log_end).await?;
+    }
+    Ok(is_overlapping)
+}
+
+/// Keeps only the producers with an open transaction. Stale cluster metadata assigns the ids of the others again, and
+/// the first batches of their new owners would be acknowledged as duplicates.
+fn forget_idle_producers(start: &mut LocalStart) {
+    // The log rejects a damaged snapshot.
+    if let Ok(mut producers) = decode_snapshot(&start.producer_snapshot) {
+        producers.retain(|it| it.current_txn_first_offset >= 0);
+        start.producer_snapshot = encode_snapshot(&producers).into();
+    }
 }
 
 /// Returns whether a mirror writes the log, which copies missing records again.
@@ -156,11 +183,21 @@ async fn lead(
         Some(last) => Some(shared.storage.start_after(last, log.log_start).await?),
         None => None,
     };
-    let log_end = log.log_end;
+    lead_from(shared, handle, epoch, start, log.log_end).await
+}
+
+async fn lead_from(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    epoch: LeaderEpoch,
+    start: Option<LocalStart>,
+    log_end: Offset,
+) -> Result<(), TierError> {
+    let tier_end = start.as_ref().map(|it| it.offset);
     handle.run(move |partition| partition.lead_after_tier(epoch, log_end, start)).await?;
     shared.partitions.wake_pending();
-    if let Some(last) = last {
-        warn!(partition = %handle.name, %log_end, tier_end = %last.end,
+    if let Some(tier_end) = tier_end {
+        warn!(partition = %handle.name, %log_end, %tier_end,
             "the leader's log lacks records that are in the tier; continuing after the tier");
     }
     Ok(())

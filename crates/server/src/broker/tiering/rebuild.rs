@@ -10,6 +10,7 @@ use ottla_tier::{RebuildPlan, SegmentState};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::divergence::has_diverged;
 use super::shared::{Shared, TierError, partition_id};
 use super::snapshot::Snapshot;
 use crate::broker::partition::PartitionHandle;
@@ -40,9 +41,22 @@ pub async fn plan(
     let listed = shared.metadata.segments(id).into_iter().filter(|it| it.state != SegmentState::CopyStarted);
     let listed: Vec<_> = listed.map(|it| it.segment).collect();
     shared.ownership.last_check()?;
-    let inventory = shared.storage.inventory((&handle.name.topic, id), &listed, usize::MAX).await?;
+    let mut inventory = shared.storage.inventory((&handle.name.topic, id), &listed, usize::MAX).await?;
     shared.ownership.confirm().await?;
-    let Snapshot { mut local, listed, .. } = Snapshot::take(shared, handle).await?;
+    let snapshot = Snapshot::take(shared, handle).await?;
+    let log = &snapshot.local.log;
+    if let Some(end) = inventory.segments.iter().filter(|it| log.includes(it)).map(|it| it.end).max() {
+        let doubt = match has_diverged(shared, handle, &snapshot, end).await {
+            Ok(has_diverged) => has_diverged.then(|| "the leader has other records there".to_owned()),
+            Err(error) => Some(error.to_string()),
+        };
+        // Local retention would replace the leader's records by theirs.
+        if let Some(doubt) = doubt {
+            inventory.segments.retain(|it| it.start < log.local_start());
+            inventory.unusable.push(format!("of each segment from offset {} on: {doubt}", log.local_start()));
+        }
+    }
+    let Snapshot { mut local, listed, .. } = snapshot;
     handle.check_leader_epoch(epoch)?;
     let mut plan = RebuildPlan::new(&listed.segments, &inventory.segments, &local.log);
     if let Some(offset) = lowered.map(|it| it.max(plan.lowest_start)).filter(|it| *it < local.log.log_start) {

@@ -83,9 +83,9 @@ pub enum TierError {
     )]
     Hole { first: Offset, last: Offset, cause: &'static str },
     #[error(
-        "the store has the offsets up to {last} of an earlier log, which this leader has lost and has used again. \
-         Nothing is copied. To get them back, stop the cluster and run `ottla restore`. To give them up, move the \
-         segments that {METADATA_TOPIC} does not list out of the store, beginning with {key}"
+        "the store has the offsets up to {last} of an earlier log, which this leader has lost and now reuses. \
+         Nothing is copied. If there is a backup, stop the cluster and run `ottla restore` to get them back. To give \
+         them up, move the segments that {METADATA_TOPIC} does not list out of the store, beginning with {key}"
     )]
     EarlierLog { last: Offset, key: String },
     #[error("its log is lost, and only the store can show where it ended")]
