@@ -120,7 +120,7 @@ impl Copier {
                 shared.ownership.confirm().await?;
                 // A deletion that began during the upload may have missed objects. A later one cannot.
                 shared.metadata.catch_up(segment.partition, Instant::now()).await?;
-                shared.metadata.state(&segment) == Some(SegmentState::CopyStarted)
+                shared.metadata.watch_upload(&segment)
             }
             Err(UploadError::Store(error)) => return Err(error.into()),
             Err(UploadError::Local(cause)) if segment.end > handle.log_start_offset() => {
@@ -156,7 +156,7 @@ impl Copier {
 pub async fn delete_abandoned(shared: &Shared) {
     let abandoned = std::mem::take(&mut *shared.abandoned.lock());
     let began = Instant::now();
-    for segment in abandoned {
+    for segment in abandoned.into_iter().chain(shared.metadata.take_overtaken()) {
         let deleted = async {
             shared.metadata.catch_up(segment.partition, began).await?;
             deletion::delete(shared, std::slice::from_ref(&segment), Reason::Abandoned).await

@@ -28,7 +28,7 @@ pub enum Reason<'a> {
     /// The topic has `remote.log.delete.on.disable`, and is no longer tiered.
     TierDisabled(&'a PartitionHandle, CurrentImage),
     TopicDeleted(CurrentImage),
-    /// This broker has begun the copies, and has not tried to record them as finished.
+    /// This broker has begun the copies. It has not tried to record them as finished, or has read their deletion.
     Abandoned,
 }
 

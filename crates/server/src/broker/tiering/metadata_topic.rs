@@ -64,6 +64,10 @@ struct State {
     cursors: BTreeMap<i32, Arc<tokio::sync::Mutex<Cursor>>>,
     /// The partitions with records that were written when the topic had another number of partitions.
     misplaced: BTreeSet<PartitionId>,
+    /// This broker's uploaded copies, until a record finishes or deletes them.
+    uploaded: BTreeMap<Uuid, Arc<RemoteSegment>>,
+    /// Those of them that another broker has begun to delete.
+    overtaken: Vec<Arc<RemoteSegment>>,
     creation_began: Option<Instant>,
 }
 
@@ -135,6 +139,20 @@ impl MetadataTopic {
 
     pub fn state(&self, segment: &RemoteSegment) -> Option<SegmentState> {
         self.with_catalog(segment.partition, |catalog| catalog.state(segment))
+    }
+
+    /// Returns whether an uploaded copy is still unfinished, and if so watches it for [`Self::take_overtaken`].
+    pub fn watch_upload(&self, segment: &Arc<RemoteSegment>) -> bool {
+        let State { catalogs, uploaded, .. } = &mut *self.state.lock();
+        let is_unfinished = catalogs.values().any(|it| it.state(segment) == Some(SegmentState::CopyStarted));
+        uploaded.extend(is_unfinished.then(|| (segment.id, segment.clone())));
+        is_unfinished
+    }
+
+    /// Returns the watched copies that were deleted instead of finished. A replaced leader of this topic does not see
+    /// a deletion, so that may have preceded the upload.
+    pub fn take_overtaken(&self) -> Vec<Arc<RemoteSegment>> {
+        std::mem::take(&mut self.state.lock().overtaken)
     }
 
     /// Returns whether records of `partition` were written when the topic had another number of partitions.
@@ -304,12 +322,17 @@ impl MetadataTopic {
         records: Vec<TierRecord>,
         is_complete: bool,
     ) -> Result<(), ErrorCode> {
-        let State { shape: known, catalogs, misplaced, .. } = &mut *self.state.lock();
+        let State { shape: known, catalogs, misplaced, uploaded, overtaken, .. } = &mut *self.state.lock();
         if *known != shape(topic) {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
         let catalog = progress.loading.as_mut().unwrap_or_else(|| catalogs.entry(index).or_default());
         for record in records {
+            if let TierRecord::Update(update) = &record {
+                overtaken.extend(
+                    uploaded.remove(&update.id).filter(|_| update.state > SegmentState::CopyFinished),
+                );
+            }
             match metadata_partition(record.partition(), known.1) == index {
                 true => catalog.replay(record),
                 false => _ = misplaced.insert(record.partition()),
