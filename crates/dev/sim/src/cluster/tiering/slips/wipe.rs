@@ -40,6 +40,8 @@ impl Run<'_, Tiering> {
             if replicas == Replicas::OneOfThree {
                 self.world.expect_lost_records(hosts[0]);
             } else {
+                // A host is not observed while it shuts down, so only the history has its last appends.
+                state.sized_end = state.sized_end.max(state.history.committed_end(SIZED_TOPIC));
                 state.history.lose_from(partition.topic, kept_end);
                 self.world.forget_committed(partition.topic, partition.index);
             }
