@@ -33,7 +33,7 @@ pub struct Segment {
     pub listed_at: Option<(i32, Offset)>,
     /// The offset of the record that began its deletion, if it had been readable.
     deleted_at: Option<Offset>,
-    /// Whether that record was lost, so that the segment is listed again without its objects.
+    /// Whether that record was lost, so that the segment is listed without its objects until it is deleted again.
     is_revived: bool,
 }
 
@@ -110,6 +110,7 @@ impl Segments {
         let segment = self.all.get_mut(&id).ok_or_else(|| format!("{state:?} precedes the segment {id}"))?;
         let (remote, before) = (segment.remote.clone(), segment.state);
         segment.state = before.max(state);
+        segment.is_revived &= state < SegmentState::DeleteStarted;
         if before == SegmentState::CopyFinished && state > before {
             segment.deleted_at = Some(at.1);
         }
