@@ -1,9 +1,8 @@
 //! The keys of a segment's objects.
 
 use bytes::Bytes;
-use ottla_protocol::Decoder;
-
 use ottla_model::Offset;
+use ottla_protocol::Decoder;
 
 use crate::segment::{PartitionId, RemoteSegment};
 

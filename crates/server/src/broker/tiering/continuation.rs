@@ -83,7 +83,7 @@ pub async fn check_unwritten(
 /// was behind, and now continues after the tier.
 ///
 /// Errors: [`TierError::EarlierLog`] if it has appended already, or if the store has its epoch or a later one. The
-/// cluster's metadata is then stale too.
+/// second case means that the cluster's metadata is stale too.
 pub async fn compare(
     shared: &Shared,
     handle: &PartitionHandle,

@@ -149,8 +149,8 @@ impl MetadataTopic {
         is_unfinished
     }
 
-    /// Returns the watched copies that were deleted instead of finished. A replaced leader of this topic does not see
-    /// a deletion, so that may have preceded the upload.
+    /// Returns the watched copies that were deleted instead of finished. Their objects may still exist: a stale leader
+    /// of this topic reads a deletion late, and can upload after it.
     pub fn take_overtaken(&self) -> Vec<Arc<RemoteSegment>> {
         std::mem::take(&mut self.state.lock().overtaken)
     }
