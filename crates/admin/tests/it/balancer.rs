@@ -13,8 +13,9 @@ use ottla_balancer::{Move, Snapshot, Status};
 use ottla_client::admin::{ConfigResourceType, NewTopic, Resource};
 use ottla_client::{Admin, ClientConfig, Producer, Record};
 use ottla_model::NodeId;
+use ottla_poll::until_async;
 use ottla_testing::{TestBrokerBuilder, TestCluster};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
@@ -72,14 +73,11 @@ impl World {
 
     /// Returns the first snapshot that meets a condition.
     async fn until(&self, holds: impl Fn(&Snapshot) -> bool) -> Snapshot {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            match balancer::snapshot(&self.admin, TIMEOUT).await {
-                Ok(snapshot) if holds(&snapshot) => return snapshot,
-                other => assert!(Instant::now() < deadline, "{other:?}"),
-            }
-            sleep(PAUSE).await;
-        }
+        until_async(async || match balancer::snapshot(&self.admin, TIMEOUT).await {
+            Ok(snapshot) if holds(&snapshot) => Ok(snapshot),
+            other => Err(other),
+        })
+        .await
     }
 
     /// Runs the loop until no move is left. Returns its last status and the moves that it has started.

@@ -4,6 +4,7 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 
+use ottla_poll::until;
 use rustix::process::Signal;
 
 use crate::node::{Home, Node};
@@ -17,9 +18,7 @@ fn ephemeral_node_writes_its_address_and_leaves_nothing_behind() {
     let mut node = home.dev(&["--ephemeral", "--port", "0", "--ready-file", ready.to_str().unwrap()]);
     node.wait_for("of cluster");
     node.wait_for("(CONTROLLER)");
-    let address = std::iter::repeat_with(|| std::fs::read_to_string(&ready).unwrap_or_default())
-        .find(|text| !text.is_empty())
-        .expect("the file is written");
+    let address = until(|| std::fs::read_to_string(&ready).ok().filter(|text| !text.is_empty()));
     TcpStream::connect(address.trim()).expect("connect to what the file names");
     assert!(node.log.contains("serving HTTP at http://127.0.0.1:"), "{}", node.log);
     let data = node.log.split_whitespace().find(|word| word.contains("ottla-dev-")).map(PathBuf::from);
@@ -39,12 +38,10 @@ fn node_keeps_running_when_its_log_cannot_be_written() {
     let mut command = Command::new("sh");
     command.args(["-c", "exec \"$0\" dev --ephemeral --port 0 --ready-file \"$1\" 2>/dev/full"]);
     let mut node = Node::spawn(command.arg(env!("CARGO_BIN_EXE_ottla")).arg(&ready));
-    let address = loop {
-        match std::fs::read_to_string(&ready) {
-            Ok(address) => break address,
-            Err(_) => assert!(!node.has_ended(), "the node ended before it had started"),
-        }
-    };
+    let address = until(|| {
+        assert!(!node.has_ended(), "the node ended before it had started");
+        std::fs::read_to_string(&ready)
+    });
     let created = ottla(["topics", "create", "t", "-b", address.trim()]);
     assert!(created.status.success(), "{}", stderr(&created));
     assert!(node.stop(Signal::TERM).success());

@@ -3,8 +3,8 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
 
+use ottla_poll::until_value;
 use rustix::process::Signal;
 
 use crate::commands::{prints, produce, run};
@@ -57,15 +57,7 @@ impl Cluster {
     /// Waits until the node's metrics have this line, and returns them.
     #[track_caller]
     fn await_line(&self, id: usize, line: &str) -> String {
-        let deadline = Instant::now() + Duration::from_secs(90);
-        loop {
-            let page = self.metrics(id);
-            if page.lines().any(|it| it == line) {
-                return page;
-            }
-            let own: Vec<_> = page.lines().filter(|it| it.starts_with("ottla_balancer")).collect();
-            assert!(Instant::now() < deadline, "node {id} lacks {line}: {own:#?}");
-        }
+        until_value(|| self.metrics(id), |page| page.lines().any(|it| it == line))
     }
 }
 

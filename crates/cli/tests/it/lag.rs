@@ -1,12 +1,13 @@
 //! The lag in time and its cause, in `ottla groups describe`, `groups list --lag` and the Diagnose API.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_admin::load::diagnose;
 use ottla_admin::utc::Timestamp;
 use ottla_client::blocking::{Producer, block_on};
 use ottla_client::{Admin, CallOptions, Client, ClientConfig, CoordinatorKey, Record, Target};
 use ottla_model::{Millis, NodeId};
+use ottla_poll::{until, until_eq};
 use ottla_protocol::Str;
 use ottla_protocol::api::diagnose::{DiagnoseRequest, NextRecordQuery};
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
@@ -189,8 +190,8 @@ fn sample_shows_the_records_that_are_written_and_committed_per_second() {
     let config = ClientConfig::new(&at);
     let (producer, member) = (Producer::new(&config).unwrap(), Member::join(&config));
     member.sync();
-    let (deadline, mut written) = (Instant::now() + Duration::from_secs(60), 0);
-    loop {
+    let mut written = 0;
+    until(|| {
         let group = std::thread::scope(|scope| {
             let describe = scope.spawn(|| json(&at, "groups describe g --sample 300ms")[0].take());
             while !describe.is_finished() {
@@ -206,11 +207,9 @@ fn sample_shows_the_records_that_are_written_and_committed_per_second() {
         let rate =
             |at: usize, way| group["partitions"][at][format!("records_{way}_per_second")].as_f64().unwrap();
         assert_eq!(rate(1, "out"), 0.0);
-        if [rate(0, "in"), rate(0, "out"), rate(1, "in")].iter().all(|rate| *rate > 0.0) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{group}");
-    }
+        let has_rates = [rate(0, "in"), rate(0, "out"), rate(1, "in")].iter().all(|rate| *rate > 0.0);
+        has_rates.then_some(()).ok_or(group)
+    });
     assert!(prints(&at, "groups describe g --sample 1ms").contains("RECORDS OUT PER SECOND"));
 }
 
@@ -253,11 +252,8 @@ fn coordinator_queries_leaders_and_transaction_coordinators_on_other_brokers() {
     let mut expected = Vec::from_iter((2..5).map(|hours| format!(r#"{hours} Some("slow") None"#)));
     expected.push(format!(r#"1 Some("open_transaction") Some("{id}")"#));
     // On a busy machine a leader can miss its deadline, and the group can become stuck.
-    let (deadline, normalized) =
-        (Instant::now() + Duration::from_secs(60), |row: String| row.replace("stuck", "slow"));
-    while Vec::from_iter(reported(coordinator).into_iter().map(normalized)) != expected {
-        assert!(Instant::now() < deadline, "{:?}", reported(coordinator));
-    }
+    let normalized = |row: String| row.replace("stuck", "slow");
+    until_eq(expected, || Vec::from_iter(reported(coordinator).into_iter().map(normalized)));
     assert_eq!(reported(coordinator % 3 + 1), [""; 0]);
     assert_eq!(lag(&json(&at, "groups describe g")[0]).0, Some(4));
 }

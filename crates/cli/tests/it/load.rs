@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 use ottla_client::blocking::block_on;
+use ottla_poll::until_value;
 use ottla_testing::{TestBroker, TestCluster};
 use serde_json::{Value, json};
 
@@ -25,14 +25,7 @@ fn row<'a>(rows: &'a Value, field: &str, value: &str) -> &'a Value {
 
 /// Repeats a command until its JSON is as expected.
 fn until(bootstrap: &str, words: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let output = json(bootstrap, words);
-        if is_expected(&output) {
-            return output;
-        }
-        assert!(Instant::now() < deadline, "{words}: {output}");
-    }
+    until_value(|| json(bootstrap, words), is_expected)
 }
 
 /// Runs `check` while a produce command receives records.

@@ -1,5 +1,7 @@
 //! Real nodes whose metadata goes back to before the last leader changes.
 
+use ottla_poll::until;
+
 use crate::commands::{json, prints};
 use crate::processes::{BROKERS, Cluster};
 
@@ -15,8 +17,8 @@ impl Cluster {
     /// Checks that both brokers are in sync, and that the follower alone then serves this many records and a new one.
     fn require_replication(&mut self, records: usize) {
         // The metadata from before the restart has both replicas in the ISR.
-        self.until("the brokers", || BROKERS.iter().all(|id| self.log(*id).contains("listening on")));
-        self.until("the follower", || self.passes("cluster health --brokers 2"));
+        until(|| BROKERS.iter().all(|id| self.log(*id).contains("listening on")));
+        until(|| self.passes("cluster health --brokers 2"));
         self.write();
         let leader = self.partition()["leader"].as_u64().unwrap();
         prints(&self.bootstrap, &format!("cluster maintenance start {leader} --wait --timeout 1m"));
@@ -28,7 +30,7 @@ impl Cluster {
 #[test]
 fn follower_rejoins_after_a_recovery_from_a_log_that_was_behind() {
     let mut cluster = Cluster::start(3, &["data"]);
-    cluster.until("voter 1", || {
+    until(|| {
         let replicas = json(&cluster.bootstrap, "quorum describe replication");
         replicas.as_array().unwrap().iter().any(|it| it["controller"] == 1 && it["lag"] == 0)
     });
@@ -36,8 +38,8 @@ fn follower_rejoins_after_a_recovery_from_a_log_that_was_behind() {
     // The lost history also has a broker epoch.
     cluster.kill(&[5]);
     cluster.launch(&[5]);
-    cluster.until("broker 5", || cluster.log(5).contains("listening on"));
-    cluster.until("the follower", || cluster.passes("cluster can-stop 4"));
+    until(|| cluster.log(5).contains("listening on"));
+    until(|| cluster.passes("cluster can-stop 4"));
     cluster.move_leader();
     let lost = cluster.partition()["leader_epoch"].as_i64();
     cluster.kill(&[2, 3, 4, 5]);
@@ -60,16 +62,16 @@ fn brokers_log_leader_epochs_above_the_metadata_until_a_recovery_raises_them() {
         cluster.log(id).lines().any(|line| parts.iter().all(|part| line.contains(part)))
     };
     let ahead = ["the log has a higher leader epoch than the metadata", "t-0"];
-    cluster.until("both warnings", || BROKERS.iter().all(|id| has_line(*id, ahead)));
+    until(|| BROKERS.iter().all(|id| has_line(*id, ahead)));
     let stuck = ["the follower makes no progress", "does not know leader epoch 6"];
-    cluster.until("the follower's warning", || BROKERS.iter().any(|id| has_line(*id, stuck)));
+    until(|| BROKERS.iter().any(|id| has_line(*id, stuck)));
 
     // A new replica cannot copy the leader's batches of the higher epochs either.
     let follower = 9 - cluster.partition()["leader"].as_u64().unwrap() as usize;
     cluster.kill(&[follower]);
     cluster.shell(&format!("rm -r data{follower}/t-0"));
     cluster.launch(&[follower]);
-    cluster.until("the new replica's warning", || cluster.log(follower).contains("the leader's next batch"));
+    until(|| cluster.log(follower).contains("the leader's next batch"));
 
     cluster.kill(&[1, 4, 5]);
     cluster.shell("ottla quorum recover 1 --yes");

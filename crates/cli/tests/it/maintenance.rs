@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Child;
 
 use ottla_client::blocking::block_on;
+use ottla_poll::until;
 use ottla_protocol::ApiKey;
 use ottla_testing::{ErrorCode, Fault};
 use serde_json::{Value, json};
@@ -132,12 +133,12 @@ fn wait_for_the_end_of_a_maintenance_fails_if_a_log_directory_has_failed() {
     let mut cluster = Cluster::start(1, &["data", "more"]);
     let at = cluster.bootstrap.clone();
     prints(&at, "topics create orders --assignment 4:5,4:5");
-    cluster.until("the replicas", || cluster.passes("cluster health"));
+    until(|| cluster.passes("cluster health"));
     prints(&at, "cluster maintenance start 5 --wait");
     cluster.kill(&[5]);
     cluster.shell("rm -r more5 && touch more5");
     cluster.launch(&[5]);
-    cluster.until("broker 5", || cluster.log(5).contains("listening on"));
+    until(|| cluster.log(5).contains("listening on"));
     let printed = fails_at_once(&at, "cluster maintenance end 5");
     assert!(printed.contains("more5 of broker 5 has failed"), "{printed}");
 }

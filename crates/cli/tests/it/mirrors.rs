@@ -8,12 +8,12 @@ mod tiers;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Output, Stdio};
-use std::time::{Duration, Instant};
 
 use ottla_client::admin::Committed;
 use ottla_client::blocking::block_on;
 use ottla_client::{Admin, ClientConfig, Producer, Record};
 use ottla_model::{LeaderEpoch, Offset, TopicPartition};
+use ottla_poll::{until, until_eq};
 use ottla_testing::TestBroker;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -90,23 +90,11 @@ impl Site {
     /// Waits until these fields of the partitions of `m` have these values.
     #[track_caller]
     fn await_rows(&self, fields: &str, expected: Value) {
-        eventually(expected, || {
+        until_eq(expected, || {
             let rows = json(&self.at, "mirrors describe m");
             let row = |row: &Value| fields.split(' ').map(|field| row[field].clone()).collect::<Value>();
             rows.as_array().unwrap().iter().map(row).collect()
         });
-    }
-}
-
-#[track_caller]
-fn eventually<T: PartialEq + std::fmt::Debug>(expected: T, mut read: impl FnMut() -> T) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let found = read();
-        if found == expected {
-            return;
-        }
-        assert!(Instant::now() < deadline, "expected {expected:?}, found {found:?}");
     }
 }
 
@@ -163,16 +151,16 @@ fn mirror_follows_its_source_and_a_planned_stop_loses_nothing() {
     site.await_rows(fields, json!([["m", "t", 0, 3, 3, 0, 0.0, "MIRRORING", null]]));
     // The source's leader epoch would stall a Java consumer.
     let expected = Committed { offset: Offset(2), leader_epoch: LeaderEpoch::NONE, metadata: "note".into() };
-    eventually(Some(expected), || committed(to, "g"));
+    until_eq(Some(expected), || committed(to, "g"));
     let share_start = || block_on(admin(to).share_offsets("workers")).ok()?.remove(&t0)?.ok()?.start;
-    eventually(Some(Offset(1)), share_start);
+    until_eq(Some(Offset(1)), share_start);
     assert!(prints(to, "configs describe topic t").contains("123456789"));
     assert!(!run(to, "produce t --value x").status.success());
     remarks(to, "mirrors delete m --yes", 1, "not stopped: t");
 
     let rules = include_str!("../../../../packaging/monitoring/alerts.yml");
     for name in regex::Regex::new(r"ottla_mirror_\w+").unwrap().find_iter(rules) {
-        eventually(true, || site.page("/metrics").contains(&format!("\n{}{{mirror=\"m\"", name.as_str())));
+        until(|| site.page("/metrics").contains(&format!("\n{}{{mirror=\"m\"", name.as_str())));
     }
     assert!(site.page("/mirrors").contains("1 mirroring"));
     assert!(site.page("/topics/t/partitions").contains("This mirror topic is read-only"));
@@ -368,7 +356,7 @@ fn mirrored_schemas_are_read_only_until_the_stop_and_reloaded_after_a_truncation
     );
     new.mirror(&old.at);
     prints(&new.at, "mirrors start m _schemas --truncate --yes");
-    eventually(json!(["a"]), subjects);
+    until_eq(json!(["a"]), subjects);
     let (status, error) = register(&new.registry, "c").unwrap();
     assert_eq!((status, &error["error_code"]), (422, &json!(42205)), "{error}");
     assert_eq!(register(&new.registry, "a").unwrap().1["id"], 1);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::process::Child;
-use std::time::{Duration, Instant};
 
+use ottla_poll::until;
 use serde_json::Value;
 
 use crate::commands::{json, prints, produce, run};
@@ -44,7 +44,7 @@ impl Cluster {
             cluster.shell(&format!("ottla format --cluster-id fBz4bTzOSm2pHzSsPgJDpA --config {id}"));
         }
         cluster.launch(&nodes);
-        cluster.until("two brokers", || cluster.passes("cluster health --brokers 2"));
+        until(|| cluster.passes("cluster health --brokers 2"));
         prints(&cluster.bootstrap, "topics create t --assignment 4:5");
         cluster.write();
         cluster
@@ -77,14 +77,6 @@ impl Cluster {
         run(&self.bootstrap, words).status.success()
     }
 
-    #[track_caller]
-    pub fn until(&self, what: &str, holds: impl Fn() -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !holds() {
-            assert!(Instant::now() < deadline, "waiting for {what}:\n{}\n{}", self.log(4), self.log(5));
-        }
-    }
-
     pub fn partition(&self) -> Value {
         json(&self.bootstrap, "topics describe t")[0]["partitions"][0].take()
     }
@@ -97,5 +89,8 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.kill(&[1, 2, 3, 4, 5]);
+        if std::thread::panicking() {
+            eprintln!("{}{}", self.log(4), self.log(5));
+        }
     }
 }

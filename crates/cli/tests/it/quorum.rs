@@ -4,6 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 
 use ottla_client::blocking::block_on;
+use ottla_poll::{until, until_value};
 use ottla_testing::TestCluster;
 use rustix::process::Signal;
 
@@ -13,14 +14,7 @@ use crate::stderr;
 
 /// Repeats a change of the voters, which fails until the observer has caught up and the previous change is committed.
 fn change(bootstrap: &str, words: &str) {
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    loop {
-        let output = run(bootstrap, words);
-        if output.status.success() {
-            return;
-        }
-        assert!(std::time::Instant::now() < deadline, "{words}: {}", stderr(&output));
-    }
+    until_value(|| run(bootstrap, words), |output| output.status.success());
 }
 
 fn directory_of_voter(bootstrap: &str, id: i64) -> Option<String> {
@@ -69,9 +63,10 @@ fn controller_that_lost_its_disk_is_replaced_by_its_id() {
         node.wait_for("(CONTROLLER)");
         let meta = fs::read_to_string(home.path().join("data/meta.properties")).unwrap();
         let directory = meta.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap().to_owned();
-        while !prints(&bootstrap, "quorum describe replication").contains(&directory) {
+        until(|| {
             assert!(!node.has_ended());
-        }
+            prints(&bootstrap, "quorum describe replication").contains(&directory)
+        });
         (node, directory, home)
     };
     let (mut old, old_directory, _home) = start();

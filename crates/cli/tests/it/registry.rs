@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use ottla_poll::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -144,9 +145,7 @@ fn no_id_is_given_twice_and_no_schema_is_lost_while_instances_and_the_broker_are
         for round in 0..8 {
             let count = || acknowledged.lock().unwrap().len();
             let before = count();
-            while count() < before + 12 && !writers.iter().any(|it| it.is_finished()) {
-                thread::yield_now();
-            }
+            until(|| count() >= before + 12 || writers.iter().any(|it| it.is_finished()));
             if round == 4 {
                 node.stop(Signal::KILL);
                 node = home.start(&arguments);

@@ -3,9 +3,9 @@
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
 use flate2::read::GzDecoder;
+use ottla_poll::until;
 use ottla_zk_client::{Client, Config};
 use rustix::process::Signal;
 use serde_json::{Map, Value, json};
@@ -55,15 +55,14 @@ fn node_of_43a12a8_continues_its_tier_and_its_backup() {
         run(&node, &["produce", "cold", "--partition", "0", value.to_str().unwrap()]);
     }
     let end = expected["topics"]["cold"]["offsets"][0][2].as_i64().unwrap() + 1;
-    until("the backup has the new topic and the new segments", || {
+    // The backup gets the new topic and the new segments.
+    until(|| {
         let output = restore(&home, "--dry-run");
         let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
         let ends = columns(items(&report["partitions"]), &["topic", "partition", "end"]);
         [json!(["cold", 0, end]), json!(["later", 0, 0])].iter().all(|it| items(&ends).contains(it))
     });
-    until("the copied segments have left the disk", || {
-        run(&node, &["topics", "describe", "cold"])[0][0]["partitions"][0]["local_start"] == end
-    });
+    until(|| run(&node, &["topics", "describe", "cold"])[0][0]["partitions"][0]["local_start"] == end);
     let (new, old): (Vec<_>, Vec<_>) =
         records(&node, "cold").into_iter().partition(|it| it["value"].as_str().unwrap().len() == 600_000);
     assert_eq!((new.len(), json!(digest(&old))), (2, expected["topics"]["cold"]["sha256"].clone()));
@@ -100,7 +99,7 @@ fn backup_of_43a12a8_restores_a_node_with_the_tiered_records() {
     for subject in ["acls", "users", "quotas"] {
         assert_eq!(run(&node, &[subject, "list"])[0], expected[subject]);
     }
-    until("the takeover", || {
+    until(|| {
         let mut names = fs::read_dir(home.path().join("tier")).unwrap().map(|it| it.unwrap().file_name());
         names.any(|name| name.to_string_lossy().ends_with(".AAAAAAAAAAAAAAAAAAAAAA"))
     });
@@ -174,13 +173,6 @@ fn restore(home: &Home, options: &str) -> Output {
     home.shell(&script).output().unwrap()
 }
 
-fn until(expectation: &str, mut is_met: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_met() {
-        assert!(began.elapsed() < Duration::from_secs(120), "timed out before {expectation}");
-    }
-}
-
 fn assert_healthy(node: &Node) {
     let output = ottla(["cluster", "health", "--wait", "60s", "-b", node.address()]);
     assert!(output.status.success(), "{}{}", stdout(&output), stderr(&output));
@@ -190,7 +182,7 @@ fn assert_healthy(node: &Node) {
 fn schemas(node: &Node) -> Value {
     let url = node.log.split_once(REGISTRY_LINE).unwrap().1.lines().next().unwrap();
     let list = || call(url, "GET /schemas", "application/json", &Value::Null).unwrap();
-    until("the registry has loaded its topic", || list().0 != 503);
+    until(|| list().0 != 503);
     let mut subjects = Map::new();
     for schema in items(&list().1) {
         let versions = subjects.entry(schema["subject"].as_str().unwrap()).or_insert(json!([]));

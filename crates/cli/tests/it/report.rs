@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use flate2::read::GzDecoder;
 use ottla_admin::utc::Timestamp;
 use ottla_client::blocking::block_on;
+use ottla_poll::until;
 use ottla_testing::{TestBroker, TestCluster};
 use rcgen::{CertificateParams, DnType, KeyPair};
 use serde_json::{Value, json};
@@ -149,10 +149,7 @@ fn report_lists_what_stopped_brokers_and_a_lost_quorum_withhold() {
     for id in [2, 3] {
         block_on(cluster.broker(id).kill());
     }
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !stdout(&run(&bootstrap, "cluster health")).contains("no active controller") {
-        assert!(Instant::now() < deadline, "the quorum still has a leader");
-    }
+    until(|| stdout(&run(&bootstrap, "cluster health")).contains("no active controller"));
     let report = Report::of(&bootstrap, "");
     let incomplete = report.incomplete();
     for path in ["quorum.json", "configs/2.json", "configs/3.json", "metrics/2.txt", "metrics/3.txt"] {
@@ -194,15 +191,12 @@ fn health_lists_an_expiring_certificate_and_is_degraded_by_an_expired_one() {
     ];
     let node = home.start(&overrides.map(|it| ["--override", it]).concat());
     let health = |certificates: Value| {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
+        until(|| {
             let output = run(node.address(), "cluster health --timeout 30s --output json");
             let health: Value = serde_json::from_str(stdout(&output)).unwrap();
-            if health["certificates"] == certificates {
-                return (output.status.code().unwrap(), health["status"].as_str().unwrap().to_owned());
-            }
-            assert!(Instant::now() < deadline, "{health}");
-        }
+            let verdict = (output.status.code().unwrap(), health["status"].as_str().unwrap().to_owned());
+            (health["certificates"] == certificates).then_some(verdict).ok_or(health)
+        })
     };
     let listed =
         |time: &str| json!([{"node": 1, "listener": "QUORUM2", "subject": "CN=node", "expiry_time": time}]);

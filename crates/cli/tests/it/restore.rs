@@ -7,9 +7,9 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use ottla_model::ErrorCode;
+use ottla_poll::until_value;
 use rustix::net::{self, AddressFamily, SocketType};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -155,15 +155,12 @@ impl Cluster {
 
     /// Waits until a dry run would restore these partitions, each as `name beginning..end`, and this many offsets.
     fn await_backup(&self, options: &str, partitions: &[&str], group_offsets: usize) {
-        let (id, began) = (self.brokers().next().unwrap().id, Instant::now());
-        loop {
-            let output = self.restore(id, &format!("{options} --dry-run --output json"));
-            let report: Value = serde_json::from_str(stdout(&output)).unwrap_or_default();
-            if ranges(&report) == partitions && report["group_offsets"] == group_offsets {
-                return;
-            }
-            assert!(began.elapsed() < Duration::from_secs(60), "{report:#} {}", stderr(&output));
-        }
+        let id = self.brokers().next().unwrap().id;
+        let dry_run = || self.restore(id, &format!("{options} --dry-run --output json"));
+        until_value(dry_run, |output| {
+            let report: Value = serde_json::from_str(stdout(output)).unwrap_or_default();
+            ranges(&report) == partitions && report["group_offsets"] == group_offsets
+        });
     }
 
     /// Starts all nodes, and waits until every replica is in sync.

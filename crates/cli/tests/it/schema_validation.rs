@@ -2,10 +2,11 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Millis, ProducerEpoch, ProducerId};
+use ottla_poll::{until, until_eq};
 use ottla_protocol::api::produce::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
 };
@@ -33,10 +34,8 @@ pub struct Registry(Instance);
 
 impl Registry {
     pub fn start(bootstrap: &str) -> Self {
-        let (instance, began) = (Instance::start(bootstrap), Instant::now());
-        while call(&instance.1, "GET /subjects", "application/json", &Value::Null).unwrap().0 == 503 {
-            assert!(began.elapsed() < Duration::from_secs(60), "the registry does not load its topic");
-        }
+        let instance = Instance::start(bootstrap);
+        until(|| call(&instance.1, "GET /subjects", "application/json", &Value::Null).unwrap().0 != 503);
         Self(instance)
     }
 
@@ -114,10 +113,7 @@ impl Producer {
     /// Sends a batch until it gets this error, because a broker learns of configs and deletions after their response.
     #[track_caller]
     pub fn await_error(&mut self, topic: &str, batch: Bytes, error: ErrorCode) {
-        let began = Instant::now();
-        while self.send(topic, batch.clone()).error_code != error.code() {
-            assert!(began.elapsed() < Duration::from_secs(60), "no {error}");
-        }
+        until_eq(error.code(), || self.send(topic, batch.clone()).error_code);
     }
 }
 

@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use flate2::read::GzDecoder;
+use ottla_poll::until;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::{Records, Request, Segment, decode_response, encode_request};
@@ -59,12 +60,10 @@ fn take_over(name: &str) {
 
     let output = ottla(["perf", "produce", "orders", "--size", "1000", "-n", "12000", "-b", node.address()]);
     assert!(output.status.success(), "{}", stderr(&output));
-    let began = Instant::now();
     for partition in expected {
         let mut reader = Reader::new(&node, partition);
-        while reader.list(-4) <= partition["end"].as_i64().unwrap() {
-            assert!(began.elapsed() < TIMEOUT, "the old local segments were not replaced by their copies");
-        }
+        // The old local segments are replaced by their copies.
+        until(|| reader.list(-4) > partition["end"].as_i64().unwrap());
     }
     for signal in [Signal::KILL, Signal::TERM] {
         assert_eq!(node.stop(signal).success(), signal == Signal::TERM, "{}", node.log);

@@ -4,8 +4,8 @@ use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
+use ottla_poll::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -13,7 +13,6 @@ use crate::commands::{self, prints, run};
 use crate::node::{Home, Node};
 use crate::{stderr, stdout};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
 const HEALTH: &str = "cluster health --timeout 60s";
 const KEY_ID: &str = "AKIAWRONGKEY00000001";
 const SECRET: &str = "wrong-secret-0123456789";
@@ -77,16 +76,6 @@ impl Dev {
         write!(stream, "GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").unwrap();
         stream.read_to_string(&mut response).unwrap();
         response
-    }
-}
-
-fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(found) = attempt() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "the condition was not met in {TIMEOUT:?}");
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_client::blocking::block_on;
 use ottla_client::{Admin, CallOptions, ClientConfig, Target};
 use ottla_model::{Millis, NodeId, ProducerEpoch, ProducerId};
+use ottla_poll::until;
 use ottla_protocol::ApiKey;
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_record::BatchBuilder;
@@ -227,10 +228,10 @@ fn transaction_that_ends_during_the_search_is_not_hanging() {
         broker.inject(Fault::on(ApiKey::ListTransactions).error(ErrorCode::CoordinatorLoadInProgress));
     let mut search = command(&bootstrap, "transactions find-hanging").spawn().expect("start a command");
     // The search has seen the open transaction once it queries the coordinator.
-    while loading.hits() == 0 {
+    until(|| {
         assert!(search.try_wait().expect("check a command").is_none());
-        prints(&bootstrap, "cluster id");
-    }
+        loading.hits() > 0
+    });
     drop(input);
     assert!(producer.wait_with_output().expect("wait for a command").status.success());
     assert_eq!(committed(&bootstrap), "1\n");

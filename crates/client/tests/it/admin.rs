@@ -11,6 +11,7 @@ use ottla_client::blocking::block_on;
 use ottla_client::model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
 use ottla_client::protocol::ApiKey;
 use ottla_client::{ClientConfig, Consumer, Error, Producer, Record};
+use ottla_poll::until;
 use ottla_testing::{Fault, TestCluster};
 
 use crate::{Bootstrap, start};
@@ -191,10 +192,7 @@ fn broker_that_joined_after_the_last_metadata_request_is_found() {
     let mut cluster = block_on(TestCluster::start());
     block_on(cluster.broker(3).stop());
     let admin = Admin::new(&ClientConfig::new(&cluster.bootstrap_servers())).unwrap();
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while block_on(admin.metadata()).unwrap().broker(NodeId(3)).is_some() {
-        assert!(Instant::now() < deadline, "broker 3 is still in the metadata");
-    }
+    until(|| block_on(admin.metadata()).unwrap().broker(NodeId(3)).is_none());
     block_on(cluster.broker(3).restart());
     let broker = Resource { kind: ConfigResourceType::Broker, name: "3".into() };
     assert!(!block_on(admin.describe_configs(&broker)).unwrap().is_empty());

@@ -11,6 +11,7 @@ use ottla_client::blocking::block_on;
 use ottla_client::consumer::{Rebalance, RebalanceListener};
 use ottla_client::model::{ErrorCode, Offset, TopicPartition};
 use ottla_client::{Admin, Choice, Client, ClientConfig, Consumer, Error, Partitioner, Producer, Record};
+use ottla_poll::until;
 use ottla_testing::{ApiKey, Fault};
 
 use crate::{Bootstrap, start};
@@ -186,11 +187,7 @@ fn records_outlive_an_http_server_in_the_brokers_place() {
     block_on(node.stop());
     let imposter = HttpServer::start(address);
     let taken = ["second", "third"].map(|v| block_on(producer.send(Record::to("t").value(v))).unwrap());
-    let begun = Instant::now();
-    while imposter.requested.load(Ordering::Acquire) < 5 {
-        assert!(begun.elapsed() < SOON, "the client has stopped reconnecting");
-        std::thread::yield_now();
-    }
+    until(|| imposter.requested.load(Ordering::Acquire) >= 5);
     drop(imposter);
     block_on(node.restart());
     let offsets = taken.map(|receipt| receipt.wait().unwrap().offset.0);

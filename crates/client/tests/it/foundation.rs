@@ -13,6 +13,7 @@ use ottla_client::protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_client::{
     Admin, CallOptions, Client, ClientConfig, Consumer, CoordinatorKey, Error, Producer, Record, Target,
 };
+use ottla_poll::until;
 use ottla_testing::{Fault, TestCluster};
 
 use crate::{Bootstrap, start};
@@ -80,10 +81,7 @@ fn users_of_one_client_do_not_disturb_each_other() {
     assert_eq!(known(), ["first", "second"]);
     drop((admin, pattern));
     // The consumer's tasks end a moment later.
-    let begun = Instant::now();
-    while known() != ["first"] {
-        assert!(begun.elapsed() < Duration::from_secs(20), "unused topics must be dropped from the metadata");
-    }
+    until(|| known() == ["first"]);
 }
 
 /// Requesting other topics could recreate them.
@@ -140,9 +138,7 @@ fn unresponsive_broker_is_avoided_for_requests_to_any_broker() {
     let request_any = || (0..10).for_each(|_| drop(block_on(request(Target::Any)).unwrap()));
     let mut waiting = pin!(request(Target::Node(NodeId(1))));
     assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-    while silent.hits() == 0 {
-        std::thread::yield_now();
-    }
+    until(|| silent.hits() > 0);
     request_any();
     assert!(block_on(waiting).unwrap_err().to_string().contains("no response within 1000 ms"));
     request_any();

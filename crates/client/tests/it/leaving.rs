@@ -2,9 +2,10 @@
 
 use ottla_client::blocking::Consumer;
 use ottla_client::model::ErrorCode;
+use ottla_poll::until;
 use ottla_testing::{ApiKey, Fault, TestBroker};
 
-use crate::modern_groups::scenario::{BROKER_CONFIGS, Fixture, POLL, acquire, until};
+use crate::modern_groups::scenario::{BROKER_CONFIGS, Fixture, POLL, acquire};
 use crate::{Bootstrap, start};
 
 fn fixture() -> (TestBroker, Fixture) {

@@ -6,9 +6,10 @@ use ottla_client::blocking::{Consumer, Producer, ShareConsumer, block_on};
 use ottla_client::model::{ErrorCode, Offset};
 use ottla_client::protocol::api::api_versions::ApiVersionsRequest;
 use ottla_client::{ClientConfig, Error};
+use ottla_poll::until;
 use ottla_testing::{ApiKey, Fault, TestCluster};
 
-use self::scenario::{BROKER_CONFIGS, Fixture, POLL, acquire, deliveries, read, until};
+use self::scenario::{BROKER_CONFIGS, Fixture, POLL, acquire, deliveries, read};
 use crate::proxy::start_behind_proxy;
 use crate::{Bootstrap, start};
 

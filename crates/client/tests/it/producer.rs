@@ -12,6 +12,7 @@ use ottla_client::protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopi
 use ottla_client::{
     Admin, Client, ClientConfig, Error, Header, Producer, Record, RecordMetadata, Target, TrySendError,
 };
+use ottla_poll::until;
 use ottla_record::{Batches, Record as Stored};
 use ottla_testing::{Fault, TestBroker, TestCluster};
 
@@ -244,15 +245,15 @@ fn without_acknowledgements_records_find_a_new_leader() {
     block_on(admin.create_topic(&topic)).unwrap();
     let producer = Producer::new(&config.with("acks", 0).unwrap()).unwrap();
     let partition = TopicPartition::new("t", 0);
-    let created = Instant::now();
-    let end = || loop {
-        let ends = block_on(admin.list_offsets(std::slice::from_ref(&partition), OffsetSpec::Latest));
-        // The broker that the client asks may not know the topic yet.
-        let is_unknown =
-            ends[&partition].as_ref().is_err_and(|it| it.code() == Some(ErrorCode::UnknownTopicOrPartition));
-        if !is_unknown || created.elapsed() > Duration::from_secs(60) {
-            break ends[&partition].clone().unwrap().unwrap().offset;
-        }
+    let end = || {
+        until(|| {
+            let ends = block_on(admin.list_offsets(std::slice::from_ref(&partition), OffsetSpec::Latest));
+            // The broker that the client asks may not know the topic yet.
+            let is_unknown = ends[&partition]
+                .as_ref()
+                .is_err_and(|it| it.code() == Some(ErrorCode::UnknownTopicOrPartition));
+            (!is_unknown).then(|| ends[&partition].clone().unwrap().unwrap().offset)
+        })
     };
     let send_until_one_arrives = || {
         let (begun, before) = (Instant::now(), end());
@@ -264,7 +265,7 @@ fn without_acknowledgements_records_find_a_new_leader() {
     send_until_one_arrives();
     let moved = BTreeMap::from([(partition.clone(), Some(vec![NodeId(2)]))]);
     block_on(admin.alter_partition_reassignments(&moved, ReplicationFactorChange::Refused)).unwrap();
-    while block_on(admin.metadata()).unwrap().partition("t", 0).unwrap().leader != Some(NodeId(2)) {}
+    until(|| block_on(admin.metadata()).unwrap().partition("t", 0).unwrap().leader == Some(NodeId(2)));
     send_until_one_arrives();
 }
 
@@ -406,7 +407,7 @@ fn a_topic_that_nothing_is_sent_to_is_forgotten() {
     }
     assert!(begun.elapsed() > Duration::from_secs(4));
     block_on(admin.create_partitions("idle", 2)).unwrap();
-    while block_on(admin.metadata()).unwrap().partition("idle", 1).is_none() {}
+    until(|| block_on(admin.metadata()).unwrap().partition("idle", 1).is_some());
     // Once this record is delivered, the producer has seen metadata without the topic.
     send("busy", first);
     assert_eq!([second, first].map(|key| send("idle", key)), [(1, 0), (0, 1)]);
@@ -781,11 +782,9 @@ fn produce_response_is_matched_by_the_topic_id_at_send_time() {
     let producer = Producer::new(&config).unwrap();
     let late = cluster.broker(leader.0).inject(Fault::on(ApiKey::Produce).delay(Duration::from_secs(2)));
     let receipt = block_on(producer.send(Record::to("t"))).unwrap();
-    while late.hits() == 0 {
-        std::thread::yield_now();
-    }
+    until(|| late.hits() > 0);
     block_on(admin.delete_topic("t")).unwrap();
-    while block_on(producer.client().updated_metadata()).unwrap().topic("t").is_some_and(|t| t.id == id) {}
+    until(|| block_on(producer.client().updated_metadata()).unwrap().topic("t").is_none_or(|t| t.id != id));
     // Expect the broker's error, not one about a partition missing from the response.
     assert_eq!(receipt.wait().unwrap_err().code(), Some(ErrorCode::UnknownTopicId));
 }

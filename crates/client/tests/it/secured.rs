@@ -14,6 +14,7 @@ use ottla_client::blocking::{Admin, Consumer, Producer, block_on};
 use ottla_client::config::{ConfigBuilder, OAuthToken, OffsetReset, ScramMechanism, SecurityProtocol};
 use ottla_client::model::{ErrorCode, TopicPartition};
 use ottla_client::{ClientConfig, Error, Record, Result, TrySendError};
+use ottla_poll::until;
 use ottla_testing::{TestBroker, TestBrokerBuilder};
 use ottla_tls::CertificateAuthority;
 
@@ -102,13 +103,7 @@ fn token_endpoint() -> String {
 
 /// Repeats a call for as long as it reports the failure whose cause the test has just removed.
 fn once_recovered<T>(was_cause: impl Fn(&Error) -> bool, mut call: impl FnMut() -> Result<T>) -> T {
-    let began = Instant::now();
-    loop {
-        match call() {
-            Err(error) if was_cause(&error) && began.elapsed() < LONG => std::thread::yield_now(),
-            result => return result.unwrap(),
-        }
-    }
+    until(|| call().inspect_err(|error| assert!(was_cause(error), "{error}")))
 }
 
 #[track_caller]

@@ -87,21 +87,15 @@ fn initialized(config: &ClientConfig) -> Producer {
 
 /// Repeats a call while it exceeds a short `max.block.ms`, as an application would.
 fn repeat<T>(mut call: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
-    let begun = Instant::now();
-    loop {
-        match call() {
-            Err(error) if error.is_retriable() && begun.elapsed() < LIMIT => {}
-            result => return result,
-        }
-    }
+    ottla_poll::until(|| match call() {
+        Err(error) if error.is_retriable() => Err(error),
+        result => Ok(result),
+    })
 }
 
 /// Waits for a condition whose check sends a request or polls, and so sets the pace.
 fn until(state: &str, mut is_reached: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_reached() {
-        assert!(begun.elapsed() < LIMIT, "timed out waiting until {state}");
-    }
+    ottla_poll::until(|| is_reached().then_some(()).ok_or(state));
 }
 
 fn t(partition: i32) -> TopicPartition {
@@ -178,20 +172,22 @@ fn records_sent_while_transactions_end_belong_to_exactly_one_of_them() {
         let accepted = std::thread::scope(|scope| {
             let sender = scope.spawn(|| {
                 let mut accepted = Vec::new();
-                until("all records are accepted", || {
+                // This thread races the commits, so it does not pause.
+                let began = Instant::now();
+                while accepted.len() < 1000 {
+                    assert!(began.elapsed() < LIMIT, "only {} records are accepted", accepted.len());
                     let value = accepted.len().to_string();
                     match producer.send(record(1, &value)) {
                         Ok(receipt) if accepted.len() % 50 == 0 => drop(receipt.wait().unwrap()),
                         Ok(_) => {}
                         Err(Error::Invalid(_)) => {
                             std::thread::yield_now();
-                            return false;
+                            continue;
                         }
                         Err(error) => panic!("{error}"),
                     }
                     accepted.push(value);
-                    accepted.len() == 1000
-                });
+                }
                 accepted
             });
             while !sender.is_finished() {

@@ -1,7 +1,7 @@
 //! A stand-in for a browser: it keeps cookies, submits the forms that it receives, and reads text out of pages.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, BodyDataStream};
@@ -10,6 +10,7 @@ use futures_util::StreamExt;
 use ottla_client::admin::NewTopic;
 use ottla_client::{Admin, ClientConfig, Producer, Record};
 use ottla_console::ConsoleConfig;
+use ottla_poll::until_async;
 use ottla_testing::{TestBroker, TestBrokerBuilder};
 use tower_service::Service;
 
@@ -122,14 +123,15 @@ impl Browser {
 
     /// Reloads a page until it has this text, which a change that the brokers apply later brings about.
     pub async fn until(&mut self, url: &str, expected: &str) -> Page {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
+        until_async(async || {
             let page = self.get(url).await;
             if page.text().contains(expected) {
-                return page;
+                Ok(page)
+            } else {
+                Err(format!("{url} lacks {expected}: {}", page.text()))
             }
-            assert!(Instant::now() < deadline, "{url} lacks {expected}: {}", page.text());
-        }
+        })
+        .await
     }
 
     /// Submits the last form of a page that posts, with its hidden fields and `fields`.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_client::{ClientConfig, Producer, Record};
 use ottla_console::{Identity, MECHANISMS};
+use ottla_poll::pause;
 use ottla_testing::{TestBroker, TestCluster};
 
 use crate::browser::{Browser, Page, World, text};
@@ -106,6 +107,7 @@ async fn first_page_of_a_session_has_the_history_of_the_brokers() {
             if history.await.unwrap().rows.iter().filter(|it| it.rates.records_in > Some(0.0)).count() > 1 {
                 break;
             }
+            pause().await;
         }
     };
     under_load(&world.client, "earlier", sampled).await;

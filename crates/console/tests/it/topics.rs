@@ -1,7 +1,6 @@
 //! The list of topics, and changes to a topic.
 
 use std::path::Path;
-use std::time::Duration;
 
 use ottla_client::Record;
 use ottla_client::admin::{ConfigResourceType, NewTopic};
@@ -140,16 +139,9 @@ async fn topics_of_the_tier_and_the_registry_are_internal() {
 
 /// Loads a page until it has this text.
 async fn once_shown(browser: &mut Browser, url: &str, expected: &str) -> Page {
-    let mut poll = tokio::time::interval(Duration::from_millis(50));
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-    loop {
-        poll.tick().await;
-        let page = browser.get(url).await;
-        if page.text().contains(expected) || tokio::time::Instant::now() > deadline {
-            page.shows(200, expected);
-            return page;
-        }
-    }
+    let page = browser.until(url, expected).await;
+    page.shows(200, expected);
+    page
 }
 
 #[tokio::test]

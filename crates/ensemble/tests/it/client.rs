@@ -3,12 +3,13 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
+use ottla_poll::until;
 use ottla_zk_protocol::{
     ANY_VERSION, Acl, ConnectRequest, ConnectResponse, Decode, ErrorCode, OpCode, Request, Response,
     ResponseHeader, WatchEvent, write_frame, xid,
 };
 
-use crate::servers::{TIMEOUT, wait_for};
+use crate::servers::TIMEOUT;
 
 pub trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
@@ -59,7 +60,7 @@ impl Client {
 
     /// Repeats the handshake until the server responds, as clients do.
     pub fn resume(port: u16, session: &Session) -> Self {
-        wait_for("a handshake", || Self::handshake(tcp(port), session))
+        until(|| Self::handshake(tcp(port), session))
     }
 
     /// Returns `None` if the server closes the connection without a response.

@@ -4,10 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_poll::until;
 use ottla_zk_protocol::{Request, flags};
 
 use crate::client::{Client, Session, create, get, set, tcp};
-use crate::servers::{Servers, wait_for};
+use crate::servers::Servers;
 
 fn copy(from: &Path, to: &Path) {
     if from.is_dir() {
@@ -73,7 +74,7 @@ fn minority_closes_its_connections_and_accepts_none() {
     let mut client = Client::connect(servers.port(survivor));
     (1..=3).filter(|id| *id != survivor).for_each(|id| servers.kill(id));
     assert_eq!(client.next(), "closed");
-    wait_for("the server to stop serving", || servers.mode(survivor).is_none().then_some(()));
+    until(|| servers.mode(survivor).is_none());
     assert!(Client::handshake(tcp(servers.port(survivor)), &Session::new(10_000)).is_none());
     assert_eq!(servers.word(survivor, "ruok"), "imok");
 }

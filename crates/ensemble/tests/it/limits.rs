@@ -2,10 +2,11 @@
 
 use std::io::{ErrorKind, Read, Write};
 
+use ottla_poll::until;
 use ottla_zk_protocol::Request;
 
 use crate::client::{Client, Session, create, get, set, tcp};
-use crate::servers::{Servers, exchange, wait_for};
+use crate::servers::{Servers, exchange};
 
 #[test]
 fn invalid_frame_closes_only_its_connection_and_keeps_the_session() {
@@ -75,8 +76,6 @@ fn client_that_does_not_read_is_disconnected_at_the_backlog_limit() {
     client.call(&[create("/a", 0), set("/a", &"x".repeat(1_000_000))]);
     // Reads behind a write run when it is applied, however slowly the client reads.
     client.send(&[vec![create("/b", 0)], vec![get("/a"); 200]].concat());
-    wait_for("the connection to close", || {
-        servers.word(1, "srvr").contains("Connections: 1\n").then_some(())
-    });
+    until(|| servers.word(1, "srvr").contains("Connections: 1\n").then_some(()));
     assert_eq!(Client::resume(servers.port(1), &client.session).call(&[get("/b")]), ["data "]);
 }

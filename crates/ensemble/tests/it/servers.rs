@@ -5,9 +5,10 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_ensemble::{EnsembleConfig, Environment, Server, StartError};
+use ottla_poll::until;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::runtime::{Builder, Runtime};
@@ -34,18 +35,6 @@ impl Port {
 
     pub fn number(&self) -> u16 {
         self.0.local_addr().unwrap().port()
-    }
-}
-
-/// Polls a state that servers announce in no other way (tidy: thread::sleep).
-pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(value) = poll() {
-            return value;
-        }
-        assert!(began.elapsed() < TIMEOUT, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(10));
     }
 }
 
@@ -85,7 +74,7 @@ impl Servers {
 
     pub fn launch(&mut self, ids: &[usize]) {
         ids.iter().for_each(|id| self.try_launch(*id).unwrap());
-        ids.iter().for_each(|id| _ = wait_for("a server to serve", || self.mode(*id)));
+        ids.iter().for_each(|id| _ = until(|| self.mode(*id)));
     }
 
     pub fn try_launch(&mut self, id: usize) -> Result<(), StartError> {
@@ -133,9 +122,7 @@ impl Servers {
     }
 
     pub fn with_mode(&self, mode: &str) -> usize {
-        wait_for(mode, || {
-            self.running.keys().copied().find(|id| self.mode(*id).is_some_and(|own| own == mode))
-        })
+        until(|| self.running.keys().copied().find(|id| self.mode(*id).is_some_and(|own| own == mode)))
     }
 }
 

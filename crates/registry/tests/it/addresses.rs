@@ -7,6 +7,7 @@ use ottla_admin::login::{CallerAddresses, MECHANISMS};
 use ottla_client::admin::{AclBinding, NewTopic, Operation, PatternType, PermissionType, ResourceType};
 use ottla_client::{Client, Target};
 use ottla_model::{ErrorCode, NodeId};
+use ottla_poll::until_async;
 use ottla_protocol::api::caller_address::CallerAddressRequest;
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_testing::{Service, ServiceContext, TestCluster};
@@ -66,7 +67,10 @@ async fn start_cluster() -> (TestCluster, Present) {
             permission_type: PermissionType::Any.id(),
         };
         let describe = || admin.client().call(Target::Node(NodeId(id)), request.clone());
-        while !describe().await.is_ok_and(|it| it.resources.iter().any(|it| it.acls.len() == acls.len())) {}
+        until_async(async || {
+            describe().await.is_ok_and(|it| it.resources.iter().any(|it| it.acls.len() == acls.len()))
+        })
+        .await;
     }
     (cluster, present)
 }

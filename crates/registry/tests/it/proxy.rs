@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use ottla_client::admin::NewTopic;
+use ottla_poll::until_async;
 use ottla_testing::{ApiKey, ErrorCode, Fault};
 
 use super::*;
@@ -155,9 +156,7 @@ async fn cancelled_request_does_not_delay_or_fail_the_next_one() {
     let armed =
         broker.inject(Fault::on(ApiKey::Produce).times(1).delay(std::time::Duration::from_secs(3600)));
     let has_arrived = async {
-        while armed.hits() == 0 {
-            tokio::task::yield_now().await;
-        }
+        until_async(async || armed.hits() > 0).await;
         assert_eq!(json.ok(line, record(2)).await["offsets"][0]["offset"], 1);
     };
     tokio::select! {

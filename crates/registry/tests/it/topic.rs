@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_client::admin::{ConfigChange, ConfigResourceType, NewTopic, OffsetSpec, Resource};
 use ottla_client::{Producer, Record};
 use ottla_model::{ErrorCode, TopicPartition};
+use ottla_poll::until_async;
 use ottla_protocol::ApiKey;
 use ottla_testing::{Fault, TestCluster};
 use tokio::task::JoinSet;
@@ -165,7 +166,7 @@ async fn writer_waits_out_the_write_timeout_after_a_barrier_of_another_producer_
     let api = start(&broker);
     // The other writer's batch arrives after the new barrier, which does not fence it.
     let late = async {
-        while end_offset(&broker).await < 2 {}
+        until_async(async || end_offset(&broker).await >= 2).await;
         let key = r#"{"keytype":"SCHEMA","subject":"old","version":1,"magic":1}"#;
         let value = json!({ "id": 1, "schema": schema("old")["schema"] }).to_string();
         producer.send(Record::to("_schemas").key(key).value(&value)).await.unwrap().await.unwrap();

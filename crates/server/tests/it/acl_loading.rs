@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_auth::acl::{Operation, Requester, ResourceType};
 use ottla_model::ErrorCode;
+use ottla_poll::pause;
 use ottla_protocol::ApiKey;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
@@ -71,7 +72,7 @@ async fn controller_that_its_peer_denies_logs_the_remedy() {
     let denied = TestNode::start(&extra).await;
     within(async {
         while !log.take().iter().any(|line| line.contains("add this node's principal to super.users")) {
-            tokio::task::yield_now().await;
+            pause().await;
         }
     })
     .await;

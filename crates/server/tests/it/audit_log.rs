@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_poll::pause;
 use ottla_protocol::api::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasRequestEntityData, AlterClientQuotasRequestEntryData, OpData,
 };
@@ -147,8 +148,12 @@ async fn deletions_and_resets_are_logged_and_a_series_of_commits_only_at_its_sta
     let mut client = node.client().await;
     let topic_id = client.send(&create("t", 1), 7).await.topics[0].topic_id;
     find_coordinator(&mut client, 0, "g").await;
-    within(async { while client.send(&commit("t"), 9).await.topics[0].partitions[0].error_code != 0 {} })
-        .await;
+    within(async {
+        while client.send(&commit("t"), 9).await.topics[0].partitions[0].error_code != 0 {
+            pause().await;
+        }
+    })
+    .await;
     for _ in 0..20 {
         client.send(&commit("t"), 9).await;
     }
@@ -195,6 +200,7 @@ async fn changes_to_the_offsets_of_a_share_group_are_logged() {
     within(async {
         while client.send(&alter, 0).await.responses.first().is_none_or(|it| it.partitions[0].error_code != 0)
         {
+            pause().await;
         }
     })
     .await;

@@ -8,6 +8,7 @@ use ottla_model::ErrorCode::{
     TransactionalIdAuthorizationFailed,
 };
 use ottla_model::{ErrorCode, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use ottla_protocol::api::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use ottla_protocol::api::alter_configs::{AlterConfigsRequest, AlterConfigsResource};
@@ -85,8 +86,12 @@ pub async fn secured_node(extra: &str) -> (TestNode, Uuid) {
     find_coordinator(&mut client, 0, "g").await;
     find_coordinator(&mut client, 1, "txn-1").await;
     within(async {
-        while client.send(&commit("t"), 9).await.topics[0].partitions[0].error_code != 0 {}
-        while client.send(&init_producer(Some("txn-1")), 5).await.error_code != 0 {}
+        while client.send(&commit("t"), 9).await.topics[0].partitions[0].error_code != 0 {
+            pause().await;
+        }
+        while client.send(&init_producer(Some("txn-1")), 5).await.error_code != 0 {
+            pause().await;
+        }
     })
     .await;
     assert_eq!(stable_offset(&mut client).await, Ok(0));
@@ -301,7 +306,12 @@ async fn filtered_apis_deny_a_principal_without_rights() {
     let mut client = node.client().await;
     let has_loaded = |response: Tree| errors_in(&response).is_empty();
     for listing in nameless_samples(topic_id).iter().filter(|it| it.error == ErrorCode::None) {
-        within(async { while !has_loaded(listing.send(&mut client).await) {} }).await;
+        within(async {
+            while !has_loaded(listing.send(&mut client).await) {
+                pause().await;
+            }
+        })
+        .await;
     }
     let before = node.running.node.image().clone();
     let named = [topic_samples("t"), group_samples(), transaction_samples(topic_id), cluster_samples()];

@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use ottla_model::{Millis, TopicPartition};
+use ottla_poll::pause;
 use ottla_protocol::Records;
 use ottla_protocol::api::produce::PartitionProduceData;
 use ottla_record::BatchBuilder;
@@ -34,15 +35,14 @@ async fn cleaner_retries_a_log_after_a_failure() {
     }
     let dir = &node.running.node.broker().log_dirs.opened()[0].dir;
     let is_clean = |partition| dir.cleaner_offset(&TopicPartition::new("t", partition)).is_some();
-    let mut poll = tokio::time::interval(Duration::from_millis(5));
     let cleaned = async {
         while !is_clean(1) {
-            poll.tick().await;
+            pause().await;
         }
         assert!(!is_clean(0));
         fs::remove_dir(&obstacle).unwrap();
         while !is_clean(0) {
-            poll.tick().await;
+            pause().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), cleaned).await.expect("both logs are cleaned");

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_commit_log::RealDisk;
 use ottla_model::{ErrorCode, Millis, Offset, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::api::create_topics::CreateTopicsRequest;
 use ottla_protocol::api::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
@@ -343,6 +344,7 @@ async fn static_quorum_becomes_dynamic_after_kraft_version_upgrade() {
                 return;
             }
             assert_eq!(response.error_code, rejected, "{response:?}");
+            pause().await;
         }
     })
     .await;
@@ -397,7 +399,9 @@ async fn wiped_controller_recovers_from_a_complete_snapshot() {
             .await
             .iter()
             .any(|v| v.replica_id == wiped as i32 && v.replica_directory_id != old_directory)
-        {}
+        {
+            pause().await;
+        }
     })
     .await;
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, ProducerEpoch, ProducerId, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasRequestEntityData as QuotaEntityData,
@@ -61,10 +62,9 @@ async fn partition_directories_follow_topic_creation_growth_and_deletion() {
     assert_eq!((deleted.error_code, deleted.name.as_deref()), (0, Some("orders")));
     let unknown = client.send(&request, 6).await.responses.remove(0);
     assert_eq!((unknown.error_code, unknown.name), (100, None));
-    let mut poll = tokio::time::interval(Duration::from_millis(5));
     let removed = async {
         while live(&node) > 0 {
-            poll.tick().await;
+            pause().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), removed).await.expect("the directories are removed");

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{Millis, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::Records;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
@@ -203,13 +204,12 @@ async fn response_is_not_delayed_by_a_later_pending_request() {
     let config = "offsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=600000\n";
     let node = TestNode::start(config).await;
     let mut client = node.client().await;
-    let mut poll = tokio::time::interval(Duration::from_millis(5));
     let group = HeartbeatRequest { group_id: "g".into(), member_id: "nobody".into(), ..Default::default() };
     let has_coordinator = async {
         client.send(&FindCoordinatorRequest { key: "g".into(), ..Default::default() }, 3).await;
         // UNKNOWN_MEMBER_ID shows that the coordinator has loaded its groups.
         while client.send(&group, 4).await.error_code != 25 {
-            poll.tick().await;
+            pause().await;
         }
     };
     timeout(TIMEOUT, has_coordinator).await.expect("the coordinator loads");

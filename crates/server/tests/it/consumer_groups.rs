@@ -3,6 +3,7 @@
 use ottla_auth::acl::Operation::{Describe, Read};
 use ottla_auth::acl::ResourceType::{Group, Topic};
 use ottla_model::{ErrorCode, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::api::consumer_group_describe::{ConsumerGroupDescribeRequest, DescribedGroup};
 use ottla_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatRequestTopicPartitions,
@@ -65,6 +66,7 @@ async fn send(
             if !is_loading(response.error_code) {
                 return response;
             }
+            pause().await;
         }
     })
     .await

@@ -10,6 +10,7 @@ use ottla_coordinator::{
 };
 use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerId};
+use ottla_poll::pause;
 use ottla_protocol::AnyMessage;
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
@@ -183,7 +184,7 @@ async fn call(runtime: &CoordinatorRuntime<Probe>, request: impl Fn() -> Request
     let loaded = async {
         loop {
             match runtime.request("key", ClientContext::default(), request()).await {
-                Err(ErrorCode::CoordinatorLoadInProgress) => tokio::task::yield_now().await,
+                Err(ErrorCode::CoordinatorLoadInProgress) => pause().await,
                 response => return response.unwrap(),
             }
         }

@@ -1,9 +1,8 @@
 //! The clients, load, history and events of the private Diagnose API.
 
-use std::time::Duration;
-
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_model::{ErrorCode, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::PrivateKey;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::diagnose::{DiagnoseRequest, DiagnoseResponse};
@@ -22,10 +21,9 @@ fn all() -> DiagnoseRequest {
 }
 
 async fn until(client: &mut Client, is_expected: impl Fn(&DiagnoseResponse) -> bool) -> DiagnoseResponse {
-    let mut poll = tokio::time::interval(Duration::from_millis(10));
     within(async {
         loop {
-            poll.tick().await;
+            pause().await;
             let response = send(client, &all()).await;
             if is_expected(&response) {
                 return response;

@@ -2,6 +2,7 @@
 //! verification and markers stay in the process, and on three.
 
 use ottla_model::{ErrorCode, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::Request;
 use ottla_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use ottla_protocol::api::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
@@ -67,7 +68,7 @@ async fn leader_of(cluster: &Cluster, topic: &str, partition: i32) -> usize {
             });
             match leader {
                 Some((node, _)) => return node,
-                None => tokio::task::yield_now().await,
+                None => pause().await,
             }
         }
     })
@@ -90,6 +91,7 @@ async fn call<R: Request>(
                 ErrorCode::None => return response,
                 error => assert!(error.is_retriable(), "{} failed with {error}", std::any::type_name::<R>()),
             }
+            pause().await;
         }
     })
     .await
@@ -184,6 +186,7 @@ async fn await_values(cluster: &Cluster, expected: &[&str]) {
                     if values == expected {
                         return;
                     }
+                    pause().await;
                 }
             })
             .await;
@@ -200,6 +203,7 @@ async fn await_offset(cluster: &Cluster) -> i64 {
                 Ok(offset) => return offset,
                 Err(error) => assert_eq!(error, ErrorCode::UnstableOffsetCommit),
             }
+            pause().await;
         }
     })
     .await

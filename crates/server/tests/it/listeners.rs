@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_poll::pause;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::metadata::MetadataRequest;
 use ottla_server::environment::Environment;
@@ -50,7 +51,6 @@ impl Recording {
 
     /// Waits until the port with this index listens, and connects to it.
     async fn client(&self, index: usize) -> (SocketAddr, Client) {
-        let mut poll = tokio::time::interval(Duration::from_millis(5));
         let connect = async {
             loop {
                 let bound = self.0.lock().unwrap().get(index).map(|(address, _)| *address);
@@ -59,7 +59,7 @@ impl Recording {
                 {
                     return (address, client);
                 }
-                poll.tick().await;
+                pause().await;
             }
         };
         timeout(TIMEOUT, connect).await.expect("the listener opens")
@@ -177,10 +177,9 @@ async fn limit_of_a_listener_comes_from_the_file_and_from_dynamic_configs() {
 async fn node_that_is_only_a_controller_follows_dynamic_limits() {
     let node = TestNode::start("process.roles=controller\nlisteners=CONTROLLER://127.0.0.1:0\n").await;
     let mut first = node.client_of("CONTROLLER").await;
-    let mut poll = tokio::time::interval(Duration::from_millis(5));
     let is_active = async {
         while set(&mut first, BROKER, "", "max.connections.per.ip", "1").await.0 != 0 {
-            poll.tick().await;
+            pause().await;
         }
     };
     timeout(TIMEOUT, is_active).await.expect("the controller becomes active");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, NodeId, Offset, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::api::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
@@ -92,10 +93,9 @@ async fn request_move(node: &TestNode, path: &Path) -> i16 {
 /// Requests a move to another log directory and waits until the move has ended.
 pub async fn move_to(node: &TestNode, path: &Path) {
     assert_eq!(request_move(node, path).await, 0);
-    let mut poll = tokio::time::interval(Duration::from_millis(5));
     let moved = async {
         while !node.running.node.broker().log_dir_moves.running().is_empty() {
-            poll.tick().await;
+            pause().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), moved).await.expect("the move ends");
@@ -143,9 +143,8 @@ async fn move_is_abandoned_when_target_directory_fails() {
     let moving = tokio::spawn({
         let (broker, to) = (broker.clone(), to.id);
         async move {
-            let mut poll = tokio::time::interval(Duration::from_millis(5));
             while broker.log_dir_moves.running().iter().all(|moving| moving.log_end_offset() == Offset(0)) {
-                poll.tick().await;
+                pause().await;
             }
             broker.log_dirs.fail(to, &"failure injected by the test");
         }
@@ -202,9 +201,8 @@ async fn pending_produce_is_acknowledged_after_a_move() {
         error_of(&response)
     });
     let former = node.running.node.broker().partitions.by_id(topic_id, 0).unwrap();
-    let mut poll = tokio::time::interval(Duration::from_millis(5));
     while former.view().log_end_offset() == Offset(0) {
-        poll.tick().await;
+        pause().await;
     }
     assert!(paths[0].join("t-0").exists());
     move_to(&node, &paths[1]).await;
@@ -243,10 +241,9 @@ async fn interrupted_move_resumes_after_restart() {
         .await;
     let broker = node.running.node.broker().clone();
     let target = broker.log_dirs.opened().iter().find(|dir| dir.dir.path() == paths[to]).unwrap().id;
-    let mut poll = tokio::time::interval(Duration::from_millis(5));
     let moved = async {
         while broker.partitions.by_id(topic_id, 0).is_ok_and(|handle| handle.dir_id != target) {
-            poll.tick().await;
+            pause().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), moved).await.expect("the move completes");
@@ -272,7 +269,7 @@ async fn interrupted_move_resumes_after_restart() {
     let node = node.restart(|| copy(&paths[to].join("t-0"), &paths[to].join(FUTURE))).await;
     let removed = async {
         while paths[to].join(FUTURE).exists() {
-            poll.tick().await;
+            pause().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), removed).await.expect("the stale copy is removed");
@@ -342,10 +339,9 @@ async fn concurrent_moves_share_one_rate_limit() {
     let (node, topic_id) = start_slow(&dirs, 2).await;
     let broker = node.running.node.broker();
     let copied = async |count| {
-        let mut poll = tokio::time::interval(Duration::from_millis(5));
         let is_begun = |moving: &Arc<Move>| moving.log_end_offset() > Offset(0);
         while broker.log_dir_moves.running().into_iter().filter(is_begun).count() < count {
-            poll.tick().await;
+            pause().await;
         }
     };
     begin_move(broker, topic_id, 0);
@@ -369,9 +365,8 @@ fn moves_do_not_exhaust_the_blocking_thread_pool() {
         (0..THREADS as i32).for_each(|index| begin_move(node.running.node.broker(), topic_id, index));
         let futures =
             |dir: &str| names(&dirs.path().join(dir)).iter().filter(|name| name.ends_with("-future")).count();
-        let mut poll = tokio::time::interval(Duration::from_millis(5));
         while futures("a") + futures("b") < THREADS {
-            poll.tick().await;
+            pause().await;
         }
         let others = tokio::time::timeout(Duration::from_secs(5), tokio::task::spawn_blocking(|| ())).await;
         node.running.stop().await;
@@ -396,16 +391,15 @@ async fn throttled_move_does_not_delay_shutdown() {
     client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
     let running = |node: &TestNode| node.running.node.broker().log_dir_moves.running();
     let futures = || names(&paths[to]).iter().filter(|name| name.ends_with("-future")).count();
-    let mut poll = tokio::time::interval(Duration::from_millis(5));
     while running(&node).iter().all(|moving| moving.log_end_offset() == Offset(0)) {
-        poll.tick().await;
+        pause().await;
     }
     let stop = node.restart(|| assert_eq!(futures(), 1));
     let node = tokio::time::timeout(Duration::from_secs(20), stop).await.expect("the node restarts promptly");
     // The only batch has been copied, so the resumed move may have ended already.
     let moved = async {
         while futures() > 0 || !paths[to].join("t-0").exists() {
-            poll.tick().await;
+            pause().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(20), moved).await.expect("the move resumes and completes");

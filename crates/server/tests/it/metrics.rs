@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use ottla_model::Uuid;
+use ottla_poll::pause;
 use ottla_protocol::api::offset_commit::OffsetCommitRequest;
 use ottla_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use ottla_server::config::{self, HttpConfig};
@@ -222,6 +223,7 @@ async fn unregistered_broker_is_not_ready_and_logs_that_it_needs_a_restart() {
             if let lines @ [_, ..] = &*log.take() {
                 return lines.to_vec();
             }
+            pause().await;
         }
     })
     .await;

@@ -9,10 +9,10 @@ mod services;
 mod switching;
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Millis, ProducerEpoch, ProducerId, Uuid};
+use ottla_poll::until_async;
 use ottla_protocol::api::create_topics::{CreatableTopicConfig, CreateTopicsRequest};
 use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_protocol::api::fetch::{FetchRequest, PartitionData};
@@ -73,19 +73,6 @@ impl Pair {
             .await
             .unwrap();
     }
-}
-
-async fn until<T>(mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    let mut poll = tokio::time::interval(Duration::from_millis(10));
-    within(async {
-        loop {
-            poll.tick().await;
-            if let Some(found) = attempt().await {
-                return found;
-            }
-        }
-    })
-    .await
 }
 
 /// Returns a batch with one record for each letter.
@@ -246,7 +233,7 @@ impl Site {
 
     /// Waits until this broker leads the partition and reports it as expected.
     pub async fn await_report(&self, is_expected: impl Fn(&MirrorPartition) -> bool) -> MirrorPartition {
-        until(async || {
+        until_async(async || {
             let report = self.describe().await.topics.pop()?.partitions.into_iter().next()?;
             // It is shown if the test fails.
             eprintln!("{report:?}");
@@ -266,7 +253,7 @@ impl Site {
     /// Changes the topic's state, and waits until this broker leads in it.
     async fn enter(&self, state: &str) -> MirrorPartition {
         self.configure(&[("mirror.name", "m"), ("mirror.state", state)]).await.unwrap();
-        until(async || {
+        until_async(async || {
             let topic = self.describe().await.topics.pop().filter(|it| it.state.as_deref() == Some(state))?;
             topic.partitions.into_iter().next()
         })

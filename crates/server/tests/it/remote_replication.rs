@@ -8,6 +8,7 @@ pub mod zones;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_model::{ErrorCode, Offset};
+use ottla_poll::until_async;
 use ottla_protocol::api::diagnose::DiagnoseRequest;
 use ottla_record::Batch;
 use ottla_replication::{DirectCause, ObjectName};
@@ -56,7 +57,7 @@ async fn records_are_sent_directly_without_an_upload_where_references_do_not_hel
     ] {
         let zones = Zones::start_empty(extra).await;
         zones.create("t", &[(ENABLE, "true")]).await;
-        until(async || {
+        until_async(async || {
             let before = zones.direct(1, cause);
             zones.write(1, 0, 3).await;
             zones.direct(1, cause) - before == replicated_bytes(3)
@@ -76,7 +77,7 @@ async fn held_upload_delays_acks_1_but_no_other_topic_until_the_config_is_remove
         let started = calls.started();
         calls.set(Behaviour::Hang);
         send(&mut client, &produce(("t", 0), 1, batch(0, None))).await;
-        until(async || calls.started() > started).await;
+        until_async(async || calls.started() > started).await;
         for key in 0..5 {
             send(&mut other, &produce(("plain", 0), -1, batch(key, None))).await;
             acknowledged(&mut other).await.unwrap();
@@ -119,7 +120,7 @@ async fn follower_downloads_the_next_object_while_it_waits_for_the_previous_one(
     zones.store.reads.set(Behaviour::Hang);
     for count in 1..=3 {
         send(&mut client, &produce(("t", 0), -1, batch(0, None))).await;
-        until(async || zones.store.reads.started() == reads + 2 * count).await;
+        until_async(async || zones.store.reads.started() == reads + 2 * count).await;
     }
     zones.store.reads.set(Behaviour::Work);
     for _ in 0..3 {
@@ -133,7 +134,7 @@ async fn follower_downloads_the_next_object_while_it_waits_for_the_previous_one(
 async fn write_sequence(zones: &Zones, index: i32, is_done: &AtomicBool) -> i32 {
     let mut next = 0;
     while !is_done.load(Ordering::Relaxed) {
-        until(async || {
+        until_async(async || {
             let Some(leader) = (1..=3).find(|node| zones.replica(*node, index).leadership().leads) else {
                 return false;
             };
@@ -165,8 +166,10 @@ async fn switch_under_load(configs: &[(&str, &str)]) {
                 zones.switch(is_enabled).await;
                 let referenced = || (1..=3).map(|node| zones.by_reference(node)).sum::<u64>();
                 let (end, before) = (zones.end(leader, 0), referenced());
-                until(async || zones.end(leader, 0) > end + 10 && (!is_enabled || referenced() > before))
-                    .await;
+                until_async(async || {
+                    zones.end(leader, 0) > end + 10 && (!is_enabled || referenced() > before)
+                })
+                .await;
             }
             tokio::join!(zones.move_leaders(leader), zones.switch(leader == 3));
         }
@@ -211,7 +214,7 @@ async fn broker_deletes_its_objects_after_their_retention() {
     assert!(zones.store.keys().iter().any(|key| key.contains("/2/")));
     let retention = "remote.replication.object.retention.ms";
     assert_eq!(set(&mut zones.client(1).await, 4, "", retention, "300").await.0, 0);
-    until(async || zones.store.keys().iter().all(|key| key.contains("/1/"))).await;
+    until_async(async || zones.store.keys().iter().all(|key| key.contains("/1/"))).await;
     zones.check_identical().await;
     assert!(zones.end(1, 0) > Offset::ZERO);
 }
@@ -235,7 +238,7 @@ async fn objects_of_a_broker_that_is_gone_are_deleted_although_no_topic_has_the_
     for key in kept.iter().chain(&[format!("{prefix}/9/{}", name(0)), format!("{prefix}/1/{}", name(0))]) {
         store.objects.insert(key, "records");
     }
-    until(async || store.keys().len() <= kept.len()).await;
+    until_async(async || store.keys().len() <= kept.len()).await;
     assert_eq!(store.keys(), kept);
 }
 

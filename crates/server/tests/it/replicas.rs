@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Millis, NodeId};
+use ottla_poll::pause;
 use ottla_protocol::Records;
 use ottla_protocol::api::create_topics::CreateTopicsRequest;
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -45,7 +46,7 @@ impl Producer {
             if let Some(offset) = self.attempt(cluster, partition, value).await {
                 return offset;
             }
-            tokio::task::yield_now().await;
+            pause().await;
         }
     }
 
@@ -136,7 +137,7 @@ async fn acknowledged_records_are_on_every_replica_after_rolling_restart() {
         producer.produce(&cluster, 50).await;
         within(async {
             while !is_fully_replicated(&cluster) {
-                tokio::task::yield_now().await;
+                pause().await;
             }
         })
         .await;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Millis};
+use ottla_poll::pause;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -294,7 +295,7 @@ async fn long_poll_is_rejected_when_another_large_request_needs_its_memory() {
     long_poll.topics[0].partitions = vec![FetchPartition::default(); 20_000];
     polling.stream().write_all(&frame_of(&long_poll, 11)).await.unwrap();
     while !node.running.node.capacity(Listener::Broker).decoded.is_exhausted() {
-        tokio::task::yield_now().await;
+        pause().await;
     }
     assert_eq!(client.send(&fetch(0..3_000, (0, -1)), 11).await.responses[0].partitions.len(), 3_000);
     assert_eq!(polling.receive::<FetchRequest>(11).await.error_code, INVALID_REQUEST);

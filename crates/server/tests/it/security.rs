@@ -20,6 +20,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use ottla_login::{ClientLogin, SystemProperties};
 use ottla_model::Millis;
+use ottla_poll::until_async;
 use ottla_protocol::ApiKey;
 use ottla_protocol::api::metadata::MetadataRequest;
 use ottla_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -175,20 +176,6 @@ async fn is_closed(client: &mut Client) -> bool {
     matches!(within(client.stream().read(&mut [0])).await, Ok(0) | Err(_))
 }
 
-/// Polls until `check` returns a value.
-async fn eventually<T>(mut check: impl AsyncFnMut() -> Option<T>) -> T {
-    let mut poll = tokio::time::interval(Duration::from_millis(20));
-    within(async {
-        loop {
-            poll.tick().await;
-            if let Some(value) = check().await {
-                return value;
-            }
-        }
-    })
-    .await
-}
-
 /// A certificate authority with a directory for its PEM stores.
 struct Authority {
     dir: TempDir,
@@ -254,7 +241,7 @@ impl Log {
 
     /// Waits for a warning or an error that contains `text`.
     async fn expect(&self, text: &str) {
-        eventually(async || (self.count(text) > 0).then_some(())).await;
+        until_async(async || (self.count(text) > 0).then_some(())).await;
     }
 }
 

@@ -10,6 +10,7 @@ mod waiting;
 use std::ops::Range;
 
 use ottla_model::{ErrorCode, Millis, Uuid};
+use ottla_poll::{pause, until_async};
 use ottla_protocol::Records;
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
@@ -30,7 +31,7 @@ use crate::cluster::within;
 use crate::configs::resource;
 use crate::node::{Client, TestNode, frame_of};
 use crate::quorum::create;
-use crate::remote_replication::zones::{Zones, until};
+use crate::remote_replication::zones::Zones;
 use crate::transaction_requests::error;
 use crate::{replication, tiering};
 
@@ -83,7 +84,9 @@ impl Topic {
             let topics = vec![InitializeStateData { topic_id: self.id, partitions }];
             let request = initialize::InitializeShareGroupStateRequest { group_id: "g".into(), topics };
             within(async {
-                while self.client.send(&request, 0).await.results[0].partitions[0].error_code != 0 {}
+                while self.client.send(&request, 0).await.results[0].partitions[0].error_code != 0 {
+                    pause().await;
+                }
             })
             .await;
         }
@@ -101,7 +104,12 @@ impl Topic {
     /// Waits until the stored state says that the delivery of `count` records of partition 0 is complete.
     async fn await_complete(&mut self, count: i64) {
         let is_complete = |(start, complete): (i64, i32)| start + i64::from(complete) == count;
-        within(async { while !is_complete(self.stored().await) {} }).await;
+        within(async {
+            while !is_complete(self.stored().await) {
+                pause().await;
+            }
+        })
+        .await;
     }
 
     /// Produces one batch. The key of each record is its number, and the value has `bytes` bytes.
@@ -114,7 +122,12 @@ impl Topic {
         let data = &mut request.topic_data[0].partition_data[0];
         (data.index, data.records) = (partition, Some(Records::Bytes(batch.build())));
         let mut produce = async || replication::error_of(&self.client.send(&request, 13).await).0;
-        within(async { while produce().await != Some(ErrorCode::None) {} }).await;
+        within(async {
+            while produce().await != Some(ErrorCode::None) {
+                pause().await;
+            }
+        })
+        .await;
     }
 
     async fn produce(&mut self, numbers: Range<i64>) {
@@ -276,7 +289,7 @@ async fn records_that_were_replicated_by_reference_are_delivered_in_order() {
         ..Default::default()
     };
     let mut coordinator = -1;
-    until(async || {
+    until_async(async || {
         coordinator = topic.client.send(&find, 6).await.coordinators[0].node_id;
         coordinator > 0
     })

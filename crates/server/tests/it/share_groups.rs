@@ -9,6 +9,7 @@ use ottla_model::ErrorCode::{
     UnknownTopicOrPartition, UnsupportedVersion,
 };
 use ottla_model::Uuid;
+use ottla_poll::pause;
 use ottla_protocol::Request;
 use ottla_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -66,6 +67,7 @@ async fn when_ready<R: Request>(
             ) {
                 return response;
             }
+            pause().await;
         }
     })
     .await
@@ -95,6 +97,7 @@ async fn join(client: &mut Client) -> Vec<i32> {
             if let Some(topic) = response.assignment.unwrap().topic_partitions.pop() {
                 return topic.partitions;
             }
+            pause().await;
         }
     })
     .await
@@ -280,8 +283,12 @@ async fn log_is_pruned_below_the_last_snapshot_and_emptied_when_the_topic_is_del
         let partitions = vec![ListOffsetsPartition { timestamp: -2, ..Default::default() }];
         let topics = vec![ListOffsetsTopic { name: "__share_group_state".into(), partitions }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        within(async { while client.send(&request, 7).await.topics[0].partitions[0].offset != offset {} })
-            .await;
+        within(async {
+            while client.send(&request, 7).await.topics[0].partitions[0].offset != offset {
+                pause().await;
+            }
+        })
+        .await;
     };
     // The first snapshot and the update of the leader epoch.
     await_log_start(&mut client, 2).await;
@@ -367,7 +374,9 @@ async fn state_on_other_brokers_is_initialized_described_and_deleted_across_a_fa
         while producer.send(&produce(t, b"value", -1, 30_000), 13).await.responses[0].partition_responses[0]
             .error_code
             != 0
-        {}
+        {
+            pause().await;
+        }
     })
     .await;
     let key = format!("g:{t}:0");
@@ -392,6 +401,7 @@ async fn state_on_other_brokers_is_initialized_described_and_deleted_across_a_fa
             if second != first && coordinator != first {
                 return (second, coordinator);
             }
+            pause().await;
         }
     })
     .await;

@@ -3,6 +3,7 @@
 use ottla_auth::acl::Operation::{Create, Describe, Read};
 use ottla_auth::acl::ResourceType::{Group, Topic};
 use ottla_model::ErrorCode;
+use ottla_poll::pause;
 use ottla_protocol::api::offset_commit::OffsetCommitRequest;
 use ottla_protocol::api::streams_group_describe::{DescribedGroup, StreamsGroupDescribeRequest};
 use ottla_protocol::api::streams_group_heartbeat::{
@@ -65,6 +66,7 @@ async fn until(client: &mut Client, request: &Heartbeat, is_expected: impl Fn(&R
             if is_expected(&reply) {
                 return reply;
             }
+            pause().await;
         }
     })
     .await

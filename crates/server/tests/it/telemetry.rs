@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::get_telemetry_subscriptions::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
@@ -114,7 +115,7 @@ async fn push(client: &mut Client, codec: Codec, metrics: &[u8]) -> i16 {
 async fn await_total(node: &TestNode, series: &str, total: f64) {
     let reached = async {
         while value(&scrape(&node.running).await, series) != total {
-            tokio::task::yield_now().await;
+            pause().await;
         }
     };
     tokio::time::timeout(TIMEOUT, reached).await.unwrap_or_else(|_| panic!("{series} is not {total}"));

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, Millis, Offset};
+use ottla_poll::until_async;
 use ottla_protocol::Records;
 use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -61,18 +62,8 @@ pub async fn configure(client: &mut Client, configs: &[(&str, &str)]) {
     assert_eq!(alter(client, vec![resource(2, "t", &changes)]).await, [(0, String::new())]);
 }
 
-async fn until(mut is_done: impl AsyncFnMut() -> bool) {
-    let mut poll = tokio::time::interval(Duration::from_millis(10));
-    within(async {
-        while !is_done().await {
-            poll.tick().await;
-        }
-    })
-    .await;
-}
-
 pub async fn await_local_start(client: &mut Client, offset: i64) {
-    until(async || list(client, EARLIEST_LOCAL).await.is_ok_and(|start| start >= offset)).await;
+    until_async(async || list(client, EARLIEST_LOCAL).await.is_ok_and(|start| start >= offset)).await;
 }
 
 async fn list(client: &mut Client, timestamp: i64) -> Result<i64, ErrorCode> {
@@ -134,7 +125,7 @@ fn offsets_in(data: &PartitionData) -> Vec<i64> {
 async fn check_log(client: &mut Client, offsets: std::ops::Range<i64>) {
     assert_eq!((list(client, EARLIEST).await, list(client, -1).await), (Ok(offsets.start), Ok(offsets.end)));
     let mut read = Vec::new();
-    until(async || {
+    until_async(async || {
         read.extend(offsets_in(&fetch(client, &[offsets.start + read.len() as i64]).await[0]));
         read.last().is_some_and(|last| last + 1 >= offsets.end)
     })
@@ -167,7 +158,7 @@ async fn start(partitions: i32, extra: &str) -> (TestNode, Client, Arc<MemorySto
     }
     let table = node.running.node.broker().partitions.table();
     let tiered = || table.topic_by_name("t").unwrap().partitions.iter().flatten();
-    until(async || tiered().all(|it| it.view().local_start_offset().0 == 40)).await;
+    until_async(async || tiered().all(|it| it.view().local_start_offset().0 == 40)).await;
     (node, client, store)
 }
 
@@ -208,10 +199,10 @@ async fn next_record_is_found_in_the_tier_and_a_slow_store_does_not_block_the_lo
     };
     let found = |offset: i64, timestamp: i64| (ErrorCode::None, offset, timestamp);
     let expected = [found(0, 0), found(6, 60), found(40, 400), found(-1, -1), found(-1, -1)];
-    until(async || look_up(0, &[-5, 6, 40, 41, i64::MAX]).await == expected).await;
+    until_async(async || look_up(0, &[-5, 6, 40, 41, i64::MAX]).await == expected).await;
     store.set_faults(|_, _| Fault { delay: Duration::from_secs(600), ..Fault::default() });
     let expected = [(ErrorCode::ReplicaNotAvailable, -1, -1), found(40, 400)];
-    until(async || look_up(1, &[6, 40]).await == expected).await;
+    until_async(async || look_up(1, &[6, 40]).await == expected).await;
     node.running.stop().await;
 }
 
@@ -219,7 +210,8 @@ async fn next_record_is_found_in_the_tier_and_a_slow_store_does_not_block_the_lo
 #[tokio::test(flavor = "multi_thread")]
 async fn fetch_serves_all_remote_partitions_and_never_delays_a_local_one() {
     let (node, mut client, store) = start(3, "remote.fetch.max.wait.ms=600000\n").await;
-    until(async || fetch(&mut client, &[0, 4, 8]).await.iter().all(|it| !offsets_in(it).is_empty())).await;
+    until_async(async || fetch(&mut client, &[0, 4, 8]).await.iter().all(|it| !offsets_in(it).is_empty()))
+        .await;
     store.set_faults(|_, _| Fault { delay: Duration::from_secs(600), ..Fault::default() });
     let found = within(fetch(&mut client, &[36, 40, 36])).await;
     assert_eq!(found.iter().map(offsets_in).collect::<Vec<_>>(), [vec![], vec![40], vec![]]);
@@ -234,7 +226,7 @@ async fn outage_stops_neither_writes_nor_local_reads_and_adds_no_records() {
         (broker.tiering.clone().unwrap(), broker.partitions.by_name(METADATA_TOPIC, 0).unwrap());
     fail(&store, Outcome::Fail);
     write(&mut client, 0, 41..53).await;
-    until(async || tiering.storage().store().counters("read").errors > 10).await;
+    until_async(async || tiering.storage().store().counters("read").errors > 10).await;
     assert_eq!(offsets_in(&fetch(&mut client, &[44]).await[0]), [44, 45]);
     assert_eq!(offsets_in(&fetch(&mut client, &[0]).await[0]), [0; 0]);
     assert_eq!(
@@ -254,11 +246,13 @@ async fn missing_object_is_an_error_that_does_not_reset_the_consumer() {
     let (node, mut client, store) = start(1, "").await;
     let key = segments(&store).remove(1);
     store.remove(&key);
-    until(async || error(fetch(&mut client, &[5]).await[0].error_code) == ErrorCode::UnknownServerError)
-        .await;
+    until_async(async || {
+        error(fetch(&mut client, &[5]).await[0].error_code) == ErrorCode::UnknownServerError
+    })
+    .await;
     let damages = node.running.node.broker().tiering.as_ref().unwrap().storage().store().damages();
     assert!(damages[0].contains(&key), "{damages:?}");
-    until(async || offsets_in(&fetch(&mut client, &[8]).await[0]) == [8, 9]).await;
+    until_async(async || offsets_in(&fetch(&mut client, &[8]).await[0]) == [8, 9]).await;
     node.running.stop().await;
 }
 
@@ -266,11 +260,11 @@ async fn missing_object_is_an_error_that_does_not_reset_the_consumer() {
 async fn retention_raises_the_log_start_and_deletes_the_objects() {
     let (node, mut client, store) = start(1, "").await;
     configure(&mut client, &[("retention.bytes", "20000")]).await;
-    until(async || objects(&store).len() == 3 * 5).await;
+    until_async(async || objects(&store).len() == 3 * 5).await;
     check_log(&mut client, 20..41).await;
     assert_eq!(error(fetch(&mut client, &[19]).await[0].error_code), ErrorCode::OffsetOutOfRange);
     configure(&mut client, &[("retention.ms", "1")]).await;
-    until(async || objects(&store).is_empty() && list(&mut client, EARLIEST).await == Ok(41)).await;
+    until_async(async || objects(&store).is_empty() && list(&mut client, EARLIEST).await == Ok(41)).await;
     node.running.stop().await;
 }
 
@@ -283,7 +277,7 @@ async fn read_only_tier_is_served_and_disabling_deletes_it() {
     assert_eq!(segments(&store).len(), 10);
     configure(&mut client, &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")])
         .await;
-    until(async || objects(&store).is_empty()).await;
+    until_async(async || objects(&store).is_empty()).await;
     check_log(&mut client, 40..50).await;
     node.running.stop().await;
 }
@@ -296,7 +290,7 @@ async fn objects_of_a_topic_that_was_deleted_during_an_outage_are_deleted_after_
         DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 30_000, ..Default::default() };
     assert_eq!(client.send(&request, 5).await.responses[0].error_code, 0);
     let node = node.restart_in(environment(&store), || fail(&store, Outcome::Succeed)).await;
-    until(async || objects(&store).is_empty()).await;
+    until_async(async || objects(&store).is_empty()).await;
     node.running.stop().await;
 }
 
@@ -329,19 +323,19 @@ async fn move_replica(skips_all: bool, expected_local_start: i64) {
     let (mut client, second) = (connect(&cluster, first).await, 3 - first);
     configure(&mut client, &[&TIERED[..2], &[("local.retention.bytes", "20000"), TIERED[3]]].concat()).await;
     let leader = cluster.node(first).node.broker().partitions.clone();
-    until(async || leader.by_name("t", 0).is_ok_and(|it| it.view().is_tiered())).await;
+    until_async(async || leader.by_name("t", 0).is_ok_and(|it| it.view().is_tiered())).await;
     write(&mut client, 0, 0..41).await;
-    until(async || list(&mut client, LATEST_TIERED).await == Ok(39)).await;
+    until_async(async || list(&mut client, LATEST_TIERED).await == Ok(39)).await;
     await_local_start(&mut client, 20).await;
     let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(vec![second as i32]) }];
     let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
     let request = AlterPartitionReassignmentsRequest { timeout_ms: 30_000, topics, ..Default::default() };
     assert_eq!(client.send(&request, 0).await.responses[0].partitions[0].error_code, 0);
     let mut client = connect(&cluster, second).await;
-    until(async || list(&mut client, -1).await == Ok(41)).await;
+    until_async(async || list(&mut client, -1).await == Ok(41)).await;
     assert_eq!(list(&mut client, EARLIEST_LOCAL).await, Ok(expected_local_start));
     write(&mut client, 0, 41..45).await;
-    until(async || list(&mut client, LATEST_TIERED).await == Ok(43)).await;
+    until_async(async || list(&mut client, LATEST_TIERED).await == Ok(43)).await;
     check_log(&mut client, 0..45).await;
     for node in [1, 2] {
         cluster.stop(node).await;

@@ -1,10 +1,10 @@
 //! What a broker reports about tiered storage: the private DescribeTiering API, and the metrics.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ottla_auth::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_model::ErrorCode;
+use ottla_poll::pause;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::create_topics::CreatableTopicConfig;
 use ottla_protocol::api::describe_tiering::{
@@ -45,10 +45,9 @@ async fn until(
     client: &mut Client,
     is_expected: impl Fn(&DescribeTieringResponse) -> bool,
 ) -> DescribeTieringResponse {
-    let mut poll = tokio::time::interval(Duration::from_millis(10));
     within(async {
         loop {
-            poll.tick().await;
+            pause().await;
             let response = send(client, &all()).await;
             if is_expected(&response) {
                 return response;
@@ -184,10 +183,9 @@ async fn topics_and_the_store_and_causes_each_need_their_describe_permission() {
     let problem = |it: &DescribeTieringResponse| Some(replica(it)?.problem.as_ref()?.to_string());
 
     let tiering = node.running.node.broker().tiering.clone().unwrap();
-    let mut poll = tokio::time::interval(Duration::from_millis(50));
     within(async {
         while tiering.statuses().iter().all(|status| status.problem.is_none()) {
-            poll.tick().await;
+            pause().await;
         }
     })
     .await;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use ottla_metadata::features::TRANSACTION_VERSION;
 use ottla_model::ErrorCode;
+use ottla_poll::pause;
 use ottla_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use ottla_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
@@ -61,6 +62,7 @@ async fn coordinator(client: &mut Client) -> usize {
                 ErrorCode::None => return response.node_id as usize,
                 error => assert_eq!(error, ErrorCode::CoordinatorNotAvailable),
             }
+            pause().await;
         }
     })
     .await
@@ -98,6 +100,7 @@ async fn await_description(
             if is_loaded && condition(&described) {
                 return described;
             }
+            pause().await;
         }
     })
     .await
@@ -376,6 +379,7 @@ async fn new_coordinator_writes_markers_in_its_epoch_and_waits_for_a_partition_w
                 node if node != first => return node,
                 _ => {}
             }
+            pause().await;
         }
     })
     .await;

@@ -1,6 +1,7 @@
 //! The requests of transactional producers and read-committed consumers, for the topic `t` and the group `g`.
 
 use ottla_model::{ErrorCode, ProducerEpoch, ProducerId, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::Records;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
@@ -173,6 +174,7 @@ pub async fn find_coordinator(client: &mut Client, key_type: i8, key: &str) -> i
             if found.error_code == 0 {
                 return found.node_id;
             }
+            pause().await;
         }
     })
     .await
@@ -190,6 +192,7 @@ pub async fn stable_offset(client: &mut Client) -> Result<i64, ErrorCode> {
                 let partition = &response.topics[0].partitions[0];
                 return unless_error(partition.error_code, partition.committed_offset);
             }
+            pause().await;
         }
     })
     .await

@@ -1,6 +1,7 @@
 //! Tests the verification of transactional writes (KIP-890) against a coordinator whose timing the test controls.
 
 use ottla_model::{ErrorCode, Uuid};
+use ottla_poll::pause;
 use ottla_protocol::api::create_topics::CreatableReplicaAssignment;
 use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::api::produce::ProduceRequest;
@@ -43,7 +44,7 @@ async fn await_dispatch(node: &TestNode, client: &mut Client, topic_id: Uuid) {
     client.stream().write_all(&frame_of(&request, 13)).await.unwrap();
     within(async {
         while partition.view().log_end_offset() == end {
-            tokio::task::yield_now().await;
+            pause().await;
         }
     })
     .await;

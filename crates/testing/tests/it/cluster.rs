@@ -1,6 +1,7 @@
 use std::time::{Duration, Instant};
 
 use ottla_model::Millis;
+use ottla_poll::until;
 use ottla_protocol::api::metadata::MetadataResponsePartition;
 use ottla_testing::{ApiKey, Armed, ErrorCode, Fault, TestBrokerBuilder, TestCluster};
 
@@ -8,19 +9,13 @@ use crate::wire::Wire;
 
 #[tokio::test]
 async fn three_brokers_replicate_and_outlive_one_of_them() {
-    let began = Instant::now();
     let mut cluster = TestCluster::start().await;
     assert_eq!(cluster.bootstrap_servers().split(',').count(), 3);
     let mut wire = Wire::to(cluster.broker(1));
     wire.create_topic("t", 3);
     let now = cluster.broker(1).clock().now();
     // The controller has responded, but the queried broker learns of the topic slightly later.
-    let leader = loop {
-        assert!(began.elapsed() < Duration::from_secs(30), "a new topic has a leader");
-        if let Some(leader) = wire.leader("t") {
-            break leader;
-        }
-    };
+    let leader = until(|| wire.leader("t"));
     let mut wire = Wire::to(cluster.broker(leader));
     let produced = produce(&mut wire, now);
     assert_eq!(produced, Ok(0));
@@ -118,23 +113,15 @@ async fn hanging_heartbeat_neither_fences_the_broker_nor_delays_shutdown() {
 }
 
 fn led(wire: &mut Wire, topic: &str) -> MetadataResponsePartition {
-    let began = Instant::now();
-    loop {
-        assert!(began.elapsed() < Duration::from_secs(30), "a new topic has a leader");
-        if let Some(partition) = wire.partition(topic).filter(|partition| partition.leader_id >= 0) {
-            break partition;
-        }
-    }
+    until(|| wire.partition(topic).filter(|partition| partition.leader_id >= 0))
 }
 
 /// Produces with retries, as clients do: the leader may learn of the topic later than the broker that served metadata.
 fn produce(wire: &mut Wire, now: Millis) -> Result<i64, ErrorCode> {
-    loop {
-        match wire.produce("t", now, "record").unwrap() {
-            Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::NotLeaderOrFollower) => {}
-            produced => return produced,
-        }
-    }
+    until(|| match wire.produce("t", now, "record").unwrap() {
+        Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::NotLeaderOrFollower) => None,
+        produced => Some(produced),
+    })
 }
 
 /// The best of some starts, as the machine may be busy with other tests.

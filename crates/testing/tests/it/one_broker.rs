@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
+use ottla_poll::{until, until_async};
 use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_protocol::api::describe_groups::DescribeGroupsRequest;
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
@@ -60,7 +61,7 @@ async fn starting_takes_milliseconds() {
 #[tokio::test]
 async fn advancing_time_expires_group_sessions() {
     let broker = TestBroker::builder().property("group.initial.rebalance.delay.ms", 0).start().await;
-    let (began, session) = (Instant::now(), Duration::from_secs(1800));
+    let session = Duration::from_secs(1800);
     let join = JoinGroupRequest {
         group_id: "g".into(),
         session_timeout_ms: session.as_millis() as i32,
@@ -74,16 +75,14 @@ async fn advancing_time_expires_group_sessions() {
         Wire::to(&broker).request(5, &request).unwrap().groups[0].members.len()
     };
     let find = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() };
-    while members() == 0 {
-        assert!(began.elapsed() < Duration::from_secs(10), "no member could join the group");
+    until(|| {
         // The first request makes the broker a coordinator.
         Wire::to(&broker).request(4, &find).unwrap();
         Wire::to(&broker).request(3, &join).unwrap();
-    }
+        members() > 0
+    });
     broker.advance(session).await;
-    while members() > 0 {
-        assert!(began.elapsed() < Duration::from_secs(20), "the member is still there");
-    }
+    until(|| members() == 0);
 }
 
 #[tokio::test]
@@ -110,11 +109,11 @@ async fn advancing_time_expires_records() {
     broker.advance(Duration::from_millis(hour * 3 / 4)).await;
     let mut wire = Wire::to(&broker);
     // The cleaner has seen the new time, but finishes asynchronously.
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while wire.fetch("t", 1).unwrap().unwrap().0 != 1 {
-        assert!(Instant::now() < deadline, "the old record is still there");
-        broker.advance(Duration::from_millis(1000)).await;
-    }
+    until_async(async || {
+        broker.advance(Duration::from_millis(100)).await;
+        wire.fetch("t", 1).unwrap().unwrap().0 == 1
+    })
+    .await;
     assert_eq!(wire.fetch("t", 0).unwrap(), Err(ErrorCode::OffsetOutOfRange));
     let partition = DeleteRecordsPartition { partition_index: 0, offset: -1 };
     let topic = DeleteRecordsTopic { name: "t".into(), partitions: vec![partition] };

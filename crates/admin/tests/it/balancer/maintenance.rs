@@ -10,14 +10,11 @@ use super::*;
 const MINIMUM: [(&str, &str); 1] = [("min.insync.replicas", "2")];
 
 async fn passed(check: impl AsyncFn() -> Result<Verdict, Error>) -> Verdict {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match check().await {
-            Ok(verdict) if verdict.obstacles.is_empty() => return verdict,
-            other => assert!(Instant::now() < deadline, "{other:?}"),
-        }
-        sleep(PAUSE).await;
-    }
+    until_async(async || match check().await {
+        Ok(verdict) if verdict.obstacles.is_empty() => Ok(verdict),
+        other => Err(other),
+    })
+    .await
 }
 
 fn topics(findings: &[Finding]) -> Vec<String> {

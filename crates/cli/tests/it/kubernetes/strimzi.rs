@@ -4,9 +4,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use ottla_poll::until_eq;
 use ottla_tls::{CertificateAuthority, ClientTls, Identity, TlsSettings};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -114,13 +114,7 @@ impl Pod {
 
     #[track_caller]
     fn await_state(&self, expected: &Value) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            match self.broker_state(Some(&self.identity)) {
-                Some(state) if state == *expected => return,
-                other => assert!(Instant::now() < deadline, "{other:?}"),
-            }
-        }
+        until_eq(Some(expected.clone()), || self.broker_state(Some(&self.identity)));
     }
 
     #[track_caller]

@@ -1,10 +1,11 @@
 //! What the commands delete, and what they refuse or show first.
 
 use ottla_client::blocking::block_on;
+use ottla_poll::until_eq;
 use ottla_testing::TestBroker;
 use serde_json::json;
 
-use super::{Site, delete_records, eventually, fill, records, sync};
+use super::{Site, delete_records, fill, records, sync};
 use crate::commands::{broker, json, prints, produce, remarks};
 
 fn words(line: &str) -> String {
@@ -30,7 +31,7 @@ fn preview_has_the_offsets_below_the_sources_start_and_the_configs_that_change()
         remarks(a, "mirrors start m t --truncate", 2, question).lines().map(words).collect();
     assert_eq!([&preview[1], &preview[3]], ["t 0 1002 1000 902 0 900", "t retention.ms 604800000 3600000"]);
     prints(a, "mirrors start m t --truncate --yes");
-    eventually(105, || prints(a, "consume t -e -o beginning").lines().count());
+    until_eq(105, || prints(a, "consume t -e -o beginning").lines().count());
 }
 
 #[test]

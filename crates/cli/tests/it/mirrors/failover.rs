@@ -1,8 +1,9 @@
 //! A failover to a cluster that is not healthy, and with records that are not due.
 
+use ottla_poll::{until, until_eq};
 use serde_json::{Value, json};
 
-use super::{Site, eventually};
+use super::Site;
 use crate::commands::{broker, file, json, prints, produce, remarks, run};
 use crate::delays::{DELAYED, SCHEDULED};
 use crate::node::Home;
@@ -36,7 +37,7 @@ fn failover_frees_the_partitions_that_have_a_leader_and_names_the_others() {
             json(to, "mirrors describe m").as_array().unwrap().iter().map(|it| it["state"].clone()),
         )
     };
-    eventually(vec![json!("STOPPED"); 2], states);
+    until_eq(vec![json!("STOPPED"); 2], states);
     produce(to, &format!("produce u --partition {lost}"), "new\n");
     assert_eq!(prints(to, "consume u -e -o beginning"), "new\nnew\n");
 }
@@ -73,13 +74,13 @@ fn failover_keeps_the_records_that_are_not_due_and_their_due_times() {
     let records =
         |at: &str, topic: &str| prints(at, &format!("consume {topic} -e --include-delayed --output json"));
     for topic in ["delayed", "scheduled"] {
-        eventually(records(from, topic), || records(&site.at, topic));
+        until_eq(records(from, topic), || records(&site.at, topic));
     }
     drop(source);
     prints(&site.at, "mirrors stop m --force --yes");
     for topic in ["delayed", "scheduled"] {
         let pending = format!("ottla_delivery_pending_records{{topic=\"{topic}\",partition=\"0\"}} 1\n");
-        eventually(true, || site.page("/metrics").contains(&pending));
+        until(|| site.page("/metrics").contains(&pending));
     }
     prints(&site.at, "configs set topic delayed delivery.delay.ms=1 --yes");
     assert_eq!(prints(&site.at, "consume delayed -e"), "v\n");

@@ -5,12 +5,13 @@ use std::process::Child;
 use ottla_client::admin::Committed;
 use ottla_client::blocking::block_on;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use ottla_poll::{until, until_eq};
 use ottla_protocol::ApiKey;
 use ottla_testing::{Fault, TestBroker, TestCluster};
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{Site, admin, commit, delete_records, eventually, fill, offset, sync};
+use super::{Site, admin, commit, delete_records, fill, offset, sync};
 use crate::commands::{broker, command, json, prints, produce, remarks, terminate, with_notes};
 use crate::node::Node;
 
@@ -29,7 +30,7 @@ fn mirrored(from: &str, site: &Site, (count, committed): (usize, i64)) {
 fn join(at: &str) -> Child {
     prints(at, "topics create empty -p 1");
     let member = command(at, "consume empty -g g").spawn().unwrap();
-    eventually(true, || block_on(admin(at).list_groups()).unwrap().iter().any(|it| it.state == "Stable"));
+    until(|| block_on(admin(at).list_groups()).unwrap().iter().any(|it| it.state == "Stable"));
     member
 }
 
@@ -192,13 +193,13 @@ fn failover_raises_offsets_to_the_log_start_also_once_the_members_have_left() {
     commit(to, "local", 5);
     let member = join(to);
     delete_records(from, 150);
-    eventually(50, || prints(to, "consume t -e -o beginning").lines().count());
+    until_eq(50, || prints(to, "consume t -e -o beginning").lines().count());
     source.node.stop(Signal::KILL);
     remarks(to, "mirrors stop m --force --yes", 0, "g, which has members here");
     assert_eq!(offset(to, "local"), Some(150));
     terminate(member);
     prints(to, "configs set broker default mirror.metadata.refresh.interval.ms=200");
-    eventually(Some(150), || offset(to, "g"));
+    until_eq(Some(150), || offset(to, "g"));
 }
 
 #[test]
@@ -217,6 +218,6 @@ fn share_group_that_moves_first_keeps_its_dead_letters_and_stop_names_its_missin
     prints(to, "consume t --share --group workers --ack reject -n 1");
     remarks(to, "mirrors stop m --yes", 0, "has in the source: share.isolation.level=read_committed\n");
     let member = command(to, "consume t --share --group workers").spawn().unwrap();
-    eventually(1, || prints(to, "consume dlq.t --until-end").lines().count());
+    until_eq(1, || prints(to, "consume dlq.t --until-end").lines().count());
     terminate(member);
 }

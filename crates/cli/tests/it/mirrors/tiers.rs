@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use ottla_poll::until_eq;
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{ON_DEMAND, Site, eventually, fill};
+use super::{ON_DEMAND, Site, fill};
 use crate::commands::{broker, json, prints, produce, remarks};
 use crate::node::Home;
 
@@ -24,7 +25,7 @@ impl Site {
     /// Waits until the records of `t` before this offset are only in the tier.
     fn tier(&self, end: i64) {
         prints(&self.at, "topics set t remote.storage.enable=true local.retention.ms=100 --yes");
-        eventually(json!(end), || {
+        until_eq(json!(end), || {
             json(&self.at, "topics describe t")[0]["partitions"][0]["local_start"].take()
         });
     }
@@ -48,7 +49,7 @@ fn stopped_topic_on_an_older_disk_continues_after_its_tier() {
     produce(&site.at, "produce t", "y\ny\n");
     site.tier(5);
     let site = site.restart_after("rm -r data/t-0 data/__remote_log_metadata-* && mv old/* data");
-    eventually(json!(5), || json(&site.at, "topics describe t")[0]["partitions"][0]["local_start"].take());
+    until_eq(json!(5), || json(&site.at, "topics describe t")[0]["partitions"][0]["local_start"].take());
 }
 
 #[test]

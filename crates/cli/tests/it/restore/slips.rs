@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use ottla_backup::{BackupKeys, Heartbeat, Object};
 use ottla_model::NodeId;
+use ottla_poll::until;
 
 use super::*;
 use crate::commands::remarks;
@@ -64,11 +65,8 @@ impl Cluster {
     }
 
     fn await_degraded(&self, problem: &str) {
-        until(|| {
-            let output = run(&self.bootstrap(), "cluster health");
-            (stdout(&output).starts_with("status       degraded\n") && stdout(&output).contains(problem))
-                .then_some(())
-        });
+        let health = || stdout(&run(&self.bootstrap(), "cluster health")).to_owned();
+        until_value(health, |it| it.starts_with("status       degraded\n") && it.contains(problem));
     }
 
     fn partition(&self) -> Value {
@@ -76,7 +74,7 @@ impl Cluster {
     }
 
     fn await_local_start(&self, offset: i64) {
-        until(|| (self.partition()["local_start"] == offset).then_some(()));
+        until(|| self.partition()["local_start"] == offset);
     }
 
     /// Returns the directory of a partition on a node.
@@ -96,16 +94,6 @@ impl Cluster {
     fn rebuild(&self, options: &str) {
         self.run(&format!("tier rebuild{options} --yes"));
         self.run("cluster health --wait 60s");
-    }
-}
-
-fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = attempt() {
-            return found;
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "the condition was not met");
     }
 }
 
@@ -424,7 +412,7 @@ fn local_segment_stays_if_the_store_has_lost_an_object_of_its_copy() {
     let mut cluster = Cluster::with_tier(store.path(), &[1]);
     cluster.run("topics set orders local.retention.bytes=-2 --yes");
     cluster.produce("orders", "e");
-    until(|| (cluster.partition()["last_tiered"] == 3).then_some(()));
+    until(|| cluster.partition()["last_tiered"] == 3);
     cluster.stop_all();
     let logs = files(store.path()).into_keys().filter(|it| it.extension().is_some_and(|it| it == "log"));
     fs::remove_file(logs.max().unwrap()).unwrap();
@@ -472,6 +460,6 @@ fn restored_cluster_takes_the_store_over_from_its_source() {
     new.restored(1, "");
     new.start();
     new.produce("orders", "x y");
-    until(|| (new.partition()["last_tiered"] == 3).then_some(()));
+    until(|| new.partition()["last_tiered"] == 3);
     old.start_degraded("has taken it over");
 }

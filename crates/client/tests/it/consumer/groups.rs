@@ -1,6 +1,7 @@
 //! Group members: their commits and their rebalance callbacks.
 
 use ottla_client::CoordinatorKey;
+use ottla_poll::until;
 
 use super::*;
 
@@ -717,9 +718,7 @@ fn closing_a_consumer_breaks_no_connection_that_others_use() {
     thread::scope(|scope| {
         let request = || block_on(client.call(Target::Node(NodeId(1)), DescribeClusterRequest::default()));
         let requested = scope.spawn(request);
-        while slow.hits() == 0 {
-            thread::yield_now();
-        }
+        until(|| slow.hits() > 0);
         block_on(consumer.close()).unwrap();
         assert_eq!(requested.join().unwrap().map(|response| response.error_code), Ok(0));
     });

@@ -4,7 +4,7 @@
 //! same broker.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_client::Acknowledgement::{Accept, Reject, Release, Renew};
 use ottla_client::admin::{
@@ -14,6 +14,7 @@ use ottla_client::blocking::{Admin, Consumer, Producer, ShareConsumer};
 use ottla_client::consumer::{Rebalance, RebalanceListener};
 use ottla_client::model::{ErrorCode, Offset, TopicPartition};
 use ottla_client::{ClientConfig, Error, Record, Records};
+use ottla_poll::until;
 
 /// The broker configs that make the groups react quickly.
 pub const BROKER_CONFIGS: &str = "group.consumer.heartbeat.interval.ms=50
@@ -27,20 +28,6 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1";
 
 pub const POLL: Duration = Duration::from_millis(20);
-/// The longest wait for a result.
-const LIMIT: Duration = Duration::from_secs(60);
-
-/// Calls `attempt` until it returns a value.
-#[track_caller]
-pub fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(value) = attempt() {
-            return value;
-        }
-        assert!(begun.elapsed() < LIMIT, "the expected state was not reached");
-    }
-}
 
 /// A topic and a group of the same name.
 pub struct Fixture {

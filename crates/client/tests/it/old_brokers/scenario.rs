@@ -18,6 +18,7 @@ use ottla_client::blocking::{Admin, Consumer, Producer, block_on};
 use ottla_client::model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
 use ottla_client::protocol::ApiKey::{self, *};
 use ottla_client::{ClientConfig, GroupMetadata, Record, Result};
+use ottla_poll::until;
 
 /// The longest wait for a result.
 pub const LIMIT: Duration = Duration::from_secs(60);
@@ -117,10 +118,7 @@ impl Scenario {
         state: &str,
         mut is_reached: impl FnMut(&ottla_client::metadata::Metadata) -> bool,
     ) {
-        let begun = Instant::now();
-        while !is_reached(&self.admin.metadata().unwrap()) {
-            assert!(begun.elapsed() < LIMIT, "timed out waiting until {state}");
-        }
+        until(|| is_reached(&self.admin.metadata().unwrap()).then_some(()).ok_or(state));
     }
 
     fn consumer(&self, configs: &[(&str, &str)]) -> Consumer {

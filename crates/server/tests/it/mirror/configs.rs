@@ -1,6 +1,7 @@
 //! The rules for the configs of mirrors and their topics, the rights that they need, and the private API.
 
 use ottla_model::ErrorCode;
+use ottla_poll::until_async;
 use ottla_protocol::api::alter_configs::{AlterConfigsRequest, AlterConfigsResource};
 use ottla_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::api::create_acls::{AclCreation, CreateAclsRequest};
@@ -11,7 +12,7 @@ use ottla_protocol::{Decoder, PrivateKey, RequestHeader, Segment, encode_respons
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use super::{ALIGNING, MIRRORING, Pair, Site, until};
+use super::{ALIGNING, MIRRORING, Pair, Site};
 use crate::authorization::AUTHORIZER;
 use crate::cluster::{Cluster, Voters};
 use crate::node::TestNode;
@@ -126,7 +127,8 @@ async fn only_the_private_api_extends_a_mirror_topic_through_any_broker() {
         let manual = site.send(&CreatePartitionsRequest { topics, ..Default::default() }, 3).await;
         assert_eq!(error(manual.results[0].error_code), ErrorCode::PolicyViolation);
         assert_eq!([added(site, count).await, added(site, 1).await], [ErrorCode::None; 2]);
-        until(async || site.describe().await.topics.pop().filter(|it| it.partition_count == count)).await;
+        until_async(async || site.describe().await.topics.pop().filter(|it| it.partition_count == count))
+            .await;
     }
 }
 
@@ -143,7 +145,7 @@ async fn deny_alter(site: &Site) {
     };
     let created = site.send(&CreateAclsRequest { creations: [(2, 3), (7, 2)].map(acl).into() }, 3).await;
     assert!(created.results.iter().all(|it| it.error_code == 0));
-    until(async || (error(site.call(extension(2)).await.error_code) == DENIED).then_some(())).await;
+    until_async(async || (error(site.call(extension(2)).await.error_code) == DENIED).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,7 +168,7 @@ async fn changes_of_mirrors_need_alter_on_the_cluster() {
 async fn mirror_is_not_created_while_a_broker_is_not_ottla() {
     let (node, listener) = (TestNode::start("").await, TcpListener::bind("127.0.0.1:0").await.unwrap());
     let _peer = Peer::register(&node, 2, listener.local_addr().unwrap().port()).await;
-    until(async || node.running.node.image().cluster.alive_brokers().nth(1).map(drop)).await;
+    until_async(async || node.running.node.image().cluster.alive_brokers().nth(1).map(drop)).await;
     let site = Site::of(&node.running);
     let configs = [("bootstrap.servers", &*site.address.to_string())];
     let apache_kafka = async {

@@ -1,12 +1,13 @@
 //! The copy of records and of the log start offset, its lag, and the rejection of other writes.
 
 use ottla_model::ErrorCode;
+use ottla_poll::until_async;
 use ottla_protocol::api::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use ottla_record::control::TransactionResult;
 use ottla_record::{BatchBuilder, Codec, Compression};
 use tokio::time::Instant;
 
-use super::{MIRRORING, Pair, Site, batch, large, of_producer, until};
+use super::{MIRRORING, Pair, Site, batch, large, of_producer};
 use crate::metrics::{HTTP, check_documented, scrape, value};
 use crate::transaction_requests::{Producer, error, fetch_committed, write_marker};
 
@@ -103,7 +104,7 @@ async fn retention_is_off_until_the_topic_is_stopped() {
     };
     assert_eq!(retention().await, (-1, -1));
     destination.stop().await;
-    until(async || (retention().await == (7, 9)).then_some(())).await;
+    until_async(async || (retention().await == (7, 9)).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,7 +169,7 @@ async fn backlog_of_many_partitions_is_copied_in_order_through_small_responses()
     }
     destination.configure_mirror(&[("fetch.max.bytes", "65536")]).await.unwrap();
     destination.create_mirrored().await;
-    until(async || {
+    until_async(async || {
         let partitions = destination.describe().await.topics.pop()?.partitions;
         (partitions.iter().filter(|it| it.high_watermark == 5).count() == PARTITIONS as usize).then_some(())
     })

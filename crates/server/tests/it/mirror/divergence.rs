@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_poll::until_async;
 use ottla_record::BatchBuilder;
 use ottla_runtime::clock;
 use ottla_store::MemoryStore;
 
-use super::{MIRRORING, Pair, Site, large, until};
+use super::{MIRRORING, Pair, Site, large};
 use crate::node::TestNode;
 use crate::tiering::{self, TIERED, await_local_start};
 
@@ -94,7 +95,7 @@ async fn compacted_source_is_copied_with_its_gaps_and_matches_a_batch_that_has_l
     destination.await_end(3).await;
     destination.enter("PAUSED").await;
     source.write("d d c e").await;
-    until(async || (source.words(0).await == "a b d c e").then_some(())).await;
+    until_async(async || (source.words(0).await == "a b d c e").then_some(())).await;
     destination.enter("MIRRORING").await;
     destination.await_end(7).await;
     assert_eq!(destination.words(0).await, "a bc d c e");
@@ -182,7 +183,7 @@ async fn tiered_source_is_mirrored_into_a_tier_that_a_cut_replaces() {
     assert_eq!(destination.realign().await.log_end_offset, 0);
     destination.await_end(17).await;
     await_local_start(&mut destination.client().await, 16).await;
-    until(async || (!has_old()).then_some(())).await;
+    until_async(async || (!has_old()).then_some(())).await;
     let payloads =
         async |site: &Site| site.batches(0).await.iter().map(|it| it.payload()).collect::<Vec<_>>();
     assert!(payloads(&destination).await == payloads(&source).await);

@@ -1,11 +1,12 @@
 //! What a leader has found out outlasts it, and nothing counts as equal or as lost without evidence.
 
 use ottla_model::Millis;
+use ottla_poll::until_async;
 use ottla_record::BatchBuilder;
 use ottla_runtime::clock;
 
 use super::divergence::{CLEANER, COMPACTED};
-use super::{MIRRORING, Pair, Site, batch, of_producer, until};
+use super::{MIRRORING, Pair, Site, batch, of_producer};
 
 /// Writes a batch for each letter, with bytes that depend on nothing else.
 async fn write_fixed(site: &Site, letters: &str) {
@@ -76,13 +77,13 @@ async fn equal_last_batch_removes_the_stored_failure() {
     let stored =
         || nodes[1].running.node.broker().image().configs.topic("t").get("mirror.status.failed").cloned();
     destination.enter("MIRRORING").await;
-    until(async || stored().filter(|it| &**it == "0:diverged:3")).await;
+    until_async(async || stored().filter(|it| &**it == "0:diverged:3")).await;
     source.recreate("").await;
     write_fixed(source, "abcd").await;
     destination.enter("PAUSED").await;
     destination.enter("MIRRORING").await;
     assert!(!destination.await_end(4).await.is_failed);
-    until(async || stored().is_none_or(|it| it.is_empty()).then_some(())).await;
+    until_async(async || stored().is_none_or(|it| it.is_empty()).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,8 @@
 //! Mirror topics with several replicas.
 
-use super::{ALIGNING, MIRRORING, Site, UNVERIFIED, batch, of_producer, until};
+use ottla_poll::until_async;
+
+use super::{ALIGNING, MIRRORING, Site, UNVERIFIED, batch, of_producer};
 use crate::cluster::{Cluster, Voters};
 use crate::node::TestNode;
 
@@ -13,7 +15,7 @@ async fn leader(cluster: &Cluster) -> (usize, Site) {
         let handle = running.node.broker().partitions.by_name("t", 0).ok()?;
         handle.leadership().leads.then(|| (node, Site::of(running)))
     };
-    until(async || cluster.running().find_map(leads)).await
+    until_async(async || cluster.running().find_map(leads)).await
 }
 
 /// Waits until every running replica is in sync, and has committed the log from `start` to `end`.
@@ -24,7 +26,7 @@ async fn await_replicas(cluster: &Cluster, start: i64, end: i64) {
         [view.log_start_offset().0, view.high_watermark().0, view.log_end_offset().0] == [start, end, end]
             && handle.replicas.load().in_sync.len() == cluster.running().count()
     };
-    until(async || cluster.running().all(has_log).then_some(())).await;
+    until_async(async || cluster.running().all(has_log).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! Every failure of the store, of a leader or of a follower ends in ordinary replication.
 
 use ottla_model::ErrorCode;
+use ottla_poll::until_async;
 use ottla_replication::DirectCause;
 
 use super::store::Behaviour;
@@ -55,7 +56,7 @@ async fn records_are_sent_directly_while_the_store_takes_a_small_object_but_not_
     let known = writes.started();
     // The smallest probe has one byte.
     writes.set(Behaviour::HangAbove(1));
-    until(async || writes.sizes()[known..].iter().any(|size| *size > 1)).await;
+    until_async(async || writes.sizes()[known..].iter().any(|size| *size > 1)).await;
     zones.write(1, 0, 10).await;
     assert!(!is_store_available(&zones).await);
     assert_eq!(zones.by_reference(1), references);
@@ -72,7 +73,7 @@ async fn survive_download(reads: Behaviour, writes: Behaviour) {
             let (name, id) = ("remote.replication.timeout.ms", node.to_string());
             assert_eq!(set(&mut zones.client(node).await, 4, &id, name, "300").await.0, 0);
             let shared = &zones.broker(node).remote_replication.as_ref().unwrap().shared;
-            until(async || shared.settings().timeout.as_millis() == 300).await;
+            until_async(async || shared.settings().timeout.as_millis() == 300).await;
         }
     }
     zones.store.reads.set(reads);
@@ -113,7 +114,7 @@ async fn upload_that_finishes_after_a_leader_change_is_discarded_and_the_retry_i
     zones.store.writes.set(Behaviour::Hang);
     let request = produce(("t", 0), -1, batch(1, Some(0)));
     send(&mut client, &request).await;
-    until(async || zones.store.writes.started() > started).await;
+    until_async(async || zones.store.writes.started() > started).await;
     zones.move_leaders(2).await;
     assert_eq!(acknowledged(&mut client).await, Err(ErrorCode::NotLeaderOrFollower));
     // A follower may have fetched the record while the old leader stepped down.
@@ -123,7 +124,7 @@ async fn upload_that_finishes_after_a_leader_change_is_discarded_and_the_retry_i
     // Other records take the offset of the held upload, under the same leader.
     send(&mut client, &produce(("t", 0), -1, batch(2, None))).await;
     send(&mut client, &request).await;
-    until(async || zones.end(1, 0) == end + 2).await;
+    until_async(async || zones.end(1, 0) == end + 2).await;
     zones.store.writes.set(Behaviour::Work);
     let offsets = [acknowledged(&mut client).await, acknowledged(&mut client).await];
     assert_eq!(offsets, if is_kept { [1, 0] } else { [0, 1] }.map(|delta| Ok(end.0 + delta)));
@@ -158,7 +159,7 @@ async fn uploads_in_flight_are_limited_and_a_controlled_shutdown_releases_them()
         send(&mut client, &produce(("t", 0), -1, batch(key, None))).await;
     }
     let claimed = || zones.replica(1, 0).releases().unwrap().lock().unclaimed();
-    until(async || claimed() == end + 50 && zones.store.writes.started() >= started + 32).await;
+    until_async(async || claimed() == end + 50 && zones.store.writes.started() >= started + 32).await;
     zones.broker(1).remote_replication.as_ref().unwrap().begin_shutdown();
     for _ in 0..50 {
         acknowledged(&mut client).await.unwrap();
@@ -190,12 +191,12 @@ async fn returning_follower_gets_references_until_the_objects_expire() {
     for has_expired in [false, true] {
         zones.await_in_sync().await;
         zones.cluster.stop(3).await;
-        until(async || zones.replica(1, 0).replicas.load().in_sync.len() == 2).await;
+        until_async(async || zones.replica(1, 0).replicas.load().in_sync.len() == 2).await;
         zones.write(1, 0, 10).await;
         if has_expired {
             let retention = "remote.replication.object.retention.ms";
             assert_eq!(set(&mut zones.client(1).await, 4, "", retention, "200").await.0, 0);
-            until(async || zones.store.keys().is_empty()).await;
+            until_async(async || zones.store.keys().is_empty()).await;
         }
         let direct = zones.direct(1, DirectCause::CatchUp);
         zones.cluster.launch(3).await;
@@ -211,12 +212,13 @@ async fn follower_that_lacks_more_objects_than_it_may_download_at_once_gets_all_
     let mut zones = Zones::start("remote.replication.object.max.bytes=1\n", &[]).await;
     zones.await_in_sync().await;
     zones.cluster.stop(3).await;
-    until(async || (0..PARTITIONS).all(|it| zones.replica(1, it).replicas.load().in_sync.len() == 2)).await;
+    until_async(async || (0..PARTITIONS).all(|it| zones.replica(1, it).replicas.load().in_sync.len() == 2))
+        .await;
     tokio::join!(zones.write(1, 0, 100), zones.write(1, 1, 100));
     let (direct, reads) = (zones.broker(1).replication.routes.direct(), zones.store.reads.started());
     zones.store.reads.set(Behaviour::Hang);
     zones.cluster.launch(3).await;
-    until(async || zones.store.reads.started() >= reads + 64).await;
+    until_async(async || zones.store.reads.started() >= reads + 64).await;
     assert_eq!(zones.store.reads.started(), reads + 64);
     zones.store.reads.set(Behaviour::Work);
     zones.check_identical().await;

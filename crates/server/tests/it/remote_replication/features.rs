@@ -2,6 +2,7 @@
 //! in `share_fetch`.
 
 use ottla_model::Offset;
+use ottla_poll::until_async;
 use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_replication::DirectCause;
 
@@ -33,14 +34,14 @@ async fn follower_catches_up_across_records_that_were_sent_directly_and_then_com
     let mut zones = Zones::start("log.cleaner.backoff.ms=20\n", &configs).await;
     zones.await_in_sync().await;
     zones.cluster.stop(3).await;
-    until(async || zones.replica(1, 0).replicas.load().in_sync.len() == 2).await;
+    until_async(async || zones.replica(1, 0).replicas.load().in_sync.len() == 2).await;
     // These records have no extent, and the cleaner removes all of them.
     let first = zones.end(1, 0);
     zones.store.writes.set(super::store::Behaviour::Fail);
     zones.write(1, 0, 4).await;
     zones.store.writes.set(super::store::Behaviour::Work);
     let mut direct_end = first;
-    until(async || {
+    until_async(async || {
         let before = zones.by_reference(1);
         direct_end = zones.end(1, 0);
         zones.write(1, 0, 1).await;
@@ -52,7 +53,7 @@ async fn follower_catches_up_across_records_that_were_sent_directly_and_then_com
         let bytes = zones.replica(node, 0).read_bytes(first, 1).ok()?;
         Some(ottla_record::Batch::parse(&bytes).ok()?.header.base_offset)
     };
-    until(async || next_offset(1).is_some_and(|offset| offset >= direct_end)).await;
+    until_async(async || next_offset(1).is_some_and(|offset| offset >= direct_end)).await;
     zones.cluster.launch(3).await;
     zones.await_in_sync().await;
     zones.await_references(1).await;
@@ -80,7 +81,7 @@ async fn returning_follower_of_a_tiered_topic_starts_from_the_tier_and_then_gets
         .replace("factor=1", "factor=3");
     let mut zones = Zones::start(&extra, &tiering::TIERED).await;
     zones.write(1, 0, 10).await;
-    until(async || zones.replica(3, 0).view().local_start_offset() >= Offset(6)).await;
+    until_async(async || zones.replica(3, 0).view().local_start_offset() >= Offset(6)).await;
     zones.cluster.stop(3).await;
     let left_at = zones.end(1, 0);
     zones.write(1, 0, 30).await;
@@ -106,7 +107,7 @@ async fn leaders_throttle_holds_back_the_extents_of_a_follower_outside_the_isr()
     // The references for the other follower use up the quota.
     tokio::join!(zones.write(1, 0, 10), zones.write(1, 1, 10));
     zones.cluster.launch(3).await;
-    until(async || zones.replica(1, 1).replicas.load().in_sync.len() == 3).await;
+    until_async(async || zones.replica(1, 1).replicas.load().in_sync.len() == 3).await;
     zones.write(1, 1, 1).await;
     assert_eq!(zones.end(3, 0), end);
     assert_eq!(set(&mut zones.client(1).await, 4, "1", rate, "1000000000").await.0, 0);

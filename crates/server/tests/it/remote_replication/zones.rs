@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId};
+use ottla_poll::until_async;
 use ottla_protocol::Records;
 use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -42,16 +43,6 @@ const VALUE_BYTES: usize = 1000;
 pub struct Zones {
     pub cluster: Cluster,
     pub store: Arc<FaultyStore>,
-}
-
-pub async fn until(mut is_done: impl AsyncFnMut() -> bool) {
-    let mut poll = tokio::time::interval(Duration::from_millis(5));
-    within(async {
-        while !is_done().await {
-            poll.tick().await;
-        }
-    })
-    .await;
 }
 
 /// Returns a batch of one record. With a sequence number, it is from an idempotent producer.
@@ -118,7 +109,7 @@ impl Zones {
         let response = self.client(1).await.send(&request, 7).await;
         assert_eq!(response.topics[0].error_code, 0, "{response:?}");
         let has_log = |node, index| self.broker(node).partitions.by_name(name, index).is_ok();
-        until(async || (1..=3).all(|node| (0..PARTITIONS).all(|index| has_log(node, index)))).await;
+        until_async(async || (1..=3).all(|node| (0..PARTITIONS).all(|index| has_log(node, index)))).await;
     }
 
     pub async fn client(&self, node: usize) -> Client {
@@ -155,7 +146,7 @@ impl Zones {
     /// Writes to each partition until one of its batches reaches both followers by reference.
     pub async fn await_references(&self, leader: usize) {
         for index in 0..PARTITIONS {
-            until(async || {
+            until_async(async || {
                 let before = self.by_reference(leader);
                 self.write(leader, index, 1).await;
                 self.by_reference(leader) - before == replicated_bytes(1)
@@ -169,7 +160,7 @@ impl Zones {
         let name = "remote.replication.timeout.ms";
         assert_eq!(set(&mut self.client(1).await, 4, "", name, &ms.to_string()).await.0, 0);
         let timeout = |node| self.broker(node).remote_replication.as_ref().unwrap().shared.settings().timeout;
-        until(async || (1..=3).all(|node| timeout(node) == Duration::from_millis(ms))).await;
+        until_async(async || (1..=3).all(|node| timeout(node) == Duration::from_millis(ms))).await;
     }
 
     /// Sets the topic's config, and waits until all running brokers have applied it.
@@ -177,7 +168,7 @@ impl Zones {
         assert_eq!(set(&mut self.client(1).await, 2, "t", ENABLE, &is_enabled.to_string()).await.0, 0);
         let is_applied =
             |node| (0..PARTITIONS).all(|it| self.replica(node, it).is_replicated_remotely() == is_enabled);
-        until(async || self.cluster.running().all(|(node, _)| is_applied(node))).await;
+        until_async(async || self.cluster.running().all(|(node, _)| is_applied(node))).await;
     }
 
     /// Makes `leader` the leader of all partitions of `t`.
@@ -192,7 +183,7 @@ impl Zones {
         let topics = vec![TopicPartitions { topic: "t".into(), partitions: (0..PARTITIONS).collect() }];
         let request =
             ElectLeadersRequest { topic_partitions: Some(topics), timeout_ms: 30_000, ..Default::default() };
-        until(async || {
+        until_async(async || {
             client.send(&request, 2).await;
             (0..PARTITIONS).all(|index| self.replica(leader, index).leadership().leads)
         })
@@ -223,7 +214,7 @@ impl Zones {
             replica.replicas.load().in_sync.len() == 3
                 && (replica.view().high_watermark(), replica.view().log_end_offset()) == (end, end)
         };
-        until(async || (1..=3).all(|node| (0..PARTITIONS).all(|index| is_settled(node, index)))).await;
+        until_async(async || (1..=3).all(|node| (0..PARTITIONS).all(|index| is_settled(node, index)))).await;
     }
 
     pub async fn check_identical(&self) {

@@ -1,6 +1,7 @@
 //! Connections between nodes whose listeners are all secured.
 
 use ottla_model::NodeId;
+use ottla_poll::until_async;
 
 use super::*;
 use crate::cluster::{Cluster, Voters};
@@ -42,7 +43,7 @@ async fn secured_cluster_replicates_commits_transactions_and_restarts() {
     let protocols = ["PLAINTEXT", "INTERNAL"].map(|name| broker.listener(name).unwrap().security_protocol);
     assert_eq!(protocols, [2, 3]);
     let controller =
-        eventually(async || cluster.node(1).node.image().cluster.controller(NodeId(2)).cloned()).await;
+        until_async(async || cluster.node(1).node.image().cluster.controller(NodeId(2)).cloned()).await;
     assert_eq!(controller.listeners.iter().map(|it| it.security_protocol).collect::<Vec<_>>(), [3]);
 
     for node in 1..=3 {

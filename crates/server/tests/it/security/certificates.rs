@@ -3,6 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
+use ottla_poll::until_async;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer,
     CrlDistributionPoint, DnType, IsCa, KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
@@ -100,7 +101,7 @@ async fn check_renewal(stores: &str) {
     assert_eq!(log.count("certificate CN=node expires at 2000-01-01T00:00:00Z"), 1);
 
     new.mount(secret.path(), 2200);
-    eventually(async || (expiry().await == 7_258_118_400.0).then_some(())).await;
+    until_async(async || (expiry().await == 7_258_118_400.0).then_some(())).await;
     // Any change of the broker's configs reads the stores again, which must not bring the old ones back.
     assert_eq!(set(&mut secured.node.client().await, BROKER, "1", "max.connections", "500").await.0, 0);
     assert_eq!(secured.principal_of(&new.peer(|_| {})).await.unwrap(), "User:CN=node");

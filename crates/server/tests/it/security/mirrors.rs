@@ -1,5 +1,7 @@
 //! A mirror's logins to its source, and the allow-lists that they obey.
 
+use ottla_poll::until_async;
+
 use super::*;
 use crate::mirror::Site;
 
@@ -33,7 +35,7 @@ impl Mirrored {
     async fn assert_copies_as(&mut self, properties: &str, principal: &str) {
         self.configure(properties).await;
         let last = || self.source.principals.0.lock().unwrap().clone();
-        eventually(async || last().filter(|(name, _)| name == principal)).await;
+        until_async(async || last().filter(|(name, _)| name == principal)).await;
         self.sites[0].write("a").await;
         self.end += 1;
         self.sites[1].await_end(self.end).await;

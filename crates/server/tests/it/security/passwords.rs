@@ -1,5 +1,7 @@
 //! Passwords that change in their config provider while a node runs.
 
+use ottla_poll::until_async;
+
 use super::*;
 
 #[tokio::test]
@@ -23,7 +25,7 @@ async fn listener_and_own_clients_follow_a_password_unless_it_is_invalid() {
     log.expect("keeping the previous passwords").await;
     assert!(accepts("first-secret").await);
     write("second-secret");
-    eventually(async || log.text().contains("reloaded the passwords").then_some(())).await;
+    until_async(async || log.text().contains("reloaded the passwords").then_some(())).await;
     assert!(accepts("second-secret").await && !accepts("first-secret").await);
     assert!(NodeClient::connect(&own, &address, "test", Duration::from_secs(60)).await.is_ok());
     assert!(!log.text().contains("-secret"), "{}", log.text());

@@ -1,5 +1,6 @@
 //! Key stores, JAAS entries and secured listeners that change while a node runs.
 
+use ottla_poll::until_async;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 
 use super::*;
@@ -88,7 +89,7 @@ async fn stores_are_reloaded_when_their_files_change() {
     let both = [&authority, &added].map(|it| it.authority.certificate_pem()).concat();
     fs::write(authority.dir.path().join("ca.pem"), both).unwrap();
     authority.issue("node.pem", "node", &["127.0.0.1", ADDED_HOST]);
-    eventually(async || is_renewed(secured.address(), &authority).await.then_some(())).await;
+    until_async(async || is_renewed(secured.address(), &authority).await.then_some(())).await;
     assert_eq!(secured.principal_of(&client).await.unwrap(), "User:CN=alice");
     secured.node.running.stop().await;
 }
@@ -114,7 +115,7 @@ async fn added_listener_uses_its_dynamic_configs_whose_secrets_are_never_describ
     assert!(code == 42 && message.starts_with("listener SECURE: ") && message.contains("jaas"), "{message}");
     assert_eq!(set_all(&node, &configs).await.0, 0);
     let client = authority.trust() + &login("PLAIN", "bob", "bob-secret");
-    eventually(async || connect(address, &client).await.ok()).await;
+    until_async(async || connect(address, &client).await.ok()).await;
 
     let broker = DescribeConfigsResource {
         resource_type: BROKER,

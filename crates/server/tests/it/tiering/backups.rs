@@ -1,5 +1,7 @@
 //! A backup that fails is reported, another broker takes over its image, and earlier images are kept.
 
+use ottla_poll::until_async;
+
 use super::*;
 use crate::metrics::{HTTP, check_documented, scrape, value};
 
@@ -22,15 +24,15 @@ async fn image_that_cannot_be_written_is_a_problem_although_heartbeats_succeed()
         ..Fault::default()
     });
     client.send(&create("new", 1), 7).await;
-    until(async || problem().is_some()).await;
-    until(async || {
+    until_async(async || problem().is_some()).await;
+    until_async(async || {
         assert!(problem().unwrap().contains("/image/") && tiering.store_problem().is_none());
         age("image").await > age("heartbeat").await + 1.0
     })
     .await;
     check_documented(&scrape(&node.running).await);
     fail(&store, Outcome::Succeed);
-    until(async || problem().is_none()).await;
+    until_async(async || problem().is_none()).await;
     node.running.stop().await;
 }
 
@@ -40,13 +42,13 @@ async fn last_sixteen_images_are_kept_and_a_removed_backup_is_written_again() {
     for round in 0..18 {
         let newest = images(&store).pop();
         configure(&mut client, &[("max.message.bytes", &(100_000 + round).to_string())]).await;
-        until(async || images(&store).pop() > newest).await;
+        until_async(async || images(&store).pop() > newest).await;
     }
     configure(&mut client, &[("retention.bytes", "20000")]).await;
     let has_log_starts = || store.keys().iter().any(|key| key.contains("/log-starts/"));
-    until(async || images(&store).len() == 16 && has_log_starts()).await;
+    until_async(async || images(&store).len() == 16 && has_log_starts()).await;
     store.keys().iter().filter(|key| key.starts_with("_backup/")).for_each(|key| drop(store.remove(key)));
-    until(async || !images(&store).is_empty() && has_log_starts()).await;
+    until_async(async || !images(&store).is_empty() && has_log_starts()).await;
     node.running.stop().await;
 }
 
@@ -58,7 +60,7 @@ async fn another_broker_writes_the_image_if_the_lowest_has_no_backup_interval() 
         CONFIGS.replace("controller.quorum.fetch.timeout.ms=600\n", "remote.backup.interval.ms={index}00\n");
     let mut cluster = Cluster::start_in(2, environment(&store), &configs).await;
     cluster.create_topic(1, "created").await;
-    until(async || {
+    until_async(async || {
         let newest = images(&store).pop().and_then(|key| store.object(&key));
         newest.is_some_and(|image| image.windows(7).any(|it| it == b"created"))
     })

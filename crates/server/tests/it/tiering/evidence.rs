@@ -1,5 +1,6 @@
 //! A broker deletes only with evidence: lost metadata is a hole, and total retention needs no store.
 
+use ottla_poll::until_async;
 use ottla_protocol::api::rebuild_tier::{
     PREVIEW, REGISTER, RebuildOutline, RebuildPartition, RebuildTierRequest,
 };
@@ -25,24 +26,25 @@ async fn truncated_metadata_is_a_hole_without_a_restart_and_a_rebuild_closes_it(
     let (before, metadata) =
         (objects(&store), node.running.node.broker().partitions.by_name(METADATA_TOPIC, 0));
     metadata.unwrap().run(|it| it.delete_records(Offset(2 * 3))).await.unwrap();
-    until(async || problem(&node).is_some_and(|it| it.contains("the offsets 0 to 11 are neither"))).await;
+    until_async(async || problem(&node).is_some_and(|it| it.contains("the offsets 0 to 11 are neither")))
+        .await;
     assert_eq!(error(fetch(&mut client, &[0]).await[0].error_code), ErrorCode::UnknownServerError);
 
     // The known segments are past the retention, but the hole may not be. Copies continue.
     configure(&mut client, &[("retention.ms", "1")]).await;
     write(&mut client, 0, 41..45).await;
-    until(async || list(&mut client, LATEST_TIERED).await == Ok(44)).await;
+    until_async(async || list(&mut client, LATEST_TIERED).await == Ok(44)).await;
     assert_eq!((list(&mut client, EARLIEST).await, list(&mut client, EARLIEST_LOCAL).await), (Ok(0), Ok(40)));
     assert!(before.iter().all(|key| store.object(key).is_some()));
     let preview = rebuild(&node, PREVIEW).await;
     assert_eq!((preview.segments, preview.retained_offset, preview.hole_start_offset), (3, 45, -1));
 
     configure(&mut client, &[("retention.ms", "-1")]).await;
-    until(async || rebuild(&node, PREVIEW).await.retained_offset == 0).await;
+    until_async(async || rebuild(&node, PREVIEW).await.retained_offset == 0).await;
     assert_eq!(rebuild(&node, REGISTER).await.segments, 3);
     await_local_start(&mut client, 44).await;
     check_log(&mut client, 0..45).await;
-    until(async || problem(&node).is_none()).await;
+    until_async(async || problem(&node).is_none()).await;
     node.running.stop().await;
 }
 
@@ -54,12 +56,12 @@ async fn log_that_was_trimmed_before_it_was_tiered_has_no_hole_without_its_check
     client.send(&create("t", 1), 7).await;
     configure(&mut client, &[("retention.ms", "-1"), ("retention.bytes", "8000"), TIERED[3]]).await;
     write(&mut client, 0, 0..16).await;
-    until(async || list(&mut client, EARLIEST).await == Ok(8)).await;
+    until_async(async || list(&mut client, EARLIEST).await == Ok(8)).await;
     configure(&mut client, &[TIERED[0], ("retention.bytes", "-1")]).await;
     let checkpoint = node.data_dir().join("log-start-offset-checkpoint");
     let node = node.restart_in(environment(&store), || std::fs::remove_file(checkpoint).unwrap()).await;
     let mut client = node.client().await;
-    until(async || list(&mut client, EARLIEST).await == Ok(8)).await;
+    until_async(async || list(&mut client, EARLIEST).await == Ok(8)).await;
     check_log(&mut client, 8..16).await;
     assert_eq!(problem(&node), None);
     node.running.stop().await;
@@ -76,9 +78,10 @@ async fn lost_checkpoint_and_lost_metadata_together_are_still_a_hole() {
         }
     };
     let node = node.restart_in(environment(&store), lose).await;
-    until(async || problem(&node).is_some_and(|it| it.contains("the offsets 0 to 39 are neither"))).await;
+    until_async(async || problem(&node).is_some_and(|it| it.contains("the offsets 0 to 39 are neither")))
+        .await;
     assert_eq!(rebuild(&node, REGISTER).await.segments, 10);
-    until(async || problem(&node).is_none()).await;
+    until_async(async || problem(&node).is_none()).await;
     check_log(&mut node.client().await, 0..41).await;
     node.running.stop().await;
 }
@@ -89,8 +92,10 @@ async fn total_retention_frees_the_disk_while_the_store_is_down_and_uploads_noth
     fail(&store, Outcome::Fail);
     write(&mut client, 0, 41..53).await;
     configure(&mut client, &[("retention.ms", "1")]).await;
-    until(async || node.running.node.broker().partitions.by_name("t", 0).unwrap().view().size_bytes() == 0)
-        .await;
+    until_async(async || {
+        node.running.node.broker().partitions.by_name("t", 0).unwrap().view().size_bytes() == 0
+    })
+    .await;
     assert_eq!((list(&mut client, EARLIEST).await, segments(&store).len()), (Ok(53), 10));
     let uploads = Arc::new(AtomicUsize::new(0));
     let counted = uploads.clone();
@@ -98,7 +103,7 @@ async fn total_retention_frees_the_disk_while_the_store_is_down_and_uploads_noth
         counted.fetch_add(usize::from(action == "write" && key.ends_with(".log")), Ordering::Relaxed);
         Fault::default()
     });
-    until(async || objects(&store).is_empty()).await;
+    until_async(async || objects(&store).is_empty()).await;
     assert_eq!(uploads.load(Ordering::Relaxed), 0);
     node.running.stop().await;
 }
@@ -110,10 +115,11 @@ async fn damaged_segment_is_not_copied_and_goes_with_the_total_retention() {
     let file = std::fs::File::options().write(true).open(path).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&file, &[0xff], 500).unwrap();
     write(&mut client, 0, 41..50).await;
-    until(async || problem(&node).is_some_and(|it| it.contains("at position 0 (offsets 40 to 40)"))).await;
+    until_async(async || problem(&node).is_some_and(|it| it.contains("at position 0 (offsets 40 to 40)")))
+        .await;
     assert_eq!(segments(&store).len(), 10);
     configure(&mut client, &[("retention.bytes", "6000")]).await;
-    until(async || list(&mut client, LATEST_TIERED).await == Ok(47) && problem(&node).is_none()).await;
+    until_async(async || list(&mut client, LATEST_TIERED).await == Ok(47) && problem(&node).is_none()).await;
     check_log(&mut client, 44..50).await;
     node.running.stop().await;
 }

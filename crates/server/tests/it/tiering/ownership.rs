@@ -1,6 +1,7 @@
 //! A broker uses only its cluster's store, also if that changes while it runs.
 
 use ottla_metadata::configs::ownership::MARKER;
+use ottla_poll::until_async;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 
 use super::*;
@@ -23,12 +24,12 @@ async fn broker_whose_marker_vanishes_copies_and_deletes_nothing_until_it_is_bac
     let content = store.remove(&key).unwrap();
     write(&mut client, 0, 41..53).await;
     configure(&mut client, &[("retention.bytes", "40000")]).await;
-    until(async || store_problem(&node).is_some_and(|it| it.contains(&key))).await;
-    until(async || list(&mut client, EARLIEST).await == Ok(12)).await;
+    until_async(async || store_problem(&node).is_some_and(|it| it.contains(&key))).await;
+    until_async(async || list(&mut client, EARLIEST).await == Ok(12)).await;
     assert_eq!((objects(&store), list(&mut client, EARLIEST_LOCAL).await), (before, Ok(40)));
     store.insert(&key, content);
     await_local_start(&mut client, 52).await;
-    until(async || segments(&store).len() == 10 && store_problem(&node).is_none()).await;
+    until_async(async || segments(&store).len() == 10 && store_problem(&node).is_none()).await;
     check_log(&mut client, 12..53).await;
     node.running.stop().await;
 }
@@ -38,12 +39,12 @@ async fn replica_keeps_a_local_segment_whose_listed_copy_is_not_in_its_store() {
     let (node, mut client, store) = start(1, "").await;
     configure(&mut client, &[("local.retention.bytes", "-1")]).await;
     write(&mut client, 0, 41..53).await;
-    until(async || list(&mut client, LATEST_TIERED).await == Ok(51)).await;
+    until_async(async || list(&mut client, LATEST_TIERED).await == Ok(51)).await;
     let manifest = segments(&store)[11].replace(".log", ".rsm-manifest");
     let node = node.restart_in(environment(&store), || drop(store.remove(&manifest))).await;
     let mut client = node.client().await;
     configure(&mut client, &[("local.retention.bytes", "1")]).await;
-    until(async || evidence::problem(&node).is_some_and(|it| it.contains(&manifest))).await;
+    until_async(async || evidence::problem(&node).is_some_and(|it| it.contains(&manifest))).await;
     assert_eq!(list(&mut client, EARLIEST_LOCAL).await, Ok(44));
     node.running.stop().await;
 }
@@ -55,7 +56,7 @@ async fn cluster_without_a_marker_claims_only_the_store_with_its_segments() {
     let node = node.restart_in(environment(&wrong), || ()).await;
     let mut client = node.client().await;
     assert_eq!(alter(&mut client, vec![resource(BROKER, "", &[(MARKER, 1, None)])]).await[0].0, 0);
-    until(async || store_problem(&node).is_some_and(|it| it.contains("only 0 of 10 segments"))).await;
+    until_async(async || store_problem(&node).is_some_and(|it| it.contains("only 0 of 10 segments"))).await;
     assert_eq!(wrong.keys(), [""; 0]);
     let node = node.restart_in(environment(&store), || drop(store.remove(&marker(&store)))).await;
     let mut client = node.client().await;

@@ -1,5 +1,7 @@
 //! Copies do not wait for deletions or for the errors of other keys, and a quiet partition is copied in time.
 
+use ottla_poll::until_async;
+
 use super::*;
 use crate::metrics::{HTTP, check_documented, scrape, value};
 
@@ -11,7 +13,8 @@ async fn copies_proceed_while_deletions_hang_and_the_backlog_is_exported() {
         ..Fault::default()
     });
     configure(&mut client, &[("retention.bytes", "20000")]).await;
-    until(async || value(&scrape(&node.running).await, "ottla_tier_deletion_backlog_segments") == 5.0).await;
+    until_async(async || value(&scrape(&node.running).await, "ottla_tier_deletion_backlog_segments") == 5.0)
+        .await;
     write(&mut client, 0, 41..53).await;
     await_local_start(&mut client, 52).await;
     assert_eq!(segments(&store).len(), 13);
@@ -28,10 +31,10 @@ async fn denied_folder_fails_its_replica_for_good_and_no_other() {
     });
     write(&mut client, 1, 41..45).await;
     let failing = || Vec::from_iter(tiering.statuses().iter().map(|it| it.problem.is_some()));
-    until(async || failing() == [false, true]).await;
+    until_async(async || failing() == [false, true]).await;
     for offsets in [41..45, 45..49, 49..53] {
         write(&mut client, 0, offsets.clone()).await;
-        until(async || {
+        until_async(async || {
             assert_eq!((failing(), tiering.store_problem()), (vec![false, true], None));
             list(&mut client, EARLIEST_LOCAL).await == Ok(offsets.end - 1)
         })
@@ -49,7 +52,7 @@ async fn archived_object_is_an_error_for_its_readers_and_no_outage() {
         outcome: if key == archived { Outcome::Deny } else { Outcome::Succeed },
         ..Fault::default()
     });
-    until(async || {
+    until_async(async || {
         assert_eq!(tiering.store_problem(), None);
         error(fetch(&mut client, &[5]).await[0].error_code) == ErrorCode::UnknownServerError
     })
@@ -67,13 +70,13 @@ async fn quiet_partition_is_copied_after_segment_ms_and_its_age_is_exported() {
             &format!(r#"ottla_tier_untiered_{name}{{topic="t",partition="0"}}"#),
         )
     };
-    until(async || gauge("age_seconds").await > 0.0).await;
+    until_async(async || gauge("age_seconds").await > 0.0).await;
     assert_eq!(
         (gauge("age_limit_seconds").await, list(&mut client, LATEST_TIERED).await),
         (604_800.0, Ok(39))
     );
     configure(&mut client, &[("segment.ms", "200")]).await;
-    until(async || list(&mut client, LATEST_TIERED).await == Ok(40)).await;
+    until_async(async || list(&mut client, LATEST_TIERED).await == Ok(40)).await;
     assert_eq!(gauge("age_seconds").await, 0.0);
     check_documented(&scrape(&node.running).await);
     node.running.stop().await;
