@@ -2,14 +2,14 @@
 
 use ottla_poll::until;
 
-use crate::commands::{json, prints};
+use crate::commands::json;
 use crate::processes::{BROKERS, Cluster};
 
 impl Cluster {
     /// Moves the leader six times, with a record in each epoch.
     fn move_leader(&self) {
         for action in ["start", "end"].repeat(3) {
-            prints(&self.bootstrap, &format!("cluster maintenance {action} 4 --wait --timeout 1m"));
+            self.run(&format!("cluster maintenance {action} 4 --wait --timeout 1m"));
             self.write();
         }
     }
@@ -17,42 +17,42 @@ impl Cluster {
     /// Checks that both brokers are in sync, and that the follower alone then serves this many records and a new one.
     fn require_replication(&mut self, records: usize) {
         // The metadata from before the restart has both replicas in the ISR.
-        until(|| BROKERS.iter().all(|id| self.log(*id).contains("listening on")));
+        self.await_brokers();
         until(|| self.passes("cluster health --brokers 2"));
         self.write();
-        let leader = self.partition()["leader"].as_u64().unwrap();
-        prints(&self.bootstrap, &format!("cluster maintenance start {leader} --wait --timeout 1m"));
-        self.kill(&[leader as usize]);
-        assert_eq!(prints(&self.bootstrap, "consume t --until-end"), "x\n".repeat(records + 1));
+        let leader = self.partition("t")["leader"].as_u64().unwrap();
+        self.run(&format!("cluster maintenance start {leader} --wait --timeout 1m"));
+        self.kill(&[leader as i32]);
+        assert_eq!(self.run("consume t --until-end"), "x\n".repeat(records + 1));
     }
 }
 
 #[test]
 fn follower_rejoins_after_a_recovery_from_a_log_that_was_behind() {
-    let mut cluster = Cluster::start(3, &["data"]);
+    let mut cluster = Cluster::with_separate_controllers(3, &["data"]);
     until(|| {
-        let replicas = json(&cluster.bootstrap, "quorum describe replication");
+        let replicas = json(&cluster.bootstrap(), "quorum describe replication");
         replicas.as_array().unwrap().iter().any(|it| it["controller"] == 1 && it["lag"] == 0)
     });
     cluster.kill(&[1]);
     // The lost history also has a broker epoch.
     cluster.kill(&[5]);
     cluster.launch(&[5]);
-    until(|| cluster.log(5).contains("listening on"));
+    cluster.await_log(5, "listening on");
     until(|| cluster.passes("cluster can-stop 4"));
     cluster.move_leader();
-    let lost = cluster.partition()["leader_epoch"].as_i64();
+    let lost = cluster.partition("t")["leader_epoch"].as_i64();
     cluster.kill(&[2, 3, 4, 5]);
 
-    cluster.shell("ottla quorum recover 1 --yes");
+    cluster.shell("ottla quorum recover 1.properties --yes");
     cluster.launch(&[1, 4, 5]);
     cluster.require_replication(7);
-    assert!(cluster.partition()["leader_epoch"].as_i64() > lost);
+    assert!(cluster.partition("t")["leader_epoch"].as_i64() > lost);
 }
 
 #[test]
 fn brokers_log_leader_epochs_above_the_metadata_until_a_recovery_raises_them() {
-    let mut cluster = Cluster::start(1, &["data"]);
+    let mut cluster = Cluster::with_separate_controllers(1, &["data"]);
     cluster.shell("cp -r data1 earlier");
     cluster.move_leader();
     cluster.kill(&[1, 4, 5]);
@@ -67,14 +67,14 @@ fn brokers_log_leader_epochs_above_the_metadata_until_a_recovery_raises_them() {
     until(|| BROKERS.iter().any(|id| has_line(*id, stuck)));
 
     // A new replica cannot copy the leader's batches of the higher epochs either.
-    let follower = 9 - cluster.partition()["leader"].as_u64().unwrap() as usize;
+    let follower = 9 - cluster.partition("t")["leader"].as_u64().unwrap() as i32;
     cluster.kill(&[follower]);
     cluster.shell(&format!("rm -r data{follower}/t-0"));
     cluster.launch(&[follower]);
-    until(|| cluster.log(follower).contains("the leader's next batch"));
+    cluster.await_log(follower, "the leader's next batch");
 
     cluster.kill(&[1, 4, 5]);
-    cluster.shell("ottla quorum recover 1 --yes");
+    cluster.shell("ottla quorum recover 1.properties --yes");
     cluster.launch(&[1, 4, 5]);
     cluster.require_replication(7);
 }

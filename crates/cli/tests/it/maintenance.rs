@@ -130,15 +130,15 @@ fn wait_for_the_end_of_a_maintenance_fails_if_it_starts_again() {
 
 #[test]
 fn wait_for_the_end_of_a_maintenance_fails_if_a_log_directory_has_failed() {
-    let mut cluster = Cluster::start(1, &["data", "more"]);
-    let at = cluster.bootstrap.clone();
+    let mut cluster = Cluster::with_separate_controllers(1, &["data", "more"]);
+    let at = cluster.bootstrap();
     prints(&at, "topics create orders --assignment 4:5,4:5");
     until(|| cluster.passes("cluster health"));
     prints(&at, "cluster maintenance start 5 --wait");
     cluster.kill(&[5]);
     cluster.shell("rm -r more5 && touch more5");
     cluster.launch(&[5]);
-    until(|| cluster.log(5).contains("listening on"));
+    cluster.await_log(5, "listening on");
     let printed = fails_at_once(&at, "cluster maintenance end 5");
     assert!(printed.contains("more5 of broker 5 has failed"), "{printed}");
 }

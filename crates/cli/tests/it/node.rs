@@ -26,6 +26,13 @@ impl Home {
         self.dir.path().join("ottla-data")
     }
 
+    /// `ottla` in this directory, without arguments.
+    pub fn ottla(&self) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        command.current_dir(self.path()).env_remove("OTTLA_LOG");
+        command
+    }
+
     /// `ottla` in this directory, on any free ports.
     pub fn command(&self, arguments: &[&str]) -> Command {
         self.unconfigured_command(
@@ -64,8 +71,7 @@ impl Home {
 
     /// Starts `ottla dev`, and waits for nothing.
     pub fn dev(&self, arguments: &[&str]) -> Node {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
-        Node::spawn(command.current_dir(self.path()).env("TMPDIR", "/tmp").arg("dev").args(arguments))
+        Node::spawn(self.ottla().env("TMPDIR", "/tmp").arg("dev").args(arguments))
     }
 
     /// Runs a node that is expected to fail at startup. Returns its error lines.

@@ -2,148 +2,58 @@
 
 mod slips;
 
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddrV4};
-use std::os::fd::OwnedFd;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 
 use ottla_model::ErrorCode;
 use ottla_poll::until_value;
-use rustix::net::{self, AddressFamily, SocketType};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-use crate::commands::{file, json, prints, run, terminate};
+use crate::commands::{file, json, run};
+use crate::processes::{COMBINED, Cluster};
 use crate::schema_validation::{Producer, Registry, batch, framed};
-use crate::{ottla, stderr, stdout};
+use crate::{stderr, stdout};
 
-const COMBINED: &str = "broker,controller";
 /// Gives each batch its own segment. The last one stays active, and so is never tiered.
 const TIERED: &str = "--config remote.storage.enable=true --config internal.segment.bytes=100";
 
-/// A port that only a listener can take.
-struct Port {
-    _socket: OwnedFd,
-    address: String,
-}
-
-impl Port {
-    fn hold() -> Self {
-        let socket = net::socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
-        net::sockopt::set_socket_reuseaddr(&socket, true).unwrap();
-        net::bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let address = SocketAddrV4::try_from(net::getsockname(&socket).unwrap()).unwrap().to_string();
-        Self { _socket: socket, address }
-    }
-}
-
-struct Node {
-    id: i32,
-    roles: &'static str,
-    plain: Port,
-    sasl: Port,
-    controller: Port,
-    process: Option<Child>,
-}
-
-/// The nodes of one cluster. Dropping it kills them and deletes their disks.
-struct Cluster {
-    home: TempDir,
-    url: String,
-    nodes: Vec<Node>,
-}
-
 impl Cluster {
-    /// Writes the configs. `quorum` is `voters` or `bootstrap.servers`.
-    fn new(store: &Path, quorum: &str, nodes: &[(i32, &'static str)]) -> Self {
-        let node = |&(id, roles): &(i32, &'static str)| Node {
-            id,
-            roles,
-            plain: Port::hold(),
-            sasl: Port::hold(),
-            controller: Port::hold(),
-            process: None,
-        };
-        let (home, url) = (tempfile::tempdir().unwrap(), format!("file://{}", store.display()));
-        let cluster = Self { home, url, nodes: nodes.iter().map(node).collect() };
-        let voter = |it: &Node| match quorum {
-            "voters" => format!("{}@{}", it.id, it.controller.address),
-            _ => it.controller.address.clone(),
-        };
-        let voters: Vec<_> = cluster.nodes.iter().filter(|it| it.roles != "broker").map(voter).collect();
-        let (voters, factor) = (voters.join(","), cluster.brokers().count());
-        for Node { id, roles, plain, sasl, controller, .. } in &cluster.nodes {
-            let of_broker = format!("PLAIN://{},SASL://{}", plain.address, sasl.address);
-            let listeners = match *roles {
-                "broker" => of_broker,
-                "controller" => format!("CONTROLLER://{}", controller.address),
-                _ => format!("{of_broker},CONTROLLER://{}", controller.address),
-            };
-            let (data, url) = (cluster.path(*id, "data"), &cluster.url);
-            let mut text = format!(
-                "node.id={id}\nprocess.roles={roles}\nlog.dirs={0}/a,{0}/b\ncontroller.quorum.{quorum}={voters}\n\
-                 listeners={listeners}\ncontroller.listener.names=CONTROLLER\n\
-                 listener.security.protocol.map=PLAIN:PLAINTEXT,SASL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\n\
-                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
-                 super.users=User:ANONYMOUS\n",
-                data.display()
-            );
-            if *roles != "controller" {
-                text += &format!(
-                    "inter.broker.listener.name=PLAIN\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
-                     listener.name.sasl.scram-sha-256.sasl.jaas.config=\
-                     org.apache.kafka.common.security.scram.ScramLoginModule required;\n\
-                     remote.log.storage.system.enable=true\nremote.storage.url={url}\nremote.backup.interval.ms=200\n\
-                     remote.log.manager.task.interval.ms=100\nrlmm.config.remote.log.metadata.topic.num.partitions=3\n\
-                     offsets.topic.num.partitions=3\noffsets.topic.replication.factor={factor}\n\
-                     transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\n\
-                     transaction.state.log.min.isr=1\ngroup.initial.rebalance.delay.ms=0\n"
-                );
-            }
-            fs::write(cluster.path(*id, "properties"), text).unwrap();
+    /// Like [`Self::new`], for nodes with an authorizer, tiering and backups.
+    fn with_store(store: &Path, quorum: &str, nodes: &[(i32, &'static str)]) -> Self {
+        let cluster = Self::new(quorum, nodes);
+        let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        for id in cluster.ids() {
+            cluster.configure(id, &format!("{authorizer}\nsuper.users=User:ANONYMOUS"));
         }
+        let (store, factor) = (store.display(), cluster.brokers().count());
+        cluster.configure_brokers(&format!(
+            "remote.log.storage.system.enable=true\nremote.storage.url=file://{store}\nremote.backup.interval.ms=200\n\
+             remote.log.manager.task.interval.ms=100\nrlmm.config.remote.log.metadata.topic.num.partitions=3\n\
+             offsets.topic.num.partitions=3\noffsets.topic.replication.factor={factor}\n\
+             transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\n\
+             transaction.state.log.min.isr=1\ngroup.initial.rebalance.delay.ms=0"
+        ));
         cluster
     }
 
     /// Formats and starts a cluster of combined nodes.
     fn formatted(store: &Path, ids: &[i32]) -> Self {
         let mut cluster =
-            Self::new(store, "voters", &ids.iter().map(|id| (*id, COMBINED)).collect::<Vec<_>>());
-        for id in ids {
-            let output = cluster.offline(*id, "format --cluster-id 6XNTQ4fEQAaDabDiSpW6Rw");
-            assert!(output.status.success(), "{}", stderr(&output));
-        }
+            Self::with_store(store, "voters", &Vec::from_iter(ids.iter().map(|id| (*id, COMBINED))));
+        cluster.format();
         cluster.start();
         cluster
     }
 
-    fn path(&self, id: i32, name: &str) -> PathBuf {
-        self.home.path().join(format!("{id}.{name}"))
-    }
-
-    fn brokers(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().filter(|it| it.roles != "controller")
-    }
-
-    fn bootstrap(&self) -> String {
-        self.brokers().map(|it| it.plain.address.as_str()).collect::<Vec<_>>().join(",")
-    }
-
-    /// Runs a command with a node's config.
-    fn offline(&self, id: i32, words: &str) -> Output {
-        let config = self.path(id, "properties");
-        ottla(words.split_whitespace().chain(["-c", config.to_str().unwrap()]))
-    }
-
-    /// Adds a line to a node's config, which replaces an earlier one.
-    fn configure(&self, id: i32, line: &str) {
-        let path = self.path(id, "properties");
-        fs::write(&path, format!("{}{line}\n", fs::read_to_string(&path).unwrap())).unwrap();
+    /// Returns the URL of the store with which the cluster was created.
+    fn url(&self) -> String {
+        let text = fs::read_to_string(self.path(self.brokers().next().unwrap().id, "properties")).unwrap();
+        text.lines().find_map(|line| line.strip_prefix("remote.storage.url=")).unwrap().to_owned()
     }
 
     fn restore(&self, id: i32, options: &str) -> Output {
-        self.offline(id, &format!("restore --from {} {options}", self.url))
+        self.offline(id, &format!("restore --from {} {options}", self.url()))
     }
 
     /// Returns the report of a restore that must succeed.
@@ -161,26 +71,6 @@ impl Cluster {
             let report: Value = serde_json::from_str(stdout(output)).unwrap_or_default();
             ranges(&report) == partitions && report["group_offsets"] == group_offsets
         });
-    }
-
-    /// Starts all nodes, and waits until every replica is in sync.
-    fn start(&mut self) {
-        self.spawn();
-        self.run(&format!("cluster health --wait 60s --brokers {}", self.brokers().count()));
-    }
-
-    fn spawn(&mut self) {
-        for index in 0..self.nodes.len() {
-            let id = self.nodes[index].id;
-            let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
-            command.arg("server").arg(self.path(id, "properties")).stdout(Stdio::null());
-            self.nodes[index].process =
-                Some(command.stderr(File::create(self.path(id, "log")).unwrap()).spawn().unwrap());
-        }
-    }
-
-    fn run(&self, words: &str) -> String {
-        prints(&self.bootstrap(), words)
     }
 
     /// Sends each value to a partition in a batch of its own.
@@ -201,22 +91,6 @@ impl Cluster {
     fn committed_offset(&self, group: &str) -> Value {
         let described = json(&self.bootstrap(), &format!("groups describe {group}"));
         described[0]["partitions"][0]["committed_offset"].clone()
-    }
-
-    fn logs(&self) -> String {
-        self.nodes.iter().filter_map(|it| fs::read_to_string(self.path(it.id, "log")).ok()).collect()
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for mut process in self.nodes.iter_mut().filter_map(|it| it.process.take()) {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-        if std::thread::panicking() {
-            eprintln!("{}", self.logs());
-        }
     }
 }
 
@@ -251,7 +125,7 @@ fn three_nodes_restored_from_one_have_its_records_offsets_configs_acls_and_users
     let expected = ["orders-0 2..4", "orders-1 0..4", "state-0 0..0"];
     old.await_backup("", &expected, 2);
 
-    let mut new = Cluster::new(store.path(), "voters", &[(4, COMBINED), (5, COMBINED), (6, COMBINED)]);
+    let mut new = Cluster::with_store(store.path(), "voters", &[(4, COMBINED), (5, COMBINED), (6, COMBINED)]);
     assert_fails(&new.restore(4, ""), 1, "cluster 6XNTQ4fEQAaDabDiSpW6Rw is still running");
     assert_fails(&old.restore(1, ""), 1, "is already formatted");
     let topic_id = json(&old.bootstrap(), "topics describe orders")[0]["topic_id"].clone();
@@ -280,7 +154,7 @@ fn three_nodes_restored_from_one_have_its_records_offsets_configs_acls_and_users
     assert_eq!(new.consume("orders:1"), "0:x 2:y 4:z");
     let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=SCRAM-SHA-256 -X sasl.username=alice \
                  -X sasl.password=hunter2";
-    let as_alice = |words: &str| run(&new.nodes[0].sasl.address, &format!("{words} {login}"));
+    let as_alice = |words: &str| run(&new.nodes[0].sasl, &format!("{words} {login}"));
     assert_eq!(stdout(&as_alice("consume orders:0 -e")), "c\nd\nf\ng\n");
     assert_eq!(as_alice("produce orders --value no").status.code(), Some(1));
     // Tiering and the backup continue.
@@ -299,10 +173,9 @@ fn replicated_cluster_is_restored_to_separate_roles_with_a_dynamic_quorum_and_th
     drop(old);
 
     let roles = [(10, "controller"), (11, "broker"), (12, "broker")];
-    let mut second = Cluster::new(store.path(), "bootstrap.servers", &roles);
+    let mut second = Cluster::with_store(store.path(), "bootstrap.servers", &roles);
     assert_fails(&second.restore(12, "--dry-run"), 2, "name them with --brokers");
-    let initial =
-        format!("--brokers 11,12 -I 10@{}:fBz4bTzOSm2pHzSsPgJDpA", second.nodes[0].controller.address);
+    let initial = format!("--brokers 11,12 -I 10@{}:fBz4bTzOSm2pHzSsPgJDpA", second.nodes[0].controller);
     let reports =
         [(10, &*initial), (11, &*initial), (12, "--brokers 12,11")].map(|(id, it)| second.restored(id, it));
     assert!(reports.iter().all(|it| it["cluster_id"] == reports[0]["cluster_id"]), "{reports:?}");
@@ -315,10 +188,10 @@ fn replicated_cluster_is_restored_to_separate_roles_with_a_dynamic_quorum_and_th
     second.await_backup("--brokers 11,12", &["orders-0 0..5"], 2);
     drop(second);
 
-    let mut third = Cluster::new(store.path(), "bootstrap.servers", &[(1, COMBINED)]);
+    let mut third = Cluster::with_store(store.path(), "bootstrap.servers", &[(1, COMBINED)]);
     assert_eq!(third.restored(1, "--standalone")["source_cluster_id"], reports[0]["cluster_id"]);
     third.start();
-    assert!(terminate(third.nodes[0].process.take().unwrap()).status.success());
+    assert!(third.stop(1));
     third.start();
     assert_eq!(third.consume("orders --read-committed"), "0:a 4:c");
     assert_eq!([third.committed_offset("billing"), third.committed_offset("audit")], [1, 4]);
@@ -340,14 +213,14 @@ fn schemas_are_restored_with_any_selection_and_new_ids_are_above_the_old_ones() 
     old.await_backup("--topics orders", &expected, 0);
     drop((registry, old));
 
-    let mut new = Cluster::new(store.path(), "voters", &[(4, COMBINED), (5, COMBINED)]);
+    let mut new = Cluster::with_store(store.path(), "voters", &[(4, COMBINED), (5, COMBINED)]);
     assert!(stdout(&new.restore(4, "--dry-run --topics orders")).contains("schema versions: 2\n"));
     assert_eq!([4, 5].map(|id| new.restored(id, "--topics orders")["schemas"].clone()), [2, 2]);
     new.start();
     assert!(new.consume("_schemas").starts_with(&records));
     let leader = json(&new.bootstrap(), "topics describe orders")[0]["partitions"][0]["leader"].clone();
     let leader = new.nodes.iter().find(|it| leader == it.id).unwrap();
-    Producer::connect(&leader.plain.address).assert_accepts("orders", batch(&[&framed(id, &[2])]));
+    Producer::connect(&leader.plain).assert_accepts("orders", batch(&[&framed(id, &[2])]));
     let registry = Registry::start(&new.bootstrap());
     assert_eq!(registry.call(&format!("GET /schemas/ids/{id}"), &Value::Null)["schema"], r#""long""#);
     assert_eq!(["a", ":.eu:a"].map(|subject| registry.register(subject, "AVRO", r#""int""#)), [100_002; 2]);
@@ -371,7 +244,7 @@ fn follower_replicates_records_that_it_rejects_as_a_leader() {
     cluster.run("topics set t confluent.value.schema.validation=true");
     move_to(2);
     assert_eq!(cluster.consume("t"), "0:plain");
-    let mut producer = Producer::connect(&cluster.nodes[1].plain.address);
+    let mut producer = Producer::connect(&cluster.nodes[1].plain);
     producer.await_error("t", batch(&[b"plain"]), ErrorCode::InvalidRecord);
 }
 
@@ -381,9 +254,9 @@ fn restore_after_a_clean_stop_does_not_wait_and_replaces_an_interrupted_one() {
     let mut old = Cluster::formatted(store.path(), &[1]);
     old.run("topics create orders -p 1");
     old.await_backup("", &["orders-0 0..0"], 0);
-    assert!(terminate(old.nodes[0].process.take().unwrap()).status.success());
+    assert!(old.stop(1));
 
-    let mut new = Cluster::new(store.path(), "voters", &[(1, COMBINED)]);
+    let mut new = Cluster::with_store(store.path(), "voters", &[(1, COMBINED)]);
     let directory = new.path(1, "data").join("a");
     fs::create_dir_all(directory.join("partial-0")).unwrap();
     fs::write(directory.join(".ottla-restore"), "").unwrap();
@@ -403,9 +276,9 @@ fn restore_after_a_clean_stop_does_not_wait_and_replaces_an_interrupted_one() {
 #[test]
 fn restore_without_a_backup_or_with_credentials_in_its_url_fails_and_creates_nothing() {
     let store = tempfile::tempdir().unwrap();
-    let cluster = Cluster::new(store.path(), "voters", &[(1, COMBINED)]);
+    let cluster = Cluster::with_store(store.path(), "voters", &[(1, COMBINED)]);
     assert_fails(&cluster.restore(1, ""), 1, "the store has no backup");
-    let missing = cluster.offline(1, &format!("restore --from {}/typo", cluster.url));
+    let missing = cluster.offline(1, &format!("restore --from {}/typo", cluster.url()));
     assert_fails(&missing, 1, "the directory does not exist");
     let secret = cluster.offline(1, "restore --from file://key:hunter2@bucket/prefix");
     assert_fails(&secret, 2, "--from: must have no credentials");
@@ -423,14 +296,14 @@ fn drill_from_a_copy_fails_unless_the_nodes_own_store_is_unused_and_has_the_segm
     old.run(&format!("topics create orders -p 1 {TIERED}"));
     old.produce("orders", "a b");
     old.await_backup("", &["orders-0 0..1"], 0);
-    assert!(terminate(old.nodes[0].process.take().unwrap()).status.success());
+    assert!(old.stop(1));
     assert!(Command::new("cp").arg("-R").args([&live, &copy]).status().unwrap().success());
     old.start();
     old.produce("orders", "c");
     old.await_backup("", &["orders-0 0..2"], 0);
 
     let drill = |own: &Path, options: &str| {
-        let new = Cluster::new(own, "voters", &[(4, COMBINED)]);
+        let new = Cluster::with_store(own, "voters", &[(4, COMBINED)]);
         let output = new.offline(4, &format!("restore --from file://{} {options}", copy.display()));
         assert_eq!(new.path(4, "data").exists(), output.status.success() && options.is_empty());
         output
@@ -455,9 +328,9 @@ fn drill_from_a_copy_fails_unless_the_nodes_own_store_is_unused_and_has_the_segm
 #[test]
 fn restore_with_a_shorter_default_retention_fails_until_the_line_is_added_or_the_loss_is_accepted() {
     let store = tempfile::tempdir().unwrap();
-    let mut old = Cluster::new(store.path(), "voters", &[(1, COMBINED)]);
+    let mut old = Cluster::with_store(store.path(), "voters", &[(1, COMBINED)]);
     old.configure(1, "log.retention.ms=-1");
-    assert!(old.offline(1, "format --cluster-id 6XNTQ4fEQAaDabDiSpW6Rw").status.success());
+    old.format();
     old.start();
     old.run(&format!("topics create orders -p 1 {TIERED}"));
     for value in ["a", "b"] {
@@ -465,9 +338,10 @@ fn restore_with_a_shorter_default_retention_fails_until_the_line_is_added_or_the
         crate::commands::produce(&old.bootstrap(), "produce orders --json", &format!("{line}\n"));
     }
     old.await_backup("", &["orders-0 0..1"], 0);
-    assert!(terminate(old.nodes[0].process.take().unwrap()).status.success());
+    assert!(old.stop(1));
 
-    let [mut new, accepting] = [(); 2].map(|()| Cluster::new(store.path(), "voters", &[(4, COMBINED)]));
+    let [mut new, accepting] =
+        [(); 2].map(|()| Cluster::with_store(store.path(), "voters", &[(4, COMBINED)]));
     let conflict = "topic orders inherits retention.ms=604800000 instead of retention.ms=-1";
     for words in [conflict, "to keep the records, set log.retention.ms=-1 in "] {
         assert_fails(&new.restore(4, ""), 1, &format!("error: {words}"));
@@ -488,16 +362,16 @@ fn restore_with_a_shorter_default_retention_fails_until_the_line_is_added_or_the
 fn clean_stop_backs_up_the_last_changes_and_a_restore_warns_of_what_they_need() {
     let store = tempfile::tempdir().unwrap();
     let mut old = Cluster::formatted(store.path(), &[1]);
-    assert!(terminate(old.nodes[0].process.take().unwrap()).status.success());
+    assert!(old.stop(1));
     old.configure(1, "remote.backup.interval.ms=3600000");
     old.start();
     old.run("topics create orders -p 1");
     old.await_backup("", &["orders-0 0..0"], 0);
     old.run("groups reset billing orders --to-earliest --yes");
     old.run("configs set group billing errors.deadletterqueue.topic.name=dlq.billing");
-    assert!(terminate(old.nodes[0].process.take().unwrap()).status.success());
+    assert!(old.stop(1));
 
-    let new = Cluster::new(store.path(), "voters", &[(1, COMBINED)]);
+    let new = Cluster::with_store(store.path(), "voters", &[(1, COMBINED)]);
     new.configure(1, "allow.everyone.if.no.acl.found=true");
     let report = new.restored(1, "");
     let warnings = report["warnings"].to_string();

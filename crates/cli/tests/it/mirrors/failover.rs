@@ -12,8 +12,8 @@ use crate::{stderr, stdout};
 
 #[test]
 fn failover_frees_the_partitions_that_have_a_leader_and_names_the_others() {
-    let (source, mut cluster) = (broker(), Cluster::start(1, &["data"]));
-    let (from, to) = (&source.bootstrap_servers(), &cluster.bootstrap.clone());
+    let (source, mut cluster) = (broker(), Cluster::with_separate_controllers(1, &["data"]));
+    let (from, to) = (&source.bootstrap_servers(), &cluster.bootstrap());
     prints(from, "topics create u -p 2");
     let configs = file(&format!("bootstrap.servers={from}"));
     prints(to, &format!("mirrors create m --mirror-config {}", configs.path().display()));

@@ -19,11 +19,9 @@ impl Cluster {
     /// Starts a cluster whose topic `orders` has the offsets 0 to 2 only in the tier, and 3 on the disks.
     fn with_tier(store: &Path, ids: &[i32]) -> Self {
         let mut cluster =
-            Self::new(store, "voters", &ids.iter().map(|id| (*id, COMBINED)).collect::<Vec<_>>());
-        for id in ids {
-            cluster.append_config(*id, "log.retention.check.interval.ms=100\nlog.segment.delete.delay.ms=0");
-            cluster.format(*id);
-        }
+            Self::with_store(store, "voters", &ids.iter().map(|id| (*id, COMBINED)).collect::<Vec<_>>());
+        cluster.configure_brokers("log.retention.check.interval.ms=100\nlog.segment.delete.delay.ms=0");
+        cluster.format();
         cluster.start();
         let retention = "--config retention.ms=-1 --config local.retention.bytes=1";
         cluster.run(&format!("topics create orders -p 1 --replication {} {TIERED} {retention}", ids.len()));
@@ -32,18 +30,8 @@ impl Cluster {
         cluster
     }
 
-    fn format(&self, id: i32) {
-        let output = self.offline(id, "format --cluster-id 6XNTQ4fEQAaDabDiSpW6Rw");
-        assert!(output.status.success(), "{}", stderr(&output));
-    }
-
-    fn append_config(&self, id: i32, lines: &str) {
-        let path = self.path(id, "properties");
-        fs::write(&path, fs::read_to_string(&path).unwrap() + lines + "\n").unwrap();
-    }
-
     fn use_store(&self, id: i32, store: &Path) {
-        self.append_config(id, &format!("remote.storage.url=file://{}", store.display()));
+        self.configure(id, &format!("remote.storage.url=file://{}", store.display()));
     }
 
     /// Waits until broker 1 has a heartbeat other than that of a stop.
@@ -54,13 +42,10 @@ impl Cluster {
         until(|| read().filter(|(beat, _)| *beat != Heartbeat::STOPPED));
     }
 
-    fn stop_all(&mut self) {
-        self.nodes.iter_mut().filter_map(|it| it.process.take()).for_each(|it| drop(terminate(it)));
-    }
-
     /// Starts the nodes, and waits until health is degraded with `problem`.
     fn start_degraded(&mut self, problem: &str) {
-        self.spawn();
+        self.launch(&self.ids());
+        self.await_brokers();
         self.await_degraded(problem);
     }
 
@@ -69,12 +54,8 @@ impl Cluster {
         until_value(health, |it| it.starts_with("status       degraded\n") && it.contains(problem));
     }
 
-    fn partition(&self) -> Value {
-        json(&self.bootstrap(), "topics describe orders")[0]["partitions"][0].take()
-    }
-
     fn await_local_start(&self, offset: i64) {
-        until(|| self.partition()["local_start"] == offset);
+        until(|| self.partition("orders")["local_start"] == offset);
     }
 
     /// Returns the directory of a partition on a node.
@@ -84,9 +65,9 @@ impl Cluster {
     }
 
     fn lose_metadata(&self) {
-        for Node { id, .. } in &self.nodes {
+        for id in self.ids() {
             (0..3).for_each(|index| {
-                fs::remove_dir_all(self.directory(*id, &format!("{METADATA}-{index}"))).unwrap()
+                fs::remove_dir_all(self.directory(id, &format!("{METADATA}-{index}"))).unwrap()
             });
         }
     }
@@ -128,7 +109,7 @@ fn lost_metadata_degrades_health_keeps_the_backup_whole_and_is_rebuilt() {
     cluster.await_backup("", &["orders-0 0..4"], 0);
     let preview = json(&cluster.bootstrap(), "tier rebuild --dry-run");
     assert_eq!(
-        json!([preview[0]["beginning"], preview[0]["segments"], cluster.partition()["local_start"]]),
+        json!([preview[0]["beginning"], preview[0]["segments"], cluster.partition("orders")["local_start"]]),
         json!([0, 3, 3])
     );
     remarks(&cluster.bootstrap(), "tier rebuild", 2, "list 3 segments of 1 partition of orders again");
@@ -152,7 +133,7 @@ fn metadata_in_the_wrong_partitions_changes_nothing_until_it_is_rebuilt() {
         fs::remove_file(cluster.path(1, "data").join(dir).join("recovery-point-offset-checkpoint")).unwrap();
     }
     cluster.start_degraded("whose number of partitions has changed");
-    assert_eq!(cluster.partition()["beginning"], 0);
+    assert_eq!(cluster.partition("orders")["beginning"], 0);
     cluster.rebuild("");
     assert_eq!(cluster.consume("orders"), ALL);
 }
@@ -176,8 +157,8 @@ fn rebuild_lowers_the_log_start_only_on_request_and_then_on_every_replica() {
     );
     assert_eq!(cluster.consume("orders"), "3:d");
     cluster.rebuild(" --lower-log-start");
-    let leader = cluster.partition()["leader"].as_u64().unwrap();
-    terminate(cluster.nodes[leader as usize - 1].process.take().unwrap());
+    let leader = cluster.partition("orders")["leader"].as_u64().unwrap();
+    cluster.stop(leader as i32);
     assert_eq!(cluster.consume("orders"), ALL);
 }
 
@@ -198,7 +179,7 @@ fn default_of_compaction_in_the_file_leaves_the_tier_readable() {
     let store = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::with_tier(store.path(), &[1]);
     cluster.stop_all();
-    cluster.append_config(1, "log.cleanup.policy=compact,delete");
+    cluster.configure(1, "log.cleanup.policy=compact,delete");
     cluster.start();
     assert_eq!(cluster.consume("orders"), ALL);
     assert!(cluster.logs().contains("not compacted although it inherits cleanup.policy=compact"));
@@ -231,7 +212,7 @@ fn other_store_is_left_untouched_until_it_is_adopted() {
     cluster.start_degraded("it is not this cluster's store");
     cluster.produce("orders", "e f");
     remarks(&cluster.bootstrap(), "tier adopt 1 --yes", 1, "only 0 of the 3 segments");
-    assert_eq!((files(staging.path()).len(), &cluster.partition()["local_start"]), (0, &json!(3)));
+    assert_eq!((files(staging.path()).len(), &cluster.partition("orders")["local_start"]), (0, &json!(3)));
 
     let is_topic = |path: &PathBuf| path.file_name().unwrap().to_str().unwrap().starts_with("orders-");
     let topic = fs::read_dir(store.path()).unwrap().map(|it| it.unwrap().path()).find(is_topic).unwrap();
@@ -250,7 +231,7 @@ fn empty_cluster_with_the_old_id_keeps_the_backup_and_reports_the_clash() {
     let backup = store.path().join("_backup");
     let before = files(&backup);
     fs::remove_dir_all(cluster.path(1, "data")).unwrap();
-    cluster.format(1);
+    cluster.format();
     cluster.start_degraded("belongs to an earlier cluster with the same id");
     // Its metadata offset passes that of the backup.
     cluster.run("topics create filler -p 100");
@@ -325,11 +306,11 @@ fn restored_cluster_takes_no_store_from_a_running_cluster_and_can_lose_it_again(
     let mut old = Cluster::with_tier(store.path(), &[1]);
     old.await_backup("", &["orders-0 0..3"], 0);
     old.stop_all();
-    let mut new = Cluster::new(store.path(), "voters", &[(1, COMBINED)]);
+    let mut new = Cluster::with_store(store.path(), "voters", &[(1, COMBINED)]);
     new.restored(1, "");
     // Its beats count for long enough on a busy machine.
     for cluster in [&old, &new] {
-        cluster.append_config(1, "remote.backup.interval.ms=10000");
+        cluster.configure(1, "remote.backup.interval.ms=10000");
     }
     old.start();
     old.await_beat(store.path());
@@ -412,7 +393,7 @@ fn local_segment_stays_if_the_store_has_lost_an_object_of_its_copy() {
     let mut cluster = Cluster::with_tier(store.path(), &[1]);
     cluster.run("topics set orders local.retention.bytes=-2 --yes");
     cluster.produce("orders", "e");
-    until(|| cluster.partition()["last_tiered"] == 3);
+    until(|| cluster.partition("orders")["last_tiered"] == 3);
     cluster.stop_all();
     let logs = files(store.path()).into_keys().filter(|it| it.extension().is_some_and(|it| it == "log"));
     fs::remove_file(logs.max().unwrap()).unwrap();
@@ -456,10 +437,10 @@ fn restored_cluster_takes_the_store_over_from_its_source() {
     let mut old = Cluster::with_tier(store.path(), &[1]);
     old.await_backup("", &["orders-0 0..3"], 0);
     old.stop_all();
-    let mut new = Cluster::new(store.path(), "voters", &[(1, COMBINED)]);
+    let mut new = Cluster::with_store(store.path(), "voters", &[(1, COMBINED)]);
     new.restored(1, "");
     new.start();
     new.produce("orders", "x y");
-    until(|| new.partition()["last_tiered"] == 3);
+    until(|| new.partition("orders")["last_tiered"] == 3);
     old.start_degraded("has taken it over");
 }
