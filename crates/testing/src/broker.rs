@@ -12,6 +12,7 @@ use ottla_runtime::clock;
 use ottla_server::config::{self, ServerConfig, ServerConfigError};
 use ottla_server::development::{ADMIN, SecurityOptions};
 use ottla_server::environment::Environment;
+use ottla_server::metadata::MetadataHandle;
 use ottla_server::node::Node;
 use ottla_server::node::{self, RunningNode};
 use ottla_server::services::Service;
@@ -208,7 +209,7 @@ impl TestBrokerBuilder {
     /// Starts the broker like [`Self::start`], but returns an error instead of panicking.
     pub async fn try_start(self) -> Result<TestBroker, StartError> {
         let (broker, started) = self.begin()?;
-        started.finish(broker).await
+        Ok(started.finish(broker).await?.0)
     }
 
     /// Starts the broker's thread. The second value completes when the broker is ready.
@@ -476,11 +477,15 @@ impl Starting {
         self.0.await.unwrap_or(Err(StartError::Ended))
     }
 
-    pub(crate) async fn finish(self, mut broker: TestBroker) -> Result<TestBroker, StartError> {
+    /// Waits until the broker is ready, and returns it with its view of the cluster.
+    pub(crate) async fn finish(
+        self,
+        mut broker: TestBroker,
+    ) -> Result<(TestBroker, MetadataHandle), StartError> {
         let started = self.wait().await?;
         (broker.address, broker.controller_address) = (started.address, started.controller_address);
         broker.faults.set_node(&started.node);
-        Ok(broker)
+        Ok((broker, started.node.metadata().clone()))
     }
 }
 

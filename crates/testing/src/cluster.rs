@@ -28,8 +28,8 @@ impl TestCluster {
         Self::of(3, |_, broker| broker).await
     }
 
-    /// Starts a cluster of `size` brokers and waits until all are ready. `configure` receives each node id and can
-    /// customize that broker.
+    /// Starts a cluster of `size` brokers and waits until each is ready and lists all others in its metadata.
+    /// `configure` receives each node id and can customize that broker.
     ///
     /// Brokers with TLS or SASL need the same security options, and share their certificates and passwords.
     ///
@@ -75,12 +75,17 @@ impl TestCluster {
             })
             .collect();
         // Without the broker that has failed, the others could only time out.
-        let brokers =
-            try_join_all(starting.into_iter().map(|(broker, started)| started.finish(broker))).await;
-        Self {
-            brokers: brokers
-                .unwrap_or_else(|error| panic!("failed to start a broker of the cluster: {error}")),
+        let started = try_join_all(starting.into_iter().map(|(broker, started)| started.finish(broker)))
+            .await
+            .unwrap_or_else(|error| panic!("failed to start a broker of the cluster: {error}"));
+        let (brokers, views): (Vec<_>, Vec<_>) = started.into_iter().unzip();
+        // A ready broker has replayed its own unfencing, so the newest image has that of every broker.
+        if let Some(newest) = views.iter().map(|view| view.peek().provenance.offset).max() {
+            for view in views {
+                view.wait_for(newest).await;
+            }
         }
+        Self { brokers }
     }
 
     /// Returns the value for a client's `bootstrap.servers`, listing all brokers.

@@ -124,11 +124,7 @@ fn unresponsive_broker_is_avoided_for_requests_to_any_broker() {
     let mut cluster = block_on(TestCluster::start());
     let config = ClientConfig::new(&cluster.bootstrap_servers()).with("request.timeout.ms", 1000).unwrap();
     let client = Client::new(&config).unwrap();
-    // A broker that is ready may not know yet that the others are.
-    let began = Instant::now();
-    while block_on(client.updated_metadata()).unwrap().brokers.len() < 3 {
-        assert!(began.elapsed() < Duration::from_secs(30), "the metadata lacks a broker");
-    }
+    block_on(client.updated_metadata()).unwrap();
     for id in 1..=3 {
         block_on(client.version_of(NodeId(id), ApiKey::Fetch)).unwrap();
     }

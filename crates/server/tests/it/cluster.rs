@@ -119,13 +119,17 @@ impl Cluster {
         cluster
     }
 
-    /// Starts all nodes at once.
+    /// Starts all nodes at once, and waits until each knows the others.
     pub async fn launch_all(&mut self) {
         let starts = (1..=self.nodes.len())
             .map(|node| RunningNode::start_in(self.environment.clone(), self.config(node)));
         let starts: Vec<_> = starts.map(tokio::spawn).collect();
         for (node, start) in starts.into_iter().enumerate() {
             self.nodes[node] = Some(start.await.unwrap().unwrap());
+        }
+        let newest = self.running().map(|(_, it)| it.node.image().provenance.offset).max().unwrap();
+        for (_, running) in self.running() {
+            within(running.node.metadata().wait_for(newest)).await;
         }
     }
 

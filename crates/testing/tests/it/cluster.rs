@@ -2,7 +2,7 @@ use std::time::{Duration, Instant};
 
 use ottla_model::Millis;
 use ottla_poll::until;
-use ottla_protocol::api::metadata::MetadataResponsePartition;
+use ottla_protocol::api::metadata::{MetadataRequest, MetadataResponsePartition};
 use ottla_testing::{ApiKey, Armed, ErrorCode, Fault, TestBrokerBuilder, TestCluster};
 
 use crate::wire::Wire;
@@ -34,6 +34,17 @@ async fn three_brokers_replicate_and_outlive_one_of_them() {
     cluster.broker(leader).restart().await;
     let produced = produce(&mut Wire::to(cluster.broker(next)), now);
     assert_eq!(produced, Ok(2), "a broker is back on its directory");
+}
+
+#[tokio::test]
+async fn every_broker_lists_the_others_when_the_start_returns() {
+    // The last broker to be unfenced is only briefly ahead of the others.
+    for _ in 0..10 {
+        for broker in &TestCluster::of(5, |_, broker| broker).await.brokers {
+            let listed = Wire::to(broker).request(12, &MetadataRequest::default()).unwrap().brokers;
+            assert_eq!(listed.len(), 5, "{listed:?}");
+        }
+    }
 }
 
 /// Not with their next heartbeats, which come every minute.
