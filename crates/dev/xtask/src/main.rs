@@ -11,6 +11,7 @@ mod golden;
 mod librdkafka;
 mod schemas;
 mod sim;
+mod slowest;
 mod soak;
 mod tidy;
 
@@ -41,6 +42,8 @@ enum Task {
     Librdkafka(librdkafka::Args),
     /// Run seeds of the deterministic simulator (see its --help)
     Sim(sim::Args),
+    /// Run the crate tests one at a time, and list the slowest
+    Slowest(slowest::Args),
     /// Run every kind of workload on three nodes with TLS, and kill a node each minute
     Soak(soak::Args),
     /// Compare the message structs with the schemas in Apache Kafka's published jars
@@ -59,6 +62,7 @@ fn main() -> ExitCode {
         Task::Golden(args) => golden::run(args),
         Task::Librdkafka(args) => librdkafka::run(&args),
         Task::Sim(args) => sim::run(&args),
+        Task::Slowest(args) => slowest::run(&args),
         Task::Soak(args) => soak::run(&args),
         Task::Schemas(args) => schemas::run(args),
     };
