@@ -43,6 +43,7 @@ mod rpc;
 mod security;
 mod share_fetch;
 mod share_groups;
+mod start_time;
 mod storage;
 mod streams_groups;
 mod telemetry;

@@ -135,20 +135,6 @@ fn produce(wire: &mut Wire, now: Millis) -> Result<i64, ErrorCode> {
     })
 }
 
-/// The best of some starts, as the machine may be busy with other tests.
-#[tokio::test]
-async fn three_brokers_start_at_once() {
-    let (mut best, tried) = (Duration::MAX, Instant::now());
-    while best >= Duration::from_millis(100) && tried.elapsed() < Duration::from_secs(20) {
-        let began = Instant::now();
-        let cluster = TestCluster::start().await;
-        best = best.min(began.elapsed());
-        drop(cluster);
-    }
-    println!("three brokers in {best:?}");
-    assert!(best < Duration::from_millis(100), "{best:?}");
-}
-
 #[tokio::test]
 async fn a_broker_of_a_cluster_listens_on_the_port_that_it_is_given() {
     // Bound but not listening, so that the system assigns the port to no other socket.

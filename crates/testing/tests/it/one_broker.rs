@@ -1,6 +1,4 @@
-use std::collections::BTreeSet;
-use std::hint::black_box;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_poll::{until, until_async};
 use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
@@ -30,30 +28,6 @@ async fn it_starts_at_once_and_keeps_what_it_was_given_over_kills_and_stops() {
         broker.restart().await;
         let (start, end, bytes) = Wire::to(&broker).fetch("t", 0).unwrap().unwrap();
         assert!((start, end) == (0, 2) && bytes > 0, "{start} {end} {bytes}");
-    }
-}
-
-/// A start waits for nothing, so its time is that of the processor. It is therefore compared with a computation that
-/// takes 10 to 15 ms without optimization. Each figure is the best of some rounds, as the machine may be busy.
-#[tokio::test]
-async fn starting_takes_milliseconds() {
-    // With a common type, the set's code could be the optimized copy of a dependency.
-    #[derive(PartialEq, Eq, PartialOrd, Ord)]
-    struct Key(u32);
-
-    let (mut best, mut reference, tried) = (Duration::MAX, Duration::MAX, Instant::now());
-    for round in 1.. {
-        let began = Instant::now();
-        let broker = TestBroker::start().await;
-        best = best.min(began.elapsed());
-        drop(broker);
-        let (began, mut set) = (Instant::now(), BTreeSet::new());
-        (0..14_000).for_each(|number| _ = black_box(set.insert(Key(number))));
-        reference = reference.min(began.elapsed());
-        if round >= 20 && best < reference.max(Duration::from_millis(10)) {
-            return println!("started in {best:?}, and computed in {reference:?}");
-        }
-        assert!(tried.elapsed() < Duration::from_secs(20), "{best:?} beside {reference:?}");
     }
 }
 
