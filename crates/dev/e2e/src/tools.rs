@@ -45,6 +45,8 @@ pub enum Jars {
 pub struct Runner {
     input: Mutex<(ChildStdin, u32)>,
     waiting: Arc<Mutex<HashMap<u32, Sender<Outcome>>>>,
+    /// Held during a call of [`Jars::Tools`].
+    tools_turn: Mutex<()>,
     child: Child,
 }
 
@@ -131,7 +133,7 @@ impl Runner {
             // Closing the channels fails all pending calls.
             waiters.lock().expect("runner lock").clear();
         });
-        Ok(Runner { input: Mutex::new((input, 0)), waiting, child })
+        Ok(Runner { input: Mutex::new((input, 0)), waiting, tools_turn: Mutex::new(()), child })
     }
 
     /// Runs one of Apache's tools by its script's name.
@@ -162,6 +164,7 @@ impl Runner {
         stdin: &[u8],
         limit: Duration,
     ) -> Result<Outcome> {
+        let _turn = (jars == Jars::Tools).then(|| self.tools_turn.lock().expect("runner lock"));
         let (response, outcome) = channel();
         {
             let mut input = self.input.lock().expect("runner lock");

@@ -1,8 +1,9 @@
 //! All black-box tests in one binary. `cargo xtask e2e` runs them; see `docs/testing.md`.
 //!
-//! Tests run one at a time, because they share nodes and a few cores. Only some that mostly wait run in the background.
+//! A run with a filter has one test at a time. [`background`] says which tests of other runs overlap.
 
 mod avro;
+mod background;
 mod balancer;
 mod clients;
 mod clients_suite;
@@ -58,12 +59,10 @@ mod zookeeper_differential;
 mod zookeeper_migration;
 
 use std::process::{ExitCode, Termination};
-use std::sync::mpsc;
-use std::thread;
 use std::time::Instant;
 
 use libtest_mimic::{Arguments, Trial};
-use ottla_e2e::{artifacts, recording, scrub, tier, world};
+use ottla_e2e::{recording, scrub, tier, world};
 
 type Test = fn() -> anyhow::Result<()>;
 
@@ -123,32 +122,6 @@ const SUITES: &[(&str, &[Named])] = &[
     ("hostile", hostile::TESTS),
 ];
 
-/// Returns the tests that an unfiltered run has in the background. They mostly wait, and use neither a shared node nor
-/// Apache's tools.
-fn background_tests() -> &'static [&'static str] {
-    if tier::is_full() {
-        &[
-            "clients_suite::kills_ottla",
-            "clients_suite::cuts_ottla",
-            "faults::nemesis",
-            "faults::controllers_apart",
-            "intruders::three_nodes",
-        ]
-    } else {
-        &[
-            "hostile::framing",
-            "hostile::bodies",
-            "hostile::every_api",
-            "differential::authorization_matrix_equals_that_of_apache_kafka",
-            "crashes::twenty_kills",
-            "operations::cluster",
-            "operations::security",
-            "mirrors::page_of_drill",
-            "mirrors::page_of_migration",
-        ]
-    }
-}
-
 fn tests() -> impl Iterator<Item = (String, Test)> {
     SUITES
         .iter()
@@ -181,14 +154,16 @@ fn main() -> ExitCode {
             if !arguments.is_filtered_out(&trial) {
                 left_out.push(format!("    {name}: needs {}", needs.join(" and ")));
             }
-        } else if is_unfiltered && background_tests().contains(&name.as_str()) {
+        } else if is_unfiltered && background::queue_of(&name).is_some() {
             background.push((name, test));
         } else {
             trials.push(trial);
         }
     }
     if is_unfiltered {
-        trials.extend(start_in_background(background));
+        // The other tests run meanwhile in the full tier, and afterwards in the standard tier.
+        let at = if tier::is_full() { trials.len() } else { 0 };
+        trials.splice(at..at, background::start(background));
     }
     let conclusion = libtest_mimic::run(&arguments, trials);
     world::close();
@@ -212,27 +187,6 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     conclusion.exit_code()
-}
-
-/// Runs tests one after the other on another thread, and returns trials that wait for their outcomes.
-fn start_in_background(tests: Vec<(String, Test)>) -> Vec<Trial> {
-    let (mut trials, mut runs) = (Vec::new(), Vec::new());
-    for (name, test) in tests {
-        let (finished, outcome) = mpsc::channel();
-        let outcome = move || {
-            outcome.recv().unwrap_or_else(|_| Err("this or an earlier background test panicked".into()))
-        };
-        trials.push(Trial::test(name.clone(), move || Ok(outcome()?)));
-        runs.push(move || drop(finished.send(timed(&name, test))));
-    }
-    thread::spawn(move || {
-        if tier::is_full() && sections::is_selected("clients::librdkafka_rust") {
-            // On a thread of its own, because it lowers the priority of its thread.
-            let _ = thread::spawn(artifacts::prepare).join();
-        }
-        runs.into_iter().for_each(|run| run());
-    });
-    trials
 }
 
 fn timed(name: &str, test: Test) -> Result<(), String> {

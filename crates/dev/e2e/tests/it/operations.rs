@@ -6,6 +6,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -76,8 +77,10 @@ pub fn follow_in(
             }
         }
     }
-    // Addresses of this machine that no other run uses.
-    let (high, low) = ((std::process::id() >> 8) as u8, std::process::id() as u8);
+    // Addresses of this machine that no other test uses, in this run or in another.
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+    let call = CALLS.fetch_add(1, Ordering::Relaxed);
+    let (high, low) = (1 + ((std::process::id() >> 8) + call) % 254, std::process::id() as u8);
     fs::write(home.join("script"), script.replace("127.0.0.", &format!("127.{high}.{low}.")))
         .context("write the script")?;
     let mut bash = process::bound("bash");
