@@ -8,6 +8,7 @@ mod parts;
 pub mod prerequisite;
 
 use std::collections::BTreeMap;
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -109,17 +110,21 @@ fn check_prerequisites(parts: &[&Part]) -> Result<()> {
 }
 
 fn run_parts(parts: &[&Part], args: &Args) -> Vec<Outcome> {
-    let mut outcomes: Vec<Outcome> = Vec::new();
-    for concurrent in parts.split_inclusive(|part| !part.is_background) {
-        if !args.full && outcomes.iter().any(|outcome| outcome.result.is_err()) {
-            break;
+    let (mut outcomes, (finished, received)) = (Vec::<Outcome>::new(), mpsc::channel());
+    thread::scope(|scope| {
+        for part in parts {
+            outcomes.extend(received.try_iter());
+            if !args.full && outcomes.iter().any(|outcome| outcome.result.is_err()) {
+                break;
+            }
+            if part.is_background {
+                scope.spawn(|| finished.send(run_part(part)));
+            } else {
+                outcomes.push(run_part(part));
+            }
         }
-        thread::scope(|scope| {
-            let threads: Vec<_> = concurrent.iter().map(|part| scope.spawn(|| run_part(part))).collect();
-            outcomes
-                .extend(threads.into_iter().map(|thread| thread.join().expect("run_part catches panics")));
-        });
-    }
+    });
+    outcomes.extend(received.try_iter());
     outcomes
 }
 
@@ -181,6 +186,18 @@ mod tests {
             let outcomes = run_parts(&[&FAILING, &PASSING], &Args { full, ..Args::default() });
             assert_eq!(outcomes.iter().map(|outcome| outcome.result.is_ok()).collect::<Vec<_>>(), expected);
         }
+    }
+
+    #[test]
+    fn background_part_overlaps_all_later_parts_and_its_failure_is_reported() {
+        static MEETING: std::sync::Barrier = std::sync::Barrier::new(2);
+        let run = || {
+            MEETING.wait();
+            bail!("as intended")
+        };
+        let (first, last) = (Part { is_background: true, run, ..FAILING }, Part { run, ..FAILING });
+        let outcomes = run_parts(&[&first, &PASSING, &last], &Args::default());
+        assert_eq!(Vec::from_iter(outcomes.iter().map(|it| it.result.is_ok())), [true, false, false]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Runs other programs in the root directory of the checkout.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -19,6 +20,13 @@ pub fn built(binary: &str) -> PathBuf {
 pub fn cargo(arguments: &str) -> Command {
     let mut command = Command::new("cargo");
     command.args(arguments.split(' ')).current_dir(root());
+    command
+}
+
+/// Prepares a program that gets only the processor time which others leave.
+pub fn low_priority(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new("nice");
+    command.arg("-n19").arg(program).current_dir(root());
     command
 }
 

@@ -1,7 +1,6 @@
 //! `cargo xtask sim`: runs the simulator (`crates/dev/sim`).
 
 use std::hash::{BuildHasher, RandomState};
-use std::process::Command;
 
 use anyhow::{Context, Result};
 
@@ -38,10 +37,9 @@ pub fn run_fresh_seeds() -> Result<()> {
         let arguments = format!("{selection} --from={first}");
         let replay = format!("replay with `cargo xtask sim {arguments}`");
         println!("fresh simulator seeds from {first}: {replay}");
-        // Simulated time does not depend on the CPU share, but the black-box tests that run meanwhile do.
-        let mut simulator = Command::new("nice");
-        simulator.arg("-n19").arg(command::built("debug/ottla-sim")).args(arguments.split(' '));
-        command::run(&mut simulator).context(replay)?;
+        // Simulated time does not depend on the CPU share, but the tests that run meanwhile do.
+        let mut simulator = command::low_priority(command::built("debug/ottla-sim"));
+        command::run(simulator.args(arguments.split(' '))).context(replay)?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Measures the codec's share of a request, compared with kafka-protocol in the same run. Fails unless a Produce
 //! request decodes in at most 0.25 µs, a Metadata response of 10,000 partitions encodes in at most 1.2 ms, and neither
-//! is slower than kafka-protocol. Run it with `cargo bench -p ottla-protocol`.
+//! is slower than kafka-protocol. Run it with `cargo bench -p ottla-protocol --features other-codecs`.
 
 use std::hint::black_box;
 use std::time::Instant;

@@ -18,7 +18,7 @@ use crate::{e2e, fuzz, schemas, sim, tidy};
 /// The commits whose public API must keep working.
 const RELEASES: [&str; 2] = ["4fcc79d", "43a12a8"];
 /// The features that enable the test targets which `cargo test --workspace` leaves out.
-const ALL_TESTS: &str = "--features ottla-e2e/black-box,ottla-sim/planted-bugs";
+const ALL_TESTS: &str = "--features ottla-e2e/black-box,ottla-sim/planted-bugs,ottla-protocol/other-codecs";
 
 /// A third of the full tier, which can run on its own.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
@@ -45,7 +45,7 @@ pub struct Part {
     pub name: &'static str,
     pub tiers: Tiers,
     pub needs: &'static [&'static [Prerequisite]],
-    /// Whether the part runs concurrently with the next one.
+    /// Whether the part runs at low priority beside all later ones, in the time that those spend waiting.
     pub is_background: bool,
     pub run: fn() -> Result<()>,
 }
@@ -59,6 +59,10 @@ const fn part(
     Part { name, tiers, needs, is_background: false, run }
 }
 
+const fn background(part: Part) -> Part {
+    Part { is_background: true, ..part }
+}
+
 /// All parts, with the quick ones first.
 pub const PARTS: &[Part] = &[
     part("format", Both(Packages), &[&[Probe("rustfmt", "cargo fmt --version")]], format),
@@ -70,11 +74,12 @@ pub const PARTS: &[Part] = &[
     part("tidy", Both(Packages), &[&[Program("git")]], tidy::run),
     part("book", Both(Packages), &[&[Program("mdbook")]], book),
     part("deny", Both(Packages), &[&[Probe("cargo-deny", "cargo deny --version")]], deny),
+    background(part("clippy", Both(Packages), &[&[Probe("clippy", "cargo clippy --version")]], clippy)),
+    background(part("rustdoc", Both(Packages), &[], rustdoc)),
+    background(part("other-codecs", Both(Kafka), &[], other_codecs)),
+    background(part("simulator", Both(Faults), &[], sim::run_fresh_seeds)),
     part("tests", Standard, &[LIMITS], || run(&mut tests())),
     part("tests", Full(Faults), &[LIMITS], || run(tests().env("TOKIO_WORKER_THREADS", "8"))),
-    part("clippy", Both(Packages), &[&[Probe("clippy", "cargo clippy --version")]], clippy),
-    part("rustdoc", Both(Packages), &[], rustdoc),
-    Part { is_background: true, ..part("simulator", Both(Faults), &[], sim::run_fresh_seeds) },
     part("black-box", Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
     part(
         "black-box-faults",
@@ -230,15 +235,34 @@ fn book() -> Result<()> {
 }
 
 fn deny() -> Result<()> {
-    run(&mut cargo("deny --workspace check --hide-inclusion-graph licenses bans sources"))
+    run(&mut cargo(&format!(
+        "deny --workspace {ALL_TESTS} check --hide-inclusion-graph licenses bans sources"
+    )))
+}
+
+/// Prepares cargo for a background part. With its own target directory, it does not lock that of the tests.
+fn background_cargo(arguments: &str) -> Command {
+    let mut cargo = command::low_priority("cargo");
+    cargo.args(arguments.split(' ')).env("CARGO_TARGET_DIR", command::built("background"));
+    // Even a check compiles the C libraries.
+    cargo.env("CFLAGS", "-O0");
+    cargo
+}
+
+fn other_codecs() -> Result<()> {
+    let mut test =
+        background_cargo("test --quiet -p ottla-protocol --features other-codecs --test it differential::");
+    run(test.arg("--config=profile.dev.package.ottla-protocol.opt-level=0"))
 }
 
 fn clippy() -> Result<()> {
-    run(&mut cargo(&format!("clippy --quiet --workspace --all-targets {ALL_TESTS} -- -D warnings")))
+    run(&mut background_cargo(&format!(
+        "clippy --quiet --workspace --all-targets {ALL_TESTS} -- -D warnings"
+    )))
 }
 
 fn rustdoc() -> Result<()> {
-    let mut doc = cargo("doc --quiet --workspace --no-deps --document-private-items");
+    let mut doc = background_cargo("doc --quiet --workspace --no-deps --document-private-items");
     run(doc.env("RUSTDOCFLAGS", "-D warnings"))
 }
 
