@@ -1,6 +1,6 @@
 //! `ottla cluster`: the actions of any client, and the preflight check, which needs the rules of a node.
 
-mod preflight;
+pub mod preflight;
 
 use anyhow::Result;
 use ottla_commands::cluster;

@@ -1,7 +1,7 @@
 //! The scripts of Apache Kafka and Strimzi that run a node or read its files. All others are in `ottla-commands`.
 
 mod server_start;
-mod server_stop;
+pub mod server_stop;
 mod storage;
 
 use std::path::Path;

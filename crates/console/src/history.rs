@@ -1,6 +1,6 @@
 //! The samples behind the charts. A session takes them as a client, so they show only what its user may see.
 
-mod sample;
+pub mod sample;
 pub mod sampling;
 
 use std::collections::{HashMap, VecDeque};
@@ -12,22 +12,24 @@ pub use self::sample::Subject;
 use crate::health::Checked;
 
 /// The most samples of one series.
-const POINTS_MAX: usize = 360;
+pub const POINTS_MAX: usize = 360;
 /// The most series. Viewing another one replaces the one that was not viewed for the longest time.
-const SERIES_MAX: usize = 1000;
+pub const SERIES_MAX: usize = 1000;
 
 /// A time in milliseconds since the epoch, and a value. The value is `None` if the sample was incomplete.
 pub type Point = (i64, Option<f64>);
 
 #[derive(Default)]
-struct Series {
+pub struct Series {
     points: VecDeque<Point>,
     viewed: Option<Instant>,
 }
 
+/// The recent samples of one session.
 #[derive(Default)]
 pub struct History {
-    series: HashMap<Subject, Series>,
+    /// The points of each chart.
+    pub series: HashMap<Subject, Series>,
     /// The latest records per second of each topic.
     pub rates: HashMap<Arc<str>, f64>,
     /// The latest health check.
@@ -36,7 +38,7 @@ pub struct History {
 
 impl History {
     /// Returns the points of a series, and makes sure that it is recorded from now on.
-    fn view(&mut self, subject: Subject) -> Vec<Point> {
+    pub fn view(&mut self, subject: Subject) -> Vec<Point> {
         if self.series.len() >= SERIES_MAX && !self.series.contains_key(&subject) {
             let minor =
                 self.series.iter().filter(|(it, _)| matches!(it, Subject::Topic(_) | Subject::Group(_)));
@@ -61,7 +63,7 @@ impl History {
     }
 
     /// Adds a point. A series that nobody has viewed starts with its first value above zero, if there is room.
-    fn add(&mut self, subject: Subject, point: Point) {
+    pub fn add(&mut self, subject: Subject, point: Point) {
         let is_major = !matches!(subject, Subject::Topic(_) | Subject::Group(_));
         if is_major
             || self.series.contains_key(&subject)
@@ -73,23 +75,5 @@ impl History {
             }
             points.push_back(point);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn history_is_bounded_and_makes_room_for_a_viewed_series() {
-        let (mut history, group) = (History::default(), |number: usize| Subject::Group(number.to_string()));
-        history.view(group(0));
-        (0..2 * SERIES_MAX).for_each(|number| history.add(group(number), (0, Some(1.0))));
-        (1..=POINTS_MAX as i64).for_each(|time| history.add(group(0), (time, Some(0.0))));
-        assert_eq!(history.view(group(2 * SERIES_MAX - 1)), []);
-        history.add(group(2 * SERIES_MAX - 1), (1, Some(5.0)));
-        assert_eq!(history.view(group(2 * SERIES_MAX - 1)), [(1, Some(5.0))]);
-        let points = history.view(group(0));
-        assert_eq!((history.series.len(), points.len(), points[0]), (SERIES_MAX, POINTS_MAX, (1, Some(0.0))));
     }
 }

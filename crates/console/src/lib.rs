@@ -37,3 +37,14 @@ mod visit;
 
 pub use config::{CallerAddresses, ConsoleConfig, Identity, Limits, MECHANISMS, Mode};
 pub use routes::router;
+
+/// The private items that this crate's tests use.
+#[doc(hidden)]
+pub mod internals {
+    pub use crate::history::sample::Sample;
+    pub use crate::history::{History, POINTS_MAX, SERIES_MAX, Subject};
+    pub use crate::records::content::Content;
+    pub use crate::records::view::Format;
+    pub use crate::ui::chart::{Chart, Unit};
+    pub use crate::ui::code::{Difference, LINES_MAX};
+}

@@ -6,12 +6,12 @@ pub mod tail;
 pub mod transfer;
 
 mod columns;
-mod content;
+pub mod content;
 mod decoder;
 mod excerpt;
 mod file;
 mod query;
 mod reader;
 mod scan;
-mod view;
+pub mod view;
 mod withheld;

@@ -6,7 +6,7 @@
 mod logins;
 mod producers;
 mod sessions;
-mod table;
+pub mod table;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;

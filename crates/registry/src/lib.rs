@@ -27,3 +27,12 @@ pub use error::ApiError;
 pub use proxy::proxy;
 pub use registry::Registry;
 pub use topic::{SchemaTopic, TopicConfig};
+
+/// The private items that this crate's tests use.
+#[doc(hidden)]
+pub mod internals {
+    pub use crate::access::table::{Entry, insert};
+    pub use crate::proxy::append::{Allowance, Verdict, verdict};
+    pub use crate::proxy::records::compact;
+    pub use crate::registry::work::{QUICK_STEPS_MAX, Work};
+}

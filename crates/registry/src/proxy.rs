@@ -2,11 +2,11 @@
 //!
 //! Each request acts as its caller. The proxy has no credentials of its own, and creates no topic.
 
-mod append;
+pub mod append;
 mod fetch;
 mod metadata;
 mod produce;
-mod records;
+pub mod records;
 mod terms;
 
 use std::sync::Arc;

@@ -8,7 +8,7 @@ mod changes;
 mod queries;
 mod reply;
 mod routes;
-mod work;
+pub mod work;
 
 use std::sync::Arc;
 use std::time::Duration;

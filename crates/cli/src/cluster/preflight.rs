@@ -2,12 +2,12 @@
 //!
 //! It sends only requests that read, and writes no file. A failed request never counts as a passed check.
 
-mod brokers;
+pub mod brokers;
 mod configs;
 mod files;
 mod quorum;
-mod release;
-mod report;
+pub mod release;
+pub mod report;
 mod topics;
 
 use std::collections::BTreeSet;

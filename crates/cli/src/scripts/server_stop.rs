@@ -11,7 +11,7 @@ use crate::node_label::{self, LabelledNode};
 /// Stop the Ottla nodes of this machine, with SIGTERM or the signal in the variable SIGNAL.
 #[derive(Parser)]
 #[command(name = "kafka-server-stop")]
-struct Arguments {
+pub struct Arguments {
     /// Only nodes with exactly these process.roles: broker, controller or broker,controller
     #[arg(long, value_name = "ROLES", value_parser = roles)]
     process_role: Option<&'static str>,
@@ -67,7 +67,7 @@ pub fn run(words: &[String]) -> Outcome {
 }
 
 impl Arguments {
-    fn selects(&self, node: &LabelledNode) -> bool {
+    pub fn selects(&self, node: &LabelledNode) -> bool {
         match self.node_id {
             Some(id) => id == node.id,
             None => self.process_role.is_none_or(|roles| roles == node.roles),
@@ -88,7 +88,7 @@ fn roles(text: &str) -> Result<&'static str, &'static str> {
 }
 
 /// Parses a signal's name or number. An empty text means SIGTERM.
-fn signal(text: &str) -> Outcome<Signal> {
+pub fn signal(text: &str) -> Outcome<Signal> {
     let upper = text.to_uppercase();
     let wanted = if text.is_empty() { "TERM" } else { upper.strip_prefix("SIG").unwrap_or(&upper) };
     let found =
@@ -97,52 +97,4 @@ fn signal(text: &str) -> Outcome<Signal> {
         let names: Vec<_> = SIGNALS.iter().map(|(name, _)| *name).collect();
         Exit::Failed(format!("SIGNAL={text} is not supported; expected one of {}", names.join(", ")))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use rustix::process::getpid;
-
-    use super::*;
-
-    /// Returns the ids that a command line selects among a broker, a controller and a combined node.
-    fn selected(line: &str) -> Option<Vec<i32>> {
-        let arguments = Arguments::try_parse_from(format!("stop {line}").split_whitespace()).ok()?;
-        let nodes = (1..).zip(["broker", "controller", "broker,controller"]);
-        let nodes = nodes.map(|(id, roles)| LabelledNode { pid: getpid(), id, roles: roles.into() });
-        Some(nodes.filter(|node| arguments.selects(node)).map(|node| node.id).collect())
-    }
-
-    #[test]
-    fn filters_select_by_id_or_by_exact_roles() {
-        for (line, ids) in [
-            ("", &[1, 2, 3][..]),
-            ("config/server.properties", &[1, 2, 3]),
-            ("--process-role=broker", &[1]),
-            ("--process-role controller", &[2]),
-            ("--process-role=controller,broker", &[3]),
-            ("--node-id 3", &[3]),
-            ("--node-id=2 --process-role=broker", &[2]),
-            ("--node-id=4", &[]),
-        ] {
-            assert_eq!(selected(line).as_deref(), Some(ids), "{line}");
-        }
-    }
-
-    #[test]
-    fn invalid_filter_is_rejected_instead_of_selecting_all_nodes() {
-        for line in
-            ["--node-id=", "--node-id", "--node-id=x", "--nodeid=1", "--process-role=", "--process-role=a"]
-        {
-            assert_eq!(selected(line), None, "{line}");
-        }
-    }
-
-    #[test]
-    fn signal_is_a_name_or_a_number() {
-        let parsed = ["", "KILL", "sigint", "9", "NONE", "SIG"].map(|text| signal(text).ok());
-        let expected =
-            [Some(Signal::TERM), Some(Signal::KILL), Some(Signal::INT), Some(Signal::KILL), None, None];
-        assert_eq!(parsed, expected);
-    }
 }

@@ -3,7 +3,7 @@
 
 mod agent;
 mod layout;
-mod log_level;
+pub mod log_level;
 mod volumes;
 
 use std::future::pending;

@@ -22,6 +22,7 @@ mod http_callers;
 mod iceberg;
 mod input;
 mod internal_topics;
+mod internals;
 mod journal;
 mod kubernetes;
 mod lag;

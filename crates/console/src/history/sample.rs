@@ -31,14 +31,20 @@ pub enum Subject {
     Group(String),
 }
 
+/// The counters of the cluster at one time.
 pub struct Sample {
-    at: Instant,
-    metadata: Arc<Metadata>,
-    internal: InternalTopics,
-    ends: Offsets,
-    sizes: Offsets,
+    /// The time of the sample.
+    pub at: Instant,
+    /// The topics at that time.
+    pub metadata: Arc<Metadata>,
+    /// The topics that count as internal.
+    pub internal: InternalTopics,
+    /// The log end offsets.
+    pub ends: Offsets,
+    /// The sizes of the partitions, in bytes.
+    pub sizes: Offsets,
     /// The lag of each listed group; `None` if the groups could not be listed.
-    lags: Option<HashMap<String, Option<i64>>>,
+    pub lags: Option<HashMap<String, Option<i64>>>,
 }
 
 impl Sample {
@@ -103,45 +109,5 @@ impl Sample {
             Some((counters(self).get(&of)? - counters(before).get(&of)?).max(0))
         });
         growths.sum()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_client::metadata::PartitionMetadata;
-    use ottla_model::{NodeId, Uuid};
-
-    use super::*;
-
-    /// Returns a sample of the topic `t` with these end offsets, and of groups with these lags.
-    fn sample(at: Instant, ends: &[Option<i64>], lags: &[(&str, i64)]) -> Sample {
-        let partitions =
-            vec![PartitionMetadata { leader: Some(NodeId(1)), ..Default::default() }; ends.len()];
-        let topic =
-            TopicMetadata { name: "t".into(), id: Uuid::ZERO, is_internal: false, error: None, partitions };
-        let ends =
-            selection::partitions_of(&topic).zip(ends).filter_map(|(of, end)| Some((of, (*end)?))).collect();
-        let mut metadata = Metadata::default();
-        metadata.topics.insert(topic.name.clone(), topic.into());
-        let lags = Some(lags.iter().map(|(id, lag)| ((*id).to_owned(), Some(*lag))).collect());
-        Sample {
-            at,
-            metadata: metadata.into(),
-            internal: InternalTopics::default(),
-            ends,
-            sizes: Offsets::new(),
-            lags,
-        }
-    }
-
-    #[test]
-    fn totals_ignore_partitions_that_shrink_or_appear_and_are_unknown_if_a_part_is_missing() {
-        let before = sample(Instant::now(), &[Some(10), Some(500)], &[("a", 1), ("b", 2)]);
-        let totals = |ends: &[Option<i64>], lags: &[(&str, i64)]| {
-            let values = sample(before.at + Duration::from_secs(2), ends, lags).values(Some(&before));
-            [Subject::Records, Subject::Lag].map(|subject| values.get(&subject).copied())
-        };
-        assert_eq!(totals(&[Some(30), Some(0), Some(9000)], &[("a", 1), ("b", 5)]), [Some(10.0), Some(6.0)]);
-        assert_eq!(totals(&[Some(30), None], &[("a", 1)]), [None, None]);
     }
 }

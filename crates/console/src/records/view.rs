@@ -10,6 +10,7 @@ use super::excerpt::Excerpt;
 use crate::pages::delivery;
 use crate::visit::Visit;
 
+/// How keys and values are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// Decoded if there is a schema, else JSON if the bytes are an object or an array, else text if they are printable,
@@ -17,7 +18,9 @@ pub enum Format {
     Auto,
     /// Decoded if there is a schema, else JSON if the bytes are any JSON value, else text.
     Json,
+    /// UTF-8, with visible control characters.
     Text,
+    /// A hex dump.
     Hex,
     /// An integer if there are 4 or 8 bytes, else as the bytes suggest.
     Integer,

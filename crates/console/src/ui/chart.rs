@@ -19,8 +19,11 @@ const TOOLTIPS_MAX: usize = 60;
 /// The unit of a chart's values.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
+    /// A count, such as a lag.
     Records,
+    /// A rate with decimal prefixes.
     RecordsPerSecond,
+    /// A rate with binary prefixes.
     BytesPerSecond,
 }
 
@@ -43,7 +46,7 @@ impl Unit {
     }
 
     /// Returns a round number that is at least `value`, and whose half is round too.
-    fn ceiling(self, value: f64) -> f64 {
+    pub fn ceiling(self, value: f64) -> f64 {
         let base =
             if self == Self::BytesPerSecond { 1024f64.powf(value.max(1.0).log(1024.0).floor()) } else { 1.0 };
         let value = (value / base).max(2.0);
@@ -60,20 +63,24 @@ struct Tooltip {
     text: String,
 }
 
+/// A line chart of one series.
 pub struct Chart {
     title: &'static str,
     unit: Unit,
     /// The latest value; empty if there is none.
-    latest: String,
+    pub latest: String,
     /// The labels of the axes, from the top and from the left.
     levels: [String; 3],
-    times: [String; 3],
-    line: String,
+    /// The labels of the time axis.
+    pub times: [String; 3],
+    /// The SVG path of the line.
+    pub line: String,
     area: String,
     tooltips: Vec<Tooltip>,
 }
 
 impl Chart {
+    /// Lays out these points. An unknown value leaves a gap.
     pub fn new(title: &'static str, unit: Unit, points: &[Point]) -> Self {
         let now = points.last().map_or_else(|| Timestamp::now().0, |(time, _)| *time);
         let span = points.first().map_or(0, |(time, _)| now - time).max(SPAN_MS_MIN);
@@ -127,26 +134,4 @@ impl Chart {
 #[template(path = "charts.html")]
 pub struct Charts {
     pub charts: Vec<Chart>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unknown_value_leaves_a_gap() {
-        let points = [(0, Some(2.0)), (20_000, None), (40_000, Some(1.0)), (60_000, None)];
-        let chart = Chart::new("", Unit::Records, &points);
-        assert_eq!((&*chart.line, &*chart.latest), ("M0.0 0.0h0M400.0 50.0h0", ""));
-    }
-
-    #[test]
-    fn axis_ends_at_a_round_number_above_the_highest_value() {
-        assert_eq!([0.0, 2.5, 100.0, 810.0].map(|it| Unit::Records.ceiling(it)), [2.0, 3.0, 100.0, 1000.0]);
-        assert_eq!(Unit::BytesPerSecond.ceiling(35_000.0), 40.0 * 1024.0);
-        let now = 1_700_000_000_000;
-        let chart = Chart::new("", Unit::Records, &[(now - 30_000, Some(0.0)), (now, Some(100.0))]);
-        assert_eq!((&*chart.line, &*chart.latest), ("M300.0 100.0h0L600.0 0.0", "100"));
-        assert_eq!(chart.times, ["22:12:20", "22:12:50", "22:13:20"]);
-    }
 }

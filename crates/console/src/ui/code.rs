@@ -14,7 +14,7 @@ const TEXT_BYTES_MAX: usize = 2 << 20;
 /// The most bytes of JSON that are styled and indented, which can inflate them thirtyfold.
 const STYLED_BYTES_MAX: usize = 256 << 10;
 /// The most lines of a difference.
-const LINES_MAX: usize = 5000;
+pub const LINES_MAX: usize = 5000;
 /// The unchanged lines around each change.
 const CONTEXT_LINES: usize = 6;
 /// The time after which the rest of a difference is not minimal.
@@ -50,7 +50,7 @@ impl Code {
     }
 }
 
-struct Line {
+pub struct Line {
     class: &'static str,
     /// Its numbers in the old and in the new text, where it has them.
     numbers: [String; 2],
@@ -58,16 +58,19 @@ struct Line {
     text: String,
 }
 
+/// The lines that differ between two texts.
 #[derive(Template)]
 #[template(path = "difference.html")]
 pub struct Difference {
     title: String,
-    summary: String,
+    /// The numbers of added and removed lines, as a sentence.
+    pub summary: String,
     /// The runs of lines, between which unchanged ones are left out.
-    hunks: Vec<Vec<Line>>,
+    pub hunks: Vec<Vec<Line>>,
 }
 
 impl Difference {
+    /// Compares two texts.
     pub fn new(title: String, old: &str, new: &str) -> Self {
         let diff =
             TextDiff::configure().timeout(COMPARISON_TIME_MAX).diff_lines(beginning(old), beginning(new));
@@ -100,18 +103,5 @@ impl Difference {
             summary += "; only the beginning is shown";
         }
         Self { title, summary, hunks }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn difference_of_large_texts_is_cut_with_a_note() {
-        let lines = |prefix: &str| String::from_iter((0..4000).map(|number| format!("{prefix}{number}\n")));
-        let difference = Difference::new(String::new(), &lines("a"), &lines("b"));
-        assert_eq!(difference.hunks.iter().flatten().count(), LINES_MAX);
-        assert_eq!(difference.summary, "4,000 lines added, 4,000 removed; only the beginning is shown");
     }
 }

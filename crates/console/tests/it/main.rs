@@ -4,6 +4,7 @@ mod balancer;
 mod browser;
 mod cluster;
 mod groups;
+mod internals;
 mod limits;
 mod load;
 mod operations;

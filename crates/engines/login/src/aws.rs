@@ -288,34 +288,3 @@ fn region(configs: &Configs<'_>) -> Result<Region, ConfigError> {
         },
     )
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn token_is_replaced_within_a_minute() {
-        let keys = keys(KEY_CONFIGS, |name| Some(name.to_owned())).unwrap().unwrap();
-        let provider = aws_tokens(&Region::parse("eu-west-1").unwrap(), move || Ok(keys.clone()));
-        let (before, token, after) = (oauth::now(), provider.token().unwrap(), oauth::now());
-        assert!((before + 60_000..=after + 60_000).contains(&token.expiry));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn backoff_doubles_from_one_second_until_a_login_succeeds() {
-        let login = AwsLogin { hosts: Hosts::Any, signer: String::new(), backoff: Mutex::default() };
-        let pause_after = async |message| {
-            let began = Instant::now();
-            // Two connections fail together.
-            assert_eq!(login.backs_off_after(message), login.backs_off_after(message));
-            login.await_backoff().await;
-            began.elapsed().as_secs()
-        };
-        assert_eq!(pause_after("Access denied").await, 0);
-        for seconds in [1, 2, 4, 8, 8] {
-            assert_eq!(pause_after("[7f3a]: Too many connects").await, seconds);
-        }
-        login.on_success();
-        assert_eq!(pause_after("Too many connects").await, 1);
-    }
-}

@@ -32,3 +32,15 @@ pub fn random_bytes<const N: usize>() -> [u8; N] {
     aws_lc_rs::rand::fill(&mut bytes).expect("the system's random number generator works");
     bytes
 }
+
+/// The private items that this crate's tests use.
+#[doc(hidden)]
+pub mod internals {
+
+    pub use crate::oauth::now;
+    pub use crate::oauth::tokens::Window;
+
+    pub fn expiry_of(token: &crate::OAuthToken) -> ottla_model::Millis {
+        token.expiry
+    }
+}

@@ -5,7 +5,7 @@ mod https;
 mod keys;
 mod retriever;
 mod strimzi;
-mod tokens;
+pub mod tokens;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

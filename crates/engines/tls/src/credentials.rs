@@ -27,8 +27,8 @@ const SESSIONS_MAX: usize = 4096;
 #[derive(Debug)]
 pub struct Credentials {
     pub settings: TlsSettings,
-    pub keys: Option<Arc<Keys>>,
-    pub revocation: Option<Arc<Revocation>>,
+    pub(crate) keys: Option<Arc<Keys>>,
+    pub(crate) revocation: Option<Arc<Revocation>>,
     /// Without a trust store, the CAs of the operating system are read when they are first needed.
     trust: OnceLock<Result<Arc<Trust>, TlsError>>,
 }

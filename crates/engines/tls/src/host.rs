@@ -66,7 +66,7 @@ pub fn check<'a>(
     Err(CertificateError::NotValidForNameContext { expected: host.to_owned(), presented })
 }
 
-fn matches(pattern: &[u8], host: &str) -> bool {
+pub fn matches(pattern: &[u8], host: &str) -> bool {
     let Ok(pattern) = str::from_utf8(&pattern.to_ascii_lowercase()).map(str::to_owned) else { return false };
     let host = host.to_ascii_lowercase();
     let (Some((pattern, pattern_domain)), Some((label, domain))) =
@@ -97,33 +97,4 @@ pub fn server_name(host: &str) -> Result<ServerName<'static>, TlsError> {
             format!("TLS needs a DNS name or an IP address, and {host:?} is neither"),
         )
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn wildcard_stands_for_part_of_the_first_label_only() {
-        for (pattern, host, expected) in [
-            ("Broker.Example.com", "broker.example.COM", true),
-            ("broker", "broker", true),
-            ("broker", "broker.example.com", false),
-            ("broker.example.com", "broker", false),
-            ("broker.example.com\0.other", "broker.example.com", false),
-            ("*.example.com", "broker.example.com", true),
-            ("*.example.com", "a.broker.example.com", false),
-            ("*.example.com", "example.com", false),
-            ("*.kafka", "broker-0.kafka", true),
-            ("broker-*.example.com", "broker-12.example.com", true),
-            ("broker-*.example.com", "other-12.example.com", false),
-            ("b*-*-eu.example.com", "broker-1-eu.example.com", true),
-            ("b*-*-eu.example.com", "broker-eu.example.com", false),
-            ("broker.*.com", "broker.example.com", false),
-            ("*", "broker", false),
-            ("broker*", "broker1", false),
-        ] {
-            assert_eq!(matches(pattern.as_bytes(), host), expected, "{pattern} for {host}");
-        }
-    }
 }

@@ -34,7 +34,7 @@ impl Keys {
     /// Reads a key store. An unusable entry is skipped with a warning if another one is usable.
     ///
     /// Returns `None` for a JKS or PKCS12 store without keys, with which a Java client presents no certificate.
-    pub fn load(config: &KeyStore) -> Result<Option<Self>, TlsError> {
+    pub(crate) fn load(config: &KeyStore) -> Result<Option<Self>, TlsError> {
         let mut iterations = Iterations::default();
         // An unset password is the empty one, so that the integrity of a key store is always checked.
         let password = Some(config.password.get().unwrap_or_default());

@@ -49,3 +49,14 @@ pub use server::ServerTls;
 pub use settings::{ClientAuth, KAFKA_CONFIGS, LIBRDKAFKA_CONFIGS, RECONFIGURABLE_CONFIGS, TlsSettings};
 pub use store::{StoreContents, inspect_store};
 pub use update::ListenerUse;
+
+/// The private items that this crate's tests use.
+#[doc(hidden)]
+pub mod internals {
+    pub use crate::ber::{Malformed, OCTET_STRING, Reader, SEQUENCE, encode};
+    pub use crate::credentials::Credentials;
+    pub use crate::host::matches;
+    pub use crate::name::format;
+    pub use crate::reload::{RETRY_INTERVAL, Reloadable};
+    pub use crate::update::check_update;
+}

@@ -131,21 +131,3 @@ fn escape(text: &str) -> String {
     }
     escaped
 }
-
-#[cfg(test)]
-mod tests {
-    use base64::prelude::{BASE64_STANDARD, Engine};
-
-    use super::*;
-
-    #[test]
-    fn names_are_formatted_as_by_java() {
-        let cases: Vec<_> = include_str!("../testdata/names.tsv").lines().collect();
-        assert!(cases.len() > 25);
-        for case in cases {
-            let (encoded, expected) = case.split_once('\t').unwrap();
-            let actual = format(&BASE64_STANDARD.decode(encoded).unwrap()).unwrap();
-            assert_eq!(actual.replace('\r', "<CR>").replace('\n', "<LF>"), expected.trim_matches('|'));
-        }
-    }
-}

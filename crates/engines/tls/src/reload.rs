@@ -20,7 +20,7 @@ use crate::verifier::RevocationMode;
 
 /// How long files that failed to load are left alone if they do not change. The cause may be elsewhere, such as a lack
 /// of file descriptors or a certificate that is not yet valid.
-const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+pub const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval between the warnings about certificates that expire soon.
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
@@ -182,37 +182,5 @@ impl<C> Reloadable<C> {
         if self.usage.is_some() {
             expiry::log_warnings(&self.credentials());
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::sync::atomic::{AtomicBool, Ordering};
-
-    use super::*;
-
-    #[test]
-    fn failed_reload_is_retried_after_the_interval_and_reported_once() {
-        static FAILS: AtomicBool = AtomicBool::new(false);
-        let error = || TlsError::new("ssl.ca.location", "too many open files");
-        let build = |_: &Credentials, _| match FAILS.load(Ordering::Relaxed) {
-            true => Err(TlsError::new("ssl.ca.location", "too many open files")),
-            false => Ok(()),
-        };
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let ca = include_str!("../testdata/ca.pem");
-        fs::write(&file, ca).unwrap();
-        let lookup = |name: &str| (name == "ssl.ca.location").then(|| file.path().display().to_string());
-        let handle = Reloadable::load(TlsSettings::parse(&lookup).unwrap(), None, build).unwrap();
-
-        fs::write(&file, ca.repeat(2)).unwrap();
-        FAILS.store(true, Ordering::Relaxed);
-        let start = Instant::now();
-        assert_eq!(handle.reload_if_changed(start), Reload::Failed(error()));
-        assert_eq!(handle.reload_if_changed(start + RETRY_INTERVAL), Reload::Unchanged);
-        FAILS.store(false, Ordering::Relaxed);
-        assert_eq!(handle.reload_if_changed(start + RETRY_INTERVAL), Reload::Unchanged);
-        assert_eq!(handle.reload_if_changed(start + 2 * RETRY_INTERVAL), Reload::Reloaded);
     }
 }

@@ -39,7 +39,7 @@ impl Trust {
     ///
     /// The inner error is that of a readable store without certificates. Kafka starts with one, so it matters only if
     /// a certificate has to be verified.
-    pub fn load(config: &TrustStore) -> Result<Result<Self, TlsError>, TlsError> {
+    pub(crate) fn load(config: &TrustStore) -> Result<Result<Self, TlsError>, TlsError> {
         let source = &config.source;
         let empty = || source.error("contains no trusted certificate");
         if let Source::File { path, .. } = source

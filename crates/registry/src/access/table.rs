@@ -8,8 +8,11 @@ use tokio::time::Instant;
 
 /// A value with its owner and the time at which it was last renewed.
 pub struct Entry<V> {
+    /// What the table stores.
     pub value: V,
+    /// The caller whose share of the table the entry takes.
     pub owner: Party,
+    /// The time by which the oldest entry is chosen for eviction.
     pub at: Instant,
 }
 
@@ -30,23 +33,4 @@ pub fn insert<K: Copy + Eq + Hash, V>(
         }
     }
     table.insert(key, entry);
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[test]
-    fn owner_with_many_entries_displaces_only_its_own() {
-        let (mut table, start) = (HashMap::new(), Instant::now());
-        for (key, owner) in (0..).zip(["ann", "eve", "eve", "eve", "eve", "bob"]) {
-            let (owner, at) = (Party::User(owner.into()), start + Duration::from_secs(key));
-            insert(&mut table, 3, key, Entry { value: (), owner, at });
-        }
-        let mut keys = Vec::from_iter(table.into_keys());
-        keys.sort_unstable();
-        assert_eq!(keys, [0, 4, 5]);
-    }
 }

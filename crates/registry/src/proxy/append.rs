@@ -50,18 +50,19 @@ pub struct Allowance {
 }
 
 impl Allowance {
+    /// Returns the allowance of a request with this deadline.
     pub fn until(deadline: Instant) -> Self {
         Self { deadline, over_budget_records: AtomicUsize::new(0) }
     }
 
     /// Counts the records that the broker has rejected for the work of their validation.
-    fn charge<'e>(&self, rejected: impl Iterator<Item = &'e Error>) {
+    pub fn charge<'e>(&self, rejected: impl Iterator<Item = &'e Error>) {
         let count = rejected.filter(|error| error.to_string().contains(OVER_BUDGET)).count();
         self.over_budget_records.fetch_add(count, Relaxed);
     }
 
     /// Returns the time that is left for the next batch, or the retriable error of the records that are not sent.
-    fn time_left(&self) -> Result<Duration, Error> {
+    pub fn time_left(&self) -> Result<Duration, Error> {
         let cause = match self.deadline.saturating_duration_since(Instant::now()) {
             Duration::ZERO => "the record was not sent in time",
             _ if self.over_budget_records.load(Relaxed) >= OVER_BUDGET_RECORDS_MAX => {
@@ -74,7 +75,7 @@ impl Allowance {
 }
 
 /// What has become of a batch.
-enum Verdict {
+pub enum Verdict {
     /// It has been written, from this offset on.
     Written(Offset),
     /// It has not been written because of its records. The broker has named these, by their index in the batch.
@@ -209,7 +210,7 @@ impl<'a> Appender<'a> {
 }
 
 /// Interprets the response to a batch of `count` records. Fails with an error that does not depend on the records.
-fn verdict(response: &PartitionProduceResponse, count: usize) -> Result<Verdict, Error> {
+pub fn verdict(response: &PartitionProduceResponse, count: usize) -> Result<Verdict, Error> {
     use ErrorCode::*;
     let error = |code, message: Option<&str>| {
         Error::broker(code, message.map(|text| &text[..text.floor_char_boundary(MESSAGE_BYTES_MAX)]))
@@ -233,40 +234,5 @@ fn verdict(response: &PartitionProduceResponse, count: usize) -> Result<Verdict,
             Ok(Verdict::Rejected(error(code, message), named.collect()))
         }
         _ => Err(error(code, message)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_protocol::api::produce::BatchIndexAndErrorMessage;
-
-    use super::*;
-
-    #[test]
-    fn request_sends_no_further_batch_after_two_records_have_used_up_a_budget() {
-        let allowance = Allowance::until(Instant::now() + Duration::from_secs(600));
-        let is_open = ["bad", OVER_BUDGET, "bad", OVER_BUDGET].map(|cause| {
-            allowance.charge([Error::broker(ErrorCode::InvalidRecord, Some(cause))].iter());
-            allowance.time_left().is_ok()
-        });
-        assert_eq!(is_open, [true, true, true, false]);
-        assert!(allowance.time_left().unwrap_err().is_retriable());
-    }
-
-    #[test]
-    fn record_at_which_the_budget_ends_is_rejected_only_as_the_first_of_its_batch() {
-        for (batch_index, cause, is_named) in
-            [(0, OVER_BUDGET, true), (1, OVER_BUDGET, false), (1, "bad", true)]
-        {
-            let batch_index_error_message = Some(format!("It failed: {cause}").as_str().into());
-            let response = PartitionProduceResponse {
-                error_code: ErrorCode::InvalidRecord as i16,
-                record_errors: vec![BatchIndexAndErrorMessage { batch_index, batch_index_error_message }],
-                ..Default::default()
-            };
-            assert!(
-                matches!(verdict(&response, 2), Ok(Verdict::Rejected(_, named)) if named.is_empty() != is_named)
-            );
-        }
     }
 }

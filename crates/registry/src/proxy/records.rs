@@ -87,7 +87,7 @@ fn read<'a, T: Deserialize<'a>>(json: &'a RawValue) -> Option<T> {
 /// Returns JSON without whitespace between its tokens. Numbers and the order of members stay as they are.
 ///
 /// Each string gets the shortest escapes, so that equal keys have equal bytes, and therefore the same partition.
-fn compact(json: &RawValue) -> Vec<u8> {
+pub fn compact(json: &RawValue) -> Vec<u8> {
     let (mut rest, mut compact) = (json.get(), Vec::new());
     loop {
         let (outside, quoted) = rest.split_at(rest.find('"').unwrap_or(rest.len()));
@@ -108,18 +108,5 @@ fn compact(json: &RawValue) -> Vec<u8> {
             }
             None => compact.extend_from_slice(string.as_bytes()),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn compact_json_keeps_numbers_and_order_and_normalizes_escapes() {
-        let json = r#"{ "z \\" : [ 1.10 , 1E+400, -0 ],
-            "a": "\u00e9\/ \" \u000a", "": "\ud800" }"#;
-        let compact = compact(serde_json::from_str(json).unwrap());
-        assert_eq!(str::from_utf8(&compact), Ok(r#"{"z \\":[1.10,1E+400,-0],"a":"é/ \" \n","":"\ud800"}"#));
     }
 }

@@ -13,11 +13,12 @@ use crate::call::Offload;
 use crate::error::ApiError;
 
 /// The limits of the first attempt: about 0.1 s.
-const QUICK_STEPS_MAX: u64 = 5_000_000;
+pub const QUICK_STEPS_MAX: u64 = 5_000_000;
 const QUICK_BYTES_MAX: usize = 16 << 20;
 /// The threads of each attempt. One user or address has at most one of them.
 const THREADS: usize = 2;
 
+/// The threads on which requests parse and compare schemas.
 pub struct Work {
     quick: Offload,
     full: Offload,
@@ -39,6 +40,7 @@ pub fn quick_budget() -> Budget {
 }
 
 impl Work {
+    /// Sizes the budgets for schemas of up to this size.
     pub fn new(schema_bytes_max: usize) -> Self {
         Self { quick: Offload::new(THREADS), full: Offload::new(THREADS), schema_bytes_max }
     }
@@ -60,40 +62,5 @@ impl Work {
             (result, None) => result,
             (_, Some(_)) => attempt(&self.full, budget_for(self.schema_bytes_max)).await.0,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::IpAddr;
-
-    use ottla_schemas::OverBudget;
-    use tokio::sync::mpsc;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn long_work_delays_no_quick_work_and_ends_with_its_request() {
-        let (work, (events, mut event)) = (Arc::new(Work::new(1 << 20)), mpsc::unbounded_channel());
-        let party = |last| Party::from(IpAddr::from([127, 0, 0, last]));
-        let start = |last| {
-            let (work, events) = (work.clone(), events.clone());
-            let endless = move |budget: &Budget| {
-                if budget.spend(QUICK_STEPS_MAX + 1).is_ok() {
-                    events.send(None).unwrap();
-                    while budget.spend(0).is_ok() {
-                        std::thread::yield_now();
-                    }
-                    events.send(budget.failure()).unwrap();
-                }
-                Ok(())
-            };
-            tokio::spawn(async move { work.run(&party(last), endless).await })
-        };
-        let requests = [1, 2].map(start);
-        assert_eq!([event.recv().await, event.recv().await], [Some(None); 2]);
-        assert_eq!(work.run(&party(1), |_| Ok(7)).await, Ok(7));
-        requests.iter().for_each(|it| it.abort());
-        assert_eq!([event.recv().await, event.recv().await], [Some(Some(OverBudget::Cancelled)); 2]);
     }
 }

@@ -3,6 +3,7 @@
 mod access;
 mod addresses;
 mod api;
+mod internals;
 mod limits;
 mod parameters;
 mod proxy;

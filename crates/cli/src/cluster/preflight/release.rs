@@ -56,7 +56,7 @@ pub async fn check(admin: &Admin, metadata: &Metadata, report: &mut Report) -> O
     Some(releases)
 }
 
-fn judge(releases: &Releases, report: &mut Report) {
+pub fn judge(releases: &Releases, report: &mut Report) {
     for (name, level) in &releases.finalized {
         if let Err(obstacle) = joining::check_level(name, *level) {
             report.blocker(name, &obstacle, obstacle.remedy());
@@ -83,27 +83,6 @@ fn judge(releases: &Releases, report: &mut Report) {
                 ),
                 "upgrade such clients; from 3.7 on, the brokers' metric DeprecatedRequestsPerSec shows them",
             );
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn levels_that_are_missing_unknown_too_low_or_too_high_are_blockers() {
-        for (levels, expected) in [
-            (&[(METADATA_VERSION, 7)][..], "\nready"),
-            (&[], "blocker: cluster: the check is incomplete"),
-            (&[(METADATA_VERSION, 6)], "blocker: metadata.version: the cluster has level 6"),
-            (&[(METADATA_VERSION, 34)], "blocker: metadata.version: the cluster has level 34"),
-            (&[(METADATA_VERSION, 33), ("other.version", 1)], "blocker: other.version"),
-        ] {
-            let finalized = levels.iter().map(|(name, level)| (name.to_string(), *level)).collect();
-            let mut report = Report::default();
-            judge(&Releases { finalized, ..Releases::default() }, &mut report);
-            assert!(report.to_string().starts_with(expected), "{report}");
         }
     }
 }

@@ -35,7 +35,7 @@ fn read(file: &Path) -> Result<&'static str, String> {
     root_level(&text::decode(&std::fs::read(file).map_err(|error| error.to_string())?))
 }
 
-fn root_level(text: &str) -> Result<&'static str, String> {
+pub fn root_level(text: &str) -> Result<&'static str, String> {
     let properties = properties::parse(text).map_err(|error| error.to_string())?;
     let get = |name: &str| Some(properties.iter().rfind(|it| it.name == name)?.value.as_str());
     let written = get("rootLogger.level").or_else(|| get("rootLogger")?.split(',').next());
@@ -53,24 +53,5 @@ fn root_level(text: &str) -> Result<&'static str, String> {
         level => {
             LEVELS.into_iter().find(|it| *it == level).ok_or_else(|| format!("{written} is not a level"))
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn root_level_is_read_in_each_of_its_forms() {
-        for text in [
-            "logger.kafka.level = DEBUG\nrootLogger.level = WARN ",
-            "rootLogger = warn, STDOUT",
-            "rootLogger.level=${env:NO_SUCH_VARIABLE:-WARN}",
-            "property.level=Warn\r\nrootLogger.level=${level}\r\n",
-        ] {
-            assert_eq!(root_level(text), Ok("WARN"), "{text}");
-        }
-        assert_eq!(root_level("rootLogger.level=loud"), Err("loud is not a level".into()));
-        assert!(root_level("logger.kafka.level=DEBUG").is_err());
     }
 }

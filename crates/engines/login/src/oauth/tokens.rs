@@ -167,11 +167,11 @@ impl Job {
 }
 
 /// The `sasl.login.refresh.*` configs.
-struct Window {
-    factor: f64,
-    jitter: f64,
-    min_period_ms: i64,
-    buffer_ms: i64,
+pub struct Window {
+    pub factor: f64,
+    pub jitter: f64,
+    pub min_period_ms: i64,
+    pub buffer_ms: i64,
 }
 
 impl Window {
@@ -191,26 +191,11 @@ impl Window {
     }
 
     /// Returns when to refresh a token with this remaining lifetime. `random` is between 0 and 1.
-    fn refresh_after_ms(&self, lifetime_ms: i64, random: f64) -> i64 {
+    pub fn refresh_after_ms(&self, lifetime_ms: i64, random: f64) -> i64 {
         let proposed = (lifetime_ms as f64 * (self.factor + self.jitter * random).min(1.0)) as i64;
         if lifetime_ms < self.min_period_ms + self.buffer_ms {
             return proposed;
         }
         proposed.clamp(self.min_period_ms, lifetime_ms - self.buffer_ms)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn refresh_keeps_the_buffer_and_the_minimum_period_if_the_lifetime_allows() {
-        let window = Window { factor: 0.5, jitter: 0.25, min_period_ms: 600, buffer_ms: 300 };
-        assert_eq!(window.refresh_after_ms(10_000, 0.0), 5000);
-        assert_eq!(window.refresh_after_ms(10_000, 1.0), 7500);
-        assert_eq!(window.refresh_after_ms(1000, 0.0), 600);
-        assert_eq!(window.refresh_after_ms(1000, 1.0), 700);
-        assert_eq!(window.refresh_after_ms(800, 0.0), 400);
     }
 }

@@ -7,9 +7,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ottla_auth::JavaPattern;
 use ottla_auth::sasl::msk_iam::{AwsKeys, Region};
 use ottla_auth::sasl::oauthbearer::ClientFirst;
+use ottla_login::internals::{expiry_of, now};
 use ottla_login::{
     ClientLogin, ClientStep, ConfigError, LoginError, SystemProperties, TokenProvider, aws_tokens,
 };
+use tokio::time::Instant;
 
 use crate::exchange::{OAUTH, PLAIN, assert_error, client, lookup, server};
 
@@ -117,4 +119,30 @@ async fn identity_of_the_broker_reaches_only_allowed_hosts() {
             "OWN eu-west-1"
         );
     }
+}
+
+#[test]
+fn token_is_replaced_within_a_minute() {
+    let provider = role(&SystemProperties::default(), &Region::parse("eu-west-1").unwrap()).unwrap();
+    let (before, token, after) = (now(), provider.token().unwrap(), now());
+    assert!((before + 60_000..=after + 60_000).contains(&expiry_of(&token)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn backoff_doubles_from_one_second_until_a_login_succeeds() {
+    let client = mirror(OWN_KEYS, "", None).unwrap();
+    let login = client.aws().unwrap();
+    let pause_after = async |message| {
+        let began = Instant::now();
+        // Two connections fail together.
+        assert_eq!(login.backs_off_after(message), login.backs_off_after(message));
+        login.await_backoff().await;
+        began.elapsed().as_secs()
+    };
+    assert_eq!(pause_after("Access denied").await, 0);
+    for seconds in [1, 2, 4, 8, 8] {
+        assert_eq!(pause_after("[7f3a]: Too many connects").await, seconds);
+    }
+    login.on_success();
+    assert_eq!(pause_after("Too many connects").await, 1);
 }

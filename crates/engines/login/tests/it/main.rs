@@ -3,6 +3,7 @@
 mod aws;
 mod configs;
 mod exchange;
+mod internals;
 mod jwks;
 mod passwords;
 mod provider;

@@ -2,6 +2,7 @@
 
 mod certificates;
 mod constraints;
+mod internals;
 mod negotiation;
 mod party;
 mod peers;
