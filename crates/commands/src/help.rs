@@ -24,9 +24,10 @@ pub fn map_commands(root: Command, change: &impl Fn(&[&str], Command) -> Command
 
 /// Adds the examples to each command that has none of its own.
 pub fn complete(root: Command) -> Command {
+    let lines = Vec::from_iter(EXAMPLES.lines().map(|line| (line.rsplit("| ").next().unwrap_or(line), line)));
     map_commands(root, &|path, command| {
         let command = hide_controller_option(path, command);
-        let examples = examples(path, &command);
+        let examples = examples(path, &command, &lines);
         if command.get_after_help().is_some() || examples.is_empty() {
             return command;
         }
@@ -35,7 +36,8 @@ pub fn complete(root: Command) -> Command {
     })
 }
 
-fn examples(path: &[&str], command: &Command) -> Vec<String> {
+/// `lines` has the last command of each example, and the whole example.
+fn examples(path: &[&str], command: &Command, lines: &[(&str, &str)]) -> Vec<String> {
     if path.is_empty() {
         let first_steps =
             ["ottla", "echo hello | ottla produce greetings --create", "ottla consume greetings"];
@@ -47,11 +49,10 @@ fn examples(path: &[&str], command: &Command) -> Vec<String> {
         return command.get_subcommands().filter_map(first).take(OVERVIEW_MAX).collect();
     }
     let call = format!("ottla {}", path.join(" "));
-    let runs_it = |line: &&str| {
-        let command = line.rsplit("| ").next().unwrap_or(line);
+    let runs_it = |(command, _): &&(&str, &str)| {
         command.strip_prefix(&call).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
     };
-    EXAMPLES.lines().filter(runs_it).map(str::to_owned).collect()
+    lines.iter().filter(runs_it).map(|(_, line)| (*line).to_owned()).collect()
 }
 
 /// Hides `--bootstrap-controller` where it only yields an error that says to use brokers.
