@@ -2,7 +2,7 @@
 
 use ottla_sim::cluster::balancing::{Counts, Event, run};
 
-use crate::cluster::passed;
+use crate::cluster::{passed, repeated};
 
 /// A change of the server changes every run, and few events are certain in one seed.
 const SEEDS_MAX: u64 = 12;
@@ -20,5 +20,5 @@ fn cluster_ends_balanced_and_without_throttles_in_seeds_that_have_every_event() 
 
 #[test]
 fn the_same_seed_gives_the_same_trace_of_balancing() {
-    assert_eq!(passed(run(1, 5)), passed(run(1, 5)));
+    repeated(|| run(1, 5));
 }

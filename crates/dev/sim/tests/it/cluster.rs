@@ -1,5 +1,7 @@
 //! Fixed seeds of the simulation of whole nodes.
 
+use std::fmt::Debug;
+
 use ottla_sim::cluster::{Report, Scenario, run, run_scenario, run_scenario_with};
 use ottla_sim::{Failure, PlantedBug};
 
@@ -11,6 +13,15 @@ pub fn passed<R>(outcome: Result<R, Failure>) -> R {
     outcome.unwrap_or_else(|failure| {
         failure.event_log.iter().for_each(|line| println!("{line}"));
         panic!("seed {}: {}", failure.seed, failure.what)
+    })
+}
+
+/// Runs a simulation on two threads, which must give the same report.
+pub fn repeated<R: Debug + PartialEq + Send>(run: impl Fn() -> Result<R, Failure> + Sync) -> R {
+    std::thread::scope(|scope| {
+        let (other, report) = (scope.spawn(|| passed(run())), passed(run()));
+        assert_eq!(other.join().unwrap(), report);
+        report
     })
 }
 
@@ -46,8 +57,13 @@ fn partitions_stay_readable_while_all_disks_are_full() {
 
 #[test]
 fn killed_brokers_are_fenced_before_any_timeout() {
-    let crashes = [0, 2].map(|seed| passed(run_scenario(seed, Scenario::ProcessesAreKilled)).crashes);
-    assert_eq!(crashes, [5, 6], "one seed has combined nodes, and the other separate controllers");
+    assert_eq!(passed(run_scenario(0, Scenario::ProcessesAreKilled)).crashes, 5);
+}
+
+/// Of the seeds 0 and 2, one has combined nodes, and the other separate controllers.
+#[test]
+fn killed_brokers_are_fenced_before_any_timeout_in_the_other_layout() {
+    assert_eq!(passed(run_scenario(2, Scenario::ProcessesAreKilled)).crashes, 6);
 }
 
 #[test]
@@ -79,6 +95,7 @@ fn outage_with_deleted_segments_withdraws_the_claims_even_across_a_crash() {
     assert_eq!((report.stops, report.crashes), (2, 5));
 }
 
+/// Slow because it simulates a minute of a cluster under load. The runs share a thread, so none may leave state on it.
 #[test]
 fn the_same_seed_gives_the_same_trace_of_whole_nodes() {
     let first = clean(10, 25);

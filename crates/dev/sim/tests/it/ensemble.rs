@@ -2,7 +2,7 @@
 
 use ottla_sim::ensemble::run;
 
-use crate::cluster::passed;
+use crate::cluster::{passed, repeated};
 
 #[test]
 fn ensemble_keeps_its_guarantees_in_every_layout() {
@@ -19,6 +19,5 @@ fn ensemble_keeps_its_guarantees_in_every_layout() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace_of_an_ensemble() {
-    let first = passed(run(1, 8, None));
-    assert_eq!(passed(run(1, 8, None)), first);
+    repeated(|| run(1, 8, None));
 }

@@ -2,7 +2,7 @@
 
 use ottla_sim::cluster::groups::{Counts, Event, run};
 
-use crate::cluster::passed;
+use crate::cluster::{passed, repeated};
 
 /// A change of the server changes every run, and few events are certain in one seed. One or two seeds usually suffice.
 const SEEDS_MAX: u64 = 7;
@@ -36,6 +36,7 @@ const EVENTS: [Event; 27] = [
     Event::Crash,
 ];
 
+/// Slow because it simulates whole nodes until every rare event has occurred.
 #[test]
 fn groups_keep_their_guarantees_in_seeds_that_have_every_event() {
     let mut counts = Counts::default();
@@ -51,6 +52,5 @@ fn groups_keep_their_guarantees_in_seeds_that_have_every_event() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace_of_groups() {
-    let first = passed(run(1, 5, None));
-    assert_eq!(passed(run(1, 5, None)), first);
+    repeated(|| run(1, 5, None));
 }

@@ -19,8 +19,7 @@ fn clean(seed: u64) -> Report {
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in 0..6 {
-        let first = clean(seed);
-        assert_eq!(clean(seed), first);
+        let first = cluster::repeated(|| run(seed, 40, None));
         assert!(first.steps > 1000 && first.committed > 10, "seed {seed} did too little: {first:?}");
     }
     assert_ne!(clean(1).trace, clean(2).trace);

@@ -2,7 +2,7 @@
 
 use ottla_sim::cluster::mirroring::{Counts, Event, run};
 
-use crate::cluster::passed;
+use crate::cluster::{passed, repeated};
 
 /// A change of the server changes every run, and few events are certain in one seed.
 const SEEDS_MAX: u64 = 12;
@@ -19,6 +19,7 @@ const EVENTS: [Event; 10] = [
     Event::Crash,
 ];
 
+/// Slow because it simulates whole nodes until every rare event has occurred.
 #[test]
 fn mirrors_lose_and_duplicate_nothing_in_seeds_that_have_every_event() {
     let mut counts = Counts::default();
@@ -31,5 +32,5 @@ fn mirrors_lose_and_duplicate_nothing_in_seeds_that_have_every_event() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace_of_mirroring() {
-    assert_eq!(passed(run(2, 3, None)), passed(run(2, 3, None)));
+    repeated(|| run(2, 3, None));
 }

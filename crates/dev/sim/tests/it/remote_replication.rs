@@ -3,11 +3,12 @@
 use ottla_sim::PlantedBug;
 use ottla_sim::cluster::transactions::remote_replication::{Counts, run, run_damage};
 
-use crate::cluster::passed;
+use crate::cluster::{passed, repeated};
 
 /// A change of the server changes every run, and few events are certain in one seed. One or two seeds usually suffice.
 const SEEDS_MAX: u64 = 8;
 
+/// Slow because it simulates whole nodes until every rare event has occurred.
 #[test]
 fn replicas_stay_identical_in_seeds_that_have_every_event() {
     let mut counts = Counts::default();
@@ -31,6 +32,5 @@ fn leader_that_compares_followers_with_its_log_end_shrinks_the_isr() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace_of_remote_replication() {
-    let first = passed(run(1, 3, None));
-    assert_eq!(passed(run(1, 3, None)), first);
+    repeated(|| run(1, 3, None));
 }

@@ -4,7 +4,7 @@ use ottla_server::broker::repair::RepairMethod;
 use ottla_sim::PlantedBug;
 use ottla_sim::cluster::repair::{Counts, Event, run, run_divergence};
 
-use crate::cluster::passed;
+use crate::cluster::{passed, repeated};
 
 /// A change of the server changes every run, and few events are certain in one seed. One or two seeds usually suffice.
 const SEEDS_MAX: u64 = 12;
@@ -48,6 +48,5 @@ fn diverged_replica_is_a_source_only_with_the_planted_bug() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace_of_repairs() {
-    let first = passed(run(1, 1, None));
-    assert_eq!(passed(run(1, 1, None)), first);
+    repeated(|| run(1, 1, None));
 }

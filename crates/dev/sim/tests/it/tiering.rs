@@ -2,7 +2,7 @@
 
 use ottla_sim::cluster::tiering::{Counts, Event, Records, Replicas, Slip, run};
 
-use crate::cluster::passed;
+use crate::cluster::{passed, repeated};
 
 /// A change of the server changes every run, and few events are certain in one seed. One or two seeds usually suffice.
 const SEEDS_MAX: usize = 6;
@@ -42,6 +42,7 @@ fn run_until(slips: &[Slip], seconds: u64, events: &[Event]) {
     assert_eq!(missing(&counts), None, "the runs have only {counts}");
 }
 
+/// Slow because it simulates whole nodes until every rare event has occurred.
 #[test]
 fn tiered_records_stay_readable_in_seeds_that_have_every_event() {
     run_until(&[], 20, &EVENTS);
@@ -93,6 +94,5 @@ fn tiered_records_survive_a_wipe_of_all_replicas() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace_of_tiering() {
-    let first = passed(run(1, 5, None));
-    assert_eq!(passed(run(1, 5, None)), first);
+    repeated(|| run(1, 5, None));
 }

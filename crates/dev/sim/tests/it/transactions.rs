@@ -2,12 +2,12 @@
 
 use ottla_sim::cluster::transactions::{Event, run};
 
-use crate::cluster::passed;
+use crate::cluster::repeated;
 
 /// Seed 0 starts at `transaction.version` 0 and is upgraded to 2.
 #[test]
 fn transactions_are_atomic_and_repeatable_under_faults_and_an_upgrade() {
-    let first = passed(run(0, 15, None));
+    let first = repeated(|| run(0, 15, None));
     for event in [
         Event::OriginalCommit,
         Event::Version2Commit,
@@ -24,5 +24,4 @@ fn transactions_are_atomic_and_repeatable_under_faults_and_an_upgrade() {
     ] {
         assert!(first.counts.get(event) > 0, "the run has no {event:?}: {}", first.counts);
     }
-    assert_eq!(passed(run(0, 15, None)), first);
 }

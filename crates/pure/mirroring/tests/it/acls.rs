@@ -187,8 +187,17 @@ fn allowed(
 
 #[test]
 fn destination_never_allows_more_than_the_source_with_random_acls() {
+    let granted = std::thread::scope(|scope| {
+        let other = scope.spawn(|| check_random_acls(0..300));
+        check_random_acls(300..600) + other.join().unwrap()
+    });
+    assert!(granted > 10_000, "only {granted} requests were allowed");
+}
+
+/// Returns the number of requests that the destinations allow.
+fn check_random_acls(seeds: std::ops::Range<u64>) -> usize {
     let mut granted = 0;
-    for seed in 0..600 {
+    for seed in seeds {
         let (mut random, mut world) = (Random(seed), with_acls(&[], &[]));
         for name in NAMES.into_iter().filter(|name| *name != "t") {
             let remote = world.remote().clone();
@@ -222,7 +231,7 @@ fn destination_never_allows_more_than_the_source_with_random_acls() {
             granted += here.len();
         }
     }
-    assert!(granted > 10_000, "only {granted} requests were allowed");
+    granted
 }
 
 #[test]
