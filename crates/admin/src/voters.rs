@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_client::admin::VoterEndpoint;
 use ottla_client::{Admin, ClientConfig, Peers};
 use ottla_model::{NodeId, Uuid};
+use ottla_timers::Timer;
 
 use crate::health_notes::controller_endpoint;
 use crate::quorum::{QuorumView, ReplicaState};
@@ -64,7 +65,7 @@ pub async fn directory_of_observer(
     let mut view = QuorumView::fetch(admin).await?;
     let began = view.leader.last_caught_up_timestamp;
     let is_running = |observer: &ReplicaState| observer.last_fetch_timestamp > began;
-    for _ in 0..OBSERVATION.div_duration_f32(POLL_INTERVAL) as u32 {
+    for _ in 0..Timer::QuorumFetch.or(OBSERVATION).div_duration_f32(POLL_INTERVAL) as u32 {
         if with_id(&view.quorum.observers, id).all(is_running) {
             break;
         }

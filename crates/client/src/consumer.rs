@@ -56,8 +56,6 @@ pub use crate::state::share::acknowledgements::{Acknowledgement, Acknowledgement
 
 /// The timeout of each poll in an open-ended wait, for a consumer without a group.
 const LONG: Duration = Duration::from_secs(3600);
-/// How long closing waits for the last commit.
-const CLOSE_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client that reads records from topic partitions.
 ///
@@ -615,7 +613,7 @@ impl Consumer {
         let (by_hand, parting) = (matches!(self.subscription, Subscription::Assigned), self.parting());
         let commits = self.shared.config.auto_commit_interval.is_some();
         let committed = match commits && (by_hand || parting == Change::Revoked) {
-            true => self.shared.commit(&self.shared.consumed(), CLOSE_COMMIT_TIMEOUT).await,
+            true => self.shared.commit(&self.shared.consumed(), self.shared.config.close_timeout).await,
             false => Ok(()),
         };
         let gone: Vec<TopicPartition> = self.assignment().into_iter().collect();
@@ -624,7 +622,7 @@ impl Consumer {
         }
         if committed.is_ok() {
             // The coordinator rejects a commit that arrives after the member has left.
-            self.shared.wait_for_commits(CLOSE_COMMIT_TIMEOUT).await;
+            self.shared.wait_for_commits(self.shared.config.close_timeout).await;
         }
         committed
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use ottla_client::blocking::block_on;
 use ottla_client::{Client, ClientConfig, Wait};
+use ottla_timers::Timer;
 
 use crate::print::{self, Remarks, labelled};
 use crate::{diagnosis, interrupt};
@@ -117,7 +118,7 @@ impl Watched {
             stall.diagnosis = Some(thread::spawn(move || block_on(diagnosis::problems(&config))));
             self.diagnosed_at = Some(Instant::now());
         }
-        if oldest.elapsed >= REPORT_AFTER {
+        if oldest.elapsed >= Timer::WaitReport.or(REPORT_AFTER) {
             stall.report(oldest, &waits);
         }
         if let Some(diagnosis) = stall.diagnosis.take_if(|thread| thread.is_finished()) {

@@ -15,6 +15,7 @@ use ottla_schemas::shape::Shape;
 use ottla_schemas::store::{Deleted, Selector, Subject};
 use ottla_schemas::{Budget, Cache, Format, Framed, Part, Payload, Schema, SchemaKey};
 use ottla_tables::{Error as Invalid, Plan};
+use ottla_timers::Timer;
 use tracing::info;
 
 use crate::cluster::ByPartition;
@@ -176,7 +177,7 @@ impl Decoder {
     /// Makes the subject's latest version the schema of all records. Called after a fetch, it is never older than they
     /// are. `missing` builds the error for a subject without versions.
     pub async fn use_latest(&mut self, missing: fn(String) -> Error) -> Result<()> {
-        for delay in [Duration::ZERO, CONFIRMATION_DELAY] {
+        for delay in [Duration::ZERO, Timer::SchemaConfirmation.or(CONFIRMATION_DELAY)] {
             tokio::time::sleep(delay).await;
             let (client, subject) = (self.registry.client.clone(), self.subject.clone());
             match blocking(move || client.version(&subject, Selector::Latest, Deleted::Hidden)).await {
@@ -212,7 +213,7 @@ impl Decoder {
             }
         }
         doubtful.push(key);
-        tokio::time::sleep(CONFIRMATION_DELAY).await;
+        tokio::time::sleep(Timer::SchemaConfirmation.or(CONFIRMATION_DELAY)).await;
         self.trim_verdicts();
         for key in doubtful {
             if let Some(cause) = self.fetch(key).await? {

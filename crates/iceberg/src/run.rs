@@ -11,6 +11,7 @@ use ottla_client::consumer::OffsetSpec;
 use ottla_http::HttpListener;
 use ottla_registry_client::RegistryClient;
 use ottla_store::BoxFuture;
+use ottla_timers::Timer;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -109,9 +110,9 @@ impl Tables {
             );
         }
         loop {
-            match timeout(SURVEY_INTERVAL, self.join_all()).await {
+            match timeout(Timer::IcebergSurvey.or(SURVEY_INTERVAL), self.join_all()).await {
                 Ok(()) if self.started.is_empty() && context.until == Until::Stopped => {
-                    sleep(SURVEY_INTERVAL).await
+                    sleep(Timer::IcebergSurvey.or(SURVEY_INTERVAL)).await
                 }
                 Ok(()) => return Ok(()),
                 Err(_) => {}
@@ -189,7 +190,7 @@ async fn survey(context: Arc<Context>, internal: InternalTopics) {
             Ok(()) => retries.succeeded(None),
             Err(error) => retries.failed(None, &error).await,
         }
-        sleep(SURVEY_INTERVAL).await;
+        sleep(Timer::IcebergSurvey.or(SURVEY_INTERVAL)).await;
     }
 }
 

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use ottla_kubernetes_api::{Api, ApiError, is_name};
+use ottla_timers::Timer;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
@@ -118,7 +119,7 @@ impl Job {
                 Err(error) if error.is_transient() => self.waiting(error.to_string()),
                 Err(error) => return Err(error),
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(Timer::JobPoll.or(POLL_INTERVAL)).await;
         }
     }
 

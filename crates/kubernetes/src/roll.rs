@@ -13,6 +13,7 @@ use ottla_admin::quorum::QuorumView;
 use ottla_admin::survey::Storage;
 use ottla_client::Admin;
 use ottla_model::NodeId;
+use ottla_timers::Timer;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -88,7 +89,7 @@ impl Roll<'_> {
             && self
                 .admin
                 .client()
-                .updated_metadata_within(CHECK_TIMEOUT)
+                .updated_metadata_within(Timer::JobContact.or(CHECK_TIMEOUT))
                 .await
                 .is_err_and(|it| !it.is_authentication())
     }

@@ -11,6 +11,7 @@ use ottla_mirroring::patterns::{self, Patterns};
 use ottla_mirroring::status::{Finding, Verification, some_of};
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::MirrorPartition;
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
 use crate::changes::verify;
@@ -108,7 +109,7 @@ pub async fn drain(
                 ));
             } else if obstacle.is_none() {
                 match differs_since {
-                    Some(since) if since.elapsed() > UNKNOWN_FOR_MAX => {
+                    Some(since) if since.elapsed() > Timer::MirrorObstacle.or(UNKNOWN_FOR_MAX) => {
                         return Ok(Drained::Different(found.join("; ")));
                     }
                     Some(_) => {
@@ -127,7 +128,7 @@ pub async fn drain(
         }
         match obstacle {
             Some(obstacle @ (Obstacle::Unknown(..) | Obstacle::Hindered(..))) => {
-                if known_at.elapsed() > UNKNOWN_FOR_MAX {
+                if known_at.elapsed() > Timer::MirrorObstacle.or(UNKNOWN_FOR_MAX) {
                     return rejected(obstacle.to_string());
                 }
                 report(obstacle);
@@ -235,7 +236,7 @@ impl Stillness {
             Some(Obstacle::Transaction(of, open.first_offset))
         } else {
             // The end offset of a source that throttles the mirror may be old.
-            (now_ms - since_ms < STILL_FOR.as_millis() as i64 || report.lag_ms > 0)
+            (now_ms - since_ms < Timer::MirrorStillness.or(STILL_FOR).as_millis() as i64 || report.lag_ms > 0)
                 .then_some(Obstacle::Moving(of))
         }
     }

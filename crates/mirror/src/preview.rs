@@ -12,6 +12,7 @@ use ottla_mirroring::configs::{DELETING, follow, is_compacted};
 use ottla_mirroring::status::{HAS_FULL_PREVIEW, SOURCE_CONFIGS_PREFIX, parse_source_configs, some_of};
 use ottla_model::{ErrorCode, TopicPartition};
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
 use crate::groups::{entry, read_offsets};
@@ -105,7 +106,9 @@ impl Preview {
                     let mut preview = Self { cuts, ..Self::default() };
                     return preview.add_configs(admin, mirror, topics, &responses).await.map(|()| preview);
                 }
-                Err(reason) if began.elapsed() > RETRY_TIMEOUT => return rejected(reason),
+                Err(reason) if began.elapsed() > Timer::MirrorObstacle.or(RETRY_TIMEOUT) => {
+                    return rejected(reason);
+                }
                 Err(_) => sleep(BACKOFF).await,
             }
         }

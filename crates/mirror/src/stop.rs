@@ -11,6 +11,7 @@ use ottla_mirroring::patterns::{self, Patterns, TOPICS_INCLUDE};
 use ottla_mirroring::status::{Finding, HELD};
 use ottla_model::TopicPartition;
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorTransaction};
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
 use crate::changes::{TopicEdit, edit_topics, list_edit, set_configs};
@@ -90,8 +91,10 @@ impl Stop {
             let (idle, is_blocked) = (progress.1.elapsed(), self.waiting().all(|it| it.error.is_some()));
             let pending = mirror.pending_offsets(&self.requested);
             let is_shown = mirror.is_settled && mirror.expressions(HELD).len() >= held;
-            let is_done = is_stopped && is_shown && (pending.is_none() || idle > OFFSETS_WAIT_MAX);
-            let limit = if is_blocked { BLOCKED_FOR_MAX } else { STALLED_FOR_MAX };
+            let is_done = is_stopped
+                && is_shown
+                && (pending.is_none() || idle > Timer::MirrorOffsets.or(OFFSETS_WAIT_MAX));
+            let limit = if is_blocked { Timer::MirrorObstacle.or(BLOCKED_FOR_MAX) } else { STALLED_FOR_MAX };
             if is_done || (wait == Wait::WhileProgressing || count == 0) && idle > limit {
                 if let Some(line) = pending {
                     self.warnings.push(line);

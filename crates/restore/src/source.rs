@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_backup::{BackupKeys, Content, Heartbeat, Listing, Object, Series};
 use ottla_model::{Millis, NodeId};
 use ottla_store::{Store, StoreErrorKind};
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
 use crate::clusters;
@@ -94,7 +95,7 @@ impl Source {
     ///
     /// Errors: [`Error::Running`] as soon as one changes.
     pub async fn watch(&self) -> Result<(), Error> {
-        let mut deadline = Instant::now() + self.watch_time();
+        let mut deadline = Instant::now() + Timer::HeartbeatSilence.or(self.watch_time());
         while Instant::now() < deadline {
             sleep(POLL_INTERVAL.min(deadline - Instant::now())).await;
             let began = Instant::now();

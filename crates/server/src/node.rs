@@ -25,6 +25,7 @@ use ottla_model::BrokerEpoch;
 use ottla_protocol::Listener;
 use ottla_runtime::threads::Threads;
 use ottla_store::Store;
+use ottla_timers::Timer;
 use ottla_transport::ListenError;
 use thiserror::Error;
 use tokio::runtime::Handle;
@@ -343,7 +344,9 @@ impl RunningNode {
         if let Some(broker) = &self.broker {
             broker.leave().await;
         }
-        let handed_over = tokio::time::timeout(HAND_OVER_TIMEOUT, self.node.controller().hand_over()).await;
+        let handed_over =
+            tokio::time::timeout(Timer::Handover.or(HAND_OVER_TIMEOUT), self.node.controller().hand_over())
+                .await;
         if handed_over.is_err() {
             warn!("timed out handing over quorum leadership; continuing the shutdown");
         }

@@ -439,10 +439,12 @@ impl TestBroker {
             ..Environment::default()
         };
         let (config, wall, listener) = (self.config.clone(), self.clock.clone(), self.security.listener());
+        let inherit_timers = ottla_timers::inherited();
         let thread = std::thread::Builder::new()
             .name(format!("broker-{}", self.node_id))
             .spawn(move || {
                 clock::set_for_thread(Some(Arc::new(wall.clone())));
+                inherit_timers();
                 runtime.block_on(run(environment, config, listener, wall, report, inbox));
                 drop(runtime);
                 drop(end);

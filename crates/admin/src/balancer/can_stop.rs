@@ -17,6 +17,7 @@ use ottla_client::Admin;
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::metadata::{PartitionMetadata, TopicMetadata};
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
 use super::requests::{self, is_transient};
@@ -394,8 +395,11 @@ async fn check_quorum(
     (node, in_maintenance): (NodeId, &[NodeId]),
     timeout: Duration,
 ) -> Option<Finding> {
-    let (deadline, mut now, mut fetches) =
-        (Instant::now() + FETCH_TIMEOUT, before.clone(), BTreeMap::<i32, usize>::new());
+    let (deadline, mut now, mut fetches) = (
+        Instant::now() + Timer::QuorumFetch.or(FETCH_TIMEOUT),
+        before.clone(),
+        BTreeMap::<i32, usize>::new(),
+    );
     loop {
         let counts = |voter: &&ReplicaState| {
             let fetches = fetches.get(&voter.replica_id).copied().unwrap_or(0);

@@ -9,6 +9,7 @@ use ottla_balancer::{
 use ottla_client::Admin;
 use ottla_client::admin::ConfigResourceType;
 use ottla_model::{ErrorCode, Millis, NodeId, TopicPartition};
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -23,6 +24,11 @@ use crate::error::list;
 /// How often a snapshot is taken again because it lacks a change that the loop knows of, and the first pause.
 const RETAKES_MAX: u32 = 5;
 const RETAKE_PAUSE: Duration = Duration::from_millis(50);
+
+/// Returns the length of a second on the clock of the planner.
+pub(super) fn second() -> Duration {
+    Timer::BalancerSecond.or(Duration::from_secs(1))
+}
 
 /// What the loop reports. It also logs all but the status.
 #[derive(Clone, Debug)]
@@ -86,7 +92,7 @@ impl<'a> Driver<'a> {
         if config.mode == Mode::Continuous {
             snapshot::add_offsets(self.admin, &mut taken.snapshot, TIMEOUT).await;
         }
-        let now = Millis(self.started.elapsed().as_millis() as i64);
+        let now = Millis((self.started.elapsed().div_duration_f64(second()) * 1000.0) as i64);
         let (mut balancer, own_config) = (std::mem::take(&mut self.balancer), config.clone());
         // Planning a large cluster would block one of a broker's network threads.
         let step = tokio::task::spawn_blocking(move || {
@@ -131,7 +137,7 @@ impl<'a> Driver<'a> {
             && status.moves.is_empty()
             && status.moves_planned == 0
             && !matches!(status.state, State::Moving | State::Stalled);
-        let next_in = Duration::from_millis(round.next_in_ms.max(1) as u64);
+        let next_in = second().mul_f64(round.next_in_ms.max(1) as f64 / 1000.0);
         Ok(Round { taken, status, is_finished, has_acted: !self.done.is_empty(), next_in, rejections })
     }
 

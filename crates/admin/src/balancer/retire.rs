@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_balancer::{BalancerConfig, Mode, Plan, State, Status, Stranded};
 use ottla_client::Admin;
 use ottla_model::NodeId;
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
 use super::TIMEOUT;
@@ -118,7 +119,10 @@ impl Retirement {
                 Ok(None) => return Ok(()),
                 Ok(Some(progress)) => {
                     match progress.dead_end().filter(|_| progress.replicas == replicas) {
-                        Some(error) if stranded_at.get_or_insert(began).elapsed() > STRANDED_MAX => {
+                        Some(error)
+                            if stranded_at.get_or_insert(began).elapsed()
+                                > Timer::RetirementStranded.or(STRANDED_MAX) =>
+                        {
                             return Err(error);
                         }
                         Some(_) => {}

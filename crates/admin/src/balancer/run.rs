@@ -9,7 +9,7 @@ use ottla_model::{Backoff, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::TIMEOUT;
-use super::driver::{Driver, Event, Round};
+use super::driver::{Driver, Event, Round, second};
 use super::requests::{self, is_transient};
 use super::settings::{self, Configs, Settings};
 use crate::Result;
@@ -22,7 +22,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const CONFIG_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a loop that ends by itself waits for a move. The balancer holds back a partition for five seconds after a
 /// change, and a restarted broker needs a moment to rejoin the ISRs.
-const WAITING_MAX: Duration = Duration::from_secs(6);
+const WAITING_SECONDS_MAX: u32 = 6;
 /// The pauses after failed rounds.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(16));
 
@@ -121,8 +121,8 @@ impl Ending {
             self.waiting_since = None;
             return Ok(round.is_finished);
         }
-        if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < WAITING_MAX {
-            round.next_in = round.next_in.min(Duration::from_secs(1));
+        if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < second() * WAITING_SECONDS_MAX {
+            round.next_in = round.next_in.min(second());
             return Ok(false);
         }
         self.rejection.take().map_or(Ok(true), |error| Err(error.into()))

@@ -12,6 +12,7 @@ use ottla_client::Admin;
 use ottla_client::admin::ConfigResourceType;
 use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::api::describe_configs::DescribeConfigsResult;
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
 use super::requests::{self, Operation};
@@ -171,7 +172,7 @@ impl Edit<'_> {
             }
             let value = list(&Vec::from_iter(self.applied_to(&settings)));
             self.write(admin, Operation::Set, value, timeout).await?;
-            sleep(SETTLING).await;
+            sleep(Timer::ListRewrite.or(SETTLING)).await;
         }
     }
 

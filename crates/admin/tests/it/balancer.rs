@@ -15,6 +15,7 @@ use ottla_client::{Admin, ClientConfig, Producer, Record};
 use ottla_model::NodeId;
 use ottla_poll::until_async;
 use ottla_testing::{TestBrokerBuilder, TestCluster};
+use ottla_timers::{Replacement, Timer};
 use tokio::time::{sleep, timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -25,6 +26,7 @@ const CRAWL: (&str, &str) = ("throttle.bytes.per.second", "1000");
 struct World {
     cluster: TestCluster,
     admin: Admin,
+    _timers: [Replacement; 2],
 }
 
 impl World {
@@ -33,15 +35,18 @@ impl World {
     }
 
     async fn of(size: usize, configure: impl Fn(i32, TestBrokerBuilder) -> TestBrokerBuilder) -> Self {
+        let _timers = [Timer::BalancerSecond.set_ms(300), Timer::MetadataSpacing.set_ms(10)];
         let cluster = TestCluster::of(size, |id, broker| {
             // A throttled move must not finish with its first fetch.
             let broker =
                 broker.property("replica.fetch.max.bytes", 16_384).property("log.segment.delete.delay.ms", 0);
+            // A throttle then delays the next fetch by one second instead of eleven.
+            let broker = broker.property("replication.quota.window.num", 1);
             configure(id, broker.property("auto.leader.rebalance.enable", false))
         });
         let cluster = cluster.await;
         let admin = Admin::new(&ClientConfig::new(&cluster.bootstrap_servers())).unwrap();
-        let world = Self { cluster, admin };
+        let world = Self { cluster, admin, _timers };
         world.until(|it| it.brokers.values().filter(|it| it.log_dirs.is_some()).count() == size).await;
         world
     }
@@ -56,7 +61,10 @@ impl World {
             .await
             .unwrap();
         self.until(|it| replicas(it, name).len() == partitions).await;
-        let producer = Producer::new(&ClientConfig::new(&self.cluster.bootstrap_servers())).unwrap();
+        let producer = Producer::new(
+            &ClientConfig::new(&self.cluster.bootstrap_servers()).with("linger.ms", 0).unwrap(),
+        )
+        .unwrap();
         for partition in (0..partitions as i32).map(Some) {
             for _ in 0..records {
                 let record = Record { partition, value: Some(&[7; 10_000]), ..Record::to(name) };

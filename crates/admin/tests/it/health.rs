@@ -51,6 +51,7 @@ fn health_follows_a_stopped_broker_and_a_lost_quorum() {
         assert_eq!(health.status(), Status::Unavailable);
 
         cluster.broker(2).kill().await;
+        cluster.advance(Duration::from_secs(4)).await;
         let is_lost =
             |it: &Health| matches!(it.quorum, Quorum::Missing) && it.nodes_up() == 1 && is_fenced(it);
         let health = once(&admin, Duration::from_secs(2), is_lost).await;

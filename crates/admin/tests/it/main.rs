@@ -17,6 +17,7 @@ use ottla_client::blocking::block_on;
 use ottla_client::{Admin, ClientConfig, Producer, Record};
 use ottla_model::{Millis, Offset, TopicPartition};
 use ottla_testing::TestBroker;
+use ottla_timers::Timer;
 
 /// Starts a broker with the topic `t`. Partition 0 has the offsets 2 to 10, and partition 1 is empty.
 async fn broker() -> (TestBroker, Admin, [TopicPartition; 2]) {
@@ -37,6 +38,7 @@ async fn broker() -> (TestBroker, Admin, [TopicPartition; 2]) {
 
 #[test]
 fn reset_plans_stay_within_the_log_and_lag_follows_the_commit() {
+    let _timer = Timer::MetadataSpacing.set_ms(10);
     block_on(async {
         let (_broker, admin, partitions) = broker().await;
         let plan = async |to| ResetPlan::new(&admin, "g", &partitions, &to, Leaderless::Skip).await;

@@ -4,13 +4,17 @@ use std::io::{BufRead, BufReader};
 
 use ottla_client::blocking::block_on;
 use ottla_testing::TestCluster;
+use ottla_timers::Timer;
 use serde_json::{Value, json};
 
 use crate::commands::{command, json, prints, produce, remarks, terminate};
 use crate::stderr;
 
 pub fn cluster(size: usize) -> (TestCluster, String) {
-    let cluster = block_on(TestCluster::of(size, |_, it| it.property("replica.fetch.max.bytes", 16_384)));
+    let _timer = Timer::QuorumLongPoll.set_ms(100);
+    let cluster = block_on(TestCluster::of(size, |_, it| {
+        it.property("replica.fetch.max.bytes", 16_384).property("replication.quota.window.num", 1)
+    }));
     let bootstrap = cluster.bootstrap_servers();
     prints(&bootstrap, &format!("cluster health --wait --brokers {size}"));
     (cluster, bootstrap)
@@ -81,7 +85,7 @@ fn retire_needs_room_and_consent_and_an_unregistered_broker_is_no_longer_retirin
     assert_eq!(prints(&at, "cluster retire 3 --cancel"), "broker 3 is not retiring\n");
 
     // Brokers inside a test do not run the loop.
-    remarks(&at, "cluster retire 3 --yes --wait --timeout 1s", 1, "the retirement continues");
+    remarks(&at, "cluster retire 3 --yes --wait --timeout 300ms", 1, "the retirement continues");
     assert_eq!(retiring(), json!([3]));
     prints(&at, "balancer run");
     let printed = remarks(&at, "cluster retire 3 --yes --wait", 0, "quorum remove-voter 3");

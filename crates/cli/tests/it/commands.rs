@@ -19,7 +19,10 @@ use tempfile::NamedTempFile;
 use crate::{stderr, stdout};
 
 pub fn broker() -> TestBroker {
-    block_on(TestBroker::builder().property("group.initial.rebalance.delay.ms", 0).start())
+    let builder = TestBroker::builder().property("group.initial.rebalance.delay.ms", 0);
+    // A member of a share group gets its partitions with its second heartbeat.
+    let builder = builder.property("group.share.min.heartbeat.interval.ms", 100);
+    block_on(builder.property("group.share.heartbeat.interval.ms", 100).start())
 }
 
 /// Builds a command like [`with_notes`] that prints no notes, because a busy machine would add some about waiting.
@@ -31,7 +34,7 @@ pub fn command(bootstrap: &str, words: &str) -> Command {
 
 /// Builds a command for this cluster from arguments separated by spaces.
 pub fn with_notes(bootstrap: &str, words: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut command = crate::process(env!("CARGO_BIN_EXE_ottla"));
     command.env("OTTLA_BOOTSTRAP", bootstrap).args(words.replace("{bootstrap}", bootstrap).split(' '));
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
@@ -305,7 +308,7 @@ fn a_partition_without_a_leader_hides_no_others() {
         prints(&bootstrap, &format!("{groups} --reset-offsets --to-latest --all-topics --dry-run"));
     assert!(rejected.ends_with(" failed due to The partitions \"t-1\" have no leader\n"), "{rejected}");
 
-    let properties = file("default.api.timeout.ms=3000");
+    let properties = file("default.api.timeout.ms=2000");
     let script = "kafka-get-offsets --topic t --bootstrap-server {bootstrap} --command-config";
     let output = run(&bootstrap, &format!("{script} {}", properties.path().display()));
     assert_eq!(stdout(&output), "t:0:1\n");

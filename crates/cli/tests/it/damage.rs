@@ -33,7 +33,7 @@ fn restart_after(home: &Home, damage: impl FnOnce(&Path)) -> Node {
     let line = |offset| format!("{{\"value\":\"{offset:02000}\",\"timestamp\":{}}}\n", timestamp(offset));
     let records = home.path().join("records");
     fs::write(&records, (0..40).map(line).collect::<String>()).unwrap();
-    let mut produce = std::process::Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut produce = crate::process(env!("CARGO_BIN_EXE_ottla"));
     produce.args(["produce", "orders", "--json", "-X", "batch.size=1", "-b", node.address()]);
     let output = produce.stdin(fs::File::open(records).unwrap()).output().unwrap();
     assert!(output.status.success(), "{}", stderr(&output));

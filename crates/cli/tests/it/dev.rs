@@ -2,7 +2,6 @@
 
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::Command;
 
 use ottla_poll::until;
 use rustix::process::Signal;
@@ -35,7 +34,7 @@ fn ephemeral_node_writes_its_address_and_leaves_nothing_behind() {
 fn node_keeps_running_when_its_log_cannot_be_written() {
     let home = Home::new();
     let ready = home.path().join("ready");
-    let mut command = Command::new("sh");
+    let mut command = crate::process("sh");
     command.args(["-c", "exec \"$0\" dev --ephemeral --port 0 --ready-file \"$1\" 2>/dev/full"]);
     let mut node = Node::spawn(command.arg(env!("CARGO_BIN_EXE_ottla")).arg(&ready));
     let address = until(|| {

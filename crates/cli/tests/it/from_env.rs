@@ -21,7 +21,7 @@ const VARIABLES: [(&str, &str); 7] = [
 ];
 
 fn command(home: &Home) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut command = crate::process(env!("CARGO_BIN_EXE_ottla"));
     command.current_dir(home.path()).args(["server", "--from-env"]).env_clear().envs(VARIABLES);
     command
 }

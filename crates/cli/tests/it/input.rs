@@ -56,7 +56,7 @@ impl Shell {
     /// Builds a command from words separated by spaces. `{B}` is `--bootstrap-server` with its value, `@name` is a file
     /// of the test data, and `<file` redirects stdin.
     fn command(&self, words: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = crate::process(env!("CARGO_BIN_EXE_ottla"));
         command.current_dir(self.home.path()).env_remove("OTTLA_LOG").env("OTTLA_BOOTSTRAP", &self.bootstrap);
         command.envs([("GROUP", "billing"), ("PATIENCE", "20000"), ("ZONE", "a"), ("OTTLA_QUIET", "1")]);
         let path = |word: &str| word.strip_prefix('@').map_or_else(|| PathBuf::from(word), testdata);

@@ -1,7 +1,5 @@
 //! The levels and formats of a node's log, and the HTTP address in it.
 
-use std::process::Command;
-
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -64,7 +62,7 @@ fn text_with_control_characters_stays_within_its_line() {
 #[test]
 fn node_without_a_file_uses_port_9404_unless_the_listener_is_turned_off() {
     let home = Home::new();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut command = crate::process(env!("CARGO_BIN_EXE_ottla"));
     command.args(["--override", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"]);
     let mut node = Node::spawn(command.current_dir(home.path()).env_remove("OTTLA_LOG"));
     node.wait_for("(CONTROLLER)");

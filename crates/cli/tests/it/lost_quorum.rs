@@ -27,6 +27,7 @@ impl Cluster {
     }
 }
 
+/// Slow because killed brokers register again only after their sessions, which must outlast a busy machine's pauses.
 #[test]
 fn follower_rejoins_after_a_recovery_from_a_log_that_was_behind() {
     let mut cluster = Cluster::with_separate_controllers(3, &["data"]);
@@ -50,6 +51,7 @@ fn follower_rejoins_after_a_recovery_from_a_log_that_was_behind() {
     assert!(cluster.partition("t")["leader_epoch"].as_i64() > lost);
 }
 
+/// Slow because killed brokers register again only after their sessions, which must outlast a busy machine's pauses.
 #[test]
 fn brokers_log_leader_epochs_above_the_metadata_until_a_recovery_raises_them() {
     let mut cluster = Cluster::with_separate_controllers(1, &["data"]);

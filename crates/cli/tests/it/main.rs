@@ -62,9 +62,25 @@ mod waiting;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+/// The timers that are short in every test, because they only delay a result.
+const TIMERS: &str = "BalancerSecond=300 IcebergSurvey=200 JobPoll=100 ListRewrite=100 LogTick=100 \
+    MetadataSpacing=10 MirrorLongPoll=100 MirrorStillness=100 QuorumLongPoll=100 SchemaConfirmation=100";
+
+/// Returns the variable that passes [`TIMERS`] to `ottla`, and the timers that the test has set.
+fn timers() -> [(&'static str, String); 1] {
+    [(ottla_timers::VARIABLE, format!("{TIMERS} {}", ottla_timers::of_thread()))]
+}
+
+/// Prepares `ottla`, or a program that starts it, with the [`timers`].
+fn process(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.envs(timers());
+    command
+}
+
 /// Runs `ottla` until it exits.
 fn ottla<I: IntoIterator<Item: AsRef<std::ffi::OsStr>>>(arguments: I) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_ottla")).args(arguments).output().expect("start ottla")
+    process(env!("CARGO_BIN_EXE_ottla")).args(arguments).output().expect("start ottla")
 }
 
 /// Files that Apache Kafka 4.4.0 wrote. The README there describes their contents.

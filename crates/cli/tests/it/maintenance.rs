@@ -44,7 +44,7 @@ fn earlier_broker_in_maintenance_counts_as_down_for_partitions_and_the_quorum() 
         assert!(obstacles[0]["reason"].as_str().unwrap().contains("quorum"), "{obstacles}");
         assert_eq!(obstacles[1]["topics"], json!(["orders"]));
     }
-    let printed = remarks(&at, "cluster maintenance start 3 --wait --timeout 3s", 1, "not finished");
+    let printed = remarks(&at, "cluster maintenance start 3 --wait --timeout 1s", 1, "not finished");
     assert_eq!(printed, "");
     remarks(&at, "cluster can-stop 2 --wait", 0, "broker 1 is in maintenance too");
     prints(&at, "cluster maintenance start 2 --wait");

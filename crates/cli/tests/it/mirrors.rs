@@ -15,6 +15,7 @@ use ottla_client::{Admin, ClientConfig, Producer, Record};
 use ottla_model::{LeaderEpoch, Offset, TopicPartition};
 use ottla_poll::{until, until_eq};
 use ottla_testing::TestBroker;
+use ottla_timers::Timer;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -24,6 +25,11 @@ use crate::registry::{call, register};
 use crate::{stderr, stdout};
 
 const ON_DEMAND: &str = "mirror.metadata.refresh.interval.ms=3600000";
+const SHARE_GROUPS: [&str; 3] = [
+    "group.share.heartbeat.interval.ms=100",
+    "group.share.min.heartbeat.interval.ms=100",
+    "share.coordinator.state.topic.num.partitions=1",
+];
 
 /// A node of the real binary, because only that has the sync loop.
 struct Site {
@@ -58,7 +64,7 @@ impl Site {
 
     fn launch(home: Home, storage: &[&str], overrides: &[&str]) -> Self {
         let mut arguments = [storage, &["--port", "0"]].concat();
-        arguments.extend(overrides.iter().flat_map(|it| ["--override", it]));
+        arguments.extend(SHARE_GROUPS.iter().chain(overrides).flat_map(|it| ["--override", it]));
         let mut node = home.dev(&arguments);
         node.wait_for("the console is at ");
         let url = |service: &str| {
@@ -347,6 +353,7 @@ fn silent_source_delays_no_other_mirror() {
 
 #[test]
 fn mirrored_schemas_are_read_only_until_the_stop_and_reloaded_after_a_truncation() {
+    let _timer = Timer::RegistryTakeover.set_ms(0);
     let (old, new) = (Site::start(), Site::start());
     let subjects = || call(&new.registry, "GET /subjects", "application/json", &Value::Null).unwrap().1;
     // Both logs have the same length, so only the leader epoch shows the truncation.

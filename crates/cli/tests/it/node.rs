@@ -28,7 +28,7 @@ impl Home {
 
     /// `ottla` in this directory, without arguments.
     pub fn ottla(&self) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = crate::process(env!("CARGO_BIN_EXE_ottla"));
         command.current_dir(self.path()).env_remove("OTTLA_LOG");
         command
     }
@@ -42,7 +42,7 @@ impl Home {
 
     /// As [`Self::command`], with the registry on its customary port.
     pub fn unconfigured_command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new("env");
+        let mut command = crate::process("env");
         // A shell's background jobs ignore SIGINT. These tests may be one, and the node would inherit that.
         command.args(["--default-signal=INT", env!("CARGO_BIN_EXE_ottla")]);
         command.current_dir(self.dir.path()).env_remove("OTTLA_LOG");
@@ -57,7 +57,7 @@ impl Home {
         let directory =
             Path::new(env!("CARGO_BIN_EXE_ottla")).parent().expect("the binary is in a directory");
         let path = format!("{}:{}", directory.display(), std::env::var("PATH").unwrap_or_default());
-        let mut command = Command::new("sh");
+        let mut command = crate::process("sh");
         command.args(["-c", script]).current_dir(self.path()).env("PATH", path).env_remove("OTTLA_LOG");
         command
     }

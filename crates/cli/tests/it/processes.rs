@@ -59,7 +59,8 @@ impl Cluster {
             let text = format!(
                 "node.id={id}\nprocess.roles={roles}\nlog.dirs={0}/a,{0}/b\ncontroller.quorum.{quorum}={voters}\n\
                  listeners={listeners}\ncontroller.listener.names=CONTROLLER\n\
-                 listener.security.protocol.map=PLAIN:PLAINTEXT,SASL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\n",
+                 listener.security.protocol.map=PLAIN:PLAINTEXT,SASL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\n\
+                 controller.quorum.election.timeout.ms=200\ncontroller.quorum.election.backoff.max.ms=100\n",
                 cluster.path(*id, "data").display()
             );
             fs::write(cluster.path(*id, "properties"), text).unwrap();
@@ -80,7 +81,7 @@ impl Cluster {
         let mut cluster = Self::new("voters", &Vec::from_iter(nodes));
         for id in cluster.ids() {
             let dirs = Vec::from_iter(log_dirs.iter().map(|dir| format!("{dir}{id}"))).join(",");
-            cluster.configure(id, &format!("log.dirs={dirs}\nbroker.session.timeout.ms=4000"));
+            cluster.configure(id, &format!("log.dirs={dirs}\nbroker.session.timeout.ms=2000"));
         }
         cluster.format();
         cluster.start();

@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use ottla_client::blocking::block_on;
 use ottla_poll::{until, until_value};
 use ottla_testing::TestCluster;
+use ottla_timers::Timer;
 use rustix::process::Signal;
 
 use crate::commands::{json, prints, remarks, run};
@@ -47,6 +48,7 @@ fn combined_node_is_removed_and_added_by_its_id() {
 
 #[test]
 fn controller_that_lost_its_disk_is_replaced_by_its_id() {
+    let _timers = [Timer::QuorumFetch.set_ms(1000), Timer::QuorumLongPoll.set_ms(100)];
     let mut cluster = block_on(TestCluster::start());
     let (bootstrap, quorum) = (cluster.bootstrap_servers(), cluster.broker(1).controller_address());
     let cluster_id = prints(&bootstrap, "cluster id");

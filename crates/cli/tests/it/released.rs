@@ -2,10 +2,11 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use flate2::read::GzDecoder;
 use ottla_poll::until;
+use ottla_timers::Timer;
 use ottla_zk_client::{Client, Config};
 use rustix::process::Signal;
 use serde_json::{Map, Value, json};
@@ -32,6 +33,7 @@ fn data_of_4fcc79d_is_served_and_accepts_writes_across_restarts() {
     check_node(&home, expected, "jobs", state_with_security_and_transactions);
 }
 
+/// Slow because it reads and hashes all tiered records three times.
 #[test]
 fn data_of_43a12a8_is_served_with_its_tier_and_schemas_and_accepts_writes_across_restarts() {
     let (home, expected) = unpack_tiered();
@@ -72,6 +74,7 @@ fn node_of_43a12a8_continues_its_tier_and_its_backup() {
 
 #[test]
 fn backup_of_43a12a8_restores_a_node_with_the_tiered_records() {
+    let _timer = Timer::HeartbeatSilence.set_ms(0);
     let (original, expected) = unpack_tiered();
     let mut tiered = records(&start(&original), "cold");
     assert_eq!(digest(&tiered), expected["topics"]["cold"]["sha256"]);
@@ -218,7 +221,7 @@ fn check_node(home: &Home, mut expected: Value, topic: &str, state: fn(&Node) ->
 
 /// Starts a node from the archive's `server.properties`, but on free ports.
 fn start(home: &Home) -> Node {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut command = crate::process(env!("CARGO_BIN_EXE_ottla"));
     command.current_dir(home.path()).env_remove("OTTLA_LOG").args(["server", "server.properties"]);
     for config in [
         "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -246,8 +249,7 @@ fn run(node: &Node, arguments: &[&str]) -> Vec<Value> {
 /// Reads from the node everything that `state.json` lists, in the same form.
 fn state(node: &Node) -> Value {
     let query = |arguments: &[&str]| run(node, arguments).remove(0);
-    let mut topics = Map::new();
-    for topic in items(&query(&["topics", "describe"])).iter().filter(|topic| topic["internal"] == false) {
+    let of_topic = |topic: &Value| {
         let name = topic["topic"].as_str().unwrap();
         let records = records(node, name);
         let state = json!({
@@ -257,8 +259,14 @@ fn state(node: &Node) -> Value {
             "records": records.len(),
             "sha256": digest(&records),
         });
-        topics.insert(name.into(), state);
-    }
+        (name.to_owned(), state)
+    };
+    let described = query(&["topics", "describe"]);
+    let topics: Map<_, _> = std::thread::scope(|scope| {
+        let topics = items(&described).iter().filter(|topic| topic["internal"] == false);
+        let readers = Vec::from_iter(topics.map(|topic| scope.spawn(|| of_topic(topic))));
+        readers.into_iter().map(|reader| reader.join().unwrap()).collect()
+    });
     let mut groups = Map::new();
     for group in items(&query(&["groups", "describe"])) {
         let offsets = columns(items(&group["partitions"]), &["topic", "partition", "committed_offset"]);
@@ -317,7 +325,8 @@ fn canonical(value: &Value) -> String {
                 Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
                 _ => format!("\\u{unit:04x}"),
             };
-            scalar.to_string().encode_utf16().map(escape).collect()
+            let text = serde_json::to_string(scalar).unwrap();
+            if text.is_ascii() { text } else { text.encode_utf16().map(escape).collect() }
         }
     }
 }

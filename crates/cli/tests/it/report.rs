@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
+use std::time::Duration;
 
 use flate2::read::GzDecoder;
 use ottla_admin::utc::Timestamp;
 use ottla_client::blocking::block_on;
 use ottla_poll::until;
 use ottla_testing::{TestBroker, TestCluster};
+use ottla_timers::Timer;
 use rcgen::{CertificateParams, DnType, KeyPair};
 use serde_json::{Value, json};
 
@@ -149,7 +151,9 @@ fn report_lists_what_stopped_brokers_and_a_lost_quorum_withhold() {
     for id in [2, 3] {
         block_on(cluster.broker(id).kill());
     }
-    until(|| stdout(&run(&bootstrap, "cluster health")).contains("no active controller"));
+    block_on(cluster.advance(Duration::from_secs(4)));
+    let _timer = Timer::ReportHealth.set_ms(2000);
+    until(|| stdout(&run(&bootstrap, "cluster health --timeout 1s")).contains("no active controller"));
     let report = Report::of(&bootstrap, "");
     let incomplete = report.incomplete();
     for path in ["quorum.json", "configs/2.json", "configs/3.json", "metrics/2.txt", "metrics/3.txt"] {

@@ -8,6 +8,7 @@ use std::process::{Command, Output};
 
 use ottla_model::ErrorCode;
 use ottla_poll::until_value;
+use ottla_timers::Timer;
 use serde_json::{Value, json};
 
 use crate::commands::{file, json, run};
@@ -25,10 +26,11 @@ impl Cluster {
         let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
         for id in cluster.ids() {
             cluster.configure(id, &format!("{authorizer}\nsuper.users=User:ANONYMOUS"));
+            cluster.configure(id, "remote.log.storage.system.enable=true");
         }
         let (store, factor) = (store.display(), cluster.brokers().count());
         cluster.configure_brokers(&format!(
-            "remote.log.storage.system.enable=true\nremote.storage.url=file://{store}\nremote.backup.interval.ms=200\n\
+            "remote.storage.url=file://{store}\nremote.backup.interval.ms=200\n\
              remote.log.manager.task.interval.ms=100\nrlmm.config.remote.log.metadata.topic.num.partitions=3\n\
              offsets.topic.num.partitions=3\noffsets.topic.replication.factor={factor}\n\
              transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\n\
@@ -107,6 +109,7 @@ fn assert_fails(output: &Output, code: i32, words: &str) {
     assert!(stderr(output).contains(words), "{}", stderr(output));
 }
 
+/// Slow because it runs two clusters and more than forty commands.
 #[test]
 fn three_nodes_restored_from_one_have_its_records_offsets_configs_acls_and_users() {
     let store = tempfile::tempdir().unwrap();
@@ -130,6 +133,7 @@ fn three_nodes_restored_from_one_have_its_records_offsets_configs_acls_and_users
     assert_fails(&old.restore(1, ""), 1, "is already formatted");
     let topic_id = json(&old.bootstrap(), "topics describe orders")[0]["topic_id"].clone();
     drop(old);
+    let _timer = Timer::HeartbeatSilence.set_ms(0);
     let dry_run = new.restore(4, "--dry-run --topics ord.*");
     let rows =
         stdout(&dry_run).lines().map(|line| line.split_whitespace().take(5).collect::<Vec<_>>().join(" "));
@@ -171,6 +175,7 @@ fn replicated_cluster_is_restored_to_separate_roles_with_a_dynamic_quorum_and_th
     old.run("groups reset billing orders --to-offset 1 --yes");
     old.await_backup("", &["orders-0 0..4"], 1);
     drop(old);
+    let _timer = Timer::HeartbeatSilence.set_ms(0);
 
     let roles = [(10, "controller"), (11, "broker"), (12, "broker")];
     let mut second = Cluster::with_store(store.path(), "bootstrap.servers", &roles);
@@ -212,6 +217,7 @@ fn schemas_are_restored_with_any_selection_and_new_ids_are_above_the_old_ones() 
     let expected = [&*format!("_schemas-0 0..{}", end + 2), "orders-0 0..0"];
     old.await_backup("--topics orders", &expected, 0);
     drop((registry, old));
+    let _timer = Timer::HeartbeatSilence.set_ms(0);
 
     let mut new = Cluster::with_store(store.path(), "voters", &[(4, COMBINED), (5, COMBINED)]);
     assert!(stdout(&new.restore(4, "--dry-run --topics orders")).contains("schema versions: 2\n"));
@@ -362,11 +368,13 @@ fn restore_with_a_shorter_default_retention_fails_until_the_line_is_added_or_the
 fn clean_stop_backs_up_the_last_changes_and_a_restore_warns_of_what_they_need() {
     let store = tempfile::tempdir().unwrap();
     let mut old = Cluster::formatted(store.path(), &[1]);
+
+    old.run("topics create orders -p 1");
+    old.await_backup("", &["orders-0 0..0"], 0);
     assert!(old.stop(1));
     old.configure(1, "remote.backup.interval.ms=3600000");
     old.start();
-    old.run("topics create orders -p 1");
-    old.await_backup("", &["orders-0 0..0"], 0);
+    old.await_beat(store.path());
     old.run("groups reset billing orders --to-earliest --yes");
     old.run("configs set group billing errors.deadletterqueue.topic.name=dlq.billing");
     assert!(old.stop(1));

@@ -115,7 +115,7 @@ fn too_few_descriptors_for_the_written_partitions_cause_one_warning() {
         (0..100).map(|index| format!("{{\"partition\":{index},\"value\":\"v\"}}\n")).collect();
     let input = home.path().join("records");
     fs::write(&input, records).unwrap();
-    let mut produce = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut produce = crate::process(env!("CARGO_BIN_EXE_ottla"));
     produce.args(["produce", "t", "--json", "-b", node.address()]).stdin(fs::File::open(input).unwrap());
     assert!(produce.output().unwrap().status.success());
     assert!(node.stop(Signal::TERM).success());
@@ -127,7 +127,7 @@ fn too_few_descriptors_for_the_written_partitions_cause_one_warning() {
 fn connections_leave_descriptors_for_the_logs() {
     let home = Home::new();
     let unlimited = home.command(&[]);
-    let mut limited = Command::new("sh");
+    let mut limited = crate::process("sh");
     limited.args(["-c", "ulimit -n 160 && ulimit -Sn 64 && exec \"$0\" \"$@\""]).current_dir(home.path());
     let mut node = Node::spawn(limited.arg(unlimited.get_program()).args(unlimited.get_args()));
     node.wait_for("(CONTROLLER)");
@@ -161,7 +161,7 @@ fn a_port_in_use_is_named() {
 fn default_node_moves_to_another_port_or_address() {
     let home = Home::new();
     let ottla = |arguments: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = crate::process(env!("CARGO_BIN_EXE_ottla"));
         command.current_dir(home.path()).env_remove("OTTLA_LOG");
         command.args(["--override", "http.listener=127.0.0.1:0"]).args(arguments);
         command

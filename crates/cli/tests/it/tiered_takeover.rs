@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use flate2::read::GzDecoder;
@@ -79,7 +78,7 @@ fn take_over(name: &str) {
 }
 
 fn start(home: &Home) -> Node {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut command = crate::process(env!("CARGO_BIN_EXE_ottla"));
     let mut node = Node::spawn(
         command.current_dir(home.path()).env_remove("OTTLA_LOG").args(["server", "server.properties"]),
     );

@@ -138,7 +138,7 @@ fn produce_aborts_without_waiting_for_more_input_when_a_record_fails() {
 #[test]
 fn produce_reports_an_unknown_outcome_when_the_commit_times_out() {
     let (broker, bootstrap) = broker();
-    let (child, input) = producing(&bootstrap, "-X max.block.ms=5000", "1\n");
+    let (child, input) = producing(&bootstrap, "-X max.block.ms=2500", "1\n");
     prints(&bootstrap, "consume t:0 -n 1");
     broker.inject(Fault::on(ApiKey::EndTxn).lose_answer());
     drop(input);

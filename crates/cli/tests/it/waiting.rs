@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_client::blocking::block_on;
 use ottla_protocol::ApiKey;
 use ottla_testing::{ErrorCode, Fault, TestBroker, TestCluster};
+use ottla_timers::Timer;
 use rustix::process::Signal;
 use tokio::net::TcpSocket;
 
@@ -81,6 +82,7 @@ fn wrong_advertised_address_is_named() {
 
 #[test]
 fn producer_reports_its_last_failure_and_a_signal_while_it_waits() {
+    let _timer = Timer::WaitReport.set_ms(500);
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");

@@ -25,7 +25,9 @@ impl IoThread {
         let handle = runtime.handle().clone();
         let stop = Arc::new(Notify::new());
         let stopped = Arc::clone(&stop);
+        let inherit_timers = ottla_timers::inherited();
         let run = move || {
+            inherit_timers();
             runtime.block_on(stopped.notified());
             runtime.shutdown_background();
         };

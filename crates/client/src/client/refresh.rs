@@ -9,6 +9,7 @@ use ottla_model::{Backoff, ErrorCode, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+use ottla_timers::Timer;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -290,7 +291,7 @@ async fn wait_for_work(refresh: &Refresh, fetched_at: Instant, failures: u32, po
         }
         // Repeated requests, as for a partition without a leader, are spaced by the retry backoff.
         let at = if wanted {
-            fetched_at + refresh.backoff.delay(0, random())
+            fetched_at + Timer::MetadataSpacing.or(refresh.backoff.delay(0, random()))
         } else if lacking {
             fetched_at + refresh.backoff.delay(polls, random())
         } else {

@@ -3,12 +3,16 @@
 use std::time::Duration;
 
 use ottla_protocol::Str;
+use ottla_timers::Timer;
 
 use crate::config::{ClientConfig, ConfigError, NOT_FOR_SHARE_GROUPS};
 use crate::error::Result;
 use crate::state::assignors::Assignor;
 use crate::state::membership::MembershipConfig;
 use crate::state::reset_policy::ResetPolicy;
+
+/// How long closing waits for the last commit, and then for leaving the group. It outlasts the move of a coordinator.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The protocol by which a consumer is a member of its group.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,6 +45,7 @@ pub(super) struct ConsumerConfig {
     pub auto_create: bool,
     pub exclude_internal: bool,
     pub request_timeout: Duration,
+    pub close_timeout: Duration,
     pub metadata_max_age_ms: i64,
     pub retry_backoff_ms: i64,
 }
@@ -127,6 +132,7 @@ impl ConsumerConfig {
             auto_create: config.bool("allow.auto.create.topics"),
             exclude_internal: config.bool("exclude.internal.topics"),
             request_timeout: config.millis("request.timeout.ms"),
+            close_timeout: Timer::ConsumerClose.or(CLOSE_TIMEOUT),
             metadata_max_age_ms: config.int("metadata.max.age.ms"),
             retry_backoff_ms: config.int("retry.backoff.ms").max(1),
         })

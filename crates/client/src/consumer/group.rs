@@ -10,7 +10,7 @@ use ottla_protocol::api::leave_group::LeaveGroupRequest;
 use tokio::sync::mpsc;
 
 use super::command::Command;
-use super::leave::{self, LEAVE_TIMEOUT};
+use super::leave;
 use super::shared::{Identity, Notice, Shared};
 use crate::client::{CallOptions, CoordinatorKey, Interest, Lane, Portable, Target};
 use crate::error::{Error, Result};
@@ -217,12 +217,14 @@ impl GroupTask {
 
     fn leave(&mut self, request: LeaveGroupRequest) {
         let (client, key) = (self.shared.client.clone(), self.key.clone());
+        let close_timeout = self.shared.config.close_timeout;
         self.leaving = Some(Box::pin(async move {
             let send = |node| {
                 let response = client.request(Target::Node(node), request.clone());
                 async { Error::check(response.await?.error_code, None::<&str>) }
             };
-            let timeout = client.request_timeout().max(LEAVE_TIMEOUT);
+            // A timeout closes the connection, which may be shared and busy. So the request may outlast the closing.
+            let timeout = client.request_timeout().max(close_timeout);
             if let Err(error) = leave::deliver(&client, &key, timeout, send).await {
                 tracing::debug!(%error, "failed to leave the group");
             }
@@ -238,7 +240,7 @@ impl GroupTask {
         }
         // The request may also be that of an earlier unsubscribe.
         if let Some(leaving) = self.leaving.take() {
-            let _ = tokio::time::timeout(LEAVE_TIMEOUT, leaving).await;
+            let _ = tokio::time::timeout(self.shared.config.close_timeout, leaving).await;
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::command::Command;
 use super::config::Protocol;
 use super::group::{COORDINATOR_WAIT, InFlight, code_of, completion};
-use super::leave::{self, LEAVE_TIMEOUT};
+use super::leave;
 use super::shared::{Identity, Notice, Shared};
 use crate::client::{Client, CoordinatorKey, Interest, Target};
 use crate::error::{Error, Result};
@@ -116,7 +116,7 @@ impl HeartbeatTask {
     async fn close(&mut self) {
         self.step(Event::Close, None);
         if let Some(leave) = self.heartbeat.take()
-            && let Ok(Err(error)) = tokio::time::timeout(LEAVE_TIMEOUT, leave).await
+            && let Ok(Err(error)) = tokio::time::timeout(self.shared.config.close_timeout, leave).await
         {
             tracing::debug!(%error, "failed to leave the group");
         }
@@ -130,8 +130,10 @@ async fn send(
 ) -> Result<ConsumerGroupHeartbeatResponse> {
     let (client, key) = (&shared.client, CoordinatorKey::Group(request.group_id.clone()));
     if request.member_epoch < 0 {
-        return leave::deliver(client, &key, LEAVE_TIMEOUT, |node| send_to(&shared, node, request.clone()))
-            .await;
+        return leave::deliver(client, &key, shared.config.close_timeout, |node| {
+            send_to(&shared, node, request.clone())
+        })
+        .await;
     }
     let node = client.coordinator(&key).await?;
     send_to(&shared, node, request).await.inspect_err(|error| {

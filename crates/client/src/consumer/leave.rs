@@ -6,13 +6,9 @@ use std::time::Duration;
 
 use ottla_model::{ErrorCode, NodeId};
 
-use super::CLOSE_COMMIT_TIMEOUT;
 use crate::client::{Client, CoordinatorKey};
 use crate::error::Result;
 
-/// How long closing waits until the member has left. Like the last commit, it must outlast the move of a coordinator.
-/// The request itself keeps the normal timeout, because a timeout closes the connection, which may be shared and busy.
-pub(super) const LEAVE_TIMEOUT: Duration = CLOSE_COMMIT_TIMEOUT;
 /// How often a coordinator that does not respond is looked up again. Its host may have vanished.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(400);
 

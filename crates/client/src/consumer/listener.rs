@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use ottla_model::{Offset, TopicPartition};
 use tokio::sync::Mutex;
 
-use super::CLOSE_COMMIT_TIMEOUT;
 use super::command::Command;
 use super::committed::Committed;
 use super::shared::{Shared, check_assigned, check_offset};
@@ -200,7 +199,7 @@ pub(super) async fn give_up(
     if change == Change::Revoked && shared.config.auto_commit_interval.is_some() {
         let mut consumed = shared.consumed();
         consumed.retain(|partition, _| gone.contains(partition));
-        if let Err(error) = shared.commit(&consumed, CLOSE_COMMIT_TIMEOUT).await {
+        if let Err(error) = shared.commit(&consumed, shared.config.close_timeout).await {
             tracing::warn!(%error, "failed to commit offsets before revoking partitions");
         }
     }
@@ -209,7 +208,7 @@ pub(super) async fn give_up(
     }
     if change == Change::Revoked {
         // If the JoinGroup or the acknowledging heartbeat overtook a commit, the coordinator would reject the commit.
-        shared.wait_for_commits(CLOSE_COMMIT_TIMEOUT).await;
+        shared.wait_for_commits(shared.config.close_timeout).await;
     }
     if shared.subscribed.load(Ordering::Acquire) {
         let mut left = shared.assignment();
@@ -232,7 +231,7 @@ pub(super) async fn notify(
         // The consumer has left the group. The coordinator would accept this as a commit of a standalone consumer.
         return;
     }
-    if let Err(error) = shared.commit(&rebalance.commits, CLOSE_COMMIT_TIMEOUT).await {
+    if let Err(error) = shared.commit(&rebalance.commits, shared.config.close_timeout).await {
         tracing::warn!(%error, "failed to commit the offsets scheduled by the rebalance listener");
     }
 }

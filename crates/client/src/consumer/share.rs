@@ -18,7 +18,7 @@ use super::command::Command;
 use super::config::ConsumerConfig;
 use super::shared::{Notice, Polling, Shared};
 use super::subscription::{TopicErrors, checked_topics};
-use super::{CLOSE_COMMIT_TIMEOUT, RecordRef, Records, heartbeat};
+use super::{RecordRef, Records, heartbeat};
 use crate::client::{Client, random_member_id};
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
@@ -451,7 +451,7 @@ impl ShareConsumer {
 
     async fn close_sessions(&mut self) -> Result<()> {
         self.release_all();
-        self.wait_for(CLOSE_COMMIT_TIMEOUT, Sessions::is_closed).await?.into_values().collect()
+        self.wait_for(self.shared.config.close_timeout, Sessions::is_closed).await?.into_values().collect()
     }
 
     /// Starts to close the sessions. Their last requests carry the explicit acknowledgements.

@@ -33,8 +33,6 @@ use crate::state::window::{WINDOW_MAX, Window};
 
 /// The first Produce version that identifies topics only by id.
 const TOPIC_IDS_VERSION: i16 = 13;
-/// How often blocked batches are checked for expiry.
-const EXPIRY_STEP_MS: u64 = 1000;
 /// Up to this many quickly filled batches are sent together. A wake-up and a system call per batch would cost more than
 /// all other work on it except compression.
 const GATHERED_MAX: usize = 4;
@@ -342,7 +340,7 @@ impl Sender {
         metadata: &Metadata,
         now_ms: u64,
     ) -> (HashMap<NodeId, Vec<usize>>, u64) {
-        let mut next_ms = now_ms + EXPIRY_STEP_MS;
+        let mut next_ms = now_ms + self.shared.settings.tick_ms;
         let mut ready: HashSet<NodeId> = HashSet::new();
         let mut by_node: HashMap<NodeId, Vec<usize>> = HashMap::new();
         let (mut leaderless, mut gone) = (false, false);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_record::{Codec, Compression};
+use ottla_timers::Timer;
 
 use crate::config::{ClientConfig, ConfigError};
 
@@ -20,6 +21,8 @@ pub struct ProducerSettings {
     pub max_block: Duration,
     pub metadata_max_age: Duration,
     pub metadata_max_idle: Duration,
+    /// How often blocked batches are checked for expiry.
+    pub tick_ms: u64,
     pub in_flight_max: usize,
     pub request_bytes_max: usize,
     pub request_timeout: Duration,
@@ -63,7 +66,8 @@ impl ProducerSettings {
             linger: config.millis("linger.ms"),
             max_block: config.millis("max.block.ms"),
             metadata_max_age: config.millis("metadata.max.age.ms"),
-            metadata_max_idle: config.millis("metadata.max.idle.ms"),
+            tick_ms: Timer::SenderTick.or(Duration::from_secs(1)).as_millis() as u64,
+            metadata_max_idle: Timer::MetadataIdle.or(config.millis("metadata.max.idle.ms")),
             in_flight_max: config.int("max.in.flight.requests.per.connection") as usize,
             request_bytes_max: config.int("max.request.size") as usize,
             request_timeout: config.millis("request.timeout.ms"),

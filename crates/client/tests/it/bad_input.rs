@@ -13,6 +13,7 @@ use ottla_client::model::{ErrorCode, Offset, TopicPartition};
 use ottla_client::{Admin, Choice, Client, ClientConfig, Consumer, Error, Partitioner, Producer, Record};
 use ottla_poll::until;
 use ottla_testing::{ApiKey, Fault};
+use ottla_timers::Timer;
 
 use crate::{Bootstrap, start};
 
@@ -57,6 +58,7 @@ fn send(producer: &Producer, topic: &str, values: &[&str]) {
 
 #[test]
 fn brokers_that_cannot_be_reached_are_named_by_every_client() {
+    let _timer = Timer::ConsumerClose.set_ms(300);
     // Bound and not listening, so that no other test's broker gets the port.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();

@@ -633,10 +633,12 @@ fn a_topic_that_is_created_later_is_read_soon() {
     by_hand.assign([TopicPartition::new("t", 0)]).unwrap();
     member.subscribe(["t"]).unwrap();
     let requested = node.inject(Fault::on(ApiKey::Metadata).delay(Duration::ZERO));
-    for consumer in [&mut by_hand, &mut member] {
-        assert!(block_on(consumer.poll(2 * POLL)).unwrap().is_empty());
-    }
-    assert!(requested.hits() < 30, "{} requests for metadata in four seconds", requested.hits());
+    thread::scope(|scope| {
+        for consumer in [&mut by_hand, &mut member] {
+            scope.spawn(|| assert!(block_on(consumer.poll(2 * POLL)).unwrap().is_empty()));
+        }
+    });
+    assert!(requested.hits() < 24, "{} requests for metadata in two seconds", requested.hits());
     Topic::create(&node, "t", 1).fill(0, 0, 5, Codec::None);
     let begun = Instant::now();
     for consumer in [&mut by_hand, &mut member] {

@@ -13,14 +13,14 @@ fn fixture() -> (TestBroker, Fixture) {
     let mut fixture = Fixture::new(&node.config(), "t", 1, 1);
     // A request may time out sooner than the coordinator returns.
     for (name, value) in
-        [("retry.backoff.ms", 500), ("retry.backoff.max.ms", 500), ("request.timeout.ms", 3000)]
+        [("retry.backoff.ms", 300), ("retry.backoff.max.ms", 300), ("request.timeout.ms", 2000)]
     {
         fixture.config.set(name, value).unwrap();
     }
     (node, fixture)
 }
 
-/// Rejects a member's requests for about five seconds.
+/// Rejects a member's requests for about three seconds.
 fn outage(key: ApiKey) -> Fault {
     Fault::on(key).times(10).error(ErrorCode::NotCoordinator)
 }

@@ -112,9 +112,8 @@ fn cap_versions(response: &mut Response, highest: impl Fn(ApiKey) -> i16) {
 fn client_uses_every_version_of_every_api_from_kafka_2_1_on() {
     let keys = || KAFKA_2_1.iter().map(|(key, _)| key).chain(LATER).copied();
     let is_newest = |step| keys().all(|key| version_at(step, key) == key.stable_versions().max);
-    let mut used = BTreeSet::new();
-    for step in (0..).take_while(|step| *step == 0 || !is_newest(step - 1)) {
-        println!("every API is {step} versions ahead of Apache Kafka 2.1");
+    let used = Mutex::new(BTreeSet::new());
+    let run_step = |step| {
         let seen = Arc::new(Mutex::new(BTreeSet::new()));
         let record = Arc::clone(&seen);
         let (_broker, config) = start_behind_proxy(move |response| {
@@ -127,9 +126,20 @@ fn client_uses_every_version_of_every_api_from_kafka_2_1_on() {
                 key == ApiVersions || version <= version_at(step, key),
                 "{key} version {version} was sent"
             );
-            used.insert((key, version));
+            used.lock().unwrap().insert((key, version));
         }
+    };
+    // The scenario mostly waits.
+    for steps in Vec::from_iter((0..).take_while(|step| *step == 0 || !is_newest(step - 1))).chunks(4) {
+        std::thread::scope(|scope| {
+            for step in steps {
+                let thread =
+                    std::thread::Builder::new().name(format!("{step} versions ahead of Apache Kafka 2.1"));
+                thread.spawn_scoped(scope, || run_step(*step)).unwrap();
+            }
+        });
     }
+    let used = used.into_inner().unwrap();
     let versions =
         |key: ApiKey| (version_at(0, key).max(0)..=key.stable_versions().max).map(move |v| (key, v));
     let unused: Vec<_> = keys().flat_map(versions).filter(|version| !used.contains(version)).collect();

@@ -15,6 +15,7 @@ use ottla_client::{
 use ottla_poll::until;
 use ottla_record::{Batches, Record as Stored};
 use ottla_testing::{Fault, TestBroker, TestCluster};
+use ottla_timers::Timer;
 
 use crate::{Bootstrap, start};
 
@@ -117,6 +118,8 @@ fn producer_honours_compression_levels() {
 /// response has made space. This holds for any burst length, without a flush.
 #[test]
 fn a_burst_of_any_length_leaves_soon() {
+    // The sender does not wake up by itself, so a batch that it overlooks stays.
+    let _timer = Timer::SenderTick.set_ms(3_600_000);
     let node = start("");
     let value = [7; 400];
     for (codec, in_flight) in [("none", 5), ("none", 1), ("lz4", 2)] {
@@ -126,16 +129,12 @@ fn a_burst_of_any_length_leaves_soon() {
         let producer = producer.unwrap();
         block_on(async { producer.send(Record::to("t").value(&value)).await.unwrap().await }).unwrap();
         for records in 1..40 {
-            let took = || {
-                let begun = Instant::now();
-                let send = || producer.try_send(Record::to("t").value(&value)).unwrap();
-                let receipts: Vec<_> = (0..records).map(|_| send()).collect();
-                receipts.into_iter().for_each(|receipt| drop(block_on(receipt).unwrap()));
-                begun.elapsed()
-            };
-            // The machine may stop for a while, but not each time.
-            let soon = (0..3).any(|_| took() < Duration::from_millis(300));
-            assert!(soon, "{records} records, {codec}, {in_flight} in flight");
+            let send = || producer.try_send(Record::to("t").value(&value)).unwrap();
+            let receipts: Vec<_> = (0..records).map(|_| send()).collect();
+            let (delivered, is_delivered) = std::sync::mpsc::channel();
+            std::thread::spawn(move || delivered.send(receipts.into_iter().all(|it| it.wait().is_ok())));
+            let outcome = is_delivered.recv_timeout(Duration::from_secs(20));
+            assert_eq!(outcome, Ok(true), "{records} records, {codec}, {in_flight} in flight");
         }
     }
 }
@@ -383,6 +382,7 @@ fn a_partition_that_was_just_added_takes_records() {
 /// Requesting its metadata could recreate it. A later send sees its current state and continues the sequence.
 #[test]
 fn a_topic_that_nothing_is_sent_to_is_forgotten() {
+    let _timer = Timer::MetadataIdle.set_ms(2000);
     let node = start("num.partitions=2");
     let admin = Admin::new(&node.config()).unwrap();
     let topic = NewTopic { name: "idle".into(), partitions: Some(1), ..Default::default() };
@@ -397,15 +397,15 @@ fn a_topic_that_nothing_is_sent_to_is_forgotten() {
     let keys: Vec<String> = (0..20).map(|key| key.to_string()).collect();
     let [first, second] =
         [0, 1].map(|partition| keys.iter().find(|key| send("busy", key).0 == partition).unwrap());
-    assert_eq!(send("idle", second), (0, 0));
     let begun = Instant::now();
+    assert_eq!(send("idle", second), (0, 0));
     let is_known = |topic| producer.client().metadata().topic(topic).is_some();
     while is_known("idle") {
         assert!(begun.elapsed() < Duration::from_secs(20));
         send("busy", first);
         assert!(is_known("busy"));
     }
-    assert!(begun.elapsed() > Duration::from_secs(4));
+    assert!(begun.elapsed() > Duration::from_millis(1600));
     block_on(admin.create_partitions("idle", 2)).unwrap();
     until(|| block_on(admin.metadata()).unwrap().partition("idle", 1).is_some());
     // Once this record is delivered, the producer has seen metadata without the topic.
@@ -442,12 +442,13 @@ fn records_without_a_key_avoid_an_unresponsive_broker() {
     };
     assert_eq!(leaders_of(100).len(), 3);
 
-    let (silent, delay) = (leader(0), Duration::from_secs(3));
+    let (silent, delay) = (leader(0), Duration::from_secs(8));
     cluster.broker(silent.0).inject(Fault::on(ApiKey::Produce).times(1).delay(delay));
     let kept = send(keyless.partition(0));
     // tidy: thread::sleep, as nothing but time makes a broker unavailable.
     std::thread::sleep(Duration::from_millis(700));
     let receipts: Vec<_> = (0..100).map(|_| send(keyless)).collect();
+    block_on(cluster.advance(delay));
     kept.wait().unwrap();
     let chosen = receipts.into_iter().map(|receipt| leader(receipt.wait().unwrap().partition));
     // The partition that stuck before keeps its turn.

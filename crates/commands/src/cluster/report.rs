@@ -16,6 +16,7 @@ use anyhow::{Context, Result};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use ottla_admin::health::Health;
+use ottla_timers::Timer;
 use serde_json::{Value, json};
 
 use crate::connect::{self, Options};
@@ -44,7 +45,8 @@ pub fn run(connection: &Options, args: &Args, commit: Option<&str>) -> Result<()
     let (config, now) = (connection.config_anywhere(&[], &[])?, Timestamp::now());
     let mut contents = connect::run(async {
         let admin = connection.unwatched_admin(&config).await?;
-        let (health, mut contents) = (Health::check(&admin, TIMEOUT).await?, Contents::default());
+        let (health, mut contents) =
+            (Health::check(&admin, Timer::ReportHealth.or(TIMEOUT)).await?, Contents::default());
         nodes::collect(&admin, &config, &health, &mut contents).await;
         cluster::collect(&admin, health, &mut contents).await;
         Ok(contents)

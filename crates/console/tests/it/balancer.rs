@@ -7,6 +7,7 @@ use ottla_client::admin::NewTopic;
 use ottla_client::{Admin, ClientConfig};
 use ottla_console::Mode;
 use ottla_testing::TestCluster;
+use ottla_timers::Timer;
 
 use crate::browser::Browser;
 
@@ -72,6 +73,7 @@ async fn review_of_a_retirement_names_the_partitions_that_cannot_move() {
 
 #[tokio::test]
 async fn maintenance_moves_leaders_and_shows_whether_the_broker_can_stop() {
+    let _timer = Timer::QuorumFetch.set_ms(1200);
     let (mut cluster, _admin, mut browser) = cluster_with(vec![vec![2, 3]]).await;
     let review = browser.until("/brokers/2/start-maintenance", "Broker 2 can be stopped").await;
     browser.submit(&review, &[]).await.shows(200, "Broker 2 is in maintenance.");

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_client::admin::{ConfigResourceType, NewTopic, Resource};
 use ottla_client::{Admin, ClientConfig, Producer, Record};
 use ottla_testing::TestCluster;
+use ottla_timers::Timer;
 
 use crate::browser::{Browser, World};
 
@@ -51,6 +53,7 @@ async fn overview_and_reassignments_follow_a_stopped_broker() {
 
 #[tokio::test]
 async fn no_topic_is_healthy_and_every_page_warns_without_a_quorum() {
+    let _timer = Timer::MetadataSpacing.set_ms(10);
     let mut cluster = TestCluster::start().await;
     let client = ClientConfig::new(&cluster.broker(1).bootstrap_servers());
     let admin = Admin::new(&client).unwrap();
@@ -62,22 +65,25 @@ async fn no_topic_is_healthy_and_every_page_warns_without_a_quorum() {
     Producer::new(&client).unwrap().send(Record::to("near")).await.unwrap().await.unwrap();
     cluster.broker(2).kill().await;
     cluster.broker(3).kill().await;
+    cluster.advance(Duration::from_secs(4)).await;
     let mut browser = Browser::of(&client, |config| {
-        config.client.set("default.api.timeout.ms", 10_000).unwrap();
+        config.client.set("default.api.timeout.ms", 2_500).unwrap();
         config.limits.sample_interval = Duration::from_millis(100);
     });
     browser.events("/live").await.unwrap().until(|html| html.contains("no active controller; 1 of 3")).await;
-    for (path, expected) in [
+    let pages = [
         ("/topics?show=problems", &["lost Unreachable", "near Unknown"][..]),
         ("/topics/lost/partitions", &["2 (unreachable) 3 (unreachable)"]),
         ("/", &["Under-replicated – Offline partitions 1"]),
         ("/new-topic", &[]),
-    ] {
-        let page = browser.get(path).await;
+    ];
+    join_all(pages.map(async |(path, expected)| {
+        let page = browser.other().get(path).await;
         for text in expected.iter().chain(&["The cluster is not fully available no active controller"]) {
             page.shows(200, text);
         }
-    }
+    }))
+    .await;
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ottla_client::Record;
 use ottla_console::{ConsoleConfig, Identity, MECHANISMS, Mode};
 use ottla_testing::{ApiKey, ErrorCode, Fault, TestBroker};
+use ottla_timers::Timer;
 
 use crate::browser::{Browser, Page, World};
 
@@ -374,6 +375,7 @@ async fn scram_user_is_added_and_deleted() {
 /// A panic in a handler would stop the node that serves the console.
 #[tokio::test]
 async fn extreme_values_in_any_field_get_a_response() {
+    let _timer = Timer::MetadataSpacing.set_ms(10);
     const NAMES: [&str; 22] = [
         "id",
         "name",

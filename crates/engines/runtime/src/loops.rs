@@ -70,9 +70,10 @@ fn spawn_boxed(name: &str, work: Pin<Box<dyn Future<Output = ()> + Send>>) -> io
     if is_one_thread(&runtime) {
         runtime.spawn(work);
     } else {
-        let clock = clock::of_thread();
+        let (clock, inherit_timers) = (clock::of_thread(), ottla_timers::inherited());
         std::thread::Builder::new().name(name.to_owned()).spawn(move || {
             clock::set_for_thread(clock);
+            inherit_timers();
             let _inside = runtime.enter();
             block_on(work);
         })?;

@@ -30,7 +30,11 @@ impl Workers {
         let (current, clock) = (Handle::current(), clock::of_thread());
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(threads).thread_name(name).enable_io().enable_time();
-        builder.on_thread_start(move || clock::set_for_thread(clock.clone()));
+        let inherit_timers = ottla_timers::inherited();
+        builder.on_thread_start(move || {
+            clock::set_for_thread(clock.clone());
+            inherit_timers();
+        });
         let runtime = (!loops::is_one_thread(&current)).then(|| builder.build()).transpose()?;
         let handle = runtime.as_ref().map_or(current, |runtime| runtime.handle().clone());
         Ok(Self { handle, runtime, state: Mutex::new(State::Paused(Vec::new())) })

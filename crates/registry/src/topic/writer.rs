@@ -22,6 +22,7 @@ use ottla_protocol::Records;
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_record::{BatchBuilder, Compression};
 use ottla_schemas::store::{BARRIER_KEY, Catalog, Code, Outcome, Record, StoreError};
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::info;
 
@@ -93,7 +94,10 @@ impl SchemaTopic {
                 return Ok((current.outcome.response, false));
             }
             self.prepare_topic(admin, &view, &mut writer).await?;
-            let settled = view.barrier.and_then(|it| it.id_changed).map(|at| at + WRITE_TIMEOUT);
+            let settled = view
+                .barrier
+                .and_then(|it| it.id_changed)
+                .map(|at| at + Timer::RegistryTakeover.or(WRITE_TIMEOUT));
             let attempt = match writer.next.filter(|_| is_writer) {
                 None => {
                     sleep(pause.mul_f64(jitter())).await;

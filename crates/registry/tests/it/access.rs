@@ -162,7 +162,7 @@ async fn other_sites_in_a_local_browser_reach_nothing() {
 #[tokio::test]
 async fn known_user_still_reads_long_after_the_cluster_has_stopped() {
     let broker = TestBroker::builder().user("alice", "a").start().await;
-    let client = client_config(&broker).with("default.api.timeout.ms", 3000).unwrap();
+    let client = client_config(&broker).with("default.api.timeout.ms", 1200).unwrap();
     let api = start_with(AccessConfig { identity: Identity::Login(MECHANISMS.into()), ..local(client) });
     let alice = as_user(&api, "alice:a");
     alice.register("s", schema("x")).await;

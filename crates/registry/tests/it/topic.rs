@@ -9,6 +9,7 @@ use ottla_model::{ErrorCode, TopicPartition};
 use ottla_poll::until_async;
 use ottla_protocol::ApiKey;
 use ottla_testing::{Fault, TestCluster};
+use ottla_timers::Timer;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -67,6 +68,7 @@ async fn topic_that_could_lose_or_reorder_schemas_is_not_served() {
 
 #[tokio::test]
 async fn topic_of_another_application_is_not_written() {
+    let _timer = Timer::RegistryTakeover.set_ms(0);
     let broker = TestBroker::start().await;
     create(&broker, 1, "compact").await;
     let (producer, api) = (Producer::new(&client_config(&broker)).unwrap(), start(&broker));
@@ -154,6 +156,7 @@ async fn change_whose_response_is_lost_is_applied_once_and_reported_as_done() {
 
 #[tokio::test]
 async fn writer_waits_out_the_write_timeout_after_a_barrier_of_another_producer_id() {
+    let _timer = Timer::RegistryTakeover.set_ms(2000);
     let broker = TestBroker::start().await;
     create(&broker, 1, "compact").await;
     let (producer, began) = (Producer::new(&client_config(&broker)).unwrap(), Instant::now());
@@ -172,7 +175,7 @@ async fn writer_waits_out_the_write_timeout_after_a_barrier_of_another_producer_
         producer.send(Record::to("_schemas").key(key).value(&value)).await.unwrap().await.unwrap();
     };
     assert_eq!(tokio::join!(api.register("new", schema("new")), late).0, 2);
-    assert!(began.elapsed() >= Duration::from_secs(5));
+    assert!(began.elapsed() >= Duration::from_secs(2));
 }
 
 #[tokio::test]

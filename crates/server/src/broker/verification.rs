@@ -23,6 +23,7 @@ use ottla_protocol::api::add_partitions_to_txn::{
 };
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::threads;
+use ottla_timers::Timer;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
@@ -46,6 +47,7 @@ pub struct Verifier {
     client: PeerClient,
     pending: Mutex<Pending>,
     /// Shards also run on threads outside the tokio runtime.
+    query_timeout: Duration,
     tokio: Handle,
 }
 
@@ -66,8 +68,16 @@ impl Verifier {
     /// Must be called inside a runtime.
     pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, local: Arc<Transactions>) -> Arc<Self> {
         let client_id = format!("AddPartitionsManager-client-{}", broker.node_id);
-        let client = PeerClient::new(&broker, network, client_id, QUERY_TIMEOUT);
-        Arc::new(Self { broker, local, client, pending: Mutex::default(), tokio: Handle::current() })
+        let query_timeout = Timer::TransactionVerification.or(QUERY_TIMEOUT);
+        let client = PeerClient::new(&broker, network, client_id, query_timeout);
+        Arc::new(Self {
+            broker,
+            local,
+            client,
+            query_timeout,
+            pending: Mutex::default(),
+            tokio: Handle::current(),
+        })
     }
 
     /// Completes the verifications of a transactional id until none is left.
@@ -117,7 +127,7 @@ impl Verifier {
         let duration = |ms: i32| Duration::from_millis(ms.max(0) as u64);
         let retry_until = Instant::now() + duration(config.add_partitions_retry_backoff_max_ms);
         loop {
-            let result = timeout(QUERY_TIMEOUT, self.query(transaction.clone())).await;
+            let result = timeout(self.query_timeout, self.query(transaction.clone())).await;
             let result = result.map_err(|_| ErrorCode::NetworkException)??;
             let is_concurrent =
                 errors_of(&result).any(|(_, error)| error == ErrorCode::ConcurrentTransactions);

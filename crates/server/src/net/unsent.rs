@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ottla_timers::Timer;
 use ottla_transport::{Budget, Charge, Connection};
 use thiserror::Error;
 use tokio::time::{Instant, Sleep, sleep};
@@ -87,7 +88,7 @@ impl Unsent {
                 let error = NotReading { unsent, limit: budget.capacity_bytes() };
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, error)));
             }
-            check.as_mut().reset(Instant::now() + PROGRESS_INTERVAL);
+            check.as_mut().reset(Instant::now() + Timer::ResponseProgress.or(PROGRESS_INTERVAL));
         }
         Poll::Pending
     }

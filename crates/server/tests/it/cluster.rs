@@ -23,6 +23,7 @@ use ottla_server::environment::Environment;
 use ottla_server::node::RunningNode;
 use ottla_server::quorum::snapshot;
 use ottla_server::storage::{self, FormatOptions, Quorum};
+use ottla_timers::Timer;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
@@ -47,7 +48,8 @@ pub struct Cluster {
     ports: Vec<(u16, u16)>,
     _held: Vec<TcpSocket>,
     quorum: Voters,
-    extra: String,
+    /// The configs that nodes get at their next start, beside those of every cluster.
+    pub extra: String,
     environment: Environment,
     nodes: Vec<Option<RunningNode>>,
 }
@@ -485,23 +487,15 @@ async fn controller_rejects_foreign_and_malformed_requests() {
 /// When all nodes stop at once, no successor is available, and shutdown must not wait for one.
 #[tokio::test(flavor = "multi_thread")]
 async fn shutdown_is_fast_when_all_nodes_stop_at_once() {
-    // Use the best of several attempts, because the disk may be temporarily slow.
-    let mut best = Duration::MAX;
-    for _ in 0..3 {
-        let mut cluster = Cluster::start(3, Voters::Static, "").await;
-        cluster.create_topic(1, "orders").await;
-        let began = std::time::Instant::now();
-        let [first, second, third] = [0, 1, 2].map(|node| cluster.nodes[node].take().unwrap().stop());
-        within(async { tokio::join!(first, second, third) }).await;
-        best = best.min(began.elapsed());
-        for node in 1..=3 {
-            let clean = cluster.dir.path().join(node.to_string()).join(".kafka_cleanshutdown");
-            assert!(clean.exists());
-        }
-        // Waiting for partition leadership to move, or for a quorum successor, would take five seconds each.
-        if best < Duration::from_secs(5) {
-            return;
-        }
+    let _timer = Timer::Handover.set_ms(3_600_000);
+    let mut cluster = Cluster::start(3, Voters::Static, "").await;
+    cluster.create_topic(1, "orders").await;
+
+    let [first, second, third] = [0, 1, 2].map(|node| cluster.nodes[node].take().unwrap().stop());
+    within(async { tokio::join!(first, second, third) }).await;
+
+    for node in 1..=3 {
+        let clean = cluster.dir.path().join(node.to_string()).join(".kafka_cleanshutdown");
+        assert!(clean.exists());
     }
-    panic!("the fastest shutdown took {best:?}");
 }

@@ -50,6 +50,7 @@ mod telemetry;
 mod tiered_topics;
 mod tiering;
 mod tiering_state;
+mod timers;
 mod transaction_coordinator;
 mod transaction_requests;
 mod unusual_requests;

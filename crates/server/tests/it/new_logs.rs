@@ -6,12 +6,14 @@ use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::api::fetch::FetchRequest;
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::api::produce::ProduceRequest;
+use ottla_timers::Timer;
 use tokio::io::AsyncWriteExt;
 
 use crate::cluster::within;
 use crate::node::{Client, TestNode, frame_of};
 use crate::quorum::create;
 use crate::replication::{create_topic, error_of, fetch, produce};
+use crate::timers::with_timer;
 
 /// Creates the topic `new`, whose log is not created until the returned sender is dropped.
 async fn create_without_log(node: &TestNode) -> (Uuid, mpsc::SyncSender<()>) {
@@ -68,12 +70,14 @@ async fn requests_wait_for_a_new_log_without_delaying_other_connections() {
     node.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn request_fails_if_the_log_is_not_created_in_time() {
-    let node = TestNode::start("").await;
-    let (new, hold) = create_without_log(&node).await;
-    let response = within(node.client().await.send(&produce(new, b"v", -1, 30_000), 13)).await;
-    assert_eq!(error_of(&response).0, Some(ErrorCode::NotLeaderOrFollower));
-    drop(hold);
-    node.running.stop().await;
+#[test]
+fn request_fails_if_the_log_is_not_created_in_time() {
+    with_timer(Timer::LogCreation, 100, async {
+        let node = TestNode::start("").await;
+        let (new, hold) = create_without_log(&node).await;
+        let response = within(node.client().await.send(&produce(new, b"v", -1, 30_000), 13)).await;
+        assert_eq!(error_of(&response).0, Some(ErrorCode::NotLeaderOrFollower));
+        drop(hold);
+        node.running.stop().await;
+    });
 }

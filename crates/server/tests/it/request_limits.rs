@@ -18,10 +18,12 @@ use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicPr
 use ottla_protocol::api::update_features::UpdateFeaturesRequest;
 use ottla_protocol::{Listener, Records, Request, Str, decode_response};
 use ottla_record::{BatchBuilder, Codec, Compression};
+use ottla_timers::Timer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use crate::node::{Client, TestNode, frame_of};
+use crate::timers::with_timer;
 
 const INVALID_REQUEST: i16 = ErrorCode::InvalidRequest.code();
 const TOPIC: i8 = 2;
@@ -260,29 +262,31 @@ async fn little_memory_lowers_the_limit_on_entries() {
     node.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn client_that_does_not_read_is_disconnected_when_responses_exceed_their_budget() {
-    let node = TestNode::start(LITTLE_MEMORY).await;
-    let mut stalled = node.client().await;
-    let request = describe(vec![resource(BROKER, "1", None); 1_000]);
-    stalled.stream().write_all(&frame_of(&request, 4)).await.unwrap();
-    let response_bytes = stalled.stream().read_i32().await.unwrap() as usize;
-    let responses = &node.running.node.capacity(Listener::Broker).responses;
-    assert!(responses.used_bytes() >= response_bytes as u64 && responses.is_exhausted());
+#[test]
+fn client_that_does_not_read_is_disconnected_when_responses_exceed_their_budget() {
+    with_timer(Timer::ResponseProgress, 1500, async {
+        let node = TestNode::start(LITTLE_MEMORY).await;
+        let mut stalled = node.client().await;
+        let request = describe(vec![resource(BROKER, "1", None); 1_000]);
+        stalled.stream().write_all(&frame_of(&request, 4)).await.unwrap();
+        let response_bytes = stalled.stream().read_i32().await.unwrap() as usize;
+        let responses = &node.running.node.capacity(Listener::Broker).responses;
+        assert!(responses.used_bytes() >= response_bytes as u64 && responses.is_exhausted());
 
-    let mut client = node.client().await;
-    assert_eq!(client.send(&ApiVersionsRequest::default(), 0).await.error_code, 0);
-    assert_eq!(client.send(&MetadataRequest::default(), 12).await.brokers.len(), 1);
-    let large =
-        timeout(TIMEOUT, client.send(&fetch(0..3_000, (0, -1)), 11)).await.expect("a response arrives");
-    assert!(
-        large.error_code == 0 && !responses.is_exhausted(),
-        "a large request waits for the disconnection"
-    );
-    let mut received = Vec::new();
-    let _ = stalled.stream().read_to_end(&mut received).await;
-    assert!(received.len() < response_bytes);
-    node.running.stop().await;
+        let mut client = node.client().await;
+        assert_eq!(client.send(&ApiVersionsRequest::default(), 0).await.error_code, 0);
+        assert_eq!(client.send(&MetadataRequest::default(), 12).await.brokers.len(), 1);
+        let large =
+            timeout(TIMEOUT, client.send(&fetch(0..3_000, (0, -1)), 11)).await.expect("a response arrives");
+        assert!(
+            large.error_code == 0 && !responses.is_exhausted(),
+            "a large request waits for the disconnection"
+        );
+        let mut received = Vec::new();
+        let _ = stalled.stream().read_to_end(&mut received).await;
+        assert!(received.len() < response_bytes);
+        node.running.stop().await;
+    });
 }
 
 /// The clock is paused, so the ten seconds for which the long poll may keep its memory pass at once.

@@ -24,6 +24,7 @@ use ottla_record::{BatchBuilder, Batches};
 use ottla_server::environment::Environment;
 use ottla_store::{Fault, MemoryStore, Outcome};
 use ottla_tier::METADATA_TOPIC;
+use ottla_timers::Timer;
 use tempfile::TempDir;
 
 use crate::cluster::{Cluster, Voters, within};
@@ -33,6 +34,7 @@ use crate::log_dir_moves::move_to;
 use crate::node::{Client, TestNode};
 use crate::quorum::create;
 use crate::tiering_state::send;
+use crate::timers::with_timer;
 use crate::transaction_requests::error;
 
 pub const CONFIGS: &str = "remote.log.storage.system.enable=true\nremote.storage.url=file:///replaced\n\
@@ -218,27 +220,29 @@ async fn fetch_serves_all_remote_partitions_and_never_delays_a_local_one() {
     node.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn outage_stops_neither_writes_nor_local_reads_and_adds_no_records() {
-    let (node, mut client, store) = start(1, "remote.fetch.max.wait.ms=20\n").await;
-    let broker = node.running.node.broker().clone();
-    let (tiering, metadata) =
-        (broker.tiering.clone().unwrap(), broker.partitions.by_name(METADATA_TOPIC, 0).unwrap());
-    fail(&store, Outcome::Fail);
-    write(&mut client, 0, 41..53).await;
-    until_async(async || tiering.storage().store().counters("read").errors > 10).await;
-    assert_eq!(offsets_in(&fetch(&mut client, &[44]).await[0]), [44, 45]);
-    assert_eq!(offsets_in(&fetch(&mut client, &[0]).await[0]), [0; 0]);
-    assert_eq!(
-        (list(&mut client, 55).await, list(&mut client, EARLIEST_LOCAL).await),
-        (Err(ErrorCode::RequestTimedOut), Ok(40))
-    );
-    assert_eq!((metadata.view().log_end_offset().0, tiering.statuses()[0].lag_segments), (2 * 10, 3));
-    fail(&store, Outcome::Succeed);
-    await_local_start(&mut client, 52).await;
-    check_log(&mut client, 0..53).await;
-    assert_eq!((metadata.view().log_end_offset().0, segments(&store).len()), (2 * 13, 13));
-    node.running.stop().await;
+#[test]
+fn outage_stops_neither_writes_nor_local_reads_and_adds_no_records() {
+    with_timer(Timer::LogTick, 100, async {
+        let (node, mut client, store) = start(1, "remote.fetch.max.wait.ms=20\n").await;
+        let broker = node.running.node.broker().clone();
+        let (tiering, metadata) =
+            (broker.tiering.clone().unwrap(), broker.partitions.by_name(METADATA_TOPIC, 0).unwrap());
+        fail(&store, Outcome::Fail);
+        write(&mut client, 0, 41..53).await;
+        until_async(async || tiering.storage().store().counters("read").errors > 10).await;
+        assert_eq!(offsets_in(&fetch(&mut client, &[44]).await[0]), [44, 45]);
+        assert_eq!(offsets_in(&fetch(&mut client, &[0]).await[0]), [0; 0]);
+        assert_eq!(
+            (list(&mut client, 55).await, list(&mut client, EARLIEST_LOCAL).await),
+            (Err(ErrorCode::RequestTimedOut), Ok(40))
+        );
+        assert_eq!((metadata.view().log_end_offset().0, tiering.statuses()[0].lag_segments), (2 * 10, 3));
+        fail(&store, Outcome::Succeed);
+        await_local_start(&mut client, 52).await;
+        check_log(&mut client, 0..53).await;
+        assert_eq!((metadata.view().log_end_offset().0, segments(&store).len()), (2 * 13, 13));
+        node.running.stop().await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

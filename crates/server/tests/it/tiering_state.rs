@@ -12,6 +12,7 @@ use ottla_protocol::api::describe_tiering::{
 };
 use ottla_protocol::{PrivateKey, PrivateRequest, Segment, decode_private_response, encode_private_request};
 use ottla_store::{Fault, MemoryStore, Outcome};
+use ottla_timers::Timer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::acls_in_force::{add, allow};
@@ -22,6 +23,7 @@ use crate::node::{Client, TestNode};
 use crate::quorum::create;
 use crate::replication::batch;
 use crate::tiering::{CONFIGS, configure, environment};
+use crate::timers::with_timer;
 
 const LAG: &str = r#"ottla_tier_copy_lag_segments{topic="t",partition="0"}"#;
 
@@ -173,35 +175,41 @@ async fn response_and_metrics_show_the_sizes_and_the_lag_of_an_outage() {
     node.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn topics_and_the_store_and_causes_each_need_their_describe_permission() {
-    let (node, mut client, store) = tiered_node().await;
-    fail(&store, "delete");
-    configure(&mut client, &[("retention.bytes", "1")]).await;
-    let node = node.restart_with_in(environment(&store), AUTHORIZER).await;
-    let mut client = node.client().await;
-    let problem = |it: &DescribeTieringResponse| Some(replica(it)?.problem.as_ref()?.to_string());
+#[test]
+fn topics_and_the_store_and_causes_each_need_their_describe_permission() {
+    with_timer(Timer::TierFailure, 500, async {
+        let (node, mut client, store) = tiered_node().await;
+        fail(&store, "delete");
+        configure(&mut client, &[("retention.bytes", "1")]).await;
+        let node = node.restart_with_in(environment(&store), AUTHORIZER).await;
+        let mut client = node.client().await;
+        let problem = |it: &DescribeTieringResponse| Some(replica(it)?.problem.as_ref()?.to_string());
 
-    let tiering = node.running.node.broker().tiering.clone().unwrap();
-    within(async {
-        while tiering.statuses().iter().all(|status| status.problem.is_none()) {
-            pause().await;
+        let tiering = node.running.node.broker().tiering.clone().unwrap();
+        within(async {
+            while tiering
+                .statuses()
+                .iter()
+                .all(|status| status.problem.as_ref().is_none_or(|it| !it.starts_with("cannot delete")))
+            {
+                pause().await;
+            }
+        })
+        .await;
+        let nothing = DescribeTieringResponse { store: None, ..Default::default() };
+        for request in [all(), DescribeTieringRequest { topics: Some(vec!["t".into()]), ..all() }] {
+            assert_eq!(send(&mut client, &request).await, nothing);
         }
-    })
-    .await;
-    let nothing = DescribeTieringResponse { store: None, ..Default::default() };
-    for request in [all(), DescribeTieringRequest { topics: Some(vec!["t".into()]), ..all() }] {
-        assert_eq!(send(&mut client, &request).await, nothing);
-    }
 
-    add(&node.running.node, [allow(Operation::Describe, ResourceType::Topic, "t")]).await;
-    let response = until(&mut client, |it| !it.topics.is_empty()).await;
-    assert!(response.store.is_none() && problem(&response).unwrap().contains("DESCRIBE"), "{response:?}");
+        add(&node.running.node, [allow(Operation::Describe, ResourceType::Topic, "t")]).await;
+        let response = until(&mut client, |it| !it.topics.is_empty()).await;
+        assert!(response.store.is_none() && problem(&response).unwrap().contains("DESCRIBE"), "{response:?}");
 
-    add(&node.running.node, [allow(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)]).await;
-    until(&mut client, |it| it.store.is_some()).await;
-    let response = send(&mut client, &DescribeTieringRequest { problems_only: true, ..all() }).await;
-    assert!(problem(&response).unwrap().starts_with("cannot delete t-"), "{response:?}");
-    assert_eq!(value(&scrape(&node.running).await, "ottla_tier_failing_replicas"), 1.0);
-    node.running.stop().await;
+        add(&node.running.node, [allow(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)]).await;
+        until(&mut client, |it| it.store.is_some()).await;
+        let response = send(&mut client, &DescribeTieringRequest { problems_only: true, ..all() }).await;
+        assert!(problem(&response).unwrap().starts_with("cannot delete t-"), "{response:?}");
+        assert_eq!(value(&scrape(&node.running).await, "ottla_tier_failing_replicas"), 1.0);
+        node.running.stop().await;
+    });
 }

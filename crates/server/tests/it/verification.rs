@@ -7,6 +7,7 @@ use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::api::produce::ProduceRequest;
 use ottla_protocol::api::write_txn_markers::WritableTxnMarker;
 use ottla_record::control::TransactionResult::{Abort, Commit};
+use ottla_timers::Timer;
 use tokio::io::AsyncWriteExt;
 
 use crate::cluster::within;
@@ -15,6 +16,7 @@ use crate::fake_coordinator::FakeCoordinator;
 use crate::node::{Client, TestNode, frame_of};
 use crate::quorum::create;
 use crate::replication::{self, batch};
+use crate::timers::with_timer;
 use crate::transaction_requests::*;
 
 const OFFSETS: &str = "__consumer_offsets";
@@ -189,16 +191,18 @@ async fn coordinator_errors_are_mapped_for_the_version_of_the_request() {
     assert_eq!(latest_offset(&mut client, READ_UNCOMMITTED).await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn batch_can_be_retried_after_the_coordinator_did_not_respond() {
-    let (node, mut coordinator, _) = start("").await;
-    let (mut client, producer) = (node.client().await, Producer::new(1, 0));
-    producer.send(&mut client, PRODUCE_V2, 0, "v").await;
-    let _unanswered = coordinator.next().await;
-    assert_eq!(produced(&mut client, PRODUCE_V2).await, Err(ErrorCode::NotEnoughReplicas));
-    producer.send(&mut client, PRODUCE_V2, 0, "v").await;
-    coordinator.next().await.respond(ErrorCode::None);
-    assert_eq!(produced(&mut client, PRODUCE_V2).await, Ok(0));
+#[test]
+fn batch_can_be_retried_after_the_coordinator_did_not_respond() {
+    with_timer(Timer::TransactionVerification, 1500, async {
+        let (node, mut coordinator, _) = start("").await;
+        let (mut client, producer) = (node.client().await, Producer::new(1, 0));
+        producer.send(&mut client, PRODUCE_V2, 0, "v").await;
+        let _unanswered = coordinator.next().await;
+        assert_eq!(produced(&mut client, PRODUCE_V2).await, Err(ErrorCode::NotEnoughReplicas));
+        producer.send(&mut client, PRODUCE_V2, 0, "v").await;
+        coordinator.next().await.respond(ErrorCode::None);
+        assert_eq!(produced(&mut client, PRODUCE_V2).await, Ok(0));
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

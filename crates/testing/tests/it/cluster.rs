@@ -1,9 +1,11 @@
 use std::time::{Duration, Instant};
 
 use ottla_model::Millis;
-use ottla_poll::until;
+use ottla_poll::{TIMEOUT, until};
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataResponsePartition};
 use ottla_testing::{ApiKey, Armed, ErrorCode, Fault, TestBrokerBuilder, TestCluster};
+use ottla_timers::Timer;
+use tokio::time::timeout;
 
 use crate::wire::Wire;
 
@@ -47,27 +49,22 @@ async fn every_broker_lists_the_others_when_the_start_returns() {
     }
 }
 
-/// Not with their next heartbeats, which come every minute.
+/// Not with their next heartbeats, which come every hour.
 #[tokio::test]
 async fn broker_stops_as_soon_as_the_others_know_the_new_leaders() {
+    let _timer = Timer::Handover.set_ms(3_600_000);
     let rare = |_, broker: TestBrokerBuilder| {
-        broker.property("broker.heartbeat.interval.ms", 60_000).property("broker.session.timeout.ms", 600_000)
+        broker
+            .property("broker.heartbeat.interval.ms", 3_600_000)
+            .property("broker.session.timeout.ms", 36_000_000)
     };
-    let mut best = Duration::MAX;
-    for _ in 0..3 {
-        let mut cluster = TestCluster::of(3, rare).await;
-        let mut wire = Wire::to(cluster.broker(1));
-        wire.create_topic("t", 3);
-        let leader = led(&mut wire, "t").leader_id;
-        let began = Instant::now();
-        cluster.broker(leader).stop().await;
-        best = best.min(began.elapsed());
-        assert_ne!(led(&mut Wire::to(cluster.broker(leader % 3 + 1)), "t").leader_id, leader);
-        if best < Duration::from_secs(1) {
-            return;
-        }
-    }
-    panic!("{best:?}");
+
+    let mut cluster = TestCluster::of(3, rare).await;
+    let mut wire = Wire::to(cluster.broker(1));
+    wire.create_topic("t", 3);
+    let leader = led(&mut wire, "t").leader_id;
+    timeout(TIMEOUT, cluster.broker(leader).stop()).await.unwrap();
+    assert_ne!(led(&mut Wire::to(cluster.broker(leader % 3 + 1)), "t").leader_id, leader);
 }
 
 /// No broker is fenced: the partition keeps its leader and epoch, and all replicas stay in sync.

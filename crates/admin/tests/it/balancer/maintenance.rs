@@ -23,6 +23,7 @@ fn topics(findings: &[Finding]) -> Vec<String> {
 
 #[tokio::test]
 async fn killed_node_counts_as_gone_while_the_metadata_still_lists_it() {
+    let _timer = Timer::QuorumFetch.set_ms(2000);
     let mut world = World::of(3, |_, broker| broker.property("broker.session.timeout.ms", 600_000)).await;
     world.topic("safe", &[&[1, 2, 3]], 1, &MINIMUM).await;
     world.topic("tight", &[&[1, 2], &[2, 3], &[3, 1]], 0, &MINIMUM).await;

@@ -68,6 +68,7 @@ async fn wait_makes_the_moves_itself_if_the_broker_does_not() {
 
 #[tokio::test]
 async fn wait_ends_if_the_only_replica_of_a_partition_stops_after_the_check() {
+    let _timer = Timer::RetirementStranded.set_ms(500);
     let mut world = World::start(3).await;
     world.topic("single", &[&[3]], 1, &[]).await;
     world.topic("safe", &[&[3, 1]], 1, &[]).await;
@@ -85,6 +86,7 @@ async fn wait_ends_if_the_only_replica_of_a_partition_stops_after_the_check() {
 
 #[tokio::test]
 async fn wait_ends_if_a_move_that_has_lost_its_leader_holds_back_the_others() {
+    let _timer = Timer::RetirementStranded.set_ms(500);
     let mut world = World::start(3).await;
     // The smaller partition moves first.
     world.topic("single", &[&[3]], 100, &[]).await;

@@ -76,6 +76,7 @@ impl ApiServer {
         command
             .args(words.split_whitespace())
             .env_clear()
+            .envs(crate::timers())
             .env("OTTLA_SERVICE_ACCOUNT_DIR", self.account.path());
         command
             .env("KUBERNETES_SERVICE_HOST", "127.0.0.1")

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use ottla_client::blocking::block_on;
+use ottla_timers::Timer;
 use serde_json::{Value, json};
 
 use super::api_server::ApiServer;
@@ -92,14 +93,18 @@ impl Release {
         self.api.changes()
     }
 
-    /// Runs the roll until it waits for `obstacle`, and returns what it has changed.
     fn roll_until(&self, obstacle: &str) -> Vec<String> {
-        let mut roll = crate::node::Node::spawn(&mut self.command("roll demo --timeout 2m"));
-        roll.wait_for(obstacle);
+        self.run_until("roll demo", obstacle)
+    }
+
+    /// Runs a command until it waits for `obstacle`, and returns what it has changed.
+    fn run_until(&self, words: &str, obstacle: &str) -> Vec<String> {
+        let mut job = crate::node::Node::spawn(&mut self.command(&format!("{words} --timeout 2m")));
+        job.wait_for(obstacle);
         assert!(
-            !roll.stop(rustix::process::Signal::TERM).success() && roll.log.contains("interrupted"),
+            !job.stop(rustix::process::Signal::TERM).success() && job.log.contains("interrupted"),
             "{}",
-            roll.log
+            job.log
         );
         self.api.changes()
     }
@@ -131,6 +136,7 @@ fn roll_ends_at_a_pod_that_never_starts_also_when_it_is_repeated() {
 
 #[test]
 fn roll_stops_no_running_node_without_evidence() {
+    let _timer = Timer::QuorumFetch.set_ms(1000);
     let (mut cluster, at) = cluster(3);
     let release = Release::new(&at);
     for request in ["GET statefulsets/demo-broker", "GET pods", "POST"] {
@@ -150,6 +156,7 @@ fn roll_stops_no_running_node_without_evidence() {
 
 #[test]
 fn roll_replaces_all_pods_of_a_cluster_that_has_never_formed() {
+    let _timer = Timer::JobContact.set_ms(100);
     let [address] = ottla_ports::free_ports().unwrap();
     let release = Release::new(&address.to_string());
     let starting =
@@ -223,7 +230,8 @@ fn broker_is_unregistered_only_after_its_replicas_and_its_pod_are_gone() {
     prints(&at, "cluster health --wait");
     // Brokers inside a test do not run the balancer.
     let mark = ["PATCH persistentvolumeclaims/data-demo-broker-4"];
-    assert_eq!(release.run(&format!("{shrink} 20Gi --timeout 8s"), &[], 1, "timed out after 8 s"), mark);
+    assert_eq!(release.run_until(&format!("{shrink} 20Gi"), "waiting: 1 replica"), mark);
+    assert_eq!(release.run(&format!("{shrink} 20Gi --timeout 300ms"), &[], 1, "timed out after"), NO_CHANGE);
     release.api.state().objects.remove("pods/demo-broker-5");
     release.api.state().objects.get_mut("statefulsets/demo-broker").unwrap()["spec"]["replicas"] = 1.into();
     release.run("roll demo", &[], 0, "cancelled the retirement of broker 4");

@@ -1,6 +1,7 @@
 //! A failover to a cluster that is not healthy, and with records that are not due.
 
 use ottla_poll::{until, until_eq};
+use ottla_timers::Timer;
 use serde_json::{Value, json};
 
 use super::Site;
@@ -12,6 +13,7 @@ use crate::{stderr, stdout};
 
 #[test]
 fn failover_frees_the_partitions_that_have_a_leader_and_names_the_others() {
+    let _timer = Timer::MirrorObstacle.set_ms(2000);
     let (source, mut cluster) = (broker(), Cluster::with_separate_controllers(1, &["data"]));
     let (from, to) = (&source.bootstrap_servers(), &cluster.bootstrap());
     prints(from, "topics create u -p 2");

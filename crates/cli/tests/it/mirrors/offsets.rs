@@ -8,6 +8,7 @@ use ottla_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use ottla_poll::{until, until_eq};
 use ottla_protocol::ApiKey;
 use ottla_testing::{Fault, TestBroker, TestCluster};
+use ottla_timers::Timer;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -65,7 +66,9 @@ fn planned_stop_refuses_while_the_source_cannot_list_its_groups_unless_that_is_a
     mirrored(&source.bootstrap_servers(), &site, (100, 10));
     commit(&source.bootstrap_servers(), "g", 90);
     source.inject(Fault::on(ApiKey::ListGroups).error(ErrorCode::UnknownServerError));
+    let timer = Timer::MirrorObstacle.set_ms(0);
     remarks(&site.at, "mirrors stop m --yes", 1, "--accept-differences");
+    drop(timer);
     remarks(
         &site.at,
         "mirrors stop m --yes --accept-differences",
@@ -187,6 +190,7 @@ fn failback_waits_for_members_past_the_cut_and_then_skips_nothing() {
 
 #[test]
 fn failover_raises_offsets_to_the_log_start_also_once_the_members_have_left() {
+    let _timer = Timer::MirrorOffsets.set_ms(500);
     let (mut source, site) = (Site::start(), Site::start());
     let (from, to) = (&source.at.clone(), &site.at);
     mirrored(from, &site, (200, 100));

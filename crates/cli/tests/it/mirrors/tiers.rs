@@ -3,6 +3,7 @@
 use std::fs;
 
 use ottla_poll::until_eq;
+use ottla_timers::Timer;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -12,7 +13,11 @@ use crate::node::Home;
 
 impl Site {
     fn tiered(home: Home) -> Self {
-        Self::launch(home, &["--data", "data", "--tiered"], &[ON_DEMAND])
+        Self::launch(
+            home,
+            &["--data", "data", "--tiered"],
+            &[ON_DEMAND, "remote.log.manager.task.interval.ms=100", "log.retention.check.interval.ms=100"],
+        )
     }
 
     /// Stops the node cleanly, runs a command in its directory, and starts it again.
@@ -54,6 +59,7 @@ fn stopped_topic_on_an_older_disk_continues_after_its_tier() {
 
 #[test]
 fn tier_is_replaced_only_if_the_source_can_read_its_oldest_record() {
+    let _timer = Timer::MirrorTierRead.set_ms(500);
     let (source, site) = (Site::tiered(Home::new()), Site::tiered(Home::new()));
     fill(&source.at, "t", 1);
     site.copy_from(&source.at);
@@ -67,7 +73,9 @@ fn tier_is_replaced_only_if_the_source_can_read_its_oldest_record() {
 
     let [store, away] = ["data-tier", "away"].map(|name| source.home.path().join(name));
     fs::rename(&store, &away).unwrap();
+    let timer = Timer::MirrorObstacle.set_ms(0);
     remarks(&site.at, "mirrors start m t --truncate --yes", 1, "cannot compare t-0");
+    drop(timer);
     fs::rename(away, store).unwrap();
     remarks(&site.at, "mirrors start m t --truncate --yes", 0, "all records of t-0 are deleted");
     site.await_rows("destination_offset lag", json!([[2, 0]]));

@@ -18,9 +18,17 @@ const ALL: &str = "0:a 1:b 2:c 3:d";
 impl Cluster {
     /// Starts a cluster whose topic `orders` has the offsets 0 to 2 only in the tier, and 3 on the disks.
     fn with_tier(store: &Path, ids: &[i32]) -> Self {
-        let mut cluster =
-            Self::with_store(store, "voters", &ids.iter().map(|id| (*id, COMBINED)).collect::<Vec<_>>());
+        // Combined nodes that all stop lose their quorum first, and then wait for their sessions at the next start.
+        let nodes = match ids {
+            [id] => vec![(*id, COMBINED)],
+            _ => ids.iter().map(|id| (*id, "broker")).chain([(9, "controller")]).collect(),
+        };
+        let mut cluster = Self::with_store(store, "voters", &nodes);
         cluster.configure_brokers("log.retention.check.interval.ms=100\nlog.segment.delete.delay.ms=0");
+        if let [id] = ids {
+            // A broker waits for this before it concludes that the store is ahead of its metadata.
+            cluster.configure(*id, "controller.quorum.fetch.timeout.ms=100");
+        }
         cluster.format();
         cluster.start();
         let retention = "--config retention.ms=-1 --config local.retention.bytes=1";
@@ -35,7 +43,7 @@ impl Cluster {
     }
 
     /// Waits until broker 1 has a heartbeat other than that of a stop.
-    fn await_beat(&self, store: &Path) {
+    pub(super) fn await_beat(&self, store: &Path) {
         let id = json(&self.bootstrap(), "cluster id")["cluster_id"].take();
         let key = BackupKeys::new("", id.as_str().unwrap()).heartbeat(NodeId(1));
         let read = || Object::decode::<Heartbeat>(fs::read(store.join(&key)).ok()?.into()).ok();
@@ -65,7 +73,7 @@ impl Cluster {
     }
 
     fn lose_metadata(&self) {
-        for id in self.ids() {
+        for id in self.brokers().map(|it| it.id) {
             (0..3).for_each(|index| {
                 fs::remove_dir_all(self.directory(id, &format!("{METADATA}-{index}"))).unwrap()
             });
@@ -329,6 +337,7 @@ fn restored_cluster_takes_no_store_from_a_running_cluster_and_can_lose_it_again(
 
 #[test]
 fn lost_disk_waits_for_a_missing_store_and_then_continues_after_the_tier() {
+    let _timer = Timer::TierFailure.set_ms(300);
     let disk = tempfile::tempdir().unwrap();
     let [store, away] = ["store", "away"].map(|name| disk.path().join(name));
     let mut cluster = Cluster::with_tier(&store, &[1]);
@@ -389,6 +398,7 @@ fn older_log_that_has_reused_tiered_offsets_copies_nothing() {
 
 #[test]
 fn local_segment_stays_if_the_store_has_lost_an_object_of_its_copy() {
+    let _timer = Timer::TierFailure.set_ms(300);
     let store = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::with_tier(store.path(), &[1]);
     cluster.run("topics set orders local.retention.bytes=-2 --yes");
@@ -405,6 +415,7 @@ fn local_segment_stays_if_the_store_has_lost_an_object_of_its_copy() {
 
 #[test]
 fn broker_that_keeps_the_old_url_after_a_move_is_reported() {
+    let _timer = Timer::TierFailure.set_ms(300);
     let (store, moved) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut cluster = Cluster::with_tier(store.path(), &[1, 2]);
     cluster.stop_all();

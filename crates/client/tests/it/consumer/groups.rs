@@ -2,6 +2,7 @@
 
 use ottla_client::CoordinatorKey;
 use ottla_poll::until;
+use ottla_timers::Timer;
 
 use super::*;
 
@@ -707,6 +708,7 @@ fn abandoned_stream_leaves_the_group() {
 /// The broker responds to LeaveGroup only after other clients' earlier requests on the connection.
 #[test]
 fn closing_a_consumer_breaks_no_connection_that_others_use() {
+    let _timer = Timer::ConsumerClose.set_ms(300);
     let node = start(GROUPS);
     Topic::create(&node, "t", 1).fill(0, 0, 1, Codec::None);
     let config = config(&node, &[("group.id", "g"), ("enable.auto.commit", "false")]);
@@ -714,12 +716,13 @@ fn closing_a_consumer_breaks_no_connection_that_others_use() {
     let mut consumer = Consumer::with_client(client.clone(), &config).unwrap();
     consumer.subscribe(["t"]).unwrap();
     assert_eq!(read(&mut consumer, 1).len(), 1);
-    let slow = node.inject(Fault::on(ApiKey::DescribeCluster).times(1).delay(11 * POLL));
+    let slow = node.inject(Fault::on(ApiKey::DescribeCluster).times(1).delay(20 * POLL));
     thread::scope(|scope| {
         let request = || block_on(client.call(Target::Node(NodeId(1)), DescribeClusterRequest::default()));
         let requested = scope.spawn(request);
         until(|| slow.hits() > 0);
         block_on(consumer.close()).unwrap();
+        block_on(node.advance(20 * POLL));
         assert_eq!(requested.join().unwrap().map(|response| response.error_code), Ok(0));
     });
 }

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 /// Crates, and the only crates that they may depend on directly.
 const ONLY: &[(&str, &str)] = &[
-    ("model protocol-derive assignor zk-protocol transport scenario budget", ""),
-    ("record raft replication delivery runtime", "model"),
+    ("model protocol-derive assignor zk-protocol transport scenario budget timers", ""),
+    ("record raft replication delivery", "model"),
+    ("runtime", "model timers"),
     ("patterns", "budget"),
     ("auth", "model patterns"),
     ("protocol", "model protocol-derive"),

@@ -87,8 +87,9 @@ fn invalid_option_fails_the_open_without_showing_its_value() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn refused_connection_fails_within_two_seconds() {
+    crate::imitation::scale_clock();
     // A socket that is bound and does not listen keeps other tests from taking the port.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();

@@ -9,6 +9,7 @@ use ottla_controller::second_incarnation;
 use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, ConfigResourceType};
 use ottla_protocol::api::watch_broker::WatchBrokerRequest;
+use ottla_timers::Timer;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
@@ -185,8 +186,8 @@ impl BrokerRole {
         self.broker.share_leader.stop();
         self.broker.transactions.coordinators.stop();
         self.broker.share_state.coordinators.stop();
-        let moved =
-            tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, self.lifecycle.controlled_shutdown()).await;
+        let limit = Timer::Handover.or(CONTROLLED_SHUTDOWN_TIMEOUT);
+        let moved = tokio::time::timeout(limit, self.lifecycle.controlled_shutdown()).await;
         if !matches!(moved, Ok(Ok(()))) {
             warn!("controlled shutdown did not complete in time");
         }

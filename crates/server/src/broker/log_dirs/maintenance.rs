@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use ottla_commit_log::{ReindexJob, SyncKind};
 use ottla_model::Uuid;
+use ottla_timers::Timer;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::warn;
@@ -92,7 +93,7 @@ impl Maintenance {
 
     /// Runs the periodic tasks until `stop` is signalled or dropped. Blocks its thread.
     pub async fn run(mut self, mut stop: mpsc::UnboundedReceiver<()>) {
-        while loops::receive(&mut stop, TICK).await == Err(RecvTimeoutError::Timeout) {
+        while loops::receive(&mut stop, Timer::LogTick.or(TICK)).await == Err(RecvTimeoutError::Timeout) {
             self.tick(Instant::now());
         }
     }

@@ -14,6 +14,7 @@ use ottla_model::{Millis, Offset};
 use ottla_protocol::api::mirrors::MirrorPartition;
 use ottla_record::Batch;
 use ottla_rpc::NodeAddress;
+use ottla_timers::Timer;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
@@ -256,7 +257,11 @@ impl Prober {
         compaction: Option<Compaction>,
     ) -> Result<Vec<Batch>, Problem> {
         let is_compacted = compaction.is_some();
-        let wait = if compaction.is_some_and(|it| it.is_local) { COMPACTED_WAIT_MAX } else { TIER_WAIT_MAX };
+        let wait = if compaction.is_some_and(|it| it.is_local) {
+            COMPACTED_WAIT_MAX
+        } else {
+            Timer::MirrorTierRead.or(TIER_WAIT_MAX)
+        };
         let deadline = Instant::now() + wait;
         loop {
             let wanted = [Wanted { route, offset, max_bytes: PROBE_BYTES }];
@@ -286,7 +291,7 @@ impl Prober {
 
 /// Repeats a read until the local tier has supplied its result.
 async fn await_tier<T>(read: impl Fn() -> Result<Option<T>, Problem>) -> Result<T, Problem> {
-    let deadline = Instant::now() + TIER_WAIT_MAX;
+    let deadline = Instant::now() + Timer::MirrorTierRead.or(TIER_WAIT_MAX);
     loop {
         match read()? {
             Some(found) => return Ok(found),

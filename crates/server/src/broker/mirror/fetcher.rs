@@ -11,6 +11,7 @@ use ottla_protocol::Records;
 use ottla_protocol::api::fetch::PartitionData;
 use ottla_rpc::NodeAddress;
 use ottla_runtime::threads::Seat;
+use ottla_timers::Timer;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep};
 
@@ -141,7 +142,7 @@ impl Fetcher {
             let max_bytes = if *is_held { 1 } else { partition_bytes };
             Wanted { route: &position.route, offset: position.fetch_offset(), max_bytes }
         });
-        let max_wait = if any_held { WAIT_WHILE_HELD } else { WAIT_MAX };
+        let max_wait = if any_held { WAIT_WHILE_HELD } else { Timer::MirrorLongPoll.or(WAIT_MAX) };
         let sent = link.send_fetch(&wanted.collect::<Vec<_>>(), max_bytes, max_wait).await?;
         let entries = chosen.iter().filter_map(|(turn, _)| self.ready.remove_entry(turn)).collect();
         self.in_flight.push_back(InFlight { sent, sent_at: now, entries });

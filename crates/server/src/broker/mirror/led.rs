@@ -10,6 +10,7 @@ use ottla_mirroring::failure::Failure;
 use ottla_model::{Backoff, LeaderEpoch, Millis, Offset, ProducerId, Uuid};
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorTransaction};
 use ottla_runtime::clock;
+use ottla_timers::Timer;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
@@ -330,7 +331,7 @@ impl LedPartition {
     pub fn report(&self) -> MirrorPartition {
         let (status, offsets) = (self.status(), offsets_of(&self.handle, self.epoch));
         let history = &status.history;
-        let is_recent = |at: Instant| at.elapsed() <= RESPONSE_AGE_MAX;
+        let is_recent = |at: Instant| at.elapsed() <= Timer::MirrorResponseAge.or(RESPONSE_AGE_MAX);
         let throttle = status.throttle.filter(|(until, _)| is_recent(*until)).map(|(_, delay)| {
             format!("the source throttles the mirror's user for {} ms, because of a quota", delay.as_millis())
         });

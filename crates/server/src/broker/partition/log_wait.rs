@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use ottla_timers::Timer;
 use tokio::time::{Instant, timeout_at};
 
 use super::registry::{Partitions, TopicRef};
@@ -33,7 +34,7 @@ impl<'a> LogWait<'a> {
                 return;
             }
             let now = Instant::now();
-            let deadline = *self.deadline.get_or_insert(now + WAIT_MAX);
+            let deadline = *self.deadline.get_or_insert(now + Timer::LogCreation.or(WAIT_MAX));
             if now >= deadline || Box::pin(timeout_at(deadline, published)).await.is_err() {
                 return;
             }

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use ottla_replication::DirectCause;
 use ottla_runtime::log_limit::LogLimit;
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
@@ -67,7 +68,7 @@ pub async fn run(shared: Arc<Shared>, led: Arc<LedPartitions>) {
 
 /// Returns the unit of the pauses and trials. With a shorter timeout, a store that falls behind shows sooner.
 fn step(settings: &Settings) -> Duration {
-    (settings.timeout / 3).clamp(Duration::from_millis(10), Duration::from_secs(1))
+    Timer::StoreTrialStep.or((settings.timeout / 3).clamp(Duration::from_millis(10), Duration::from_secs(1)))
 }
 
 /// Returns whether the store takes an object of the minimum size as fast as an upload needs it.

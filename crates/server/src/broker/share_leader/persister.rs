@@ -12,6 +12,7 @@ use ottla_model::{ErrorCode, LeaderEpoch, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::{read_share_group_state as read, write_share_group_state as write};
 use ottla_rpc::RpcNetwork;
+use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
@@ -91,7 +92,7 @@ impl Persister {
         F: Future<Output = RequestOutcome<C::Request>>,
     {
         use ErrorCode::*;
-        let retry_until = Instant::now() + RETRY_TIME_MAX;
+        let retry_until = Instant::now() + Timer::ShareStateRetries.or(RETRY_TIME_MAX);
         loop {
             let outcome = match self.local.coordinator_of(group_id, key.topic_id, key.index) {
                 Some(coordinator) => {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_model::{Backoff, TopicPartition};
+use ottla_timers::Timer;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, error, warn};
@@ -48,7 +49,7 @@ impl Failures {
             | TierError::Damaged(_)
             | TierError::Hole { .. }
             | TierError::EarlierLog { .. } => Duration::ZERO,
-            _ => REPORT_AFTER,
+            _ => Timer::TierFailure.or(REPORT_AFTER),
         };
         if state.since.get_or_insert_with(Instant::now).elapsed() >= delay {
             state.problem = Some(error.to_string());

@@ -11,6 +11,7 @@ use ottla_backup::{Marker, Object};
 use ottla_model::Uuid;
 use ottla_remote_log::RemoteStorage;
 use ottla_store::{Store, StoreErrorKind};
+use ottla_timers::Timer;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -77,7 +78,7 @@ impl Ownership {
     /// Returns the doubt that an operator should see.
     pub fn problem(&self) -> Option<Doubt> {
         let state = self.state.lock();
-        let is_lasting = state.confirmed_at.elapsed() >= REPORT_AFTER;
+        let is_lasting = state.confirmed_at.elapsed() >= Timer::TierFailure.or(REPORT_AFTER);
         state.check().err().filter(|doubt| is_lasting || matches!(doubt, Doubt::Wrong(_)))
     }
 

@@ -9,6 +9,7 @@ use ottla_backup::{BackupKeys, Heartbeat, Marker, Object};
 use ottla_model::Millis;
 use ottla_runtime::clock;
 use ottla_store::{Store, StoreError, StoreErrorKind};
+use ottla_timers::Timer;
 
 use super::shared::{Shared, TierError};
 
@@ -54,7 +55,9 @@ impl Takeover {
                 let Ok((beat, written_at)) = Object::decode::<Heartbeat>(store.get(&key, None).await?) else {
                     continue;
                 };
-                if Duration::from_millis((clock::now() - written_at).max(0) as u64) < beat.silence_max() {
+                if Duration::from_millis((clock::now() - written_at).max(0) as u64)
+                    < Timer::HeartbeatSilence.or(beat.silence_max())
+                {
                     return Err(TierError::InUse(other.escape_debug().to_string()));
                 }
             }

@@ -1,6 +1,7 @@
 //! Encodes this node's requests to other quorum nodes and decodes their responses.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_commit_log::METADATA_TOPIC;
 use ottla_metadata::features::KRAFT_VERSION;
@@ -28,6 +29,7 @@ use ottla_raft::{
     Fetched, FetchedSnapshot, Leadership, LogPosition, ReplicaKey, Request, Response, ResponseBody,
     VersionRange, Vote,
 };
+use ottla_timers::Timer;
 
 use super::{METADATA_TOPIC_ID, Reply};
 use crate::negotiation;
@@ -299,7 +301,8 @@ impl Requester {
         let mut request = FetchRequest {
             cluster_id: Some(self.cluster_id.clone()),
             replica_state: ReplicaState { replica_id: fetch.replica.id.0, replica_epoch: -1 },
-            max_wait_ms: fetch.wait_ms_max as i32,
+            max_wait_ms: Timer::QuorumLongPoll.or(Duration::from_millis(fetch.wait_ms_max as u64)).as_millis()
+                as i32,
             max_bytes: fetch.bytes_max as i32,
             topics: vec![topic],
             ..Default::default()

@@ -6,10 +6,12 @@ use ottla_poll::until_async;
 use ottla_record::BatchBuilder;
 use ottla_runtime::clock;
 use ottla_store::MemoryStore;
+use ottla_timers::Timer;
 
 use super::{MIRRORING, Pair, Site, large};
 use crate::node::TestNode;
 use crate::tiering::{self, TIERED, await_local_start};
+use crate::timers::with_timer;
 
 pub const CLEANER: &str = "log.cleaner.backoff.ms=20\n";
 pub const COMPACTED: [(&str, &str); 3] =
@@ -152,39 +154,41 @@ async fn write_large(site: &Site, count: usize, bytes: usize) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn tiered_source_is_mirrored_into_a_tier_that_a_cut_replaces() {
-    let stores = [(); 2].map(|()| Arc::<MemoryStore>::default());
-    let start = |store| TestNode::start_in(tiering::environment(store), tiering::CONFIGS);
-    let (source, destination) = tokio::join!(start(&stores[0]), start(&stores[1]));
-    let Pair { source, destination, nodes } = Pair::of([source, destination]).await;
-    source.create(&TIERED).await.unwrap();
-    write_large(&source, 13, 1000).await;
-    await_local_start(&mut source.client().await, 12).await;
-    destination.create(&[&MIRRORING[..], &TIERED].concat()).await.unwrap();
-    destination.await_end(13).await;
-    await_local_start(&mut destination.client().await, 12).await;
+#[test]
+fn tiered_source_is_mirrored_into_a_tier_that_a_cut_replaces() {
+    with_timer(Timer::LogTick, 100, async {
+        let stores = [(); 2].map(|()| Arc::<MemoryStore>::default());
+        let start = |store| TestNode::start_in(tiering::environment(store), tiering::CONFIGS);
+        let (source, destination) = tokio::join!(start(&stores[0]), start(&stores[1]));
+        let Pair { source, destination, nodes } = Pair::of([source, destination]).await;
+        source.create(&TIERED).await.unwrap();
+        write_large(&source, 13, 1000).await;
+        await_local_start(&mut source.client().await, 12).await;
+        destination.create(&[&MIRRORING[..], &TIERED].concat()).await.unwrap();
+        destination.await_end(13).await;
+        await_local_start(&mut destination.client().await, 12).await;
 
-    // A cut after the tier keeps it.
-    destination.stop().await;
-    destination.write("y").await;
-    assert_eq!(destination.realign().await.log_end_offset, 13);
+        // A cut after the tier keeps it.
+        destination.stop().await;
+        destination.write("y").await;
+        assert_eq!(destination.realign().await.log_end_offset, 13);
 
-    destination.stop().await;
-    write_large(&destination, 8, 999).await;
-    await_local_start(&mut destination.client().await, 16).await;
-    write_large(&source, 4, 1000).await;
-    let handle = nodes[1].running.node.broker().partitions.by_name("t", 0).unwrap();
-    let tier = handle.remote().unwrap().tier().unwrap();
-    let old: Vec<_> = tier.segments_from(Default::default()).iter().map(|it| it.id.to_string()).collect();
-    let has_old = || stores[1].keys().iter().any(|key| old.iter().any(|id| key.contains(id)));
-    assert!(has_old());
-    assert_eq!(destination.preview().await.alignment_offset, 0);
-    assert_eq!(destination.realign().await.log_end_offset, 0);
-    destination.await_end(17).await;
-    await_local_start(&mut destination.client().await, 16).await;
-    until_async(async || (!has_old()).then_some(())).await;
-    let payloads =
-        async |site: &Site| site.batches(0).await.iter().map(|it| it.payload()).collect::<Vec<_>>();
-    assert!(payloads(&destination).await == payloads(&source).await);
+        destination.stop().await;
+        write_large(&destination, 8, 999).await;
+        await_local_start(&mut destination.client().await, 16).await;
+        write_large(&source, 4, 1000).await;
+        let handle = nodes[1].running.node.broker().partitions.by_name("t", 0).unwrap();
+        let tier = handle.remote().unwrap().tier().unwrap();
+        let old: Vec<_> = tier.segments_from(Default::default()).iter().map(|it| it.id.to_string()).collect();
+        let has_old = || stores[1].keys().iter().any(|key| old.iter().any(|id| key.contains(id)));
+        assert!(has_old());
+        assert_eq!(destination.preview().await.alignment_offset, 0);
+        assert_eq!(destination.realign().await.log_end_offset, 0);
+        destination.await_end(17).await;
+        await_local_start(&mut destination.client().await, 16).await;
+        until_async(async || (!has_old()).then_some(())).await;
+        let payloads =
+            async |site: &Site| site.batches(0).await.iter().map(|it| it.payload()).collect::<Vec<_>>();
+        assert!(payloads(&destination).await == payloads(&source).await);
+    });
 }

@@ -9,10 +9,12 @@ use ottla_protocol::{ApiKey, Decoder, Message, Records, Segment, encode_response
 use ottla_record::BatchBuilder;
 use ottla_server::api::{Intervention, RequestContext, RequestHook};
 use ottla_server::environment::Environment;
+use ottla_timers::Timer;
 
 use super::{Pair, large};
 use crate::node::TestNode;
 use crate::quotas::set_quota;
+use crate::timers::with_timer;
 
 /// A service that builds one batch for each fetch, with a record for each of its letters from the offset on.
 #[derive(Debug, Default)]
@@ -87,20 +89,22 @@ async fn source_that_prefers_another_replica_is_read_from_its_leader() {
     pair.destination.await_end(2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn quota_of_the_source_is_named_and_leaves_the_lag_known() {
-    let Pair { source, destination, nodes: _nodes } = Pair::start("").await;
-    source.create(&[]).await.unwrap();
-    for _ in 0..4 {
-        source.produce(large(20_000)).await.unwrap();
-    }
-    set_quota(&mut source.client().await, ("user", None), "consumer_byte_rate", Some(1000.0)).await;
-    destination.create_mirrored().await;
-    let first = destination.await_error("throttles the mirror's user").await;
-    // Without a throttle, a response of this age would make the lag unknown.
-    let report = destination
-        .await_report(|_| ottla_runtime::clock::now().0 > first.last_response_time_ms + 6000)
-        .await;
-    assert_eq!((report.source_end_offset, report.is_failed), (4, false));
-    assert!(report.high_watermark < 4 && report.lag_ms > 0, "{report:?}");
+#[test]
+fn quota_of_the_source_is_named_and_leaves_the_lag_known() {
+    with_timer(Timer::MirrorResponseAge, 1000, async {
+        let Pair { source, destination, nodes: _nodes } = Pair::start("").await;
+        source.create(&[]).await.unwrap();
+        for _ in 0..4 {
+            source.produce(large(20_000)).await.unwrap();
+        }
+        set_quota(&mut source.client().await, ("user", None), "consumer_byte_rate", Some(1000.0)).await;
+        destination.create_mirrored().await;
+        let first = destination.await_error("throttles the mirror's user").await;
+        // Without a throttle, a response of this age would make the lag unknown.
+        let report = destination
+            .await_report(|_| ottla_runtime::clock::now().0 > first.last_response_time_ms + 1500)
+            .await;
+        assert_eq!((report.source_end_offset, report.is_failed), (4, false));
+        assert!(report.high_watermark < 4 && report.lag_ms > 0, "{report:?}");
+    });
 }

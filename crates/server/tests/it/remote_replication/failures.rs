@@ -3,11 +3,13 @@
 use ottla_model::ErrorCode;
 use ottla_poll::until_async;
 use ottla_replication::DirectCause;
+use ottla_timers::Timer;
 
 use super::store::Behaviour;
 use super::zones::*;
 use crate::configs::set;
 use crate::metrics::{scrape, value};
+use crate::timers::with_timer;
 
 async fn is_store_available(zones: &Zones) -> bool {
     value(&scrape(zones.cluster.node(1)).await, "ottla_remote_replication_store_available") == 1.0
@@ -33,9 +35,11 @@ async fn survive_outage(behaviour: Behaviour) {
     zones.check_undisturbed().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn records_are_sent_directly_while_uploads_fail_and_by_reference_afterwards() {
-    survive_outage(Behaviour::Fail).await;
+#[test]
+fn records_are_sent_directly_while_uploads_fail_and_by_reference_afterwards() {
+    with_timer(Timer::StoreTrialStep, 300, async {
+        survive_outage(Behaviour::Fail).await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,9 +5,11 @@ use ottla_model::Offset;
 use ottla_poll::until_async;
 use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_replication::DirectCause;
+use ottla_timers::Timer;
 
 use super::zones::*;
 use crate::configs::set;
+use crate::timers::with_timer;
 use crate::{exactly_once, tiering};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -24,42 +26,44 @@ async fn transactions_work_with_the_brokers_config_which_skips_internal_topics()
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn follower_catches_up_across_records_that_were_sent_directly_and_then_compacted() {
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("internal.segment.bytes", "3000"),
-        ("min.cleanable.dirty.ratio", "0"),
-    ];
-    let mut zones = Zones::start("log.cleaner.backoff.ms=20\n", &configs).await;
-    zones.await_in_sync().await;
-    zones.cluster.stop(3).await;
-    until_async(async || zones.replica(1, 0).replicas.load().in_sync.len() == 2).await;
-    // These records have no extent, and the cleaner removes all of them.
-    let first = zones.end(1, 0);
-    zones.store.writes.set(super::store::Behaviour::Fail);
-    zones.write(1, 0, 4).await;
-    zones.store.writes.set(super::store::Behaviour::Work);
-    let mut direct_end = first;
-    until_async(async || {
-        let before = zones.by_reference(1);
-        direct_end = zones.end(1, 0);
-        zones.write(1, 0, 1).await;
-        zones.by_reference(1) > before
-    })
-    .await;
-    zones.write(1, 0, 12).await;
-    let next_offset = |node| {
-        let bytes = zones.replica(node, 0).read_bytes(first, 1).ok()?;
-        Some(ottla_record::Batch::parse(&bytes).ok()?.header.base_offset)
-    };
-    until_async(async || next_offset(1).is_some_and(|offset| offset >= direct_end)).await;
-    zones.cluster.launch(3).await;
-    zones.await_in_sync().await;
-    zones.await_references(1).await;
-    zones.await_in_sync().await;
-    let last = |node| zones.replica(node, 0).read_bytes(zones.end(1, 0) + -1, 1).unwrap();
-    assert_eq!(last(3), last(1));
+#[test]
+fn follower_catches_up_across_records_that_were_sent_directly_and_then_compacted() {
+    with_timer(Timer::StoreTrialStep, 300, async {
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("internal.segment.bytes", "3000"),
+            ("min.cleanable.dirty.ratio", "0"),
+        ];
+        let mut zones = Zones::start("log.cleaner.backoff.ms=20\n", &configs).await;
+        zones.await_in_sync().await;
+        zones.cluster.stop(3).await;
+        until_async(async || zones.replica(1, 0).replicas.load().in_sync.len() == 2).await;
+        // These records have no extent, and the cleaner removes all of them.
+        let first = zones.end(1, 0);
+        zones.store.writes.set(super::store::Behaviour::Fail);
+        zones.write(1, 0, 4).await;
+        zones.store.writes.set(super::store::Behaviour::Work);
+        let mut direct_end = first;
+        until_async(async || {
+            let before = zones.by_reference(1);
+            direct_end = zones.end(1, 0);
+            zones.write(1, 0, 1).await;
+            zones.by_reference(1) > before
+        })
+        .await;
+        zones.write(1, 0, 12).await;
+        let next_offset = |node| {
+            let bytes = zones.replica(node, 0).read_bytes(first, 1).ok()?;
+            Some(ottla_record::Batch::parse(&bytes).ok()?.header.base_offset)
+        };
+        until_async(async || next_offset(1).is_some_and(|offset| offset >= direct_end)).await;
+        zones.cluster.launch(3).await;
+        zones.await_in_sync().await;
+        zones.await_references(1).await;
+        zones.await_in_sync().await;
+        let last = |node| zones.replica(node, 0).read_bytes(zones.end(1, 0) + -1, 1).unwrap();
+        assert_eq!(last(3), last(1));
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -24,7 +24,7 @@ use ottla_server::environment::Environment;
 use tokio::io::AsyncWriteExt;
 
 use super::store::FaultyStore;
-use crate::cluster::{Cluster, within};
+use crate::cluster::Cluster;
 use crate::configs::set;
 use crate::exactly_once::connect;
 use crate::metrics::{scrape, value};
@@ -35,7 +35,7 @@ use crate::transaction_requests::{PRODUCE_V1, produced};
 pub const CONFIGS: &str = "broker.rack=zone-{node}\nremote.storage.url=file:///replaced\n\
     remote.replication.interval.ms=10\nremote.replication.object.min.bytes=1\nremote.replication.timeout.ms=100000\n\
     replica.lag.time.max.ms=300000\nbroker.session.timeout.ms=30000\ncontroller.quorum.fetch.timeout.ms=10000\n\
-    min.insync.replicas=2\nhttp.listener=127.0.0.1:0\n";
+    min.insync.replicas=2\nhttp.listener=127.0.0.1:0\nreplica.fetch.backoff.ms=50\n";
 pub const ENABLE: &str = "remote.replication.enable";
 pub const PARTITIONS: i32 = 2;
 const VALUE_BYTES: usize = 1000;

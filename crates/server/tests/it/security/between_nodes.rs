@@ -49,6 +49,8 @@ async fn secured_cluster_replicates_commits_transactions_and_restarts() {
     for node in 1..=3 {
         cluster.stop(node).await;
     }
+    // The last node has stopped without a quorum, so its next process must wait for the end of its session.
+    cluster.extra += "broker.session.timeout.ms=1000\n";
     cluster.launch_all().await;
     assert_eq!(cluster.running().count(), 3);
     for node in 1..=3 {

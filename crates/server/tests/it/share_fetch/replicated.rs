@@ -5,6 +5,7 @@ use ottla_protocol::api::create_topics::{CreatableReplicaAssignment, CreateTopic
 use ottla_protocol::api::fetch::FetchRequest;
 use ottla_protocol::api::share_acknowledge::ShareAcknowledgeRequest;
 use ottla_record::Batches;
+use ottla_timers::Timer;
 use tokio::io::AsyncWriteExt;
 
 use super::dead_letters::{ENABLE, TOPIC_NAME, create_with, describe, read};
@@ -13,6 +14,7 @@ use crate::cluster::{Cluster, Voters, within};
 use crate::node::{Client, TestNode, frame_of};
 use crate::quorum::create;
 use crate::replication::{FETCH_VERSION, PEER, Peer, fetch};
+use crate::timers::with_timer;
 
 const STATE_TOPIC: &str = "__share_group_state";
 
@@ -59,36 +61,44 @@ impl Follower {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn acknowledgement_is_confirmed_when_it_is_replicated_and_rolled_back_if_it_is_not() {
-    let node =
-        TestNode::start("share.coordinator.write.timeout.ms=2000\nreplica.lag.time.max.ms=600000\n").await;
-    let (peer, mut topic) = (Peer::register(&node, PEER, 9).await, node.client().await);
-    let state_id = place(&mut topic, create(STATE_TOPIC, 1), &[1, PEER]).await;
-    let mut topic = Topic { id: place(&mut topic, create("t", 1), &[1]).await, partitions: 1, client: topic };
-    let mut follower = Follower { client: node.client().await, peer, topic_id: state_id, log_end: 0 };
-    topic.produce(0..2).await;
-    follower.during(topic.initialize(1, 0)).await;
-    let (mut member, mut other) =
-        (topic.member(&node.running, "a").await, topic.member(&node.running, "b").await);
-    assert_eq!(follower.during(member.fetch()).await, [(0, 1, 1)]);
+#[test]
+fn acknowledgement_is_confirmed_when_it_is_replicated_and_rolled_back_if_it_is_not() {
+    with_timer(Timer::ShareStateRetries, 1500, async {
+        let node =
+            TestNode::start("share.coordinator.write.timeout.ms=2000\nreplica.lag.time.max.ms=600000\n")
+                .await;
+        let (peer, mut topic) = (Peer::register(&node, PEER, 9).await, node.client().await);
+        let state_id = place(&mut topic, create(STATE_TOPIC, 1), &[1, PEER]).await;
+        let mut topic =
+            Topic { id: place(&mut topic, create("t", 1), &[1]).await, partitions: 1, client: topic };
+        let mut follower = Follower { client: node.client().await, peer, topic_id: state_id, log_end: 0 };
+        topic.produce(0..2).await;
+        follower.during(topic.initialize(1, 0)).await;
+        let (mut member, mut other) =
+            (topic.member(&node.running, "a").await, topic.member(&node.running, "b").await);
+        assert_eq!(follower.during(member.fetch()).await, [(0, 1, 1)]);
 
-    let release = member.acknowledgement((0, 0), &[RELEASE]);
-    member.client.stream().write_all(&frame_of(&release, VERSION)).await.unwrap();
-    let replicated = follower.log_end;
-    while follower.log_end == replicated {
-        follower.fetch(60_000).await;
-    }
-    assert_eq!(acquired(&other.poll().await), []);
-    assert!(member.client.stream().try_read(&mut [0]).is_err(), "the response came before the replication");
-    let response = follower.during(within(member.client.receive::<ShareAcknowledgeRequest>(VERSION))).await;
-    assert_eq!(response.responses[0].partitions[0].error_code, 0);
-    assert_eq!(other.fetch().await, [(0, 0, 2)]);
+        let release = member.acknowledgement((0, 0), &[RELEASE]);
+        member.client.stream().write_all(&frame_of(&release, VERSION)).await.unwrap();
+        let replicated = follower.log_end;
+        while follower.log_end == replicated {
+            follower.fetch(60_000).await;
+        }
+        assert_eq!(acquired(&other.poll().await), []);
+        assert!(
+            member.client.stream().try_read(&mut [0]).is_err(),
+            "the response came before the replication"
+        );
+        let response =
+            follower.during(within(member.client.receive::<ShareAcknowledgeRequest>(VERSION))).await;
+        assert_eq!(response.responses[0].partitions[0].error_code, 0);
+        assert_eq!(other.fetch().await, [(0, 0, 2)]);
 
-    assert_eq!(member.acknowledge((1, 1), &[RELEASE]).await, ErrorCode::CoordinatorNotAvailable);
-    assert_eq!(acquired(&other.poll().await), []);
-    assert_eq!(follower.during(member.acknowledge((1, 1), &[ACCEPT])).await, ErrorCode::None);
-    node.running.stop().await;
+        assert_eq!(member.acknowledge((1, 1), &[RELEASE]).await, ErrorCode::CoordinatorNotAvailable);
+        assert_eq!(acquired(&other.poll().await), []);
+        assert_eq!(follower.during(member.acknowledge((1, 1), &[ACCEPT])).await, ErrorCode::None);
+        node.running.stop().await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

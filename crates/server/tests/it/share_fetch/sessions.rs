@@ -4,12 +4,14 @@ use ottla_auth::acl::{Operation, ResourceType};
 use ottla_model::ErrorCode::{self, *};
 use ottla_model::{Millis, Uuid};
 use ottla_protocol::api::share_fetch::{FetchPartition, FetchTopic, ForgottenTopic, ShareFetchResponse};
+use ottla_timers::Timer;
 
 use super::{ACCEPT, CONFIGS, Topic, acquired, partitions};
 use crate::acls_in_force::{add, allow};
 use crate::authorization::AUTHORIZER;
 use crate::node::TestNode;
 use crate::quotas::{LONG_WINDOW, set_quota};
+use crate::timers::with_timer;
 use crate::transaction_requests::error;
 
 fn errors(response: &ShareFetchResponse) -> Vec<(i32, ErrorCode)> {
@@ -162,27 +164,29 @@ async fn partitions_of_all_sessions_are_limited_and_returned_when_a_session_ends
     node.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn loaded_share_partitions_are_limited_and_returned_when_a_group_has_no_session() {
-    let node = TestNode::start(&format!("{CONFIGS}{LITTLE_MEMORY}")).await;
-    // Without a share coordinator, the share-partitions keep loading for as long as their group has a session.
-    let mut topic = Topic::create(&node.running, 32).await;
-    for partition in 0..32 {
-        topic.produce_to(partition, 0..1, 1, Millis(1)).await;
-    }
-    let mut member = topic.member(&node.running, "a").await;
-    let mut fetch = async |group: i32, epoch| {
-        (member.request.group_id, member.request.share_session_epoch) =
-            (Some(format!("g{group}").into()), epoch);
-        errors(&member.poll().await).into_iter().map(|(_, error)| error).collect::<Vec<_>>()
-    };
-    for group in 0..64 {
-        assert_eq!(fetch(group, 0).await, [None; 32]);
-    }
-    assert_eq!(fetch(64, 0).await, [UnknownServerError; 32]);
-    fetch(0, -1).await;
-    crate::cluster::within(async { while fetch(64, 0).await != [None; 32] {} }).await;
-    node.running.stop().await;
+#[test]
+fn loaded_share_partitions_are_limited_and_returned_when_a_group_has_no_session() {
+    with_timer(Timer::ShareStateRetries, 200, async {
+        let node = TestNode::start(&format!("{CONFIGS}{LITTLE_MEMORY}")).await;
+        // Without a share coordinator, the share-partitions keep loading for as long as their group has a session.
+        let mut topic = Topic::create(&node.running, 32).await;
+        for partition in 0..32 {
+            topic.produce_to(partition, 0..1, 1, Millis(1)).await;
+        }
+        let mut member = topic.member(&node.running, "a").await;
+        let mut fetch = async |group: i32, epoch| {
+            (member.request.group_id, member.request.share_session_epoch) =
+                (Some(format!("g{group}").into()), epoch);
+            errors(&member.poll().await).into_iter().map(|(_, error)| error).collect::<Vec<_>>()
+        };
+        for group in 0..64 {
+            assert_eq!(fetch(group, 0).await, [None; 32]);
+        }
+        assert_eq!(fetch(64, 0).await, [UnknownServerError; 32]);
+        fetch(0, -1).await;
+        ottla_poll::until_async(async || fetch(64, 0).await == [None; 32]).await;
+        node.running.stop().await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

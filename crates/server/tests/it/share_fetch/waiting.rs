@@ -84,6 +84,13 @@ impl Queue {
         self.clock.ahead_ms.fetch_add(ms, Relaxed);
     }
 
+    /// Makes the task of each share-partition read the clock, as it does every ten seconds.
+    async fn wake_tasks(&self) {
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(10)).await;
+        tokio::time::resume();
+    }
+
     /// Produces one compressed batch whose records have values of `bytes` bytes, and are due after these times.
     async fn schedule(&mut self, after_ms: impl IntoIterator<Item = i64>, bytes: usize) -> Option<ErrorCode> {
         let (mut batch, now) = (BatchBuilder::new(Compression::of(Codec::Zstd)), clock::now());
@@ -145,6 +152,7 @@ async fn pause_outlasts_short_sessions_starts_again_after_a_restart_and_ends_wit
         assert_eq!(brief(&mut member).await, []);
     }
     queue.advance(MINUTE);
+    queue.wake_tasks().await;
     assert_eq!(member.fetch().await, [(0, 0, 2)]);
     assert_eq!(member.acknowledge((0, 0), &[RELEASE]).await, ErrorCode::None);
 
@@ -156,6 +164,7 @@ async fn pause_outlasts_short_sessions_starts_again_after_a_restart_and_ends_wit
     assert_eq!(member.fetch().await, [(3, 3, 1)]);
     assert_eq!(member.acknowledge((3, 3), &[ACCEPT]).await, ErrorCode::None);
     queue.advance(MINUTE);
+    queue.wake_tasks().await;
     assert_eq!(member.fetch().await, [(0, 0, 3)]);
     assert_eq!(member.acknowledge((0, 0), &[RELEASE]).await, ErrorCode::None);
 
@@ -179,6 +188,7 @@ async fn end_of_a_pause_wakes_a_waiting_fetch_whichever_request_notices_it() {
     assert_eq!(acquired(&other.poll().await), []);
     assert_eq!(acquired(&member.receive().await), [(0, 0, 2)]);
 
+    queue.wake_tasks().await;
     queue.topic.configure_group(&[("share.redelivery.backoff.ms", "100")]).await;
     let released = clock::steady();
     assert_eq!(member.will_acknowledge(0, (0, 0), &[RELEASE]).fetch().await, [(0, 0, 3)]);

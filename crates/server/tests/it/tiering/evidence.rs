@@ -4,8 +4,10 @@ use ottla_poll::until_async;
 use ottla_protocol::api::rebuild_tier::{
     PREVIEW, REGISTER, RebuildOutline, RebuildPartition, RebuildTierRequest,
 };
+use ottla_timers::Timer;
 
 use super::*;
+use crate::timers::with_timer;
 
 pub fn problem(node: &TestNode) -> Option<String> {
     node.running.node.broker().tiering.as_ref().unwrap().statuses().pop()?.problem
@@ -20,32 +22,37 @@ async fn rebuild(node: &TestNode, step: i8) -> RebuildOutline {
 }
 
 /// Apache Kafka accepts DeleteRecords for that topic.
-#[tokio::test(flavor = "multi_thread")]
-async fn truncated_metadata_is_a_hole_without_a_restart_and_a_rebuild_closes_it() {
-    let (node, mut client, store) = start(1, "").await;
-    let (before, metadata) =
-        (objects(&store), node.running.node.broker().partitions.by_name(METADATA_TOPIC, 0));
-    metadata.unwrap().run(|it| it.delete_records(Offset(2 * 3))).await.unwrap();
-    until_async(async || problem(&node).is_some_and(|it| it.contains("the offsets 0 to 11 are neither")))
-        .await;
-    assert_eq!(error(fetch(&mut client, &[0]).await[0].error_code), ErrorCode::UnknownServerError);
+#[test]
+fn truncated_metadata_is_a_hole_without_a_restart_and_a_rebuild_closes_it() {
+    with_timer(Timer::LogTick, 100, async {
+        let (node, mut client, store) = start(1, "").await;
+        let (before, metadata) =
+            (objects(&store), node.running.node.broker().partitions.by_name(METADATA_TOPIC, 0));
+        metadata.unwrap().run(|it| it.delete_records(Offset(2 * 3))).await.unwrap();
+        until_async(async || problem(&node).is_some_and(|it| it.contains("the offsets 0 to 11 are neither")))
+            .await;
+        assert_eq!(error(fetch(&mut client, &[0]).await[0].error_code), ErrorCode::UnknownServerError);
 
-    // The known segments are past the retention, but the hole may not be. Copies continue.
-    configure(&mut client, &[("retention.ms", "1")]).await;
-    write(&mut client, 0, 41..45).await;
-    until_async(async || list(&mut client, LATEST_TIERED).await == Ok(44)).await;
-    assert_eq!((list(&mut client, EARLIEST).await, list(&mut client, EARLIEST_LOCAL).await), (Ok(0), Ok(40)));
-    assert!(before.iter().all(|key| store.object(key).is_some()));
-    let preview = rebuild(&node, PREVIEW).await;
-    assert_eq!((preview.segments, preview.retained_offset, preview.hole_start_offset), (3, 45, -1));
+        // The known segments are past the retention, but the hole may not be. Copies continue.
+        configure(&mut client, &[("retention.ms", "1")]).await;
+        write(&mut client, 0, 41..45).await;
+        until_async(async || list(&mut client, LATEST_TIERED).await == Ok(44)).await;
+        assert_eq!(
+            (list(&mut client, EARLIEST).await, list(&mut client, EARLIEST_LOCAL).await),
+            (Ok(0), Ok(40))
+        );
+        assert!(before.iter().all(|key| store.object(key).is_some()));
+        let preview = rebuild(&node, PREVIEW).await;
+        assert_eq!((preview.segments, preview.retained_offset, preview.hole_start_offset), (3, 45, -1));
 
-    configure(&mut client, &[("retention.ms", "-1")]).await;
-    until_async(async || rebuild(&node, PREVIEW).await.retained_offset == 0).await;
-    assert_eq!(rebuild(&node, REGISTER).await.segments, 3);
-    await_local_start(&mut client, 44).await;
-    check_log(&mut client, 0..45).await;
-    until_async(async || problem(&node).is_none()).await;
-    node.running.stop().await;
+        configure(&mut client, &[("retention.ms", "-1")]).await;
+        until_async(async || rebuild(&node, PREVIEW).await.retained_offset == 0).await;
+        assert_eq!(rebuild(&node, REGISTER).await.segments, 3);
+        await_local_start(&mut client, 44).await;
+        check_log(&mut client, 0..45).await;
+        until_async(async || problem(&node).is_none()).await;
+        node.running.stop().await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,14 +131,16 @@ async fn damaged_segment_is_not_copied_and_goes_with_the_total_retention() {
     node.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn record_from_the_future_does_not_keep_copied_segments_on_the_disk() {
-    let (node, mut client, _store) =
-        start(1, "log.message.timestamp.after.max.ms=9223372036854775807\n").await;
-    configure(&mut client, &[("local.retention.bytes", "-1"), ("local.retention.ms", "1")]).await;
-    write_at(&mut client, 0, 41, ottla_runtime::clock::now() + 365 * 24 * 3_600_000).await;
-    write(&mut client, 0, 42..50).await;
-    await_local_start(&mut client, 50).await;
-    check_log(&mut client, 0..50).await;
-    node.running.stop().await;
+#[test]
+fn record_from_the_future_does_not_keep_copied_segments_on_the_disk() {
+    with_timer(Timer::LogTick, 100, async {
+        let (node, mut client, _store) =
+            start(1, "log.message.timestamp.after.max.ms=9223372036854775807\n").await;
+        configure(&mut client, &[("local.retention.bytes", "-1"), ("local.retention.ms", "1")]).await;
+        write_at(&mut client, 0, 41, ottla_runtime::clock::now() + 365 * 24 * 3_600_000).await;
+        write(&mut client, 0, 42..50).await;
+        await_local_start(&mut client, 50).await;
+        check_log(&mut client, 0..50).await;
+        node.running.stop().await;
+    });
 }

@@ -3,9 +3,11 @@
 use ottla_metadata::configs::ownership::MARKER;
 use ottla_poll::until_async;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_timers::Timer;
 
 use super::*;
 use crate::configs::BROKER;
+use crate::timers::with_timer;
 
 fn store_problem(node: &TestNode) -> Option<String> {
     node.running.node.broker().tiering.as_ref().unwrap().store_problem()
@@ -34,19 +36,22 @@ async fn broker_whose_marker_vanishes_copies_and_deletes_nothing_until_it_is_bac
     node.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn replica_keeps_a_local_segment_whose_listed_copy_is_not_in_its_store() {
-    let (node, mut client, store) = start(1, "").await;
-    configure(&mut client, &[("local.retention.bytes", "-1")]).await;
-    write(&mut client, 0, 41..53).await;
-    until_async(async || list(&mut client, LATEST_TIERED).await == Ok(51)).await;
-    let manifest = segments(&store)[11].replace(".log", ".rsm-manifest");
-    let node = node.restart_in(environment(&store), || drop(store.remove(&manifest))).await;
-    let mut client = node.client().await;
-    configure(&mut client, &[("local.retention.bytes", "1")]).await;
-    until_async(async || evidence::problem(&node).is_some_and(|it| it.contains(&manifest))).await;
-    assert_eq!(list(&mut client, EARLIEST_LOCAL).await, Ok(44));
-    node.running.stop().await;
+#[test]
+fn replica_keeps_a_local_segment_whose_listed_copy_is_not_in_its_store() {
+    with_timer(Timer::TierFailure, 500, async {
+        let (node, mut client, store) = start(1, "").await;
+        configure(&mut client, &[("local.retention.bytes", "-1")]).await;
+        write(&mut client, 0, 41..53).await;
+        until_async(async || list(&mut client, LATEST_TIERED).await == Ok(51)).await;
+        let manifest = segments(&store)[11].replace(".log", ".rsm-manifest");
+        let node = node.restart_in(environment(&store), || drop(store.remove(&manifest))).await;
+        let mut client = node.client().await;
+        configure(&mut client, &[("local.retention.bytes", "1")]).await;
+        until_async(async || evidence::problem(&node).is_some_and(|it| it.contains(&manifest))).await;
+        await_local_start(&mut client, 44).await;
+        assert_eq!(list(&mut client, EARLIEST_LOCAL).await, Ok(44));
+        node.running.stop().await;
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,9 +1,11 @@
 //! Copies do not wait for deletions or for the errors of other keys, and a quiet partition is copied in time.
 
 use ottla_poll::until_async;
+use ottla_timers::Timer;
 
 use super::*;
 use crate::metrics::{HTTP, check_documented, scrape, value};
+use crate::timers::with_timer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_proceed_while_deletions_hang_and_the_backlog_is_exported() {
@@ -21,26 +23,29 @@ async fn copies_proceed_while_deletions_hang_and_the_backlog_is_exported() {
     node.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn denied_folder_fails_its_replica_for_good_and_no_other() {
-    let (node, mut client, store) = start(2, "").await;
-    let tiering = node.running.node.broker().tiering.clone().unwrap();
-    store.set_faults(|action, key| Fault {
-        outcome: if action == "write" && key.contains("/1/") { Outcome::Deny } else { Outcome::Succeed },
-        ..Fault::default()
+#[test]
+fn denied_folder_fails_its_replica_for_good_and_no_other() {
+    let _timer = Timer::LogTick.set_ms(100);
+    with_timer(Timer::TierFailure, 1000, async {
+        let (node, mut client, store) = start(2, "").await;
+        let tiering = node.running.node.broker().tiering.clone().unwrap();
+        store.set_faults(|action, key| Fault {
+            outcome: if action == "write" && key.contains("/1/") { Outcome::Deny } else { Outcome::Succeed },
+            ..Fault::default()
+        });
+        write(&mut client, 1, 41..45).await;
+        let failing = || Vec::from_iter(tiering.statuses().iter().map(|it| it.problem.is_some()));
+        until_async(async || failing() == [false, true]).await;
+        for offsets in [41..45, 45..49, 49..53] {
+            write(&mut client, 0, offsets.clone()).await;
+            until_async(async || {
+                assert_eq!((failing(), tiering.store_problem()), (vec![false, true], None));
+                list(&mut client, EARLIEST_LOCAL).await == Ok(offsets.end - 1)
+            })
+            .await;
+        }
+        node.running.stop().await;
     });
-    write(&mut client, 1, 41..45).await;
-    let failing = || Vec::from_iter(tiering.statuses().iter().map(|it| it.problem.is_some()));
-    until_async(async || failing() == [false, true]).await;
-    for offsets in [41..45, 45..49, 49..53] {
-        write(&mut client, 0, offsets.clone()).await;
-        until_async(async || {
-            assert_eq!((failing(), tiering.store_problem()), (vec![false, true], None));
-            list(&mut client, EARLIEST_LOCAL).await == Ok(offsets.end - 1)
-        })
-        .await;
-    }
-    node.running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
