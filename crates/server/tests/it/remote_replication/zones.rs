@@ -22,6 +22,7 @@ use ottla_server::broker::Broker;
 use ottla_server::broker::partition::PartitionHandle;
 use ottla_server::environment::Environment;
 use tokio::io::AsyncWriteExt;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::store::FaultyStore;
 use crate::cluster::Cluster;
@@ -40,9 +41,13 @@ pub const ENABLE: &str = "remote.replication.enable";
 pub const PARTITIONS: i32 = 2;
 const VALUE_BYTES: usize = 1000;
 
+/// A cluster has 100 to 300 descriptors, and all tests together may have only 1,024.
+static CLUSTERS: Semaphore = Semaphore::const_new(3);
+
 pub struct Zones {
     pub cluster: Cluster,
     pub store: Arc<FaultyStore>,
+    _permit: SemaphorePermit<'static>,
 }
 
 /// Returns a batch of one record. With a sequence number, it is from an idempotent producer.
@@ -79,9 +84,13 @@ pub async fn acknowledged(client: &mut Client) -> Result<i64, ErrorCode> {
 impl Zones {
     /// Starts the brokers without a topic.
     pub async fn start_empty(extra: &str) -> Self {
-        let store = FaultyStore::new();
+        let (store, _permit) = (FaultyStore::new(), CLUSTERS.acquire().await.unwrap());
         let environment = Environment { store: Some(store.clone()), ..Environment::default() };
-        Self { cluster: Cluster::start_in(3, environment, &format!("{CONFIGS}{extra}")).await, store }
+        Self {
+            cluster: Cluster::start_in(3, environment, &format!("{CONFIGS}{extra}")).await,
+            store,
+            _permit,
+        }
     }
 
     /// Starts the brokers with the topic, and waits until both followers get references.
