@@ -3,6 +3,7 @@
 //!
 //! Transactions are open and groups run during each replacement. After it, the active controller is of the
 //! implementation that has the majority, so each implementation controls nodes of the other, in both directions.
+//! The cluster of 3.7.2 has dedicated controllers, mutual TLS and ACLs, and that of 3.9.1 has dynamic voters.
 
 mod obstacles;
 mod workload;
