@@ -21,7 +21,7 @@ use ottla_metadata::joining::Obstacle;
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::EncodeError;
 use ottla_protocol::records::metadata::MetadataRecord;
-use ottla_raft::{Endpoint, Outgoing, ReplicaKey, Token};
+use ottla_raft::{Endpoint, Outgoing, ReplicaKey, Role, Token};
 use tokio::sync::{mpsc, oneshot};
 
 use super::events::RetainedLog;
@@ -484,7 +484,8 @@ impl ControllerThread {
         let leader = QuorumLeader {
             epoch,
             leader: raft.leader(),
-            address: address(raft.leader_endpoints()),
+            // A resigned leader still has its own endpoints, and must not forward requests to itself.
+            address: address(raft.leader_endpoints()).filter(|_| raft.role() != Role::Resigned),
             is_active: self.active.is_some(),
             is_cut_off: raft.is_cut_off(),
             other_controllers,

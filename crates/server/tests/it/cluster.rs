@@ -499,3 +499,14 @@ async fn shutdown_is_fast_when_all_nodes_stop_at_once() {
         assert!(clean.exists());
     }
 }
+
+/// With its own address, it would forward a change of configs to itself until it ran out of descriptors.
+#[tokio::test(flavor = "multi_thread")]
+async fn resigned_leader_knows_no_address_of_an_active_controller() {
+    let cluster = Cluster::start_in(1, Environment::default(), "").await;
+    let controller = cluster.node(1).node.controller();
+    controller.hand_over().await;
+    let mut leaders = controller.leader().clone();
+    within(leaders.wait_for(|known| known.leader.is_none())).await.unwrap();
+    assert_eq!(leaders.borrow().address, None);
+}
