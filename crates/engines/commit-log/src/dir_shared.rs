@@ -1,7 +1,5 @@
 //! The state that a log shares with its log directory, and with all logs of the process.
 
-mod listing;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::path::PathBuf;
@@ -23,8 +21,8 @@ use crate::reserve::Reserve;
 use crate::tail::TailBudget;
 use crate::view::LogStatus;
 
-use listing::Listing;
-pub(crate) use listing::metadata_partition;
+use crate::listing::store::Listing;
+pub(crate) use crate::listing::store::metadata_partition;
 
 /// What all logs of a process share.
 #[derive(Clone, Debug)]

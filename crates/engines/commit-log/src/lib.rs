@@ -8,26 +8,22 @@
 //!
 //! In reading order: [`disk`] (system calls), `file_cache`, the formats (`checkpoint`, `names`, `index`,
 //! [`producer_state`], [`epoch_cache`]), `segment`, [`LogView`] (reading), [`Log`] (the owner), [`Journal`],
-//! [`LogDir`]. For damage: `inspection` (the rules), `verified_read`, [`ScrubJob`] and [`Repair`].
+//! [`LogDir`]. For damage: `integrity` (finding it), `listing` (missing files) and [`Repair`].
 
 mod batch_run;
-mod checked_reader;
-mod checked_scan;
 pub mod checkpoint;
-mod checks_file;
 pub mod claim;
 mod cleaner;
 mod config;
-mod damage;
 mod dir_shared;
 pub mod disk;
 pub mod epoch_cache;
 mod error;
 mod file_cache;
 pub mod index;
-mod inspection;
+mod integrity;
 mod journal;
-mod known_gaps;
+mod listing;
 mod load_progress;
 mod log;
 mod log_dir;
@@ -36,43 +32,42 @@ pub mod producer_state;
 mod repair;
 mod reserve;
 mod scan;
-mod scrub;
 mod segment;
 mod segment_writer;
-mod stored_indexes;
 mod tail;
 mod text_file;
 mod time_limit;
-mod verified_read;
 mod view;
 
 pub use batch_run::{AbortedBatches, BatchRun};
-pub use checked_reader::CheckedReader;
 pub use checkpoint::{EpochEntry, MetaProperties, OffsetCheckpoint};
-pub use checks_file::{ScrubPass, ScrubState};
 pub use cleaner::{CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerLimits, Cleaning};
 pub use config::{LogConfig, Tiering};
-pub use damage::{Damage, DamageKind, DamageWatcher, Findings, Flaw, RepairState, RepairStatus};
 pub use dir_shared::LogContext;
 pub use disk::{Disk, DiskFile, OpenMode, RealDisk, SimDisk};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, IoContext, ReadError, StorageError};
 pub use file_cache::{FileCache, FileCacheConfig, FileHandle};
 pub use index::AbortedTxn;
+pub use integrity::batch_reader::CheckedReader;
+pub use integrity::damage::{Damage, DamageKind, DamageWatcher, Findings, Flaw, RepairState, RepairStatus};
+pub use integrity::known_gaps::KnownGaps;
+pub use integrity::scrub::ScrubJob;
+pub use integrity::state::DamagedSegment;
 pub use journal::{Journal, JournalConfig, JournalStats, OnDamage, Outbox, ReplayOutcome};
-pub use known_gaps::KnownGaps;
+pub use listing::directory::unlist_metadata_log;
+pub use listing::format::{ScrubPass, ScrubState};
 pub use load_progress::LoadProgress;
 pub use log::{
     AppendInfo, DeleteJob, ExportJob, ExportedIndexes, ExportedSegment, LoadOptions, LoadReport, LocalStart,
     Log, ReindexJob, ReindexOutcome, Staged, SyncJob, SyncKind, SyncOutcome,
 };
-pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties, unlist_metadata_log};
+pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties};
 pub use names::METADATA_TOPIC;
 pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};
 pub use repair::{Holes, Loss, Repair, RewriteJob, Rewritten, SourceBatch};
 pub use reserve::Priority;
-pub use scrub::ScrubJob;
 pub use segment::{Segment, first_record_at};
 pub use tail::TailBudget;
 pub use time_limit::TimeLimit;
-pub use view::{DamagedSegment, FirstBatch, LogStatus, LogView, ReadLimit, ReadPart, ReadPlan};
+pub use view::{FirstBatch, LogStatus, LogView, ReadLimit, ReadPart, ReadPlan};

@@ -16,12 +16,11 @@ mod epochs_file;
 mod export;
 mod full_disk;
 mod gaps;
-mod index_builder;
+pub(crate) mod index_builder;
 mod invariants;
 mod journalling;
-mod listed;
 mod load;
-mod loader;
+pub(crate) mod loader;
 mod maintenance;
 mod recover;
 mod reindex;
@@ -36,7 +35,6 @@ mod synced_part;
 mod tiering;
 mod topic_id;
 mod truncate;
-mod verify;
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -51,12 +49,12 @@ use parking_lot::Mutex;
 
 use crate::checkpoint::EpochEntry;
 use crate::config::LogConfig;
-use crate::damage::Findings;
 use crate::dir_shared::DirShared;
 use crate::epoch_cache::EpochCache;
 use crate::error::{AppendError, IoContext, StorageError};
 use crate::file_cache::{AppendFile, FileCache};
 use crate::index::{OffsetEntry, TimeEntry};
+use crate::integrity::damage::Findings;
 use crate::names::{self, offset_file};
 use crate::producer_state::{
     ProducerState, ProducerStates, TransactionProtocol, VerificationGuard, encode_snapshot,

@@ -3,8 +3,6 @@
 //! This module owns the files at the top of a log directory and the names of partition directories. The logs belong to
 //! the caller that opened them. Checkpoints read the logs' published state, from any thread.
 
-mod checks;
-
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -17,13 +15,13 @@ use crate::checkpoint::{
     self, CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, CheckpointError, LOCK, LOG_START_CHECKPOINT, META_PROPERTIES,
     MetaProperties, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
-use crate::checks_file::ListedLog;
 use crate::claim;
 use crate::config::LogConfig;
 use crate::dir_shared::{DirShared, LogContext, metadata_partition};
 use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::journal::{self, Journal, JournalConfig, OnDamage, ReplayOutcome};
+use crate::listing::format::ListedLog;
 use crate::load_progress::LoadProgress;
 use crate::log::{LoadOptions, LoadReport, Log, SyncJob};
 use crate::names::{self, METADATA_TOPIC, PartitionDir, suffixed_dir};
@@ -31,15 +29,13 @@ use crate::reserve::Priority;
 use crate::segment::remove_if_there;
 use crate::text_file::{read_lossy, read_text, read_topic_id};
 
-pub use checks::unlist_metadata_log;
-
 /// Left by tiered storage; not a partition.
 const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
 
 /// A log directory. Clones are the same directory.
 #[derive(Clone, Debug)]
 pub struct LogDir {
-    shared: Arc<DirShared>,
+    pub(crate) shared: Arc<DirShared>,
 }
 
 /// A directory that cannot be used.
@@ -124,7 +120,7 @@ impl LogDir {
         self.shared.context.files.shared_disk()
     }
 
-    fn disk(&self) -> &dyn Disk {
+    pub(crate) fn disk(&self) -> &dyn Disk {
         self.shared.context.files.disk()
     }
 

@@ -16,12 +16,12 @@ use std::sync::atomic::Ordering;
 
 use ottla_model::Offset;
 
-use crate::checked_scan::Origin;
-use crate::damage::{Damage, Flaw};
 use crate::disk::OpenMode;
 use crate::error::StorageError;
-use crate::inspection::window::{Reads, Window};
-use crate::inspection::{Inspection, Step};
+use crate::integrity::damage::{Damage, Flaw};
+use crate::integrity::inspection::window::{Reads, Window};
+use crate::integrity::inspection::{Inspection, Step};
+use crate::integrity::reporting_scan::Origin;
 use crate::scan::stamp;
 use crate::segment::{Boundary, Segment, holder};
 use crate::view::LogView;

@@ -3,10 +3,7 @@
 //! Owns how offsets and times are found in one segment. Must not know leader epochs or producers. What readers may see
 //! of the active segment ends at `size`, which the owner raises after the bytes are written.
 
-mod checks;
-mod damage;
 mod max_timestamp;
-mod transactions;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,11 +21,11 @@ use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::names::{self, offset_file};
 use crate::scan::{BatchScan, Walk};
 
-use checks::Checks;
-use damage::Ranges;
+use crate::integrity::lookups::Checks;
+use crate::integrity::ranges::Ranges;
+pub(crate) use crate::integrity::txn_index::Staleness;
+use crate::integrity::txn_index::TxnChecks;
 use max_timestamp::MaxTimestamp;
-pub(crate) use transactions::Staleness;
-use transactions::TxnChecks;
 
 /// A segment.
 #[derive(Debug)]
@@ -46,9 +43,9 @@ pub struct Segment {
     pub(crate) created: Millis,
     /// When its first batch was appended, or else `created`.
     first_append: AtomicI64,
-    checks: Checks,
-    ranges: Ranges,
-    txn_checks: TxnChecks,
+    pub(crate) checks: Checks,
+    pub(crate) ranges: Ranges,
+    pub(crate) txn_checks: TxnChecks,
 }
 
 /// A place between two batches.

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use ottla_model::{Millis, Offset};
 use ottla_record::BatchHeader;
 
-use crate::checked_scan::Origin;
 use crate::error::StorageError;
-use crate::inspection::Step;
-use crate::inspection::window::Reads;
+use crate::integrity::inspection::Step;
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::reporting_scan::Origin;
 use crate::scan::Walk;
 use crate::segment::{Segment, holder};
 use crate::view::LogView;

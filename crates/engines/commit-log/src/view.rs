@@ -4,8 +4,6 @@
 //! offsets (atomics) and the tail. The writer publishes bytes before offsets, so a reader never sees an offset whose
 //! bytes are not written. It knows nothing of how a log is written.
 
-mod integrity;
-
 use std::ops::{ControlFlow, Deref, Range};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,12 +19,10 @@ use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, ReadError, StorageError, is_unreadable};
 use crate::file_cache::FileHandle;
 use crate::index::AbortedTxn;
-use crate::known_gaps::covers_loss;
+use crate::integrity::known_gaps::covers_loss;
+use crate::integrity::state::Integrity;
 use crate::segment::{Segment, holder};
 use crate::tail::Tail;
-
-pub use integrity::DamagedSegment;
-use integrity::Integrity;
 
 /// How far from the log's end bytes count as recent, unless they are old enough to have been synced.
 const RECENT_BYTES: u64 = 8 << 20;

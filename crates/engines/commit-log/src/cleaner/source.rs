@@ -8,9 +8,9 @@ use bytes::Bytes;
 use ottla_record::legacy::LegacyEntry;
 use ottla_record::{Batch, Record};
 
-use crate::checked_scan::{CheckedScan, Origin};
 use crate::error::StorageError;
-use crate::inspection::window::Reads;
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::reporting_scan::{CheckedScan, Origin};
 use crate::scan::BatchAt;
 use crate::segment::Segment;
 use crate::view::LogView;

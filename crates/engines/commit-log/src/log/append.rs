@@ -10,7 +10,7 @@ use super::Log;
 use crate::disk::DiskFile;
 use crate::error::{AppendError, IoContext, StorageError};
 use crate::index::{OffsetEntry, TimeEntry};
-use crate::known_gaps::lacks_records;
+use crate::integrity::known_gaps::lacks_records;
 use crate::producer_state::{AppendOrigin, TxnMarker};
 use crate::scan::read_marker;
 

@@ -4,10 +4,10 @@ use ottla_model::Offset;
 
 use super::loader::Loader;
 use super::truncate::truncate_segment;
-use crate::damage::Flaw;
 use crate::error::StorageError;
-use crate::inspection::window::Reads;
-use crate::inspection::{Inspection, Step};
+use crate::integrity::damage::Flaw;
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::inspection::{Inspection, Step};
 
 impl Loader {
     /// Returns the log end offset, and records any damage that hides it. Only a partial last batch is truncated.

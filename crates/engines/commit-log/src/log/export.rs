@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use super::Log;
 use super::index_builder::IndexBuilder;
 use super::snapshot_source::SnapshotSource;
-use super::verify::Verifier;
-use crate::checked_scan::Origin;
 use crate::checkpoint::EpochEntry;
 use crate::error::{IoContext, StorageError, is_unreadable};
 use crate::index::{AbortedTxn, IndexEntry};
-use crate::inspection::window::Reads;
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::reporting_scan::Origin;
+use crate::integrity::uploads::Verifier;
 use crate::segment::{Segment, holder};
 
 /// A closed segment to export. Its methods block, and can run on any thread.

@@ -2,14 +2,14 @@
 
 use ottla_model::{Millis, Offset};
 
-use crate::damage::Damage;
 use crate::index::{OffsetEntry, TimeEntry};
+use crate::integrity::damage::Damage;
 use crate::scan::BatchAt;
 use crate::segment::Segment;
 
 /// Computes the index entries of a segment, batch by batch.
 #[derive(Debug)]
-pub(super) struct IndexBuilder {
+pub(crate) struct IndexBuilder {
     base_offset: Offset,
     interval_bytes: u32,
     pub bytes_since_entry: u64,

@@ -3,7 +3,7 @@
 //! After a clean shutdown nothing is scanned. After a crash every batch from the recovery point on is checked. Earlier
 //! batches were synced together with their indexes, whose entries are checked only when they are used. The index of the
 //! segment that holds the recovery point is checked first, and rebuilt from the whole segment if it is not plausible.
-//! Missing indexes, leader epochs and topic ids are rebuilt, and so are damaged ones. `listed` finds missing files.
+//! Missing indexes, leader epochs and topic ids are rebuilt, and so are damaged ones. `listing` finds missing files.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use super::retries::RetryWindow;
 use super::roll_marker::RollMarker;
 use super::sync::NameChanges;
 use super::{Active, Log, StagedBatches, new_view};
-use crate::checks_file::{ListedLog, ScrubState};
 use crate::config::LogConfig;
-use crate::damage::DamageKind;
 use crate::dir_shared::DirShared;
 use crate::disk::DirEntry;
 use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::{AbortedTxn, IndexEntry, TimeEntry};
+use crate::integrity::damage::DamageKind;
+use crate::listing::format::{ListedLog, ScrubState};
 use crate::names::{self, offset_file, parse_offset_file};
 use crate::producer_state::ProducerStates;
 use crate::segment::{Segment, SegmentSizes, remove_if_there};

@@ -6,54 +6,54 @@ use std::sync::Arc;
 use ottla_model::{Millis, Offset};
 
 use super::roll_marker::RollMarker;
-use crate::checks_file::ListedLog;
 use crate::config::LogConfig;
-use crate::damage::Findings;
 use crate::dir_shared::DirShared;
 use crate::disk::Disk;
 use crate::epoch_cache::EpochCache;
 use crate::error::StorageError;
-use crate::inspection::Expected;
-use crate::known_gaps::KnownGaps;
+use crate::integrity::damage::Findings;
+use crate::integrity::inspection::Expected;
+use crate::integrity::known_gaps::KnownGaps;
+use crate::listing::format::ListedLog;
 use crate::producer_state::ProducerStates;
 use crate::segment::Segment;
 
 /// The state of a log while it is being loaded.
-pub(super) struct Loader {
-    pub(super) dir: Arc<DirShared>,
-    pub(super) path: PathBuf,
-    pub(super) config: LogConfig,
-    pub(super) options: LoadOptions,
+pub(crate) struct Loader {
+    pub(crate) dir: Arc<DirShared>,
+    pub(crate) path: PathBuf,
+    pub(crate) config: LogConfig,
+    pub(crate) options: LoadOptions,
     /// The log's entry in `.ottla-checks`.
-    pub(super) listed: Option<ListedLog>,
-    pub(super) gaps: KnownGaps,
+    pub(crate) listed: Option<ListedLog>,
+    pub(crate) gaps: KnownGaps,
     /// The log end offset, once it is known. `None` for a log without segments.
-    pub(super) end: Option<Offset>,
+    pub(crate) end: Option<Offset>,
     /// The start of an unexpected gap before the last recovered batch, whose base offset may be damaged.
-    pub(super) gap_before_last: Option<Offset>,
-    pub(super) kept_files: Vec<Offset>,
-    pub(super) report: LoadReport,
-    pub(super) segments: Vec<Arc<Segment>>,
-    pub(super) snapshots: Vec<Offset>,
-    pub(super) roll_markers: Vec<RollMarker>,
-    pub(super) epochs: EpochCache,
+    pub(crate) gap_before_last: Option<Offset>,
+    pub(crate) kept_files: Vec<Offset>,
+    pub(crate) report: LoadReport,
+    pub(crate) segments: Vec<Arc<Segment>>,
+    pub(crate) snapshots: Vec<Offset>,
+    pub(crate) roll_markers: Vec<RollMarker>,
+    pub(crate) epochs: EpochCache,
     /// The contents of `leader-epoch-checkpoint`, or `None` if it is damaged.
-    pub(super) epochs_on_disk: Option<EpochCache>,
-    pub(super) producers: Option<ProducerStates>,
-    pub(super) retry_window_start: Offset,
+    pub(crate) epochs_on_disk: Option<EpochCache>,
+    pub(crate) producers: Option<ProducerStates>,
+    pub(crate) retry_window_start: Offset,
 }
 
 impl Loader {
-    pub(super) fn disk(&self) -> &dyn Disk {
+    pub(crate) fn disk(&self) -> &dyn Disk {
         self.dir.context.files.disk()
     }
 
-    pub(super) fn findings(&self) -> &Findings {
+    pub(crate) fn findings(&self) -> &Findings {
         self.dir.context.files.findings()
     }
 
     /// Returns the expectations for a segment whose batches are below `end`.
-    pub(super) fn expected(&self, segment: &Segment, end: Offset) -> Expected {
+    pub(crate) fn expected(&self, segment: &Segment, end: Offset) -> Expected {
         let mut gaps = self.gaps.clone();
         if let Some(active) =
             self.segments.last().filter(|_| self.config.cleanup_compact && !self.options.clean)
@@ -65,14 +65,14 @@ impl Loader {
     }
 
     /// Logs and counts the truncation of `segment` at `position`, which the caller carries out.
-    pub(super) fn count_truncation(&mut self, segment: &Segment, position: u64) {
+    pub(crate) fn count_truncation(&mut self, segment: &Segment, position: u64) {
         let bytes = segment.size_bytes() - position;
         tracing::warn!(path = %segment.log.path().display(), from = position, bytes,
             "truncating segment at an incomplete or corrupt batch");
         self.report.bytes_truncated += bytes;
     }
 
-    pub(super) fn remove_segments_from(&mut self, first: usize) -> Result<(), StorageError> {
+    pub(crate) fn remove_segments_from(&mut self, first: usize) -> Result<(), StorageError> {
         for segment in self.segments.drain(first.min(self.segments.len())..).rev() {
             segment.remove_files()?;
         }

@@ -10,18 +10,18 @@ use super::Log;
 use super::index_builder::IndexBuilder;
 use super::replay::replay_batch;
 use super::snapshot_source::SnapshotSource;
-use crate::checked_scan::{CheckedScan, Origin};
-use crate::damage::DamageKind;
 use crate::disk::write_file_atomically;
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::{AbortedTxn, IndexEntry, SparseIndex};
-use crate::inspection::Step;
-use crate::inspection::window::Reads;
+use crate::integrity::damage::DamageKind;
+use crate::integrity::inspection::Step;
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::reporting_scan::{CheckedScan, Origin};
+use crate::integrity::stored_indexes::StoredIndexes;
 use crate::names::{self, offset_file};
 use crate::producer_state::{ProducerStates, encode_snapshot};
 use crate::scan::BatchAt;
 use crate::segment::{Boundary, Segment, Staleness, holder};
-use crate::stored_indexes::StoredIndexes;
 
 /// The scan of a segment whose indexes need a rebuild. Run it on any thread, and pass the outcome to
 /// [`Log::complete_reindex`].

@@ -11,7 +11,7 @@ use crate::segment::{Segment, remove_if_there};
 
 /// The file `<base offset>.<size>.unsynced`: the segment had this size when it was rolled, and may not be durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct RollMarker {
+pub(crate) struct RollMarker {
     pub base_offset: Offset,
     pub size_bytes: u64,
 }
@@ -42,7 +42,7 @@ impl RollMarker {
 }
 
 /// Deletes the markers that match `should_remove`.
-pub(super) fn remove_markers(
+pub(crate) fn remove_markers(
     disk: &dyn Disk,
     dir: &Path,
     markers: &mut Vec<RollMarker>,

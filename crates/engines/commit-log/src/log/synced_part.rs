@@ -8,11 +8,11 @@ use ottla_model::Offset;
 use super::index_builder::IndexBuilder;
 use super::loader::Loader;
 use super::replay::{Replayed, replay_batch};
-use crate::damage::{DamageKind, Flaw};
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::AbortedTxn;
-use crate::inspection::window::Reads;
-use crate::inspection::{Inspection, Step};
+use crate::integrity::damage::{DamageKind, Flaw};
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::inspection::{Inspection, Step};
 use crate::segment::Segment;
 
 /// The result of [`Loader::index_synced`].

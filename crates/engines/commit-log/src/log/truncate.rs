@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 use ottla_model::{Millis, Offset};
 
 use super::{Log, StagedBatches};
-use crate::checked_scan::Origin;
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable, unless_disk_full};
 use crate::index::{IndexEntry, SparseIndex};
-use crate::inspection::Step;
-use crate::inspection::window::Reads;
+use crate::integrity::inspection::Step;
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::reporting_scan::Origin;
 use crate::names;
 use crate::producer_state::ProducerStates;
 use crate::segment::{Boundary, Segment, remove_if_there};

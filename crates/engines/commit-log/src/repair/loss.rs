@@ -8,11 +8,11 @@ use ottla_model::{Millis, Offset, ProducerId};
 use ottla_record::control::{EndTxnMarker, TransactionResult};
 
 use super::output::Output;
-use crate::damage::Damage;
 use crate::disk::OpenMode;
 use crate::error::{IoContext, StorageError};
-use crate::inspection::window::{PAGE_BYTES, Reads, Window};
-use crate::known_gaps::empty_batch;
+use crate::integrity::damage::Damage;
+use crate::integrity::inspection::window::{PAGE_BYTES, Reads, Window};
+use crate::integrity::known_gaps::empty_batch;
 use crate::names::{self, offset_file};
 use crate::producer_state::{OpenTransactions, ProducerState};
 use crate::scan::{BatchAt, stamp};

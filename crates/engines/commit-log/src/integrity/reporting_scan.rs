@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 
 use ottla_model::Offset;
 
-use crate::damage::{Damage, Flaw};
 use crate::error::StorageError;
-use crate::inspection::window::Reads;
-use crate::inspection::{Expected, Inspection, Step};
+use crate::integrity::damage::{Damage, Flaw};
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::inspection::{Expected, Inspection, Step};
 use crate::scan::BatchAt;
 use crate::segment::{Boundary, Segment, holder};
 use crate::view::LogView;

@@ -6,13 +6,13 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::Segment;
-use crate::damage::{DamageKind, RepairState};
 use crate::error::{StorageError, is_missing_or_unreadable};
+use crate::integrity::damage::{DamageKind, RepairState};
+use crate::segment::Segment;
 
 /// The state of a transaction index, apart from its own mark of damage.
 #[derive(Debug, Default)]
-pub(super) struct TxnChecks {
+pub(crate) struct TxnChecks {
     /// Whether the file has recently matched its checksum.
     is_checked: AtomicBool,
     is_stale: AtomicBool,

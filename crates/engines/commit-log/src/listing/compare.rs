@@ -7,26 +7,26 @@ use std::sync::Arc;
 
 use ottla_model::Offset;
 
-use super::Log;
-use super::loader::Loader;
-use crate::checked_scan::Origin;
 use crate::checkpoint::LOG_START_CHECKPOINT;
-use crate::checks_file::ListedLog;
-use crate::damage::DamageKind;
 use crate::disk::DirEntry;
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable};
-use crate::inspection::window::Reads;
+use crate::integrity::damage::DamageKind;
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::reporting_scan::Origin;
+use crate::listing::format::ListedLog;
+use crate::log::Log;
+use crate::log::loader::Loader;
 use crate::names::{self, offset_file, parse_offset_file};
 use crate::segment::{Segment, SegmentSizes, holder};
 
 impl Loader {
     /// Returns the entry if it describes the log as it should be now.
-    pub(super) fn exactly_listed(&self) -> Option<&ListedLog> {
+    pub(crate) fn exactly_listed(&self) -> Option<&ListedLog> {
         self.listed.as_ref().filter(|_| self.options.clean)
     }
 
     /// Takes the lower of the two log start offsets. A higher one would make the followers delete records too.
-    pub(super) fn check_log_start(&mut self) {
+    pub(crate) fn check_log_start(&mut self) {
         let Some(listed) = self.listed.as_ref().map(|listed| listed.log_start) else { return };
         if listed < self.options.log_start {
             let (log, stored) = (self.path.display(), self.options.log_start);
@@ -44,7 +44,7 @@ impl Loader {
 
     /// Creates an empty segment in place of missing first ones, so that they are a gap and the log start offset stays.
     /// Returns whether it has.
-    pub(super) fn replace_missing_start(&mut self, entries: &[DirEntry]) -> Result<bool, StorageError> {
+    pub(crate) fn replace_missing_start(&mut self, entries: &[DirEntry]) -> Result<bool, StorageError> {
         let first = entries.iter().find_map(|entry| parse_offset_file(&entry.name, names::LOG));
         let Some((listed, first)) = self.exactly_listed().zip(first) else { return Ok(false) };
         let Some(missing) = listed.segments_in(Offset::ZERO..first).first() else { return Ok(false) };
@@ -63,7 +63,7 @@ impl Loader {
     }
 
     /// Marks the transaction indexes that are unreadable, or that differ from their listed checksums.
-    pub(super) fn check_txn_indexes(&self) -> Result<(), StorageError> {
+    pub(crate) fn check_txn_indexes(&self) -> Result<(), StorageError> {
         for segment in &self.segments {
             let (index, listed) =
                 (&segment.txn_index, self.listed.as_ref().and_then(|it| it.segment(segment.base_offset)));
@@ -86,14 +86,14 @@ impl Loader {
 
 impl Log {
     /// Finds the listed damage again, and the gaps that listed segments have left.
-    pub(super) fn find_listed_damage(&self, listed: &ListedLog, is_exact: bool) -> Result<(), StorageError> {
-        for pair in self.segments.windows(2) {
+    pub(crate) fn find_listed_damage(&self, listed: &ListedLog, is_exact: bool) -> Result<(), StorageError> {
+        for pair in self.segments().windows(2) {
             self.find_listed_gap(listed, is_exact, &pair[0], pair[1].base_offset)?;
         }
-        for damage in listed.damage.iter().filter(|it| it.offsets.end > self.segments[0].base_offset) {
-            let segment = &self.segments[holder(&self.segments, damage.offsets.start)];
+        for damage in listed.damage.iter().filter(|it| it.offsets.end > self.segments()[0].base_offset) {
+            let segment = &self.segments()[holder(self.segments(), damage.offsets.start)];
             // The page cache may still have the right bytes.
-            let mut scan = Origin::new(&self.view, segment).scan_from(damage.offsets.start, Reads::Direct)?;
+            let mut scan = Origin::new(self, segment).scan_from(damage.offsets.start, Reads::Direct)?;
             while scan.at().offset < damage.offsets.end && scan.next()?.is_some() {}
             segment.update_damage(|ranges| {
                 let same = ranges.iter_mut().filter(|it| {
@@ -123,7 +123,7 @@ impl Log {
         if changed.is_empty() && !had_gap {
             return Ok(());
         }
-        let mut scan = Origin::new(&self.view, segment).scan_from(Offset::MAX, Reads::SHORT)?;
+        let mut scan = Origin::new(self, segment).scan_from(Offset::MAX, Reads::SHORT)?;
         scan.has_lost_files = is_exact || had_gap;
         scan.finish()?;
         // The lost markers may have aborted records before the gap.

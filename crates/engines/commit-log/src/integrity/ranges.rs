@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_model::{Millis, Offset};
 use parking_lot::Mutex;
 
-use super::{Boundary, Segment};
-use crate::damage::{Damage, DamageKind, Flaw, RepairState};
 use crate::error::StorageError;
+use crate::integrity::damage::{Damage, DamageKind, Flaw, RepairState};
+use crate::segment::{Boundary, Segment};
 
 /// How many separate verified ranges of a segment are remembered.
 const VERIFIED_RANGES_MAX: usize = 64;
 
 /// The damaged and the verified ranges of one segment.
 #[derive(Debug, Default)]
-pub(super) struct Ranges {
+pub(crate) struct Ranges {
     /// Whether `damaged` has an entry.
     has_damage: AtomicBool,
     /// Ascending, with a good batch between any two.

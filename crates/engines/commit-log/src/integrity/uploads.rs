@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ottla_model::Offset;
 
-use super::index_builder::IndexBuilder;
 use crate::epoch_cache::EpochCache;
 use crate::index::rules::IndexCheck;
+use crate::log::index_builder::IndexBuilder;
 use crate::scan::{BatchAt, parse_any};
 
 /// The base offset and the length, with which a batch of any format begins.
@@ -14,7 +14,7 @@ const PREFIX_BYTES: usize = 12;
 
 /// The state between two parts.
 #[derive(Debug)]
-pub(super) struct Verifier {
+pub(crate) struct Verifier {
     /// Has the verified batches.
     pub indexes: IndexBuilder,
     pub aborts: IndexCheck,

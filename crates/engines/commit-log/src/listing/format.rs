@@ -9,7 +9,7 @@ use ottla_model::{BrokerEpoch, Millis, Offset, TopicPartition, Uuid};
 use ottla_record::crc::crc32c;
 
 use crate::index::Digest;
-use crate::known_gaps::KnownGaps;
+use crate::integrity::known_gaps::KnownGaps;
 use crate::segment::Staleness;
 
 const VERSION_LINE: &str = "version 1";

@@ -2,11 +2,11 @@
 
 use ottla_model::Millis;
 
-use crate::checked_scan::CheckedScan;
 use crate::error::StorageError;
 use crate::index::rules::{IndexCheck, WrongEntry};
 use crate::index::{AbortedTxn, Digest, IndexEntry, IndexSnapshot, OffsetEntry, SparseIndex, TimeEntry};
-use crate::inspection::window::{Reads, Window};
+use crate::integrity::inspection::window::{Reads, Window};
+use crate::integrity::reporting_scan::CheckedScan;
 use crate::scan::BatchAt;
 use crate::segment::Segment;
 

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use ottla_model::Offset;
 
-use crate::checked_scan::{CheckedScan, Origin};
 use crate::error::StorageError;
-use crate::inspection::Step;
-use crate::inspection::window::Reads;
+use crate::integrity::inspection::Step;
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::reporting_scan::{CheckedScan, Origin};
 use crate::segment::holder;
 use crate::view::LogView;
 

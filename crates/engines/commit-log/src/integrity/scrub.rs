@@ -5,13 +5,13 @@
 
 use ottla_model::{Millis, Offset};
 
-use crate::checked_scan::{CheckedScan, Origin};
-use crate::checks_file::{ScrubPass, ScrubState};
 use crate::error::StorageError;
-use crate::inspection::Step;
-use crate::inspection::window::Reads;
+use crate::integrity::inspection::Step;
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::reporting_scan::{CheckedScan, Origin};
+use crate::integrity::stored_indexes::StoredIndexes;
+use crate::listing::format::{ScrubPass, ScrubState};
 use crate::segment::holder;
-use crate::stored_indexes::StoredIndexes;
 use crate::view::{LogStatus, LogView};
 
 /// The scrub of one segment. Dropping it loses the progress in that segment.

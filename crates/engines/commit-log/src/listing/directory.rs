@@ -4,13 +4,13 @@ use std::path::Path;
 
 use ottla_model::{Offset, TopicPartition, Uuid};
 
-use super::{Disposition, LogDir};
 use crate::checkpoint::{self, OffsetCheckpoint};
-use crate::checks_file::{ChecksFile, ListedLog};
-use crate::damage::{DamageKind, Findings};
 use crate::dir_shared::metadata_partition;
 use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError};
+use crate::integrity::damage::{DamageKind, Findings};
+use crate::listing::format::{ChecksFile, ListedLog};
+use crate::log_dir::{Disposition, LogDir};
 use crate::names::{self, offset_file};
 use crate::text_file::read_lossy;
 use crate::view::LogView;
@@ -54,7 +54,7 @@ impl LogDir {
 
     /// Returns the recovery points that a crashed broker has listed, in place of a missing or damaged checkpoint.
     /// Without them, recovery would truncate a log at its oldest damaged batch.
-    pub(super) fn listed_recovery_points(&self) -> OffsetCheckpoint {
+    pub(crate) fn listed_recovery_points(&self) -> OffsetCheckpoint {
         self.shared.with_stored_checks(|file| {
             let logs =
                 file.logs.iter().filter(|(it, _)| file.shutdown.is_none() && **it != metadata_partition());
@@ -63,13 +63,13 @@ impl LogDir {
     }
 
     /// Returns whether a listed log has this topic id. No damage results in such an id, but a copied directory does.
-    pub(super) fn is_listed_topic(&self, topic_id: Option<Uuid>) -> bool {
+    pub(crate) fn is_listed_topic(&self, topic_id: Option<Uuid>) -> bool {
         self.shared.with_stored_checks(|file| file.logs.values().any(|log| Some(log.topic_id) == topic_id))
     }
 
     /// Rewrites a `partition.metadata` with an unknown topic id, if the listed id is that of the cluster metadata and
     /// the directory has the listed files. Returns whether it has.
-    pub(super) fn restore_topic_id(
+    pub(crate) fn restore_topic_id(
         &self,
         (partition, path): (&TopicPartition, &Path),
         listed: &ListedLog,

@@ -6,12 +6,12 @@
 use ottla_model::{BrokerEpoch, Offset, TopicPartition};
 use ottla_record::crc::crc32c;
 
-use super::DirShared;
 use crate::checkpoint::{self, CLEAN_SHUTDOWN, OffsetCheckpoint};
-use crate::checks_file::{ChecksFile, ListedDamage, ListedLog, ListedSegment};
-use crate::damage::DamageKind;
+use crate::dir_shared::DirShared;
 use crate::disk::{temporary_path, write_file_atomically};
 use crate::error::{IoContext, StorageError};
+use crate::integrity::damage::DamageKind;
+use crate::listing::format::{ChecksFile, ListedDamage, ListedLog, ListedSegment};
 use crate::names::{CHECKS, METADATA_TOPIC};
 use crate::segment::remove_if_there;
 use crate::text_file::read_lossy;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use ottla_model::{Millis, Offset};
 
-use crate::checked_scan::{CheckedScan, Origin};
 use crate::error::StorageError;
-use crate::inspection::Step;
-use crate::inspection::window::Reads;
+use crate::integrity::inspection::Step;
+use crate::integrity::inspection::window::Reads;
+use crate::integrity::reporting_scan::{CheckedScan, Origin};
 use crate::segment::{Boundary, Located, Segment, first_record_at, holder};
 use crate::view::LogView;
 

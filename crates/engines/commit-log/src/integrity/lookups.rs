@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use ottla_model::{Millis, Offset};
 use ottla_record::BatchHeader;
 
-use super::{Boundary, Segment};
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable};
 use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::scan::{BatchScan, OffsetBounds, Walk};
+use crate::segment::{Boundary, Segment};
 
 /// How many wrong offset index entries a lookup skips before it scans from the start of the segment.
 const WRONG_ENTRIES_MAX: usize = 8;
@@ -23,7 +23,7 @@ const CONFIRM_BYTES_MAX: u64 = 8 << 20;
 
 /// What is known about the integrity of a segment.
 #[derive(Debug, Default)]
-pub(super) struct Checks {
+pub(crate) struct Checks {
     /// The size of the part that was written before the log was loaded, and the offset at which it ends.
     loaded_bytes: AtomicU64,
     loaded_end: AtomicI64,
@@ -50,7 +50,7 @@ impl Segment {
         self.checks.loaded_bytes.fetch_min(self.size_bytes(), Ordering::AcqRel);
     }
 
-    pub(super) fn bounds(&self) -> OffsetBounds {
+    pub(crate) fn bounds(&self) -> OffsetBounds {
         let bytes = self.checks.loaded_bytes.load(Ordering::Acquire);
         OffsetBounds {
             bytes,
@@ -204,7 +204,7 @@ impl Segment {
 
     /// Returns the largest timestamp of a closed segment. It is the last time index entry, if that matches its batch
     /// and none of the nearby or last batches is younger.
-    pub(super) fn read_max_timestamp(&self) -> Result<TimeEntry, StorageError> {
+    pub(crate) fn read_max_timestamp(&self) -> Result<TimeEntry, StorageError> {
         let last = found_in(&self.time_index, self.time_index.last())?;
         let indexed = last.unwrap_or(self.no_timestamp());
         let matches = last.is_none() || self.has_batch_of(indexed)?;
@@ -321,7 +321,7 @@ impl Segment {
             && !self.has_damage()
     }
 
-    pub(super) fn is_corrupt(&self) -> bool {
+    pub(crate) fn is_corrupt(&self) -> bool {
         self.checks.is_corrupt.load(Ordering::Relaxed) || self.has_damage()
     }
 }
