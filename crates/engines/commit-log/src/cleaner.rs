@@ -319,7 +319,7 @@ impl Log {
     }
 
     fn is_in_repair(&self) -> bool {
-        self.needs_repair() || Arc::strong_count(&self.integrity.repairs) > 1
+        self.needs_repair() || self.integrity.rewrites.is_repairing()
     }
 
     /// A cleaning of what [`Self::cleanable`] found. One at a time per log.

@@ -3,6 +3,7 @@
 //! The caller chooses the sources. Nothing in the log changes before [`crate::Log::put_repaired`], and the rewrite
 //! fails if an offset would disappear that the caller has not accounted for with [`Holes`].
 
+pub(crate) mod exclusion;
 mod install;
 mod loss;
 mod output;
@@ -12,7 +13,6 @@ mod spool;
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use ottla_model::Offset;
 
@@ -42,7 +42,7 @@ pub struct Repair {
     patches: Vec<Patch>,
     /// Set if the spool replaces all segments below this offset.
     prefix_end: Option<Offset>,
-    _claim: Arc<()>,
+    _guard: exclusion::RewriteGuard,
 }
 
 /// The replacement of one damaged range.
@@ -72,13 +72,12 @@ impl LogView {
     pub fn repair(&self, base_offset: Offset) -> Option<Repair> {
         let segments = self.shared.segments.load();
         let segment = Some(&segments[holder(&segments, base_offset)]).filter(|it| it.has_damage())?;
-        self.integrity.stops_cleaning.store(true, Ordering::Relaxed);
         Some(Repair {
             origin: Origin::new(self, segment),
             spool: Spool::beside(segment),
             patches: Vec::new(),
             prefix_end: None,
-            _claim: self.integrity.repairs.clone(),
+            _guard: self.integrity.rewrites.begin_repair(),
         })
     }
 }
@@ -86,7 +85,7 @@ impl LogView {
 impl Repair {
     /// Returns whether a cleaning of the log has yet to stop.
     pub fn awaits_cleaner(&self) -> bool {
-        Arc::strong_count(&self.origin.view.integrity.cleanings) > 1
+        self.origin.view.integrity.rewrites.is_cleaning()
     }
 
     /// Returns all damaged ranges of the segment. It reads the whole segment, unless an earlier attempt has.

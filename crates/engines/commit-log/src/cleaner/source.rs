@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use ottla_record::legacy::LegacyEntry;
@@ -11,6 +10,7 @@ use ottla_record::{Batch, Record};
 use crate::error::StorageError;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::reporting_scan::{CheckedScan, Origin};
+use crate::repair::exclusion::RewriteGuard;
 use crate::scan::BatchAt;
 use crate::segment::Segment;
 use crate::view::LogView;
@@ -20,7 +20,7 @@ use crate::view::LogView;
 pub(super) struct Source {
     pub view: LogView,
     changes: u64,
-    _claim: Arc<()>,
+    _guard: RewriteGuard,
 }
 
 /// A scan that fails at damage. A rewrite would hide a wrong checksum behind a new one, and turn a missing segment into
@@ -29,8 +29,7 @@ pub(super) struct SourceScan(CheckedScan);
 
 impl Source {
     pub fn new(view: LogView) -> Self {
-        view.integrity.stops_cleaning.store(false, Ordering::Relaxed);
-        Self { changes: view.changes(), _claim: view.integrity.cleanings.clone(), view }
+        Self { changes: view.changes(), _guard: view.integrity.rewrites.begin_cleaning(), view }
     }
 
     pub fn scan(&self, segment: &Arc<Segment>) -> Result<SourceScan, StorageError> {
@@ -42,7 +41,7 @@ impl SourceScan {
     /// Returns the next batch, or `None` at the end of the segment.
     pub fn next(&mut self) -> Result<Option<BatchAt<'_>>, StorageError> {
         let Origin { view, segment, .. } = &self.0.origin;
-        if view.integrity.stops_cleaning.load(Ordering::Relaxed) {
+        if view.integrity.rewrites.must_stop_cleaning() {
             let (path, reason) = (view.partition().to_string().into(), "it is being repaired".to_owned());
             return Err(StorageError::Damaged { path, reason, end: segment.base_offset, is_lost: false });
         }

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use ottla_model::{LeaderEpoch, Millis, Offset, Uuid};
@@ -12,6 +11,7 @@ use crate::integrity::damage::{Damage, RepairState, RepairStatus};
 use crate::integrity::known_gaps::KnownGaps;
 use crate::listing::format::ScrubState;
 use crate::names::METADATA_TOPIC;
+use crate::repair::exclusion::RewriteExclusion;
 use crate::segment::holder;
 use crate::view::LogStatus;
 
@@ -37,12 +37,7 @@ pub(crate) struct Integrity {
     pub is_mirror: AtomicBool,
     /// See [`LogStatus::recompactions`].
     pub recompactions: AtomicU64,
-    /// Makes a cleaning fail, because a repair needs its file names.
-    pub stops_cleaning: AtomicBool,
-    /// Each cleaning holds a clone.
-    pub cleanings: Arc<()>,
-    /// A repair holds a clone.
-    pub repairs: Arc<()>,
+    pub rewrites: RewriteExclusion,
     /// Also orders findings and changes.
     pub state: Mutex<IntegrityState>,
 }
