@@ -3,6 +3,8 @@
 //! This module owns the files at the top of a log directory and the names of partition directories. The logs belong to
 //! the caller that opened them. Checkpoints read the logs' published state, from any thread.
 
+mod evidence;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -192,16 +194,6 @@ impl LogDir {
         write_file_atomically(self.disk(), &path, text.as_bytes()).during("write", || path)
     }
 
-    /// Reads a checkpoint. A damaged one is treated as empty, as in Kafka.
-    fn read_offsets(&self, name: &str) -> Result<OffsetCheckpoint, StorageError> {
-        let path = self.path().join(name);
-        let Some(text) = read_lossy(self.disk(), &path)? else { return Ok(OffsetCheckpoint::new()) };
-        Ok(checkpoint::parse_offsets(&text).unwrap_or_else(|error| {
-            tracing::warn!(path = %path.display(), %error, "ignoring a damaged checkpoint");
-            OffsetCheckpoint::new()
-        }))
-    }
-
     /// Returns the progress of [`Self::load_all`]. It does not keep the directory locked.
     pub fn load_progress(&self) -> Arc<LoadProgress> {
         Arc::clone(&self.shared.progress)
@@ -218,28 +210,13 @@ impl LogDir {
         now: Millis,
     ) -> Result<LoadedDir, StorageError> {
         self.shared.progress.begin();
-        // The marker shows whether the listing is valid.
-        let listed = self.shared.with_stored_checks(|file| file.logs.clone());
-        let (clean, previous_broker_epoch) = self.take_clean_marker()?;
-        if let ReplayOutcome::Replayed { writes, bytes } = self.replay_journal(OnDamage::Fail)? {
-            tracing::info!(dir = %self.path().display(), writes, bytes, "replayed the journal");
-        }
-        let mut recovery_points = self.read_offsets(RECOVERY_POINT_CHECKPOINT)?;
-        if recovery_points.is_empty() && !clean {
-            recovery_points = self.listed_recovery_points();
-        }
-        let log_starts = self.read_offsets(LOG_START_CHECKPOINT)?;
-        let high_watermarks = self.read_offsets(REPLICATION_CHECKPOINT)?;
-        *self.shared.cleaner_offsets.lock() = self.read_offsets(CLEANER_CHECKPOINT)?;
-        *self.shared.recovery_points.lock() = recovery_points.clone();
-        *self.shared.log_starts.lock() = log_starts.clone();
-        *self.shared.high_watermarks.lock() = high_watermarks.clone();
+        let evidence = self.gather_evidence()?;
         let mut loaded = LoadedDir {
             logs: Vec::new(),
             future_logs: Vec::new(),
             deleted_dirs: Vec::new(),
-            clean,
-            previous_broker_epoch,
+            clean: evidence.clean_marker.is_some(),
+            previous_broker_epoch: evidence.clean_marker.unwrap_or(BrokerEpoch::NONE),
             report: LoadReport::default(),
         };
         let mut found = Vec::new();
@@ -264,21 +241,10 @@ impl LogDir {
         }
         let (next, remaining) = (AtomicUsize::new(0), self.shared.progress.add_logs(found.len()));
         let results = Mutex::new(Vec::new());
-        let offset = |offsets: &OffsetCheckpoint, tp| {
-            offsets.get(tp).map_or(Offset::ZERO, |offset| Offset::ZERO.max(*offset))
-        };
         let worker = || {
             while let Some((partition, path, is_future)) = found.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let options = LoadOptions {
-                    clean,
-                    recovery_point: offset(&recovery_points, partition),
-                    log_start: offset(&log_starts, partition),
-                    has_log_start: log_starts.contains_key(partition),
-                    high_watermark: offset(&high_watermarks, partition),
-                    now,
-                    is_new: false,
-                };
-                let result = self.load_or_stray(partition, path, options, listed.get(partition), choose);
+                let (options, listed) = evidence.of(partition, now);
+                let result = self.load_or_stray(partition, path, options, listed, choose);
                 results.lock().push((*is_future, result));
                 remaining.finish_one();
             }
@@ -307,8 +273,9 @@ impl LogDir {
             file.logs.retain(|partition, _| *partition == metadata_partition());
             file.shutdown.take().is_some()
         });
-        let is_lowered =
-            |log: &Log| log_starts.get(log.partition()).is_some_and(|it| log.log_start_offset() < *it);
+        let is_lowered = |log: &Log| {
+            evidence.log_starts.get(log.partition()).is_some_and(|it| log.log_start_offset() < *it)
+        };
         if loaded.logs.iter().any(is_lowered) {
             unless_disk_full(self.checkpoint_log_starts())?;
         } else if was_closed || !self.findings().is_empty() {
@@ -368,14 +335,6 @@ impl LogDir {
     pub fn clean_marker(&self) -> Result<Option<BrokerEpoch>, StorageError> {
         let text = read_lossy(self.disk(), &self.path().join(CLEAN_SHUTDOWN))?;
         Ok(text.map(|text| checkpoint::parse_clean_shutdown(&text)))
-    }
-
-    /// Durably removes the clean shutdown marker. Returns whether it existed, and its broker epoch.
-    fn take_clean_marker(&self) -> Result<(bool, BrokerEpoch), StorageError> {
-        let Some(epoch) = self.clean_marker()? else { return Ok((false, BrokerEpoch::NONE)) };
-        remove_if_there(self.disk(), &self.path().join(CLEAN_SHUTDOWN))?;
-        self.sync()?;
-        Ok((true, epoch))
     }
 
     fn sync(&self) -> Result<(), StorageError> {
