@@ -15,14 +15,12 @@ use crate::disk::write_file_atomically;
 use crate::error::{IoContext, StorageError};
 use crate::file_cache::FileCache;
 use crate::journal::Journal;
+use crate::listing::format::ChecksFile;
 use crate::load_progress::LoadProgress;
 use crate::names;
 use crate::reserve::Reserve;
 use crate::tail::TailBudget;
 use crate::view::LogStatus;
-
-use crate::listing::store::Listing;
-pub(crate) use crate::listing::store::metadata_partition;
 
 /// What all logs of a process share.
 #[derive(Clone, Debug)]
@@ -59,6 +57,17 @@ pub(crate) struct DirShared {
     pub last_number: Mutex<u128>,
     /// Deleted logs that are no longer in `cleaner_offsets`, but may still be in its file.
     pub stale_cleaner_entries: Mutex<BTreeSet<TopicPartition>>,
+}
+
+/// The state of `.ottla-checks`.
+#[derive(Default, Debug)]
+pub(crate) struct Listing {
+    /// The entries of the logs that have not been opened yet. `None` until the file has been read.
+    pub stored: Option<ChecksFile>,
+    /// The checksum and length of the text that was last written.
+    pub written: Option<(u32, usize)>,
+    /// Set when the directory's lock is released.
+    pub is_closed: bool,
 }
 
 /// The journal's threads may outlive the directory's lock.
@@ -167,4 +176,9 @@ impl DirShared {
         let path = self.path.join(name);
         write_file_atomically(self.context.files.disk(), &path, text.as_bytes()).during("write", || path)
     }
+}
+
+/// Returns the name of the metadata log.
+pub(crate) fn metadata_partition() -> TopicPartition {
+    TopicPartition::new(names::METADATA_TOPIC, 0)
 }

@@ -7,24 +7,20 @@
 //! | [`uploads`] | A closed segment | While it is copied to the tier |
 //! | [`scrub`] | All synced batches, past the page cache | In periodic and requested passes |
 //! | [`stored_indexes`] | The three indexes of a segment | During a pass or a rebuild |
-//! | [`lookups`] | An index entry, and the offsets of its batch | Whenever the entry is used |
-//! | [`txn_index`] | The checksum of a transaction index | Before its first use, and when that check has expired |
+//! | `segment::lookups` | An index entry, and the offsets of its batch | Whenever the entry is used |
+//! | `segment::transactions` | The checksum of a transaction index | Before its first use, and periodically |
 //! | `log::recover` | The batches after the recovery point | After a crash |
 //!
 //! [`inspection`] has the rules that divide a segment into good batches and [`damage`], and [`reporting_scan`] applies
-//! them to a published segment. The findings are kept in [`ranges`] for a segment, and in [`state`] and [`known_gaps`]
-//! for a log.
+//! them to a published segment. A segment keeps its findings in `segment::damage`, and a log in `view::integrity` and
+//! [`known_gaps`].
 
 pub(crate) mod batch_reader;
 pub(crate) mod damage;
 pub(crate) mod fetches;
 pub(crate) mod inspection;
 pub(crate) mod known_gaps;
-pub(crate) mod lookups;
-pub(crate) mod ranges;
 pub(crate) mod reporting_scan;
 pub(crate) mod scrub;
-pub(crate) mod state;
 pub(crate) mod stored_indexes;
-pub(crate) mod txn_index;
 pub(crate) mod uploads;

@@ -3,7 +3,10 @@
 //! Owns how offsets and times are found in one segment. Must not know leader epochs or producers. What readers may see
 //! of the active segment ends at `size`, which the owner raises after the bytes are written.
 
+mod damage;
+mod lookups;
 mod max_timestamp;
+mod transactions;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,10 +24,10 @@ use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::names::{self, offset_file};
 use crate::scan::{BatchScan, Walk};
 
-use crate::integrity::lookups::Checks;
-use crate::integrity::ranges::Ranges;
-pub(crate) use crate::integrity::txn_index::Staleness;
-use crate::integrity::txn_index::TxnChecks;
+use self::damage::Ranges;
+use self::lookups::Checks;
+pub(crate) use self::transactions::Staleness;
+use self::transactions::TxnChecks;
 use max_timestamp::MaxTimestamp;
 
 /// A segment.
@@ -43,9 +46,9 @@ pub struct Segment {
     pub(crate) created: Millis,
     /// When its first batch was appended, or else `created`.
     first_append: AtomicI64,
-    pub(crate) checks: Checks,
-    pub(crate) ranges: Ranges,
-    pub(crate) txn_checks: TxnChecks,
+    checks: Checks,
+    ranges: Ranges,
+    txn_checks: TxnChecks,
 }
 
 /// A place between two batches.

@@ -4,6 +4,8 @@
 //! offsets (atomics) and the tail. The writer publishes bytes before offsets, so a reader never sees an offset whose
 //! bytes are not written. It knows nothing of how a log is written.
 
+mod integrity;
+
 use std::ops::{ControlFlow, Deref, Range};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,12 +17,13 @@ use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition};
 use ottla_record::{BatchHeader, HEADER_BYTES};
 use parking_lot::Mutex;
 
+pub use self::integrity::DamagedSegment;
+use self::integrity::Integrity;
 use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, ReadError, StorageError, is_unreadable};
 use crate::file_cache::FileHandle;
 use crate::index::AbortedTxn;
 use crate::integrity::known_gaps::covers_loss;
-use crate::integrity::state::Integrity;
 use crate::segment::{Segment, holder};
 use crate::tail::Tail;
 

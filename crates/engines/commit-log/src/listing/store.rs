@@ -3,7 +3,7 @@
 //! The file is written before each checkpoint of log start offsets and of recovery points. Its log start offsets are
 //! therefore never below the checkpoint's, and it lists the transaction index entries that recovery trusts.
 
-use ottla_model::{BrokerEpoch, Offset, TopicPartition};
+use ottla_model::{BrokerEpoch, Offset};
 use ottla_record::crc::crc32c;
 
 use crate::checkpoint::{self, CLEAN_SHUTDOWN, OffsetCheckpoint};
@@ -12,21 +12,10 @@ use crate::disk::{temporary_path, write_file_atomically};
 use crate::error::{IoContext, StorageError};
 use crate::integrity::damage::DamageKind;
 use crate::listing::format::{ChecksFile, ListedDamage, ListedLog, ListedSegment};
-use crate::names::{CHECKS, METADATA_TOPIC};
+use crate::names::CHECKS;
 use crate::segment::remove_if_there;
 use crate::text_file::read_lossy;
 use crate::view::LogStatus;
-
-/// The state of the file.
-#[derive(Default, Debug)]
-pub(crate) struct Listing {
-    /// The entries of the logs that have not been opened yet. `None` until the file has been read.
-    stored: Option<ChecksFile>,
-    /// The checksum and length of the text that was last written.
-    written: Option<(u32, usize)>,
-    /// Set when the directory's lock is released.
-    pub is_closed: bool,
-}
 
 impl DirShared {
     /// Calls `update` with the entries of the logs that have not been opened yet.
@@ -97,11 +86,6 @@ impl DirShared {
         listing.is_closed = shutdown.is_some();
         Ok(())
     }
-}
-
-/// Returns the name of the metadata log.
-pub(crate) fn metadata_partition() -> TopicPartition {
-    TopicPartition::new(METADATA_TOPIC, 0)
 }
 
 /// Returns the entry of a log, unless it has no topic id yet.

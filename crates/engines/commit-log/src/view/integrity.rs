@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use ottla_model::{LeaderEpoch, Millis, Offset, Uuid};
 use parking_lot::Mutex;
 
+use super::LogStatus;
 use crate::integrity::damage::{Damage, RepairState, RepairStatus};
 use crate::integrity::known_gaps::KnownGaps;
 use crate::listing::format::ScrubState;
 use crate::names::METADATA_TOPIC;
 use crate::repair::exclusion::RewriteExclusion;
 use crate::segment::holder;
-use crate::view::LogStatus;
 
 /// With a lower `log.fetch.verify.age.ms` every read verifies, because ages are updated about once a second.
 const AGE_MS_MIN: i64 = 4000;

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_model::{Millis, Offset};
 use parking_lot::Mutex;
 
+use super::{Boundary, Segment};
 use crate::error::StorageError;
 use crate::integrity::damage::{Damage, DamageKind, Flaw, RepairState};
-use crate::segment::{Boundary, Segment};
 
 /// How many separate verified ranges of a segment are remembered.
 const VERIFIED_RANGES_MAX: usize = 64;

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use ottla_model::{Millis, Offset};
 use ottla_record::BatchHeader;
 
+use super::{Boundary, Segment};
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable};
 use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::scan::{BatchScan, OffsetBounds, Walk};
-use crate::segment::{Boundary, Segment};
 
 /// How many wrong offset index entries a lookup skips before it scans from the start of the segment.
 const WRONG_ENTRIES_MAX: usize = 8;
