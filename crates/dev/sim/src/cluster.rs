@@ -14,6 +14,8 @@
 //! clients and checks. They share `run` (the phases of a run), `session` (routing and retries) and [`journal`] (what
 //! their clients report).
 //!
+//! The [`matrix`] has no random faults. It enumerates what can happen to the files of one node.
+//!
 //! The seed determines everything: the same seed gives the same trace.
 //!
 //! The clusters have producers, consumers, groups with dynamic and static members, elections, reassignments, topic
@@ -36,6 +38,7 @@ pub mod journal;
 pub mod layout;
 pub mod ledger;
 pub mod life;
+pub mod matrix;
 pub mod mirroring;
 mod mixed;
 pub mod net;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use ottla_sim::cluster::transactions::remote_replication;
-use ottla_sim::cluster::{balancing, groups, mirroring, repair, tiering, transactions};
+use ottla_sim::cluster::{balancing, groups, matrix, mirroring, repair, tiering, transactions};
 use ottla_sim::{Failure, PlantedBug, cluster, ensemble, run};
 
 #[derive(Parser)]
@@ -38,6 +38,12 @@ struct Args {
     /// Add the log lines of whole nodes to the events of a failed run, for example `warn`
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
+    /// Run the damage matrix instead: all cells, or those whose names have each of these words
+    #[arg(long, value_name = "WORD", num_args = 0..)]
+    matrix: Option<Vec<String>>,
+    /// Run only each n-th of those cells
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "matrix")]
+    every: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -154,6 +160,9 @@ fn main() -> ExitCode {
     if let Some(filter) = &args.log {
         cluster::node_log::enable(filter);
     }
+    if let Some(words) = &args.matrix {
+        return run_matrix(words, args.every);
+    }
     let start = Instant::now();
     let limit = Duration::from_secs_f64(args.hours * 3600.0);
     let (mut finished, mut sum) = (0, Sum::default());
@@ -196,6 +205,23 @@ fn main() -> ExitCode {
          {crashes} crashes"
     );
     ExitCode::SUCCESS
+}
+
+fn run_matrix(words: &[String], every: usize) -> ExitCode {
+    let (mut report, mut count) = (matrix::Report::default(), 0_usize);
+    let has = |setting: matrix::Setting, word: &String| setting.to_string().contains(word);
+    let (of_settings, of_cells): (Vec<_>, Vec<_>) =
+        words.iter().partition(|word| matrix::Setting::all().any(|it| has(it, word)));
+    let mut is_wanted = |name: &str| {
+        let matches = of_cells.iter().all(|word| name.contains(*word));
+        count += usize::from(matches);
+        matches && count.is_multiple_of(every)
+    };
+    for setting in matrix::Setting::all().filter(|it| of_settings.iter().all(|word| has(*it, word))) {
+        setting.run(&mut is_wanted, &mut report);
+    }
+    println!("{report}");
+    ExitCode::from(u8::from(!report.failures.is_empty() || report.cells() == 0))
 }
 
 /// Installs a panic hook that prints the current seed, because a panic of a node ends the process.

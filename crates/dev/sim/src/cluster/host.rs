@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_commit_log::disk::CrashImage;
 use ottla_commit_log::{DamageKind, Disk, JournalConfig, SimDisk};
-use ottla_metadata::features::TRANSACTION_VERSION;
+use ottla_metadata::features::{ELIGIBLE_LEADER_REPLICAS_VERSION, TRANSACTION_VERSION};
 use ottla_model::{Millis, Uuid};
 use ottla_runtime::clock::{self, Clock};
 use ottla_server::api::RequestHook;
@@ -218,6 +218,9 @@ impl Host {
         };
         let features = match layout.workload {
             Workload::Transactions { version } => vec![(TRANSACTION_VERSION.to_owned(), version)],
+            Workload::Matrix { has_elr } => {
+                vec![(ELIGIBLE_LEADER_REPLICAS_VERSION.to_owned(), has_elr.into())]
+            }
             _ => Vec::new(),
         };
         let release_version = layout.release.map(str::to_owned);

@@ -86,6 +86,8 @@ pub enum Workload {
     Balancing,
     /// One of the two clusters of [`super::mirroring`].
     Mirroring(Site),
+    /// The scripts of [`super::matrix`].
+    Matrix { has_elr: bool },
 }
 
 /// The place of a cluster in the network. Only mirroring has a cluster in the west.

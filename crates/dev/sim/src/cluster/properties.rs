@@ -8,6 +8,12 @@ pub const PROPERTIES: &str = "broker.session.timeout.ms=1000\nbroker.heartbeat.i
                               replica.lag.time.max.ms=1000\nnum.replica.fetchers=1\nlog.roll.ms=3000\n\
                               log.cleaner.min.cleanable.ratio=0.3\n";
 
+/// The configs of the damage matrix. Its scripts write their own transaction markers, and request their checkpoints.
+const OF_MATRIX: &str = "broker.session.timeout.ms=1000\nbroker.heartbeat.interval.ms=250\nnum.replica.fetchers=1\n\
+    log.roll.ms=9000000\nlog.index.interval.bytes=100\nlog.cleaner.backoff.ms=200\nlog.cleaner.dedupe.buffer.size=1100000\n\
+    replica.high.watermark.checkpoint.interval.ms=1\nreplica.fetch.backoff.ms=100\nmetadata.max.idle.interval.ms=0\n\
+    metadata.log.max.record.bytes.between.snapshots=1000\ntransaction.partition.verification.enable=false\n";
+
 /// The session timeout and the rebalance timeout of every member.
 pub(super) const TIMEOUT_MS: i32 = 2_000;
 
@@ -122,6 +128,7 @@ impl Workload {
             Self::Transactions { .. } => of_transactions(),
             Self::RemoteReplication => of_remote_replication(id),
             Self::Repair => of_repair(id),
+            Self::Matrix { .. } => OF_MATRIX.to_owned(),
             Self::Groups => of_groups(),
             Self::Balancing => PROPERTIES.to_owned(),
             Self::Mirroring(site) => of_mirroring(id, site),

@@ -83,6 +83,8 @@ struct State {
     open_files: Vec<u64>,
     open_files_max: Option<usize>,
     sick_dir: Option<PathBuf>,
+    /// The file whose writes and syncs alone count towards a failure.
+    aimed_at: Option<PathBuf>,
     clock_ms: i64,
     mount: Mount,
 }
@@ -149,6 +151,17 @@ impl SimDisk {
             SimFault::InodesLeft(count) => state.names_max = Some(state.names.len() + count),
             SimFault::OpenFilesMax(count) => state.open_files_max = Some(count),
         }
+    }
+
+    /// Limits [`SimFault::FailSync`] and [`SimFault::FailWrite`] to one file and to its replacement.
+    pub fn aim_at(&self, path: &Path) {
+        self.state.lock().aimed_at = Some(path.to_owned());
+    }
+
+    /// Returns whether a sync or a write has yet to fail.
+    pub fn is_armed(&self) -> bool {
+        let state = self.state.lock();
+        state.fail_sync.or(state.fail_write).is_some()
     }
 
     /// Everything in `dir` fails from now on, to be read or written: one disk of several.
@@ -276,6 +289,10 @@ impl State {
             Some(stop_at) if self.operations > stop_at => Err(io::Error::other("the machine has stopped")),
             _ => Ok(()),
         }
+    }
+
+    fn is_aimed_at(&self, path: &Path) -> bool {
+        self.aimed_at.as_ref().is_none_or(|aim| aim == path || super::temporary_path(aim) == path)
     }
 
     fn change_name(&mut self, change: NameChange) {
@@ -523,7 +540,7 @@ impl Disk for SimDisk {
         let mut guard = self.state.lock();
         guard.operate(dir)?;
         let state = &mut *guard;
-        let fails = strikes(&mut state.fail_sync);
+        let fails = state.is_aimed_at(dir) && strikes(&mut state.fail_sync);
         for inode in state.inodes.values_mut() {
             let unsynced = std::mem::take(&mut inode.unsynced);
             if !fails {
@@ -665,7 +682,7 @@ impl DiskFile for SimFile {
         state.operate(&self.path)?;
         let mut bytes = Vec::with_capacity(bufs.iter().map(|buf| buf.len()).sum());
         bufs.iter().for_each(|buf| bytes.extend_from_slice(buf));
-        if strikes(&mut state.fail_write) {
+        if state.is_aimed_at(&self.path) && strikes(&mut state.fail_write) {
             bytes.truncate(bytes.len() / 2);
             self.change(&mut state, Change::Write { position, bytes });
             return Err(io::Error::other("injected write error"));
@@ -710,7 +727,7 @@ impl DiskFile for SimFile {
     fn sync(&self) -> io::Result<()> {
         let mut state = self.state.lock();
         state.operate(&self.path)?;
-        let fails = strikes(&mut state.fail_sync);
+        let fails = state.is_aimed_at(&self.path) && strikes(&mut state.fail_sync);
         let inode = self.inode(&mut state);
         inode.syncs += 1;
         let unsynced = std::mem::take(&mut inode.unsynced);

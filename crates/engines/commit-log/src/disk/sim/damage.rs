@@ -16,6 +16,8 @@ pub enum SimDamage {
     FlipBelowCache { position: u64, mask: u8 },
     /// Reads of these bytes fail with `EIO`.
     Unreadable(Range<u64>),
+    /// The file has these bytes instead.
+    Content(Vec<u8>),
 }
 
 /// The damage of one file that its cached bytes do not show.
@@ -39,6 +41,10 @@ impl SimDisk {
             SimDamage::FlipBelowCache { position, mask } => {
                 flip(&mut inode.durable, position, mask);
                 inode.defects.flips.push((position, mask));
+            }
+            SimDamage::Content(bytes) => {
+                (inode.durable, inode.data, inode.padding) = (bytes.clone(), bytes, 0);
+                inode.unsynced.clear();
             }
             SimDamage::Unreadable(bytes) => inode.defects.unreadable.push(bytes),
         }
