@@ -80,9 +80,13 @@ impl ClusterControl<'_> {
         let mut records = Vec::new();
         if same_incarnation.is_none() {
             // An unregistered broker may still be in an ELR, because Apache Kafka's controllers leave it there.
-            let clean = !self.state.elr_enabled()
-                || existing.is_some_and(|broker| broker.epoch == BrokerEpoch(request.previous_broker_epoch));
-            let change = if clean { BrokerChange::Gone(id) } else { BrokerChange::Lost(id) };
+            let clean =
+                existing.is_some_and(|broker| broker.epoch == BrokerEpoch(request.previous_broker_epoch));
+            let change = match clean {
+                true => BrokerChange::Gone(id),
+                false if self.state.elr_enabled() => BrokerChange::Lost(id),
+                false => BrokerChange::Doubted(id),
+            };
             records.extend(ReplicationControl { state: self.state }.on_broker(change));
         }
         let epoch = same_incarnation.map_or(next_offset.0, |broker| broker.epoch.0);

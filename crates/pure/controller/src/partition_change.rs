@@ -103,6 +103,14 @@ impl<'a> PartitionChange<'a> {
         Self { lost: Some(lost), ..self.without(lost) }
     }
 
+    /// Like [`Self::without`]. If the broker is the last member of the ISR, it becomes the [`doubted`] one.
+    pub fn doubting(mut self, id: NodeId) -> Self {
+        if self.isr == [id] && self.replicas.len() > 1 {
+            self.recovery_state = LeaderRecoveryState::Recovering;
+        }
+        self.without(id)
+    }
+
     /// Removes a replica from the ELR, because its broker may have recreated it empty.
     pub fn recreated(self, replica: NodeId) -> Self {
         Self { lost: Some(replica), ..self }
@@ -249,6 +257,7 @@ impl<'a> PartitionChange<'a> {
         let valid = |replica: NodeId| {
             (self.isr.contains(&replica) || self.isr.is_empty() && elr.contains(&replica))
                 && acceptable(replica)
+                && doubted(self.partition).is_none()
         };
         let clean = |leader| Elected { leader, unclean: false };
         let unclean = |leader| Elected { leader, unclean: true };
@@ -260,11 +269,12 @@ impl<'a> PartitionChange<'a> {
         if let Some(leader) = candidates.min_by_key(|replica| in_maintenance.contains(replica)) {
             return clean(leader);
         }
-        let has_lost_all = self.state.elr_enabled() && elr.is_empty() && self.isr.is_empty();
+        let has_lost_all = self.state.elr_enabled() && elr.is_empty() && self.isr.is_empty()
+            || doubted(self.partition).is_some();
         // A cancelled reassignment may have removed its replica since it led.
         let last_known = match self.partition.last_known_elr[..] {
             [id] if has_lost_all && self.replicas.contains(&id) => Some(id),
-            _ => None,
+            _ => doubted(self.partition),
         };
         let best_log = |awaited| self.best_log(awaited, last_known, &in_maintenance);
         let leader = match (self.election, &self.replicas[..]) {
@@ -432,6 +442,18 @@ impl ChangeBatch {
         self.changed.insert((change.topic_id, change.partition_id), Arc::clone(&after));
         self.records.push(change.into());
         Ok(after)
+    }
+}
+
+/// Returns the last member of the ISR if it may have lost records, so that the partition waits for the best log.
+///
+/// The recovery state of a partition without a leader stores that. Other controllers ignore it, and elect that member.
+pub(crate) fn doubted(partition: &PartitionRegistration) -> Option<NodeId> {
+    let is_held =
+        !partition.has_leader() && partition.leader_recovery_state == LeaderRecoveryState::Recovering;
+    match partition.isr[..] {
+        [last] if is_held && partition.replicas.len() > 1 => Some(last),
+        _ => None,
     }
 }
 

@@ -29,6 +29,8 @@ pub(crate) enum BrokerChange {
     Gone(NodeId),
     /// Unregistered, or back as a new incarnation that may have lost what was not synced.
     Lost(NodeId),
+    /// Back as such an incarnation without the ELR feature, where the last member of an ISR cannot leave it.
+    Doubted(NodeId),
     /// About to be unfenced.
     Unfenced(NodeId),
 }
@@ -40,7 +42,7 @@ impl ReplicationControl<'_> {
         for topic in self.state.topics() {
             for (&index, partition) in topic.partitions.iter() {
                 let concerned = match change {
-                    BrokerChange::Gone(id) => partition.isr.contains(&id),
+                    BrokerChange::Gone(id) | BrokerChange::Doubted(id) => partition.isr.contains(&id),
                     BrokerChange::Lost(id) => partition.isr.contains(&id) || partition.elr.contains(&id),
                     BrokerChange::Unfenced(id) => {
                         !partition.leader.is_some() && partition.replicas.contains(&id)
@@ -54,6 +56,7 @@ impl ReplicationControl<'_> {
                 let builder = match change {
                     BrokerChange::Gone(id) => builder.without(id),
                     BrokerChange::Lost(id) => builder.without_lost(id),
+                    BrokerChange::Doubted(id) => builder.doubting(id),
                     BrokerChange::Unfenced(id) => builder.with(id),
                 };
                 records.extend(builder.build());

@@ -11,7 +11,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 
 use crate::State;
 use crate::log_reports::{PartitionKey, changed_partitions};
-use crate::partition_change::{Awaited, Election, PartitionChange};
+use crate::partition_change::{Awaited, Election, PartitionChange, doubted};
 
 /// The partitions that wait for reports.
 #[derive(Debug, Default)]
@@ -57,7 +57,9 @@ impl UncleanRecovery {
         let mut added = 0_usize;
         for key in keys {
             let partition = state.image.topics.partition(key.0, key.1);
-            if partition.is_some_and(|it| it.isr.is_empty() && it.elr.is_empty() && it.replicas.len() > 1) {
+            if partition.is_some_and(|it| {
+                it.isr.is_empty() && it.elr.is_empty() && it.replicas.len() > 1 || doubted(it).is_some()
+            }) {
                 added += usize::from(!self.waiting.contains_key(&key));
                 self.waiting.entry(key).or_insert(now);
                 self.check(now, key);
@@ -100,10 +102,14 @@ impl UncleanRecovery {
         let topic = state.topic_by_id(key.0)?;
         let partition = topic.partitions.get(&key.1)?;
         let timeout = Millis(since.0.saturating_add(self.timeout_ms));
-        let unfenced = partition.last_known_elr.first().and_then(|id| self.active.get(id));
+        let unfenced = doubted(partition)
+            .or(partition.last_known_elr.first().copied())
+            .and_then(|id| self.active.get(&id));
+        // A broker of Apache Kafka never reports, and old ones never register as clean.
+        let is_mute = doubted(partition).is_some_and(|id| state.reports.get(key, id).is_none());
         // A broker that has not reported by then does not know the request.
         let silent = unfenced.map(|at| since.max(*at) + state.config.session_timeout_ms);
-        let (awaited, next_check) = if now < timeout {
+        let (awaited, next_check) = if now < timeout && !is_mute {
             (Awaited::AllReplicas, Some(timeout))
         } else if silent.is_none_or(|silent| now < silent) {
             (Awaited::LastKnownLeader, silent)
