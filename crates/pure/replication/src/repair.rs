@@ -39,7 +39,7 @@ pub struct DamagedRange {
 /// What is wrong with a range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RangeKind {
-    /// Its bytes are wrong or unreadable.
+    /// Its bytes are wrong or unreadable, or are known to be lost.
     Batches,
     /// It has no bytes, and may never have had records.
     Gap,
@@ -141,11 +141,7 @@ impl RangeRepair {
             self.consent.as_ref().filter(|it| it.is_forced || have_all_responded && *kind != RangeKind::Gap);
         let is_given_up =
             consent.is_some_and(|consent| missing.iter().all(|hole| fill::includes(&consent.offsets, hole)));
-        // In a compacted range, another replica's gap says nothing about a tombstone that a third one may have.
-        let is_gap_confirmed = match is_compacted {
-            true => have_all_responded && outcome.used.is_empty(),
-            false => have_all_responded || outcome.is_lacked_by_replica,
-        };
+        let is_gap_confirmed = have_all_responded && (!is_compacted || outcome.used.is_empty());
         match kind {
             RangeKind::Epoch if have_all_responded || is_given_up => Choice::RestoreEpoch,
             RangeKind::Gap if is_gap_confirmed => Choice::ConfirmGap,

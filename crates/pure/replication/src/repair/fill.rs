@@ -75,8 +75,6 @@ pub struct Fill {
     log_start: Offset,
     /// The offsets that the local log is known to lack.
     confirmed: Vec<Range<Offset>>,
-    /// The gaps that the logs of other replicas have shown.
-    replica_gaps: Vec<Range<Offset>>,
     outcome: FillOutcome,
 }
 
@@ -91,8 +89,6 @@ pub struct FillOutcome {
     pub silent: Vec<Source>,
     /// The sources that lack a part of the range for another reason than compaction, with its first offset.
     pub incomplete: Vec<(Source, Offset)>,
-    /// Whether each missing range is a gap in another replica too. Damaged batches are none: they had records.
-    pub is_lacked_by_replica: bool,
     pub saw_gap: bool,
     pub saw_compacted_batch: bool,
 }
@@ -131,11 +127,10 @@ impl Fill {
             used: Vec::new(),
             silent: Vec::new(),
             incomplete: Vec::new(),
-            is_lacked_by_replica: false,
             saw_gap: false,
             saw_compacted_batch: false,
         };
-        Self { sources, unfilled: offsets, log_start, confirmed, replica_gaps: Vec::new(), outcome }
+        Self { sources, unfilled: offsets, log_start, confirmed, outcome }
     }
 
     /// Returns the source and the offset of the next read, or `None` at the end. [`Self::apply`] must follow.
@@ -150,7 +145,6 @@ impl Fill {
         let resumes_at = match reply {
             Reply::Batch(batch) if batch.offsets.start > offset => {
                 self.outcome.saw_gap = true;
-                self.replica_gaps.extend(source.replica().map(|_| offset..batch.offsets.start));
                 batch.offsets.start
             }
             Reply::Batch(batch) if !self.belongs(source, &batch) => {
@@ -168,11 +162,9 @@ impl Fill {
                 self.outcome.saw_compacted_batch |= batch.content == Content::Compacted;
                 batch.offsets.end
             }
-            Reply::Gap { until } => {
-                self.replica_gaps.push(offset..until);
+            Reply::Gap { until } | Reply::Damaged { until } | Reply::Outside { until } => {
                 self.lacks(source, offset..until)
             }
-            Reply::Damaged { until } | Reply::Outside { until } => self.lacks(source, offset..until),
             Reply::Silent => {
                 self.outcome.silent.push(source);
                 Offset::MAX
@@ -226,8 +218,6 @@ impl Fill {
 
     pub fn finish(mut self) -> FillOutcome {
         self.skip_to(self.unfilled.end);
-        self.outcome.is_lacked_by_replica =
-            self.outcome.missing.iter().all(|hole| includes(&self.replica_gaps, hole));
         self.outcome
     }
 }

@@ -154,15 +154,17 @@ fn salvage_of_a_compacted_range_needs_consent_and_omits_aborted_batches() {
 }
 
 #[test]
-fn gap_is_confirmed_if_another_replica_has_it_or_all_have_responded() {
-    check(GAP, &[(ONE, "bb__"), (TWO, "????")], Choice::ConfirmGap, "11--");
-    check(GAP, &[(ONE, "gggg"), (TWO, "????")], Choice::ConfirmGap, "----");
+fn gap_is_confirmed_if_all_sources_have_responded() {
+    check(GAP, &[(ONE, "bb__"), (TWO, "____")], Choice::ConfirmGap, "11--");
+    check(GAP, &[(ONE, "gggg"), (TWO, "gggg")], Choice::ConfirmGap, "----");
     check(GAP, &[], Choice::ConfirmGap, "----");
 }
 
 #[test]
-fn gap_waits_for_a_silent_replica_unless_another_has_the_whole_gap() {
+fn gap_waits_for_a_silent_replica() {
     check(GAP, &[(ONE, "bxbb"), (TWO, "????")], wait(1..2, TWO), "1-11");
+    check(GAP, &[(ONE, "bb__"), (TWO, "????")], wait(2..4, TWO), "11--");
+    check(GAP, &[(ONE, "gggg"), (TWO, "????")], wait(0..4, TWO), "----");
     check(GAP, &[(ONE, "gg??")], wait(0..4, ONE), "----");
     check(GAP, &[(Source::Tier, "____"), (TWO, "????")], wait(0..4, TWO), "----");
 }
