@@ -62,7 +62,7 @@ pub struct Health {
     /// The scrub and the damage of the nodes that respond.
     pub scrub: Reports,
     /// Those of `offline` whose ISR and ELR are both empty.
-    recovering: Vec<TopicPartition>,
+    recovering: Vec<(TopicPartition, Vec<NodeId>)>,
     /// The brokers without tiered storage, each with a tiered topic of which it has a replica.
     untiering: BTreeMap<NodeId, String>,
     /// The number of brokers that tier and have not reported on that.

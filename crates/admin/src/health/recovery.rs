@@ -1,4 +1,4 @@
-//! Partitions without an in-sync or eligible replica, whose election waits for the brokers to report their logs.
+//! Partitions whose election waits: for an eligible replica, or for the brokers to report their logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,19 +14,21 @@ use crate::error::list;
 
 /// Returns the topics that may have such a partition. The metadata does not show the eligible leader replicas.
 pub(super) fn candidates(health: &Health) -> BTreeSet<String> {
-    let lacks_isr = |it: &PartitionMetadata| it.isr.is_empty() && it.replicas.len() > 1;
+    // Without the ELR feature, a last member that runs and does not lead may have lost records.
+    let runs = |it: &PartitionMetadata, id| health.metadata.broker(id).is_some() && !it.offline.contains(&id);
+    let lacks_isr = |it: &PartitionMetadata| it.isr.iter().all(|id| runs(it, *id)) && it.replicas.len() > 1;
     let offline = health.offline.iter();
     let offline =
         offline.filter(|of| health.metadata.partition(&of.topic, of.partition).is_some_and(lacks_isr));
     offline.map(|of| of.topic.to_string()).collect()
 }
 
-/// Returns the partitions of these topics whose ISR and ELR are both empty, as far as `broker` responds.
+/// Returns the partitions of these topics that have no leader, each with its ELR, as far as `broker` responds.
 pub(super) async fn fetch(
     client: &Client,
     broker: NodeId,
     mut names: BTreeSet<String>,
-) -> Vec<TopicPartition> {
+) -> Vec<(TopicPartition, Vec<NodeId>)> {
     let (mut found, mut cursor) = (Vec::new(), None);
     while !names.is_empty() {
         let topics = names.iter().map(|name| TopicRequest { name: name.as_str().into() }).collect();
@@ -34,10 +36,14 @@ pub(super) async fn fetch(
         let Ok(response) = client.call(Target::Node(broker), request).await else { break };
         for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or_default();
-            let recovering = topic.partitions.iter().filter(|it| {
-                it.isr_nodes.is_empty() && it.eligible_leader_replicas.as_ref().is_none_or(Vec::is_empty)
-            });
-            found.extend(recovering.map(|it| TopicPartition::new(name, it.partition_index)));
+            for it in topic.partitions.iter().filter(|it| {
+                it.leader_id < 0 && it.isr_nodes.iter().all(|id| !it.offline_replicas.contains(id))
+            }) {
+                found.push((
+                    TopicPartition::new(name, it.partition_index),
+                    it.eligible_leader_replicas.iter().flatten().copied().map(NodeId).collect(),
+                ));
+            }
         }
         let Some(next) = response.next_cursor else { break };
         names.retain(|name| name.as_str() >= next.topic_name.as_str());
@@ -53,8 +59,8 @@ pub(super) fn problems(health: &Health) -> Vec<String> {
     if health.scrub.responses.is_empty() && health.scrub.failures.is_empty() {
         return Vec::new();
     }
-    let mut waits = BTreeMap::<BTreeSet<NodeId>, Vec<String>>::new();
-    for of in &health.recovering {
+    let mut waits = BTreeMap::<(bool, BTreeSet<NodeId>), Vec<String>>::new();
+    for (of, elr) in &health.recovering {
         let Some(partition) = health.metadata.partition(&of.topic, of.partition) else { continue };
         let is_silent = |id: &NodeId| {
             health.metadata.broker(*id).is_none()
@@ -62,14 +68,23 @@ pub(super) fn problems(health: &Health) -> Vec<String> {
                 || health.scrub.unsupported.contains(id)
         };
         let silent: BTreeSet<_> = partition.replicas.iter().copied().filter(is_silent).collect();
-        if !silent.is_empty() {
-            waits.entry(silent).or_default().push(of.to_string());
+        let awaited = if elr.is_empty() { silent } else { elr.iter().copied().collect() };
+        if !awaited.is_empty() && partition.replicas.len() > 1 {
+            waits.entry((!elr.is_empty(), awaited)).or_default().push(of.to_string());
         }
     }
-    let lines = waits.into_iter().take(NAMED_MAX).map(|(brokers, mut names)| {
+    let lines = waits.into_iter().take(NAMED_MAX).map(|((are_eligible, brokers), mut names)| {
         let more = names.split_off(names.len().min(NAMED_MAX)).len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let noun = if brokers.len() == 1 { "broker" } else { "brokers" };
+        if are_eligible {
+            return format!(
+                "the election for {}{more} waits for an eligible leader replica, on {noun} {}; the wait has no end, so \
+                 start such a broker, or run `ottla elect unclean`, which can lose records",
+                names.join(", "),
+                list(&Vec::from_iter(brokers))
+            );
+        }
         format!(
             "the election of the best log for {}{more} waits for {noun} {}; it ends after \
              unclean.recovery.timeout.ms if the last known leader is running, or at once with `ottla elect unclean`, \
@@ -105,12 +120,14 @@ mod tests {
         metadata.topics.insert("t".into(), Arc::new(topic));
         let mut health = Health::of(Arc::new(metadata), Peers::Brokers, Duration::ZERO);
         assert_eq!(Vec::from_iter(candidates(&health)), ["t"]);
-        health.recovering = health.offline.clone();
+        health.recovering = vec![(health.offline[0].clone(), Vec::new())];
         health.scrub.unsupported.insert(NodeId(2));
         assert!(problems(&health).is_empty());
         health.scrub.add(NodeId(1), Ok(Default::default()));
         assert!(
             problems(&health)[0].starts_with("the election of the best log for t-0 waits for brokers 2,3;")
         );
+        health.recovering[0].1 = vec![NodeId(3)];
+        assert!(problems(&health)[0].contains("eligible leader replica, on broker 3; the wait has no end"));
     }
 }
