@@ -23,7 +23,7 @@ use crate::health::{Health, NodeState, QUORUM_LANE, Quorum};
 use crate::quorum::parse_endpoint;
 use crate::reassign::log_dirs::{are_cordoned, is_nearly_full};
 use crate::reassign::throttle::RATES;
-use crate::scrub::{self, State};
+use crate::scrub::{self, Replicas, State};
 use crate::survey::Storage;
 use crate::units::{self, plural};
 
@@ -39,7 +39,12 @@ pub async fn collect(admin: &Admin, health: &Health, timeout: Duration) -> Vec<S
     notes.extend(partial_backup(health));
     notes.extend(health.scrub.describe(State::Repairing));
     notes.extend(health.scrub.describe_overdue());
-    notes.extend(of_cluster(admin, health, timeout).await);
+    let replicas = Replicas::all(&health.metadata);
+    let (kept, others) = tokio::join!(
+        health.scrub.kept_files(admin.client(), &replicas, timeout),
+        of_cluster(admin, health, timeout)
+    );
+    notes.extend(health.scrub.describe_kept(&kept).into_iter().chain(others));
     notes
 }
 

@@ -14,7 +14,7 @@ use ottla_client::metadata::Metadata;
 use ottla_client::{Client, Error, Peers, Result, Target};
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
 use ottla_protocol::api::scrub::{
-    ACTION_RUN, ACTION_STATUS, ScrubDirectory, ScrubRequest, ScrubResponse, ScrubTopic,
+    ACTION_LIST_KEPT, ACTION_RUN, ACTION_STATUS, ScrubDirectory, ScrubRequest, ScrubResponse, ScrubTopic,
 };
 use tokio::time::{Instant, sleep};
 
@@ -143,6 +143,12 @@ impl Reports {
             Some(error) => Err(error.clone()),
             None => Ok(reports),
         }
+    }
+
+    /// Fetches the files that the responding nodes keep aside. Earlier releases keep none, and reject the request.
+    pub async fn kept_files(&self, client: &Client, replicas: &Replicas, timeout: Duration) -> Vec<Damage> {
+        let (nodes, request) = (self.responses.keys().copied().collect(), replicas.request(ACTION_LIST_KEPT));
+        Self::collect(client, &nodes, &request, timeout).await.map(|kept| kept.damage()).unwrap_or_default()
     }
 
     /// Records the result of a node, in place of its earlier failure.

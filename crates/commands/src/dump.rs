@@ -138,6 +138,8 @@ impl Dump {
                     name != LOCK
                         && name != names::RUNNING
                         && !name.starts_with(names::CHECKS)
+                        && !name.starts_with(names::CHECKSUM)
+                        && !name.ends_with(names::DAMAGED)
                         && !name.starts_with(names::RESERVE)
                         && !names::is_journal_file(name)
                         && kind.is_none_or(|kind| kind == Kind::Segment)
@@ -145,7 +147,7 @@ impl Dump {
                 (false, None) => {
                     is_partition
                         && kind.is_none()
-                        && ![names::UNSYNCED, names::DAMAGED, names::REPAIR_SPOOL]
+                        && ![names::UNSYNCED, names::UNLISTED, names::DAMAGED, names::REPAIR_SPOOL]
                             .iter()
                             .any(|it| name.ends_with(it))
                 }
@@ -153,6 +155,14 @@ impl Dump {
             let dumped = match kind {
                 _ if is_foreign => self.output.skip(path),
                 _ if path.is_dir() => self.directory(path, log_dir.as_mut()),
+                // A repair leaves the damaged segment under such names. A clean shutdown only hides a snapshot so.
+                Some(_)
+                    if check.is_some()
+                        && name.ends_with(names::DELETED)
+                        && !name.contains(names::SNAPSHOT) =>
+                {
+                    Ok(())
+                }
                 Some(_) => self.file(path, check.as_mut()),
                 None => Ok(()),
             };

@@ -27,7 +27,7 @@ enum Command {
     Replay {
         /// An entry of log.dirs
         directory: PathBuf,
-        /// Delete the journal if it is damaged; after a power failure this can lose acknowledged records
+        /// Set the journal aside if it cannot be replayed; after a power failure this can lose acknowledged records
         #[arg(long)]
         discard: bool,
     },
@@ -55,6 +55,9 @@ pub fn run(args: &Args) -> Result<()> {
         ReplayOutcome::NoJournal => println!("{name} has no journal"),
         ReplayOutcome::Replayed { writes, bytes } => {
             println!("replayed the journal of {name}: {writes} writes, {bytes} bytes");
+        }
+        ReplayOutcome::Salvaged { commit } => {
+            println!("replayed the journal of {name} without its damaged commit {commit}");
         }
         ReplayOutcome::Discarded(damage) => {
             println!("discarded the journal of {name}, whose logs may lack their last records: {damage}");

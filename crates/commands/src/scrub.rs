@@ -36,7 +36,7 @@ pub enum Action {
         #[arg(long)]
         wait: bool,
     },
-    /// Show the progress of the scrub in each log directory, and the damaged ranges
+    /// Show the progress of the scrub in each log directory, the damaged ranges, and the files kept aside
     Status {
         /// Show only the damage of these topics
         #[arg(value_name = "TOPIC", value_parser = select::partitions)]
@@ -111,11 +111,17 @@ async fn status(connection: &Options, topics: &[Selection]) -> Result<()> {
     {
         return Err(error.clone().into());
     }
+    let kept = kept_table(&reports.kept_files(admin.client(), &replicas, TIMEOUT).await);
     match connection.output {
-        Format::Json => print_as_json(&reports)?,
+        Format::Json => {
+            let mut json = to_json(&reports);
+            json["kept_files"] = json!(kept.to_json());
+            print_json(&json)?;
+        }
         Format::Table => {
             directory_table(&reports).print(Format::Table)?;
-            print_damage(&reports)?;
+            print_section(&damage_table(&reports.damage()))?;
+            print_section(&kept)?;
         }
     }
     if reports.damaged_replicas() == Some(0) {
@@ -128,23 +134,22 @@ async fn status(connection: &Options, topics: &[Selection]) -> Result<()> {
 
 fn print_run(reports: &Reports, summary: &str, format: Format) -> Result<()> {
     let printed = match format {
-        Format::Json => print_as_json(reports),
+        Format::Json => print_json(&to_json(reports)),
         Format::Table => {
             println!("{summary}");
-            print_damage(reports)
+            print_section(&damage_table(&reports.damage()))
         }
     };
     explain(reports);
     printed
 }
 
-fn print_as_json(reports: &Reports) -> Result<()> {
+fn to_json(reports: &Reports) -> serde_json::Value {
     let (directories, damage) = (directory_table(reports), damage_table(&reports.damage()));
-    print_json(&json!({"directories": directories.to_json(), "damage": damage.to_json()}))
+    json!({"directories": directories.to_json(), "damage": damage.to_json()})
 }
 
-fn print_damage(reports: &Reports) -> Result<()> {
-    let table = damage_table(&reports.damage());
+fn print_section(table: &Table) -> Result<()> {
     if table.is_empty() {
         return Ok(());
     }
@@ -209,6 +214,24 @@ fn damage_table(damage: &[Damage]) -> Table {
         ]);
         table.mark_if(it.state == State::Waiting, Severity::Warning);
         table.mark_if(it.state == State::Lost, Severity::Error);
+    }
+    table
+}
+
+fn kept_table(kept: &[Damage]) -> Table {
+    let mut table =
+        Table::new(&["broker", "topic", "partition", "first_offset", "last_offset", "kind", "kept_file"]);
+    for it in kept {
+        let of_log = (!it.partition.topic.is_empty()).then_some(it);
+        table.row([
+            it.node.0.into(),
+            of_log.map(|it| it.partition.topic.to_string()).into(),
+            of_log.map(|it| it.partition.partition).into(),
+            of_log.map(|it| *it.offsets.start()).into(),
+            of_log.map(|it| *it.offsets.end()).into(),
+            it.kind.as_str().into(),
+            it.file.as_str().into(),
+        ]);
     }
     table
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_client::Peers;
 use ottla_model::NodeId;
+use ottla_protocol::api::scrub::{CAUSE_OPEN_END, KEPT_JOURNAL, KEPT_MISSING};
 
 use super::Reports;
 use super::damage::{Damage, State, describe_offsets};
@@ -57,11 +58,30 @@ impl Reports {
                 format!("{subject}, and its repair is waiting for {}{cause}", self.name(ids))
             }
             (State::Lost, _) => format!(
-                "{} has lost {offsets} on {nodes}, and no other copy is left; consumers stop there until you run `{}`",
+                "{} has lost {offsets} on {nodes}, and no other copy is left; consumers stop there until you run `{}`{}",
                 damage.partition,
-                damage.accept_loss_command()
+                damage.accept_loss_command(),
+                if damage.cause.as_deref() == Some(CAUSE_OPEN_END) { &cause } else { "" }
             ),
         }
+    }
+
+    /// Describes the first of the files that are [kept aside](Self::kept_files), and counts the others.
+    pub fn describe_kept(&self, kept: &[Damage]) -> Vec<String> {
+        let line = |it: &Damage| {
+            let (node, file, partition) = (self.name(&[it.node]), it.file.escape_debug(), &it.partition);
+            let offsets = describe_offsets(std::slice::from_ref(&it.offsets));
+            let what = match &*it.kind {
+                KEPT_JOURNAL => format!("{node} could not replay all of a journal, and keeps it in"),
+                KEPT_MISSING => format!("{partition} lacks the records at {offsets} on {node}, as noted by"),
+                _ => format!("{node} has removed {offsets} from {partition}, and keeps those records in"),
+            };
+            format!("{what} {file}; delete that file when you no longer need it")
+        };
+        let more = (kept.len() > NAMED_MAX).then(|| {
+            format!("`ottla scrub status` lists {}", plural(kept.len() - NAMED_MAX, "more kept file"))
+        });
+        kept.iter().take(NAMED_MAX).map(line).chain(more).collect()
     }
 
     /// Describes the damage in topics that this principal may not describe, if there is any.

@@ -81,6 +81,34 @@ fn segments_after_an_emptied_segment_are_served() {
 }
 
 #[test]
+fn lost_end_is_a_problem_until_it_is_accepted_and_a_deleted_start_is_a_note() {
+    let home = Home::new();
+    let node = restart_after(&home, |data| {
+        for base in [0, 30] {
+            fs::remove_file(data.join(format!("orders-0/{base:020}.log"))).unwrap();
+        }
+    });
+    let health = || ottla(["cluster", "health", "-b", node.address()]);
+    ottla_poll::until(|| stdout(&health()).contains("orders-0 has lost offsets 30 to 39"));
+    run(&node, &["scrub", "accept-loss", "orders:0", "--yes"]);
+    assert!(run(&node, &["cluster", "health"]).contains("orders-0 lacks the records at offsets 0 to 9"));
+    assert!(run(&node, &["scrub", "status"]).contains("00000000000000000000.9.0.damaged"));
+    assert_eq!(run(&node, &["consume", "orders", "--until-end", "-f", "."]).len(), 20);
+    assert_eq!(run(&node, &["kafka-get-offsets", "--topic", "orders"]), "orders:0:40\n");
+    fs::remove_file(home.data().join("orders-0/00000000000000000000.9.0.damaged")).unwrap();
+    assert!(!run(&node, &["cluster", "health"]).contains("orders-0"));
+}
+
+#[test]
+fn segment_that_is_being_deleted_is_no_fault() {
+    restart_after(&Home::new(), |data| {
+        fs::write(data.join("orders-0/00000000000000000010.log.deleted"), [7; 100]).unwrap();
+        let output = ottla(["dump", "--verify", data.to_str().unwrap()]);
+        assert!(output.status.success(), "{output:?}");
+    });
+}
+
+#[test]
 fn overwritten_index_of_the_active_segment_is_rebuilt() {
     let home = Home::new();
     let node = restart_after(&home, |data| {

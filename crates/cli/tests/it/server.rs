@@ -243,7 +243,10 @@ fn an_unreadable_directory_is_named() {
     home.used();
     replace(&home.data().join("meta.properties"), "cluster.id=", "cluster=");
     let error = home.startup_error(&[]);
-    assert_eq!(error, "error: ./ottla-data/meta.properties: cluster.id is missing");
+    assert_eq!(
+        error,
+        "error: ./ottla-data/meta.properties is invalid, so restore it with the ids of the cluster and of this node: cluster.id is missing"
+    );
 }
 
 #[test]

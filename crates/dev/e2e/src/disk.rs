@@ -16,6 +16,8 @@ pub enum Disk {
     Plain,
     /// An ext4 of so many MiB on a loop device, to be filled or to lose its power.
     Loop(u32),
+    /// The same on a thin volume, whose writes fail when its pool is full.
+    Thin(u32),
     /// The same with XFS, which needs at least 300 MiB.
     Xfs(u32),
     /// A tmpfs of so many MiB, to be filled.
@@ -30,6 +32,8 @@ pub struct Mount {
     dir: PathBuf,
     image: PathBuf,
     has_lost_power: AtomicBool,
+    /// The file system that has the image of a thin volume.
+    pool: Option<Box<Mount>>,
 }
 
 impl Mount {
@@ -39,15 +43,25 @@ impl Mount {
             Disk::Plain => Ok(None),
             Disk::Memory(mib) => {
                 run(&format!("mount -t tmpfs -o size={mib}m tmpfs {}", dir.display()))?;
-                Ok(Some(Mount { dir: dir.into(), image: PathBuf::new(), has_lost_power: false.into() }))
+                Ok(Some(Mount {
+                    dir: dir.into(),
+                    image: PathBuf::new(),
+                    pool: None,
+                    has_lost_power: false.into(),
+                }))
             }
-            Disk::Loop(mib) | Disk::Second(mib) | Disk::Xfs(mib) => {
+            Disk::Loop(mib) | Disk::Thin(mib) | Disk::Second(mib) | Disk::Xfs(mib) => {
                 let (kind, force) = if disk == Disk::Xfs(mib) { ("xfs", "-f") } else { ("ext4", "-F") };
-                let image = dir.with_extension(kind);
+                let (mut image, mut pool) = (dir.with_extension(kind), None);
+                if disk == Disk::Thin(mib) {
+                    fs::create_dir(&image).context("create the directory of a pool")?;
+                    pool = Self::make(Disk::Memory(mib + 1), &image)?.map(Box::new);
+                    image.push("image");
+                }
                 let file = File::create(&image).context("create the image of a disk")?;
                 file.set_len(u64::from(mib) << 20).context("size the image of a disk")?;
                 run(&format!("mkfs.{kind} -q {force} {}", image.display()))?;
-                let mount = Mount { dir: dir.into(), image, has_lost_power: false.into() };
+                let mount = Mount { dir: dir.into(), image, pool, has_lost_power: false.into() };
                 mount.attach()?;
                 // A directory that Apache Kafka takes for a partition's.
                 if kind == "ext4" {
@@ -81,6 +95,16 @@ impl Mount {
             }
         }
         Ok(())
+    }
+
+    /// Makes the write-back of new blocks of a thin volume fail, until the returned pool is [freed](Self::free).
+    pub fn exhaust_pool(&self) -> Result<&Mount> {
+        let pool = self.pool.as_deref().context("the volume is not thin")?;
+        // Only the free blocks go back to the pool, so that the journal of the file system keeps working.
+        run(&format!("fallocate -l {} {}", fs::metadata(&self.image)?.len(), self.image.display()))?;
+        run(&format!("sync -f {}", self.dir.display()))?;
+        run(&format!("fstrim {}", self.dir.display()))?;
+        pool.fill().map(|()| pool)
     }
 
     /// Uses up all inodes with empty files next to the logs. Returns their directory.

@@ -229,7 +229,7 @@ impl Node {
         fs::create_dir_all(&data).context("create the data directory")?;
         let broken = match place.disk {
             Disk::Second(_) => home.path().join("more"),
-            Disk::Plain | Disk::Loop(_) | Disk::Xfs(_) | Disk::Memory(_) => data,
+            Disk::Plain | Disk::Loop(_) | Disk::Thin(_) | Disk::Xfs(_) | Disk::Memory(_) => data,
         };
         fs::create_dir_all(&broken).context("create the directory of a disk")?;
         let mount = Mount::make(place.disk, &broken)?;
@@ -287,7 +287,7 @@ impl Node {
                 extra.replace("{home}", &self.home().display().to_string()).replace("{id}", &id.to_string()),
             dirs = match self.place.disk {
                 Disk::Second(_) => format!("{},{}", self.data().display(), self.second().display()),
-                Disk::Plain | Disk::Loop(_) | Disk::Xfs(_) | Disk::Memory(_) =>
+                Disk::Plain | Disk::Loop(_) | Disk::Thin(_) | Disk::Xfs(_) | Disk::Memory(_) =>
                     self.data().display().to_string(),
             },
         );

@@ -9,9 +9,9 @@ use ottla_model::{Offset, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::checkpoint::{
-    self, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT,
+    CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT,
+    REPLICATION_CHECKPOINT,
 };
-use crate::disk::write_file_atomically;
 use crate::error::{IoContext, StorageError};
 use crate::file_cache::FileCache;
 use crate::journal::Journal;
@@ -37,6 +37,12 @@ pub(crate) struct DirShared {
     pub reserve: Arc<Reserve>,
     pub progress: Arc<LoadProgress>,
     pub journal: OnceLock<Arc<Journal>>,
+    /// Set by a broker before it loads the logs.
+    pub run: OnceLock<Run>,
+    /// The files that have the checksums of the checkpoints.
+    pub checksums: Mutex<BTreeMap<&'static str, PathBuf>>,
+    /// The files that have been kept aside, oldest first. Some may have been removed since.
+    pub kept: Mutex<Vec<PathBuf>>,
     /// The `-delete` directories that have not been removed yet.
     pub deleted_dirs: Mutex<BTreeSet<PathBuf>>,
     pub lock: Mutex<Option<Box<dyn Send + Sync + Debug>>>,
@@ -68,6 +74,10 @@ pub(crate) struct Listing {
     pub written: Option<(u32, usize)>,
     /// Set when the directory's lock is released.
     pub is_closed: bool,
+    /// Whether the file is known not to claim that it is exact.
+    pub is_withdrawn: bool,
+    /// The logs that have been created, deleted or rewritten since the file was written.
+    pub outdated: BTreeSet<TopicPartition>,
 }
 
 /// The journal's threads may outlive the directory's lock.
@@ -104,6 +114,15 @@ impl DirShared {
         logs.iter().filter_map(|(partition, log)| Some((partition.clone(), offset(log)?))).collect()
     }
 
+    /// Lowers the checkpointed high watermark to at most `offset`, because a log that ends before it has lost records.
+    pub(crate) fn lower_high_watermark(
+        &self,
+        partition: &TopicPartition,
+        offset: Offset,
+    ) -> Result<(), StorageError> {
+        self.lower(REPLICATION_CHECKPOINT, &mut self.high_watermarks.lock(), partition, offset)
+    }
+
     /// Lowers the checkpointed recovery point to at most `offset`, for a log that is about to be truncated.
     pub(crate) fn lower_recovery_point(
         &self,
@@ -124,7 +143,7 @@ impl DirShared {
 
     fn lower(
         &self,
-        name: &str,
+        name: &'static str,
         on_disk: &mut OffsetCheckpoint,
         partition: &TopicPartition,
         offset: Offset,
@@ -171,14 +190,36 @@ impl DirShared {
         self.write_offsets(CLEANER_CHECKPOINT, &offsets)
     }
 
-    pub(crate) fn write_offsets(&self, name: &str, offsets: &OffsetCheckpoint) -> Result<(), StorageError> {
-        let text = checkpoint::format_offsets(offsets.iter().map(|(partition, offset)| (partition, *offset)));
-        let path = self.path.join(name);
-        write_file_atomically(self.context.files.disk(), &path, text.as_bytes()).during("write", || path)
+    /// See [`LogDir::checkpoint_log_starts`](crate::LogDir::checkpoint_log_starts). `on_disk` is the locked checkpoint.
+    pub(crate) fn write_log_starts(&self, on_disk: &mut OffsetCheckpoint) -> Result<(), StorageError> {
+        let logs: Vec<_> =
+            self.logs.lock().values().map(|log| (log.clone(), log.log_start_offset())).collect();
+        let starts = self.published(|log| {
+            let first = log.segments.load().first().map(|first| first.base_offset)?;
+            Some(log.get(&log.log_start))
+                .filter(|start| *start > first || log.is_tiered() && !log.is_start_assumed())
+        });
+        self.write_checks(&starts, None)?;
+        self.write_offsets(LOG_START_CHECKPOINT, &starts)?;
+        *on_disk = starts;
+        logs.into_iter().for_each(|(log, start)| log.integrity.state.lock().stored_log_start = start);
+        Ok(())
     }
 }
 
 /// Returns the name of the metadata log.
 pub(crate) fn metadata_partition() -> TopicPartition {
     TopicPartition::new(names::METADATA_TOPIC, 0)
+}
+
+/// What a broker knows of its own process and of the one before.
+#[derive(Clone, Copy, Debug)]
+pub struct Run {
+    /// A random number that the broker has registered with the controller.
+    pub id: u64,
+    /// That of the registration before. Every program registers before it changes a log, so if the listing has this
+    /// number, no other has run since.
+    pub previous_id: Option<u64>,
+    /// Whether the directory's [claim](crate::claim) was valid.
+    pub has_claim: bool,
 }

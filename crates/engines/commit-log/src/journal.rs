@@ -16,7 +16,7 @@
 mod format;
 mod mark;
 mod outbox;
-mod replay;
+pub(crate) mod replay;
 mod segment_sync;
 mod upkeep;
 mod writer;
@@ -34,8 +34,7 @@ use tracing::warn;
 pub(crate) use self::mark::is_marked;
 pub use self::outbox::Outbox;
 pub(crate) use self::outbox::{LogIdentity, Receipt, Target};
-pub(crate) use self::replay::replay;
-pub use self::replay::{OnDamage, ReplayOutcome};
+
 use self::upkeep::Upkeep;
 use self::writer::Writer;
 use crate::disk::Disk;

@@ -43,17 +43,20 @@ pub use batch_run::{AbortedBatches, BatchRun};
 pub use checkpoint::{EpochEntry, MetaProperties, OffsetCheckpoint};
 pub use cleaner::{CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerLimits, Cleaning};
 pub use config::{LogConfig, Tiering};
-pub use dir_shared::LogContext;
+pub use dir_shared::{LogContext, Run};
 pub use disk::{Disk, DiskFile, OpenMode, RealDisk, SimDisk};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, IoContext, ReadError, StorageError};
 pub use file_cache::{FileCache, FileCacheConfig, FileHandle};
 pub use index::AbortedTxn;
 pub use integrity::batch_reader::CheckedReader;
-pub use integrity::damage::{Damage, DamageKind, DamageWatcher, Findings, Flaw, RepairState, RepairStatus};
+pub use integrity::damage::{
+    Damage, DamageKind, DamageWatcher, Findings, Flaw, Proof, RepairState, RepairStatus,
+};
 pub use integrity::known_gaps::KnownGaps;
 pub use integrity::scrub::ScrubJob;
-pub use journal::{Journal, JournalConfig, JournalStats, OnDamage, Outbox, ReplayOutcome};
+pub use journal::replay::{OnDamage, ReplayOutcome};
+pub use journal::{Journal, JournalConfig, JournalStats, Outbox};
 pub use listing::directory::unlist_metadata_log;
 pub use listing::format::{ScrubPass, ScrubState};
 pub use load_progress::LoadProgress;
@@ -64,6 +67,7 @@ pub use log::{
 pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties};
 pub use names::METADATA_TOPIC;
 pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};
+pub use repair::kept::KeptFile;
 pub use repair::{Holes, Loss, Repair, RewriteJob, Rewritten, SourceBatch};
 pub use reserve::Priority;
 pub use segment::{Segment, first_record_at};

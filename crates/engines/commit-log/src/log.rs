@@ -9,6 +9,7 @@
 //! storage error other than a full disk the log is offline and every call fails. `invariants` asserts the order of
 //! offsets, segments and epochs.
 
+mod announce;
 mod append;
 mod clean_end;
 mod epochs;
@@ -21,6 +22,7 @@ mod invariants;
 mod journalling;
 mod load;
 pub(crate) mod loader;
+mod lost_end;
 mod maintenance;
 mod recover;
 mod reindex;
@@ -126,6 +128,8 @@ pub struct Log {
     kept_files: Vec<Offset>,
     /// See [`Self::lost_tail`].
     lost_tail: Option<Offset>,
+    /// Whether the log may have had records after its present end.
+    has_unknown_end: bool,
     /// Whether the epoch checkpoint file is out of date.
     epochs_dirty: bool,
     epochs_file: epochs_file::EpochsFile,
@@ -349,6 +353,7 @@ impl Log {
             file: AppendFile::default(),
         };
         segment.set_active();
+        segment.rewritten_end.store(0, Ordering::Relaxed);
         if let Some(journalling) = &mut self.journalling {
             journalling.activate(next_offset);
         }
@@ -424,6 +429,13 @@ impl Log {
     /// Returns the findings in all logs of the process.
     pub fn findings(&self) -> &Findings {
         self.files().findings()
+    }
+
+    /// Returns an offset below which the metadata log was committed before it was opened.
+    pub fn listed_end(&self) -> Offset {
+        self.dir.with_stored_checks(|file| {
+            file.logs.get(self.partition()).map_or(Offset::ZERO, |log| log.synced_end)
+        })
     }
 
     pub(crate) fn files(&self) -> &Arc<FileCache> {

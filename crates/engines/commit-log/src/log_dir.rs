@@ -14,15 +14,16 @@ use parking_lot::Mutex;
 use thiserror::Error;
 
 use crate::checkpoint::{
-    self, CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, CheckpointError, LOCK, LOG_START_CHECKPOINT, META_PROPERTIES,
-    MetaProperties, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
+    self, CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, CheckpointError, LOCK, META_PROPERTIES, MetaProperties,
+    OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::claim;
 use crate::config::LogConfig;
 use crate::dir_shared::{DirShared, LogContext, metadata_partition};
 use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError, unless_disk_full};
-use crate::journal::{self, Journal, JournalConfig, OnDamage, ReplayOutcome};
+use crate::journal::replay::{OnDamage, ReplayOutcome, replay};
+use crate::journal::{self, Journal, JournalConfig};
 use crate::listing::format::ListedLog;
 use crate::load_progress::LoadProgress;
 use crate::log::{LoadOptions, LoadReport, Log, SyncJob};
@@ -45,7 +46,7 @@ pub struct LogDir {
 pub enum OpenDirError {
     #[error("{} is locked by another process", .0.display())]
     Locked(PathBuf),
-    #[error("{}: {source}", path.display())]
+    #[error("{} is invalid, so restore it with the ids of the cluster and of this node: {source}", path.display())]
     MetaProperties { path: PathBuf, source: CheckpointError },
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -55,6 +56,11 @@ pub enum OpenDirError {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Disposition {
     Load(LogConfig),
+    /// No other replica can restore the end of the log, so a lost end stays as a gap.
+    LoadOnlyReplica {
+        config: LogConfig,
+        is_fsync: bool,
+    },
     /// Not assigned to this broker: renamed to `-stray` and left alone.
     Stray,
 }
@@ -91,6 +97,9 @@ impl LogDir {
                 reserve,
                 progress: Arc::default(),
                 journal: OnceLock::new(),
+                run: OnceLock::new(),
+                checksums: Mutex::default(),
+                kept: Mutex::default(),
                 deleted_dirs: Mutex::default(),
                 path,
                 context,
@@ -160,7 +169,9 @@ impl LogDir {
     /// Replaces `meta.properties`, and keeps the mark of a journal.
     pub fn write_meta_properties(&self, meta: &MetaProperties) -> Result<(), StorageError> {
         match journal::is_marked(self.disk(), self.path())? {
-            true => self.write_text(META_PROPERTIES, &MetaProperties::with_journal_mark(&meta.format())),
+            true => {
+                self.write_text(META_PROPERTIES, &MetaProperties::with_journal_mark(&meta.format(), None))
+            }
             false => self.write_text(META_PROPERTIES, &meta.format()),
         }
     }
@@ -186,7 +197,7 @@ impl LogDir {
         if on_damage == OnDamage::Discard {
             claim::remove(self.disk(), self.path())?;
         }
-        journal::replay(self.path(), &self.shared.context.files, &self.shared.reserve, on_damage)
+        replay(&self.shared, on_damage)
     }
 
     fn write_text(&self, name: &str, text: &str) -> Result<(), StorageError> {
@@ -210,17 +221,21 @@ impl LogDir {
         now: Millis,
     ) -> Result<LoadedDir, StorageError> {
         self.shared.progress.begin();
-        let evidence = self.gather_evidence()?;
+        let entries = self.disk().list(self.path()).during("list", || self.path().to_owned())?;
+        self.shared.find_kept_files(self.path(), &entries);
+        let evidence = self.gather_evidence(&entries)?;
         let mut loaded = LoadedDir {
             logs: Vec::new(),
             future_logs: Vec::new(),
             deleted_dirs: Vec::new(),
             clean: evidence.clean_marker.is_some(),
             previous_broker_epoch: evidence.clean_marker.unwrap_or(BrokerEpoch::NONE),
-            report: LoadReport::default(),
+            report: LoadReport {
+                logs_shortened: evidence.is_journal_damaged.into(),
+                ..LoadReport::default()
+            },
         };
         let mut found = Vec::new();
-        let entries = self.disk().list(self.path()).during("list", || self.path().to_owned())?;
         for entry in entries.into_iter().filter(|entry| entry.is_dir && entry.name != REMOTE_INDEX_CACHE) {
             let path = self.path().join(&entry.name);
             if let Some(number) = names::number_of(&entry.name) {
@@ -269,16 +284,24 @@ impl LogDir {
             }
         }
         loaded.logs.sort_unstable_by(|a, b| a.partition().cmp(b.partition()));
-        let was_closed = self.shared.with_stored_checks(|file| {
+        // These offsets would pass for evidence of a loss after the next crash.
+        let is_shorter = |log: &Log| {
+            evidence.high_watermarks.get(log.partition()).is_some_and(|it| log.log_end_offset() < *it)
+        };
+        if loaded.logs.iter().any(is_shorter) {
+            unless_disk_full(self.checkpoint_high_watermarks())?;
+        }
+        let is_outdated = self.shared.with_stored_checks(|file| {
             file.logs.retain(|partition, _| *partition == metadata_partition());
-            file.shutdown.take().is_some()
+            file.run = self.shared.run.get().map(|run| run.id);
+            file.shutdown.take().is_some() || file.run.is_some()
         });
         let is_lowered = |log: &Log| {
             evidence.log_starts.get(log.partition()).is_some_and(|it| log.log_start_offset() < *it)
         };
         if loaded.logs.iter().any(is_lowered) {
             unless_disk_full(self.checkpoint_log_starts())?;
-        } else if was_closed || !self.findings().is_empty() {
+        } else if is_outdated || !self.findings().is_empty() {
             self.checkpoint_checks()?;
         }
         Ok(loaded)
@@ -306,25 +329,21 @@ impl LogDir {
         {
             (topic_id, listed) = (Some(other.topic_id), Some(other));
         }
-        match choose(partition, topic_id) {
-            Disposition::Load(config) => Log::load(
-                self.shared.clone(),
-                path.to_owned(),
-                partition.clone(),
-                config,
-                options,
-                listed.cloned(),
-            )
-            .map(Some),
+        let (config, options) = match choose(partition, topic_id) {
+            Disposition::Load(config) => (config, options),
+            Disposition::LoadOnlyReplica { config, is_fsync } => {
+                (config, LoadOptions { is_only_replica: !is_future, is_fsync, ..options })
+            }
             Disposition::Stray => {
                 self.rename_dir(path, partition, "-stray")?;
-                self.sync()?;
-                Ok(None)
+                return self.sync().map(|()| None);
             }
-        }
+        };
+        Log::load(self.shared.clone(), path.to_owned(), partition.clone(), config, options, listed.cloned())
+            .map(Some)
     }
 
-    fn has_log_files(&self, path: &Path) -> Result<bool, StorageError> {
+    pub(crate) fn has_log_files(&self, path: &Path) -> Result<bool, StorageError> {
         let entries = self.disk().list(path).during("list", || path.to_owned())?;
         let is_segment =
             |name: &str| names::parse_offset_file(name.trim_end_matches(names::SWAP), names::LOG).is_some();
@@ -343,7 +362,9 @@ impl LogDir {
 
     fn register(&self, log: &Log) {
         if &*log.partition().topic != METADATA_TOPIC {
+            log.integrity.state.lock().dir = Some(Arc::<DirShared>::downgrade(&self.shared));
             self.shared.logs.lock().insert(log.partition().clone(), log.shared.clone());
+            self.shared.outdate_listing(log.partition());
         }
     }
 
@@ -444,7 +465,9 @@ impl LogDir {
         self.shared.check_journal()?;
         self.remove_checkpoint_entries(partition)?;
         self.disk().create_dir(&path).during("create", || path.clone())?;
-        let options = LoadOptions { is_new: true, ..LoadOptions::unknown(now) };
+        let synced_end =
+            self.listed_metadata_end().filter(|_| *partition == metadata_partition()).unwrap_or(Offset::ZERO);
+        let options = LoadOptions { is_new: true, synced_end, ..LoadOptions::unknown(now) };
         let (mut log, _) = Log::load(self.shared.clone(), path, partition.clone(), config, options, None)?;
         if let Some(topic_id) = topic_id {
             log.set_topic_id(topic_id)?;
@@ -493,6 +516,7 @@ impl LogDir {
             let to = self.rename_dir(log.path(), &partition, suffix)?;
             log.moved_to(to.clone());
             self.shared.logs.lock().remove(&partition);
+            self.shared.outdate_listing(&partition);
             if self.shared.cleaner_offsets.lock().remove(&partition).is_some() {
                 self.shared.stale_cleaner_entries.lock().insert(partition);
             }
@@ -516,6 +540,9 @@ impl LogDir {
         }
         if is_listed(&self.shared.high_watermarks) {
             self.checkpoint_high_watermarks()?;
+        }
+        if self.shared.listing.lock().outdated.contains(partition) {
+            self.checkpoint_checks()?;
         }
         if self.shared.stale_cleaner_entries.lock().contains(partition) {
             self.remove_stale_cleaner_entries()?;
@@ -581,16 +608,7 @@ impl LogDir {
 
     /// Writes the log start offsets that the first segment does not imply.
     pub fn checkpoint_log_starts(&self) -> Result<(), StorageError> {
-        let mut on_disk = self.shared.log_starts.lock();
-        let starts = self.shared.published(|log| {
-            let first = log.segments.load().first().map(|first| first.base_offset)?;
-            Some(log.get(&log.log_start))
-                .filter(|start| *start > first || log.is_tiered() && !log.is_start_assumed())
-        });
-        self.shared.write_checks(&starts, None)?;
-        self.shared.write_offsets(LOG_START_CHECKPOINT, &starts)?;
-        *on_disk = starts;
-        Ok(())
+        self.shared.write_log_starts(&mut self.shared.log_starts.lock())
     }
 
     /// Returns a number that changes when a log of this node gets a [job to rebuild an index](Log::reindex_job).

@@ -14,9 +14,13 @@ pub const DELETED: &str = ".deleted";
 pub const CLEANED: &str = ".cleaned";
 pub const SWAP: &str = ".swap";
 pub const UNSYNCED: &str = ".unsynced";
+/// The suffix of the marker of a change that the listing may not have yet.
+pub const UNLISTED: &str = ".unlisted";
+/// The prefix of the empty files whose names have the checksums of the offset checkpoints.
+pub const CHECKSUM: &str = ".ottla-sum.";
 /// The [claim](crate::claim) of a running broker. Apache Kafka ignores it.
 pub const RUNNING: &str = ".ottla-running";
-/// The suffix of the damaged bytes whose offsets an operator has given up.
+/// The suffix of the bytes that are kept aside instead of being deleted.
 pub const DAMAGED: &str = ".damaged";
 /// The suffix of the batches that a repair has collected. It makes every broker remove the file when it starts.
 pub const REPAIR_SPOOL: &str = ".repair.deleted";

@@ -5,6 +5,7 @@
 
 pub(crate) mod exclusion;
 mod install;
+pub(crate) mod kept;
 mod loss;
 mod output;
 mod rewrite;

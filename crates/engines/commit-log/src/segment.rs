@@ -48,6 +48,8 @@ pub struct Segment {
     first_append: AtomicI64,
     checks: Checks,
     ranges: Ranges,
+    /// The offset after the last batch that a cleaning or a repair has written, or 0. A gap may follow it.
+    pub(crate) rewritten_end: AtomicI64,
     txn_checks: TxnChecks,
 }
 
@@ -103,6 +105,7 @@ impl Segment {
             first_append: AtomicI64::new(created.0),
             checks: Checks::default(),
             ranges: Ranges::default(),
+            rewritten_end: AtomicI64::new(0),
             txn_checks: TxnChecks::default(),
         }
     }

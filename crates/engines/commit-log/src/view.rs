@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 
 pub use self::integrity::DamagedSegment;
 use self::integrity::Integrity;
+pub(crate) use self::integrity::LogStartStore;
 use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, ReadError, StorageError, is_unreadable};
 use crate::file_cache::FileHandle;

@@ -26,7 +26,8 @@ use super::internal_topics;
 use super::leadership::{LeadershipListeners, ReplicaRole};
 use super::log_dirs::{self, BrokerDir, LogDirMoves, LogDirs, LogReplacer};
 use super::partition::{
-    Partition, PartitionHandle, PartitionTable, Partitions, ReplicaContext, TopicPartitions, TopicSettings,
+    Durability, Partition, PartitionHandle, PartitionTable, Partitions, ReplicaContext, TopicPartitions,
+    TopicSettings,
 };
 use super::replication::{IsrChanges, TieredTopics};
 use ottla_runtime::clock;
@@ -103,12 +104,21 @@ impl Reconciler {
         let layers = broker.layers_of(image);
         let threads = broker.layers().get(broker_key!("num.recovery.threads.per.data.dir")) as usize;
         let mut sum = Loaded { logs: 0, bytes_scanned: 0, clean: true, incomplete: 0 };
-        let mut last_fault = None;
+        let (mut last_fault, stored) = (None, self.stored_partitions());
         for (index, dir) in log_dirs.opened().iter().enumerate() {
             let choose = |partition: &TopicPartition, topic_id: Option<Uuid>| {
                 disposition(image, &layers, broker.node_id, partition, topic_id)
             };
-            let found = match dir.dir.load_all(threads, &choose, clock::now()) {
+            let is_lost = |partition: &TopicPartition, topic_id| {
+                stored.as_ref().is_some_and(|it| !it.contains(partition))
+                    && is_assigned_here(image, broker.node_id, partition, Some(topic_id))
+                    && matches!(choose(partition, Some(topic_id)), Disposition::LoadOnlyReplica { .. })
+            };
+            let found = match dir
+                .dir
+                .replace_lost_directories(is_lost)
+                .and_then(|()| dir.dir.load_all(threads, &choose, clock::now()))
+            {
                 Err(error @ StorageError::Foreign { .. }) => return Err(error),
                 Err(error) => {
                     log_dirs.fail_at_load(dir, &error);
@@ -169,6 +179,9 @@ impl Reconciler {
         let have_epochs = copies.iter().all(|(_, log)| last_record(log).0.is_some());
         copies.sort_by_key(|(index, log)| {
             let (epoch, end) = last_record(log);
+            // An only replica continues after an end that it has lost.
+            let lost = log.damage().into_iter().flat_map(|it| it.ranges).find(|it| it.offsets.end == end);
+            let end = lost.map_or(end, |lost| lost.offsets.start);
             (epoch.filter(|_| have_epochs), end, dirs[*index].is_assigned(known))
         });
         let [(from, aside), kept] = copies;
@@ -490,6 +503,9 @@ impl Reconciler {
         let promoted = synced.and_then(|()| self.log_dirs.opened()[to].dir.promote_future_log(&mut log));
         let current = if promoted.is_ok() {
             let (dir, delay_ms) = (&self.log_dirs.opened()[from].dir, old.config().file_delete_delay_ms);
+            if let Err(error) = dir.detach_kept_files(&handle.name) {
+                warn!(partition = %handle.name, %error, "cannot preserve the files that were kept aside");
+            }
             match dir.delete_log(old) {
                 Ok(path) => log_dirs::remove_later(dir.clone(), vec![path], delay_ms),
                 Err(error) => self.log_dirs.fail(handle.dir_id, &error),
@@ -675,11 +691,20 @@ fn disposition(
     partition: &TopicPartition,
     topic_id: Option<Uuid>,
 ) -> Disposition {
-    if is_assigned_here(image, node_id, partition, topic_id) {
-        return Disposition::Load(TopicSettings::resolve(layers, image, &partition.topic).log);
-    }
     let topic = image.topics.by_name(&partition.topic);
     let registration = topic.and_then(|topic| topic.partitions.get(&partition.partition));
+    if is_assigned_here(image, node_id, partition, topic_id) {
+        let TopicSettings { log: config, durability, mirror, .. } =
+            TopicSettings::resolve(layers, image, &partition.topic);
+        // These logs continue after what the store or the mirror's source has.
+        let has_source = config.tiering.is_some()
+            || *partition.topic == *ottla_tier::METADATA_TOPIC
+            || mirror.is_some_and(|it| it.state.is_read_only());
+        return match registration.is_some_and(|known| known.replicas == [node_id]) && !has_source {
+            true => Disposition::LoadOnlyReplica { config, is_fsync: durability == Durability::Fsync },
+            false => Disposition::Load(config),
+        };
+    }
     match topic.zip(topic_id).filter(|_| registration.is_some_and(|known| known.replicas == [node_id])) {
         Some((topic, found)) => error!(%partition, %found, expected = %topic.id,
             "replacing the only replica with an empty log: partition.metadata has another topic id; its directory is \

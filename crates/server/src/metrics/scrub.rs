@@ -25,6 +25,16 @@ pub fn write(page: &mut Page, broker: &Broker, findings: &Findings) {
     .map(|(source, ranges, files)| (Labels::of("source", source), ranges.load(Ordering::Relaxed) + files));
     page.counter("ottla_scrub_repairs_total", "Repaired ranges, indexes and checkpoints.")
         .samples(repairs.iter().map(|(labels, count)| (labels, *count)));
+    let kept: Vec<_> = broker.scrubs.dirs().iter().flat_map(|dir| dir.kept_files()).collect();
+    page.gauge("ottla_scrub_kept_files", "Files that are kept aside instead of being deleted.")
+        .value(kept.len() as u64);
+    page.gauge("ottla_scrub_kept_offsets", "Offsets of those files, which their logs no longer serve.")
+        .value(
+            kept.iter()
+                .flat_map(|it| &it.records)
+                .map(|(_, offsets)| offsets.end - offsets.start)
+                .sum::<i64>(),
+        );
     let mut ranges = RepairState::ALL.map(|state| (Labels::of("state", state.name()), 0u64));
     for log in logs.iter().filter(|_| !findings.is_empty()) {
         log.damage()

@@ -22,6 +22,7 @@ use crate::Named;
 pub const TESTS: &[Named] = &[
     ("power_loss_ext4", || power_loss(Disk::Loop(512))),
     ("power_loss_xfs", || power_loss(Disk::Xfs(512))),
+    ("failed_sync_ext4", failed_sync),
     ("way_back_apache", || way_back(Implementation::Apache)),
     ("way_back_last_release", || way_back(Implementation::Ottla)),
 ];
@@ -102,6 +103,35 @@ fn cut_under_load(node: &mut Node, producer: &mut Producer, leader: &mut FakeLea
             [producing, leading].map(|thread| thread.join().expect("the thread does not panic"));
         produced.and(led).and(loaded).and(cut)
     })
+}
+
+/// Linux marks the pages of a failed sync as clean. A restart finds their batches intact, and must write them again.
+fn failed_sync() -> Result<()> {
+    let config = "acks.durability=fsync\nmetadata.max.idle.interval.ms=0\nlog.cleaner.enable=false\n\
+                  replica.high.watermark.checkpoint.interval.ms=3600000";
+    let mut node = Node::formatted_on(Disk::Thin(128), Implementation::Ottla, config, &[])?;
+    node.launch()?;
+    let (mut producer, mut connection) = (Producer::create_topics(&node)?, node.connect(TIMEOUT)?);
+    producer.is_large = true;
+    eventually_within(TIMEOUT, || {
+        fs::read_to_string(node.data().join(".ottla-checks"))?
+            .contains("recreated")
+            .then_some(())
+            .context("the logs are not listed")
+    })?;
+    let pool = node.disk()?.exhaust_pool()?;
+    ensure!((0..50).any(|_| producer.produce(&mut connection).is_err()), "no sync has failed");
+    pool.free()?;
+    eventually_within(TIMEOUT, || (!node.runs()).then_some(()).context("the node has not exited"))?;
+    node.launch()?;
+    producer.verify(&node)?;
+    let mut connection = node.connect(TIMEOUT)?;
+    (0..20).try_for_each(|_| producer.produce(&mut connection))?;
+    node.disk()?.lose_power()?;
+    node.kill()?;
+    node.disk()?.restore()?;
+    node.launch()?;
+    node.explained(producer.verify(&node))
 }
 
 /// Apache Kafka or the last release rejects a directory after a power failure, and has all records after the replay.

@@ -11,6 +11,9 @@ use super::{CheckpointError, malformed};
 const JOURNAL_MARK: &str = "ottla-journal-start-and-stop-ottla-first";
 /// The key that holds the version while the mark replaces it.
 const FORMER_VERSION: &str = "ottla.former.version";
+/// The start of the line with the number of the journal's files. It uses that key, whose last value counts, so that
+/// every release removes it together with the mark.
+const JOURNAL_FILES: &str = "ottla.former.version=journal-files-";
 
 /// What `meta.properties` says.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,8 +60,17 @@ impl MetaProperties {
         value_of(text, "version").is_some_and(|version| version == JOURNAL_MARK)
     }
 
-    pub(crate) fn with_journal_mark(text: &str) -> String {
-        replace_version(text, &format!("version={JOURNAL_MARK}\n{FORMER_VERSION}={}\n", version_of(text)))
+    /// Returns how many files the journal has at least, unless an earlier release has set the mark.
+    pub(crate) fn journal_files(text: &str) -> Option<usize> {
+        text.lines().find_map(|line| line.strip_prefix(JOURNAL_FILES)?.parse().ok())
+    }
+
+    pub(crate) fn with_journal_mark(text: &str, files: Option<usize>) -> String {
+        let files = files.map(|count| format!("{JOURNAL_FILES}{count}\n")).unwrap_or_default();
+        replace_version(
+            text,
+            &format!("version={JOURNAL_MARK}\n{files}{FORMER_VERSION}={}\n", version_of(text)),
+        )
     }
 
     pub(crate) fn without_journal_mark(text: &str) -> String {
@@ -118,11 +130,12 @@ mod tests {
             "#comment\nnode.id=1\nversion=1\nother=x\ncluster.id=c",
             "version=0\nbroker.id=1\ncluster.id=c\n",
         ] {
-            let marked = MetaProperties::with_journal_mark(text);
+            let marked = MetaProperties::with_journal_mark(text, Some(2));
+            assert_eq!(MetaProperties::journal_files(&marked), Some(2));
             assert!(MetaProperties::has_journal_mark(&marked) && !MetaProperties::has_journal_mark(text));
             assert_eq!(MetaProperties::parse(&marked).unwrap(), MetaProperties::parse(text).unwrap());
             assert_eq!(MetaProperties::is_of_zookeeper_mode(&marked), text.contains("broker.id"));
-            assert_eq!(MetaProperties::with_journal_mark(&marked), marked);
+            assert_eq!(MetaProperties::with_journal_mark(&marked, Some(2)), marked);
             assert_eq!(MetaProperties::without_journal_mark(&marked), text);
         }
     }

@@ -20,6 +20,18 @@ pub struct Damage {
     pub offsets: Range<Offset>,
     pub since: Millis,
     pub repair: RepairStatus,
+    pub proof: Proof,
+}
+
+/// What the listing proves about a gap.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Proof {
+    /// The offsets may never have had records, or an operator may have deleted the oldest segments.
+    None,
+    /// The log had the offsets, and has not deleted them.
+    Loss,
+    /// It may have had later ones too, so it accepts no batch that would use them again.
+    OpenEndedLoss,
 }
 
 /// The reason why a part of a log is not a good batch.
@@ -81,7 +93,14 @@ pub enum RepairState {
 
 impl Damage {
     pub(crate) fn new(flaw: Flaw, bytes: Range<u64>, offsets: Range<Offset>) -> Self {
-        Self { flaw, bytes, offsets, since: Millis::NONE, repair: RepairStatus::default() }
+        Self {
+            flaw,
+            bytes,
+            offsets,
+            since: Millis::NONE,
+            repair: RepairStatus::default(),
+            proof: Proof::None,
+        }
     }
 
     pub fn kind(&self) -> DamageKind {

@@ -101,6 +101,16 @@ pub fn decode_commit(bytes: &[u8], salt: u64) -> Option<(u64, &[u8])> {
     (crc32c(&bytes[4..COMMIT_HEAD_BYTES + length]) == crc).then(|| (head.get_u64(), entries))
 }
 
+/// Returns the entries of a damaged commit, if they are well-formed. Any of their bytes may be wrong.
+pub fn guess_entries(bytes: &[u8], salt: u64, number: u64) -> Option<Vec<Entry<'_>>> {
+    let (mut head, rest) = bytes.split_at_checked(COMMIT_HEAD_BYTES)?;
+    let (_, length, found_salt, found_number) =
+        (head.get_u32(), head.get_u32() as usize, head.get_u64(), head.get_u64());
+    let mut input =
+        rest.get(..length).filter(|_| length > 0 && (found_salt == salt || found_number == number))?;
+    std::iter::from_fn(|| (!input.is_empty()).then(|| Entry::decode(&mut input))).collect()
+}
+
 /// An entry of a commit.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Entry<'a> {

@@ -7,23 +7,26 @@ use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError};
 use crate::text_file::read_text;
 
-/// Returns the properties of a directory that has the mark, and `None` for any other.
-pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<MetaProperties>, StorageError> {
+/// Returns the properties of a directory that has the mark, and the number of files that the mark names.
+pub(super) fn read(
+    disk: &dyn Disk,
+    dir: &Path,
+) -> Result<Option<(MetaProperties, Option<usize>)>, StorageError> {
     let path = dir.join(META_PROPERTIES);
     let Some(text) = read_text(disk, &path)? else { return Ok(None) };
     // An invalid file is no evidence that the mark is absent.
     let meta =
         MetaProperties::parse(&text).map_err(|error| StorageError::corrupt(path, error.to_string()))?;
-    Ok(MetaProperties::has_journal_mark(&text).then_some(meta))
+    Ok(MetaProperties::has_journal_mark(&text).then(|| (meta, MetaProperties::journal_files(&text))))
 }
 
 pub(crate) fn is_marked(disk: &dyn Disk, dir: &Path) -> Result<bool, StorageError> {
     Ok(read(disk, dir)?.is_some())
 }
 
-/// Sets the mark durably.
-pub(super) fn set(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
-    rewrite(disk, dir, MetaProperties::with_journal_mark)?;
+/// Sets the mark durably, with the number of files that replay must find. That is 0 while they are being deleted.
+pub(super) fn set(disk: &dyn Disk, dir: &Path, files: usize) -> Result<(), StorageError> {
+    rewrite(disk, dir, |text| MetaProperties::with_journal_mark(text, Some(files)))?;
     match is_marked(disk, dir)? {
         true => Ok(()),
         false => Err(StorageError::corrupt(dir.join(META_PROPERTIES), "cannot replace its version")),
@@ -35,7 +38,7 @@ pub(super) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
     rewrite(disk, dir, MetaProperties::without_journal_mark)
 }
 
-fn rewrite(disk: &dyn Disk, dir: &Path, change: fn(&str) -> String) -> Result<(), StorageError> {
+fn rewrite(disk: &dyn Disk, dir: &Path, change: impl FnOnce(&str) -> String) -> Result<(), StorageError> {
     let path = dir.join(META_PROPERTIES);
     let old = read_text(disk, &path)?.unwrap_or_default();
     let new = change(&old);

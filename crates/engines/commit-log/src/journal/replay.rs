@@ -1,7 +1,10 @@
 //! Replay: writes the entries of a journal to their segments after a crash, and removes the journal.
 //!
-//! It needs no metadata, creates no file and no hole, and can be interrupted at any point. The whole journal is checked
-//! before the first write. The usual recovery of each log follows.
+//! It needs no metadata, and can be interrupted at any point. The whole journal is checked before the first write. The
+//! usual recovery of each log follows.
+//!
+//! One damaged commit does not stop it, because a `void` is in two. It leaves a hole in its segments, and
+//! a marker from which their recovery learns what they have lost.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::io::ErrorKind;
@@ -15,9 +18,13 @@ use tracing::warn;
 use super::format::{self, BLOCK_BYTES, Entry, Header, HeaderError};
 use super::segment_sync::sync_segments;
 use super::{JournalConfig, SegmentKey, mark};
+use crate::claim;
+use crate::dir_shared::DirShared;
 use crate::disk::{Disk, read_file};
-use crate::error::{IoContext, StorageError, is_out_of_space};
+use crate::error::{IoContext, StorageError, is_out_of_space, unless_disk_full};
 use crate::file_cache::{FileCache, FileHandle};
+use crate::integrity::damage::DamageKind;
+use crate::listing::changes::Change;
 use crate::names::{self, METADATA_TOPIC};
 use crate::reserve::{Priority, Reserve};
 use crate::segment::remove_if_there;
@@ -28,7 +35,9 @@ use crate::text_file::read_topic_id;
 pub enum OnDamage {
     /// Changes nothing, and returns the error.
     Fail,
-    /// Deletes the journal without replaying any of it, because the damage may hide a `void`.
+    /// The same, also for files with commits but without the mark, since no other program can have removed that.
+    FailWithoutMarkToo,
+    /// Sets the journal aside without replaying any of it, because the damage may hide a `void`.
     Discard,
 }
 
@@ -39,18 +48,15 @@ pub enum ReplayOutcome {
     NoJournal,
     /// This many entries were written, with this many bytes of batches.
     Replayed { writes: u64, bytes: u64 },
-    /// The journal was deleted because of this damage.
+    /// All entries were written but those of this damaged commit, whose file was set aside.
+    Salvaged { commit: u64 },
+    /// The journal was set aside because of this damage.
     Discarded(StorageError),
 }
 
-/// Replays the journal of the locked log directory `dir`.
-pub(crate) fn replay(
-    dir: &Path,
-    files: &Arc<FileCache>,
-    reserve: &Reserve,
-    on_damage: OnDamage,
-) -> Result<ReplayOutcome, StorageError> {
-    let disk = files.disk();
+/// Replays the journal of a locked log directory.
+pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOutcome, StorageError> {
+    let (dir, files, disk) = (&shared.path, &shared.context.files, shared.context.files.disk());
     let listed = disk.list(dir).during("list", || dir.to_owned())?;
     let found = listed.iter().filter(|entry| !entry.is_dir && names::is_journal_file(&entry.name));
     let paths: Vec<_> = found.map(|entry| dir.join(&entry.name)).collect();
@@ -62,41 +68,59 @@ pub(crate) fn replay(
     let delete = |path: &PathBuf| remove_if_there(disk, path).and_then(|()| sync_dir());
     // A killed process may have left changes of names that a power failure would still undo.
     sync_dir()?;
-    let Some(meta) = marked else {
-        warn!(dir = %dir.display(), "deleting journal files unread, because meta.properties has no journal mark");
-        return paths.iter().try_for_each(delete).map(|()| ReplayOutcome::NoJournal);
+    let is_used =
+        |path: &PathBuf| !read_file(disk, path).is_ok_and(|content| Header::decode(&content) == Ok(None));
+    let set_aside = |path: &PathBuf| {
+        if is_used(path) { shared.keep_journal_file(path).and_then(|()| delete(path)) } else { delete(path) }
     };
-    if paths.is_empty() {
-        warn!(
-            dir = %dir.display(),
-            "meta.properties has a journal mark, but the journal's files are missing; if they were deleted or not \
-             copied, the logs may lack acknowledged records"
-        );
-    }
+    let remedy = format!(
+        "`ottla journal replay {} --discard` sets the journal aside, which can lose acknowledged records",
+        dir.display()
+    );
+    let Some((meta, count)) = marked else {
+        if let Some(path) =
+            paths.iter().find(|path| on_damage == OnDamage::FailWithoutMarkToo && is_used(path))
+        {
+            return Err(StorageError::corrupt(
+                path,
+                format!("meta.properties has lost its journal mark: restore that file; {remedy}"),
+            ));
+        }
+        warn!(dir = %dir.display(), "removing journal files unread, because meta.properties has no journal mark");
+        return paths.iter().try_for_each(set_aside).map(|()| ReplayOutcome::NoJournal);
+    };
     let is_damage =
         |error: &StorageError| matches!(error, StorageError::Corrupt { .. }) || error.is_failed_disk();
-    let survey = match Survey::of(disk, &paths, meta.directory_id) {
+    let survey = match Survey::of(disk, dir, &paths, meta.directory_id, count) {
         Err(error) if on_damage == OnDamage::Discard && is_damage(&error) => {
             // The mark goes first, because some of the files could pass for an intact journal.
             mark::clear(disk, dir)?;
-            return paths.iter().try_for_each(delete).map(|()| ReplayOutcome::Discarded(error));
+            return paths.iter().try_for_each(set_aside).map(|()| ReplayOutcome::Discarded(error));
         }
         Err(StorageError::Corrupt { path, reason }) => {
-            let remedy = format!(
-                "`ottla journal replay {} --discard` deletes the journal, which can lose acknowledged records",
-                dir.display()
-            );
             return Err(StorageError::corrupt(path, format!("{reason}; {remedy}")));
         }
         survey => survey?,
     };
-    let outcome = survey.apply(dir, files, reserve)?;
+    if let Some(Lost { path, number, .. }) = &survey.lost {
+        files.findings().add(
+            DamageKind::Batch,
+            path,
+            format_args!("commit {number} of the journal is damaged; replaying the others"),
+        );
+        claim::remove(disk, dir)?;
+    }
+    let outcome = survey.apply(dir, files, &shared.reserve)?;
+    unless_disk_full(mark::set(disk, dir, 0))?;
+    let retire = |path: &PathBuf| {
+        if survey.lost.as_ref().is_some_and(|it| it.path == *path) { set_aside(path) } else { delete(path) }
+    };
     // The header of a free file may not be durable yet, and its entries are the oldest.
-    survey.free.iter().rev().chain(survey.used.iter().map(|used| &used.path)).try_for_each(delete)?;
+    survey.free.iter().rev().chain(survey.used.iter().map(|used| &used.path)).try_for_each(retire)?;
     mark::clear(disk, dir).map(|()| outcome)
 }
 
-/// An intact journal.
+/// A journal that lacks at most one commit.
 #[derive(Default)]
 struct Survey {
     free: Vec<PathBuf>,
@@ -104,47 +128,143 @@ struct Survey {
     used: Vec<SurveyedFile>,
     /// The directory name and the topic id of each log number that has no `void`.
     logs: BTreeMap<u64, (String, Uuid)>,
+    /// For each log number, its last commit and the offset after its batches there.
+    ends: BTreeMap<u64, (u64, Offset)>,
+    lost: Option<Lost>,
+}
+
+/// A damaged commit.
+struct Lost {
+    path: PathBuf,
+    number: u64,
+    /// The segments that it seems to have written, each with the position after that. `None` if it may be any.
+    writes: Option<BTreeMap<SegmentKey, u64>>,
 }
 
 struct SurveyedFile {
     path: PathBuf,
     header: Header,
-    /// The number after that of the last commit.
-    end: u64,
+    /// The number and the position of each commit that is missing, and lastly of the one after the file's last.
+    absent: Vec<(u64, usize)>,
 }
 
 impl Survey {
-    fn of(disk: &dyn Disk, paths: &[PathBuf], directory_id: Option<Uuid>) -> Result<Self, StorageError> {
+    /// `count` is the number of files that the mark names.
+    fn of(
+        disk: &dyn Disk,
+        dir: &Path,
+        paths: &[PathBuf],
+        directory_id: Option<Uuid>,
+        count: Option<usize>,
+    ) -> Result<Self, StorageError> {
+        let named = || {
+            (0..count.unwrap_or(paths.is_empty().into())).map(|index| dir.join(names::journal_file(index)))
+        };
+        if let Some(missing) = named().find(|path| !paths.contains(path)) {
+            return Err(StorageError::corrupt(
+                missing,
+                "meta.properties has a journal mark, but this file is missing: restore it, for example if a copy has skipped names that begin with a dot",
+            ));
+        }
         let (mut survey, mut voids) = (Self::default(), BTreeSet::new());
         for path in paths {
             let content = read_file(disk, path).during("read", || path.clone())?;
             // A crash can interrupt only the creation of the last file. The first is complete before the mark is set.
-            if content.is_empty() && (paths.len() == 1 || Some(path) != paths.last()) {
+            let is_zeroed = content.first().is_none_or(|byte| *byte == 0) && named().any(|it| it == *path);
+            if is_zeroed && Header::decode(&content).is_ok()
+                || content.is_empty() && count.is_none() && (paths.len() == 1 || Some(path) != paths.last())
+            {
                 return Err(StorageError::corrupt(path, "it is empty"));
             }
             let Some(header) = read_header(path, &content, directory_id)? else {
                 survey.free.push(path.clone());
                 continue;
             };
-            let end = visit(path, &content, header, |entry| {
+            let absent = visit(path, &content, header, |commit, entry| {
                 match entry {
                     Entry::Log { number, topic_id, dir_name } if is_partition(dir_name) => {
                         survey.logs.insert(number, (dir_name.to_owned(), topic_id));
                     }
-                    Entry::Bytes { segment: (number, _), .. } if survey.logs.contains_key(&number) => {}
+                    Entry::Bytes { segment: (number, _), bytes, .. } => {
+                        let end = survey.ends.entry(number).or_default();
+                        *end = (commit, end_of(bytes)).max(*end);
+                    }
                     Entry::Void { number } => _ = voids.insert(number),
                     _ => return Err(StorageError::corrupt(path, "an entry names no partition")),
                 }
                 Ok(())
             })?;
-            survey.used.push(SurveyedFile { path: path.clone(), header, end });
+            survey.used.push(SurveyedFile { path: path.clone(), header, absent });
         }
-        survey.used.sort_by_key(|used| (used.header.first_commit, used.end));
-        if let Some(pair) = survey.used.windows(2).find(|pair| pair[0].end != pair[1].header.first_commit) {
-            return Err(missing_commit(&pair[0].path, pair[0].end));
+        survey.used.sort_by_key(|used| (used.header.first_commit, used.absent.last().copied()));
+        survey.find_lost(disk, dir)?;
+        if survey.ends.keys().any(|number| !survey.logs.contains_key(number)) {
+            return Err(survey
+                .lost
+                .map_or(StorageError::corrupt(dir, "an entry of the journal names no partition"), |it| {
+                    missing_commit(&it.path, it.number)
+                }));
         }
         survey.logs.retain(|number, _| !voids.contains(number));
         Ok(survey)
+    }
+
+    /// Finds the commit that is missing before a later one. Fails if there are several, which may hide a `void`.
+    fn find_lost(&mut self, disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+        for (index, SurveyedFile { path, header, absent }) in self.used.iter().enumerate() {
+            let end = absent[absent.len() - 1].0;
+            let missing =
+                match self.used.get(index + 1).map_or(0, |next| next.header.first_commit.wrapping_sub(end)) {
+                    0 => &absent[..absent.len() - 1],
+                    1 => absent,
+                    _ => return Err(missing_commit(path, end)),
+                };
+            for &(number, position) in missing {
+                let content = read_file(disk, path).during("read", || path.clone())?;
+                let entries = content
+                    .get(position..)
+                    .and_then(|bytes| format::guess_entries(bytes, header.salt, number));
+                let mut writes = BTreeMap::new();
+                for entry in entries.iter().flatten() {
+                    match *entry {
+                        Entry::Log { number, topic_id, dir_name }
+                            if is_partition(dir_name)
+                                && read_topic_id(disk, &dir.join(dir_name))
+                                    .is_ok_and(|it| it == Some(topic_id)) =>
+                        {
+                            _ = self.logs.entry(number).or_insert((dir_name.to_owned(), topic_id))
+                        }
+                        Entry::Bytes { segment, position, bytes } => {
+                            _ = writes.insert(segment, position.saturating_add(bytes.len() as u64))
+                        }
+                        _ => {}
+                    }
+                }
+                let writes = Some(writes)
+                    .filter(|it| entries.is_some() && it.keys().all(|(log, _)| self.logs.contains_key(log)));
+                if let Some(first) = self.lost.replace(Lost { path: path.clone(), number, writes }) {
+                    return Err(missing_commit(&first.path, first.number));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves a marker in each log that may lack a write of the damaged commit.
+    fn mark_losses(&self, lost: &Lost, dir: &Path, files: &Arc<FileCache>) -> Result<(), StorageError> {
+        for (log, (dir_name, _)) in
+            self.logs.iter().filter(|(_, (name, _))| files.disk().list(&dir.join(name)).is_ok())
+        {
+            let mut may_lack = lost.writes.is_none();
+            for (segment, end) in lost.writes.iter().flatten().filter(|((number, _), _)| number == log) {
+                may_lack |= self.find(dir, files, *segment)?.is_some_and(|it| it.len < Some(*end));
+            }
+            let later = self.ends.get(log).filter(|(commit, _)| *commit > lost.number).map(|(_, end)| *end);
+            if let Some(end) = later.or(may_lack.then_some(Offset::MAX)) {
+                Change::Journal(end).mark(files.disk(), &dir.join(dir_name))?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes the entries in order, and syncs their segments.
@@ -162,11 +282,15 @@ impl Survey {
             };
             destination.as_mut().map_or(Ok(()), |it| it.check_same_log(bytes, position))
         })?;
+        self.lost.iter().try_for_each(|lost| self.mark_losses(lost, dir, files))?;
         let (mut writes, mut written_bytes) = (0, 0);
         self.visit_bytes(files.disk(), |segment, position, bytes| {
             let destination = segments.get_mut(&segment).and_then(Option::as_mut);
-            // An entry past the end follows a write that was never synced, so it was not acknowledged.
-            if let Some(destination) = destination.filter(|it| it.len >= Some(position)) {
+            // An entry past the end follows a write that was never synced, so it was not acknowledged. After a
+            // damaged commit it may have been.
+            if let Some(destination) =
+                destination.filter(|it| it.len.is_some_and(|len| len >= position || self.lost.is_some()))
+            {
                 destination.write(bytes, position, reserve)?;
                 (writes, written_bytes) = (writes + 1, written_bytes + bytes.len() as u64);
             }
@@ -174,7 +298,9 @@ impl Survey {
         })?;
         let handles: Vec<_> = segments.values().flatten().map(|destination| &destination.file).collect();
         sync_segments(&handles, JournalConfig::default().sync_threads_max)?;
-        Ok(ReplayOutcome::Replayed { writes, bytes: written_bytes })
+        Ok(self.lost.as_ref().map_or(ReplayOutcome::Replayed { writes, bytes: written_bytes }, |lost| {
+            ReplayOutcome::Salvaged { commit: lost.number }
+        }))
     }
 
     /// Passes the segment, the position and the bytes of each `bytes` entry to `each`, in order.
@@ -183,14 +309,14 @@ impl Survey {
         disk: &dyn Disk,
         mut each: impl FnMut(SegmentKey, u64, &[u8]) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        for SurveyedFile { path, header, end } in &self.used {
+        for SurveyedFile { path, header, absent } in &self.used {
             let content = read_file(disk, path).during("read", || path.clone())?;
-            let reached = visit(path, &content, *header, |entry| match entry {
+            let reached = visit(path, &content, *header, |_, entry| match entry {
                 Entry::Bytes { segment, position, bytes } => each(segment, position, bytes),
                 Entry::Log { .. } | Entry::Void { .. } => Ok(()),
             })?;
-            if reached != *end {
-                return Err(missing_commit(path, reached));
+            if reached != *absent {
+                return Err(missing_commit(path, reached[0].0));
             }
         }
         Ok(())
@@ -314,31 +440,44 @@ fn read_header(
     Err(StorageError::corrupt(path, reason))
 }
 
-/// Passes the entries of a file to `each`, and returns the number after that of its last commit.
+/// Passes the entries of a file to `each`, with the numbers of their commits. Returns [`SurveyedFile::absent`].
 ///
 /// A commit is written only after the previous one is synced, so a valid commit after an invalid one proves damage.
 fn visit<'a>(
     path: &Path,
     content: &'a [u8],
     header: Header,
-    mut each: impl FnMut(Entry<'a>) -> Result<(), StorageError>,
-) -> Result<u64, StorageError> {
+    mut each: impl FnMut(u64, Entry<'a>) -> Result<(), StorageError>,
+) -> Result<Vec<(u64, usize)>, StorageError> {
+    let mut absent = vec![(header.first_commit, BLOCK_BYTES)];
     let (mut position, mut expected) = (BLOCK_BYTES, header.first_commit);
     while let Some(rest) = content.get(position..) {
         let Some((number, mut entries)) = format::decode_commit(rest, header.salt) else {
             position += BLOCK_BYTES;
             continue;
         };
-        if number != expected {
-            return Err(missing_commit(path, expected));
+        match number.wrapping_sub(expected) {
+            0 => _ = absent.pop(),
+            1 => {}
+            _ => return Err(missing_commit(path, expected)),
         }
-        (position, expected) = (position + format::commit_bytes(entries.len()), expected.wrapping_add(1));
+        (position, expected) = (position + format::commit_bytes(entries.len()), number.wrapping_add(1));
+        absent.push((expected, position));
         while !entries.is_empty() {
             let malformed = || StorageError::corrupt(path, format!("commit {number} has a malformed entry"));
-            each(Entry::decode(&mut entries).ok_or_else(malformed)?)?;
+            each(number, Entry::decode(&mut entries).ok_or_else(malformed)?)?;
         }
     }
-    Ok(expected)
+    Ok(absent)
+}
+
+/// Returns the offset after the batches in `bytes`.
+fn end_of(mut bytes: &[u8]) -> Offset {
+    let mut end = Offset::ZERO;
+    while let Ok(header) = BatchHeader::parse(bytes) {
+        (end, bytes) = (header.next_offset(), bytes.get(header.size_bytes()..).unwrap_or_default());
+    }
+    end
 }
 
 fn missing_commit(path: &Path, number: u64) -> StorageError {

@@ -11,7 +11,7 @@ use super::segment_sync::sync_segments;
 use super::writer::{JournalFile, UsedFile};
 use super::{Journal, mark};
 use crate::disk::OpenMode;
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::names;
 use crate::segment::remove_if_there;
 
@@ -115,7 +115,6 @@ impl Journal {
     fn open(&self, upkeep: &mut Upkeep, now: Millis) -> Result<(), StorageError> {
         (upkeep.is_on_disk, upkeep.has_been_open) = (true, true);
         self.add_file()?;
-        mark::set(&*self.disk, &self.dir)?;
         let mut writer = self.writer.lock();
         (writer.is_open, writer.lacked_space) = (true, false);
         upkeep.commits = Observed { value: writer.next_commit, since: now };
@@ -132,10 +131,21 @@ impl Journal {
         // Larger writes would create larger pages in the page cache, each of which a commit would dirty as a whole.
         let mut blocks = (0..self.config.file_bytes).step_by(BLOCK_BYTES);
         let filled = blocks.try_for_each(|position| file.write_all_at(&[0; BLOCK_BYTES], position));
+        // With a header, a file that is zeroed later cannot pass for an unused one.
+        let header = self.writer.lock().free_header().encode();
+        let filled = filled.and_then(|()| file.write_all_at(&header, 0));
         // No record depends on this sync, so a lack of space is no fault here.
         let created = filled.and_then(|()| file.sync()).during("create", || path.clone());
         if let Err(error) = created.and_then(|()| self.sync_dir()) {
             return remove_if_there(&*self.disk, &path).and(Err(error));
+        }
+        if let Err(error) = mark::set(&*self.disk, &self.dir, self.stats.files.load(Ordering::Relaxed) + 1) {
+            // After any other error the mark may name the file.
+            return if error.is_full() {
+                remove_if_there(&*self.disk, &path).and(Err(error))
+            } else {
+                Err(error)
+            };
         }
         self.stats.files.fetch_add(1, Ordering::Relaxed);
         self.add_free(JournalFile { path, file });
@@ -210,17 +220,22 @@ impl Journal {
     fn delete_files(&self) -> Result<(), StorageError> {
         self.writer.lock().close();
         self.has_room.store(false, Ordering::Relaxed);
+        let sealed = self.sync_sealed()?;
+        let closing = mark::set(&*self.disk, &self.dir, 0);
+        let is_closing = closing.is_ok();
+        unless_disk_full(closing)?;
         let free = self.writer.lock().free.clone();
         free.iter().try_for_each(|free| remove_if_there(&*self.disk, &free.path))?;
         self.sync_dir()?;
         self.writer.lock().free.clear();
-        for used in self.sync_sealed()? {
+        for used in sealed {
             remove_if_there(&*self.disk, &used.file.path)?;
             self.sync_dir()?;
             self.writer.lock().sealed.pop_front();
         }
         self.stats.files.store(0, Ordering::Relaxed);
-        Ok(())
+        drop(free);
+        if is_closing { Ok(()) } else { unless_disk_full(mark::set(&*self.disk, &self.dir, 0)) }
     }
 
     fn sync_dir(&self) -> Result<(), StorageError> {

@@ -120,6 +120,15 @@ impl Writer {
         Ok(Some(bytes as u64))
     }
 
+    pub fn free_header(&self) -> Header {
+        Header {
+            directory_id: self.directory_id,
+            file_bytes: self.file_bytes,
+            first_commit: Header::FREE,
+            salt: 0,
+        }
+    }
+
     /// Ends the use of the active file.
     pub fn seal(&mut self) {
         self.sealed.extend(self.active.take().map(Arc::new));

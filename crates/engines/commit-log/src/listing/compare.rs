@@ -1,26 +1,60 @@
 //! Compares a log that is being loaded with its entry in `.ottla-checks`.
 //!
-//! After a clean shutdown the entry is exact. After a crash it may be older than a truncation, a cleaning or a
-//! deletion, and a difference is only a reason to check the batches.
+//! An exact entry proves that missing offsets are lost. Another program may have changed the log since any other entry
+//! was written, so a difference is then only a reason to check the batches.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ottla_model::Offset;
 
 use crate::checkpoint::LOG_START_CHECKPOINT;
 use crate::disk::DirEntry;
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable};
-use crate::integrity::damage::DamageKind;
+use crate::integrity::damage::{DamageKind, Proof};
 use crate::integrity::inspection::window::Reads;
+use crate::integrity::inspection::{Inspection, Step};
 use crate::integrity::reporting_scan::Origin;
-use crate::listing::format::ListedLog;
+use crate::listing::changes::Change;
+use crate::listing::checksums::Checksum;
+use crate::listing::comparison::Comparison;
+use crate::listing::format::{ListedLog, ListedSegment};
 use crate::log::Log;
 use crate::log::loader::Loader;
 use crate::names::{self, offset_file, parse_offset_file};
-use crate::segment::{Segment, SegmentSizes, holder};
+use crate::segment::{Segment, SegmentSizes, Staleness, holder};
 
 impl Loader {
-    /// Returns the entry if it describes the log as it should be now.
+    /// Decides whether the entry is exact, and corrects the checkpointed offsets with it.
+    pub(crate) fn weigh_listing(&mut self, entries: &[DirEntry], changes: &[Change]) {
+        let (options, comparison) = (&mut self.options, &mut self.comparison);
+        comparison.changes = changes.to_vec();
+        if let Some(listed) = self.listed.as_mut().filter(|_| options.trust.is_exact) {
+            // The listing is written before the checkpoints. If they are ahead, it may be an older copy.
+            let has_grown =
+                || entries.iter().any(|it| parse_offset_file(&it.name, names::LOG) > Some(listed.synced_end));
+            let is_behind = options.recovery_point > listed.synced_end && (!options.clean || has_grown())
+                || options.log_start > listed.log_start && options.trust.log_start == Checksum::Right;
+            if options.clean && !is_behind {
+                comparison.changes.retain(|it| !matches!(it, Change::End(_)));
+            }
+            options.recovery_point = listed.synced_end.min(comparison.truncated_to());
+            comparison.is_exact = !is_behind;
+            if is_behind {
+                (options.clean, listed.log_start) = (false, Offset::MAX);
+            } else if self.config.tiering.is_none() && listed.log_start < comparison.truncated_to() {
+                options.log_start = options.log_start.max(listed.log_start);
+            }
+            if options.trust.high_watermark == Checksum::Wrong && options.high_watermark > listed.synced_end {
+                options.high_watermark = listed.synced_end;
+            }
+        }
+        if !comparison.is_exact || !comparison.changes.is_empty() {
+            self.gaps.raise_compacted_end(options.cleaner_offset);
+        }
+    }
+
+    /// Returns the entry if a clean shutdown has written it, so that it has every byte.
     pub(crate) fn exactly_listed(&self) -> Option<&ListedLog> {
         self.listed.as_ref().filter(|_| self.options.clean)
     }
@@ -46,20 +80,92 @@ impl Loader {
     /// Returns whether it has.
     pub(crate) fn replace_missing_start(&mut self, entries: &[DirEntry]) -> Result<bool, StorageError> {
         let first = entries.iter().find_map(|entry| parse_offset_file(&entry.name, names::LOG));
-        let Some((listed, first)) = self.exactly_listed().zip(first) else { return Ok(false) };
-        let Some(missing) = listed.segments_in(Offset::ZERO..first).first() else { return Ok(false) };
-        if listed.log_start >= first || listed.segment(first).is_none() {
+        let Some(listed) = self.listed.as_ref().filter(|_| self.comparison.is_exact) else {
+            return Ok(false);
+        };
+        let deleted = self
+            .comparison
+            .changes
+            .iter()
+            .filter_map(|it| if let Change::Start(start) = it { Some(*start) } else { None });
+        let Some(base_offset) = deleted.chain(listed.segments.first().map(|it| it.base_offset)).max() else {
+            return Ok(false);
+        };
+        let is_missing = match first {
+            // Other base offsets are those of another replica's directory.
+            Some(first) => {
+                base_offset.max(self.options.log_start) < first
+                    && (listed.segment(first).is_some() || !self.options.clean && first >= listed.synced_end)
+            }
+            None => self.options.is_only_replica,
+        };
+        if !is_missing || self.comparison.truncated_to() <= base_offset {
             return Ok(false);
         }
-        let (files, base_offset, now) = (&self.dir.context.files, missing.base_offset, self.options.now);
+        let (files, now) = (&self.dir.context.files, self.options.now);
         Segment::new(files, &self.path, base_offset, "", SegmentSizes::default(), now).remove_files()?;
         let path = Segment::create(files, &self.path, base_offset, now)?.log.path();
         // Retention must neither delete the gap early, nor keep the later segments for it.
-        let modified = self.disk().modified_ms(&self.path.join(offset_file(first, names::LOG)));
+        let modified = first.map_or(Ok(now.0), |first| {
+            self.disk().modified_ms(&self.path.join(offset_file(first, names::LOG)))
+        });
         modified.and_then(|ms| self.disk().set_modified_ms(&path, ms)).during("stat", || path)?;
         self.disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
-        self.options.log_start = listed.log_start;
+        match first {
+            Some(_) => self.comparison.lost_start = Some(base_offset),
+            None => self.note_missing_segment(base_offset),
+        }
         Ok(true)
+    }
+
+    /// Sets aside each copy of a segment from before its last cleaning, which leaves a gap. It could have records whose
+    /// tombstones or abort markers are gone.
+    pub(crate) fn replace_uncleaned_copies(&mut self) -> Result<(), StorageError> {
+        let Some(listed) =
+            self.listed.as_ref().filter(|it| self.config.cleanup_compact && it.damage.is_empty())
+        else {
+            return Ok(());
+        };
+        for at in 1..self.segments.len() {
+            let (segment, end) = (&self.segments[at - 1], self.segments[at].base_offset);
+            // A copy from before the segment was merged with the next can have the same size.
+            let differs = |it: &ListedSegment| {
+                it.size != segment.size_bytes()
+                    || segment.next_offset().is_ok_and(|end| end < it.rewritten_end)
+            };
+            // With other base offsets, the whole directory is another replica's.
+            let is_own = || {
+                self.segments
+                    .iter()
+                    .zip(&listed.segments)
+                    .all(|(found, it)| found.base_offset == it.base_offset)
+            };
+            if self.comparison.rewritten(listed, segment.base_offset).is_some_and(differs)
+                && is_own()
+                && self.has_only_good_batches(segment, end)?
+            {
+                self.dir.keep(segment, None, segment.base_offset..end)?;
+                segment.remove_files()?;
+                self.segments[at - 1] = Arc::new(Segment::create(
+                    &self.dir.context.files,
+                    &self.path,
+                    segment.base_offset,
+                    self.options.now,
+                )?);
+            }
+        }
+        Ok(())
+    }
+
+    fn has_only_good_batches(&self, segment: &Arc<Segment>, end: Offset) -> Result<bool, StorageError> {
+        let mut inspection =
+            Inspection::new(segment, segment.start(), self.expected(segment, end), Reads::LONG)?;
+        while let Some(step) = inspection.next()? {
+            if matches!(step, Step::Damaged(_)) {
+                return Ok(false);
+            }
+        }
+        Ok(segment.size_bytes() > 0)
     }
 
     /// Marks the transaction indexes that are unreadable, or that differ from their listed checksums.
@@ -86,9 +192,13 @@ impl Loader {
 
 impl Log {
     /// Finds the listed damage again, and the gaps that listed segments have left.
-    pub(crate) fn find_listed_damage(&self, listed: &ListedLog, is_exact: bool) -> Result<(), StorageError> {
+    pub(crate) fn find_listed_damage(
+        &self,
+        listed: &ListedLog,
+        comparison: &Comparison,
+    ) -> Result<(), StorageError> {
         for pair in self.segments().windows(2) {
-            self.find_listed_gap(listed, is_exact, &pair[0], pair[1].base_offset)?;
+            self.find_listed_gap(listed, comparison, &pair[0], pair[1].base_offset)?;
         }
         for damage in listed.damage.iter().filter(|it| it.offsets.end > self.segments()[0].base_offset) {
             let segment = &self.segments()[holder(self.segments(), damage.offsets.start)];
@@ -108,7 +218,7 @@ impl Log {
     fn find_listed_gap(
         &self,
         listed: &ListedLog,
-        is_exact: bool,
+        comparison: &Comparison,
         segment: &Arc<Segment>,
         end: Offset,
     ) -> Result<(), StorageError> {
@@ -119,13 +229,33 @@ impl Log {
         {
             changed = later;
         }
-        let had_gap = listed.damage.iter().any(|it| it.is_gap && it.offsets.end == end);
-        if changed.is_empty() && !had_gap {
+        let known =
+            listed.damage.iter().find(|it| (it.is_gap || it.proof != Proof::None) && it.offsets.end == end);
+        let own =
+            comparison.rewritten(listed, segment.base_offset).filter(|it| it.size == segment.size_bytes());
+        own.iter().for_each(|own| segment.rewritten_end.store(own.rewritten_end.0, Ordering::Relaxed));
+        let is_proven = comparison.proves_loss(Some(listed), segment, end);
+        if !is_proven && known.is_none() && (comparison.is_exact || changed.is_empty()) {
             return Ok(());
         }
         let mut scan = Origin::new(self, segment).scan_from(Offset::MAX, Reads::SHORT)?;
-        scan.has_lost_files = is_exact || had_gap;
+        scan.has_lost_files = is_proven || known.is_some();
         scan.finish()?;
+        let proof = match () {
+            () if comparison.open_end == Some(end) => Proof::OpenEndedLoss,
+            () if is_proven && comparison.lost_start != Some(segment.base_offset) => Proof::Loss,
+            () => known.map_or(Proof::None, |known| known.proof),
+        };
+        let has_gap = segment
+            .update_damage(|ranges| {
+                ranges.last_mut().filter(|it| it.offsets.end == end).map(|it| it.proof = proof)
+            })
+            .is_some();
+        if has_gap && comparison.in_transaction.contains(&segment.base_offset) {
+            // Recovery has built the later producer state without the gap's batches.
+            segment.set_staleness(Staleness::LacksMarker);
+            segment.txn_index.mark_damaged();
+        }
         // The lost markers may have aborted records before the gap.
         let own = listed.segment(segment.base_offset);
         let lacks_aborts = changed.iter().map(|it| it.txn_digest.entries).sum::<usize>()

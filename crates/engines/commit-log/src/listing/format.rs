@@ -9,6 +9,7 @@ use ottla_model::{BrokerEpoch, Millis, Offset, TopicPartition, Uuid};
 use ottla_record::crc::crc32c;
 
 use crate::index::Digest;
+use crate::integrity::damage::Proof;
 use crate::integrity::known_gaps::KnownGaps;
 use crate::segment::Staleness;
 
@@ -20,6 +21,8 @@ const STALENESS: [Staleness; 3] = [Staleness::Current, Staleness::LacksBatches, 
 pub(crate) struct ChecksFile {
     /// The broker epoch of the clean shutdown that wrote the file.
     pub shutdown: Option<BrokerEpoch>,
+    /// The process that has marked every change since. It ends each `log` line, where earlier releases ignore it.
+    pub run: Option<u64>,
     pub logs: BTreeMap<TopicPartition, ListedLog>,
 }
 
@@ -29,6 +32,7 @@ pub(crate) struct ListedLog {
     pub topic_id: Uuid,
     pub log_start: Offset,
     pub synced_end: Offset,
+    pub lost_end: Offset,
     pub epochs_checksum: u32,
     pub gaps: KnownGaps,
     pub scrub: ScrubState,
@@ -44,6 +48,7 @@ pub(crate) struct ListedSegment {
     pub txn_digest: Digest,
     pub is_txn_index_damaged: bool,
     pub staleness: Staleness,
+    pub rewritten_end: Offset,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -51,6 +56,7 @@ pub(crate) struct ListedDamage {
     pub offsets: Range<Offset>,
     pub since: Millis,
     pub is_gap: bool,
+    pub proof: Proof,
 }
 
 /// The scrub's progress in one log. Times are wall-clock times.
@@ -84,22 +90,31 @@ impl ListedLog {
         self.segments_in(base_offset..Offset::MAX).first().filter(|it| it.base_offset == base_offset)
     }
 
-    fn write(&self, TopicPartition { topic, partition }: &TopicPartition, text: &mut String) -> fmt::Result {
+    fn write(
+        &self,
+        TopicPartition { topic, partition }: &TopicPartition,
+        run: &str,
+        text: &mut String,
+    ) -> fmt::Result {
         let Self { topic_id, log_start, synced_end, epochs_checksum, gaps, scrub, .. } = self;
         write!(text, "log {topic} {partition} {topic_id} {log_start} {synced_end} {epochs_checksum}")?;
-        writeln!(text, " {} {}", gaps.compacted_end, gaps.unordered_epochs_end)?;
+        writeln!(text, " {} {}{run}", gaps.compacted_end, gaps.unordered_epochs_end)?;
         let last_pass = scrub.last_pass.unwrap_or(Millis::NONE);
-        writeln!(text, "scrub {} {} {}", scrub.known_since.0, last_pass.0, u8::from(scrub.is_requested))?;
+        write!(text, "scrub {} {} {}", scrub.known_since.0, last_pass.0, u8::from(scrub.is_requested))?;
+        writeln!(text, " {}", self.lost_end)?;
         if let Some(ScrubPass { began, offsets }) = &scrub.pass {
             writeln!(text, "pass {} {} {}", offsets.start, offsets.end, began.0)?;
         }
-        for ListedSegment { base_offset, size, txn_digest, is_txn_index_damaged, staleness } in &self.segments
+        for ListedSegment { base_offset, size, txn_digest, is_txn_index_damaged, staleness, rewritten_end } in
+            &self.segments
         {
             let (Digest { entries, sum }, damaged) = (txn_digest, u8::from(*is_txn_index_damaged));
-            writeln!(text, "segment {base_offset} {size} {entries} {sum} {damaged} {}", *staleness as u8)?;
+            write!(text, "segment {base_offset} {size} {entries} {sum} {damaged} {}", *staleness as u8)?;
+            writeln!(text, " {rewritten_end}")?;
         }
-        for ListedDamage { offsets, since, is_gap } in &self.damage {
-            writeln!(text, "damage {} {} {} {}", offsets.start, offsets.end, since.0, u8::from(*is_gap))?;
+        for ListedDamage { offsets, since, is_gap, proof } in &self.damage {
+            write!(text, "damage {} {} {} {}", offsets.start, offsets.end, since.0, u8::from(*is_gap))?;
+            writeln!(text, " {}", *proof as u8)?;
         }
         gaps.confirmed
             .iter()
@@ -112,6 +127,7 @@ impl ListedLog {
             topic_id: fields.next()?,
             log_start: fields.offset()?,
             synced_end: fields.offset()?,
+            lost_end: Offset::ZERO,
             epochs_checksum: fields.next()?,
             gaps: KnownGaps {
                 compacted_end: fields.offset()?,
@@ -130,6 +146,7 @@ impl ListedLog {
                 self.scrub.known_since = Millis(fields.next()?);
                 self.scrub.last_pass = Some(Millis(fields.next()?)).filter(|time| *time != Millis::NONE);
                 self.scrub.is_requested = fields.flag()?;
+                self.lost_end = fields.offset().unwrap_or_default();
             }
             "pass" => {
                 self.scrub.pass =
@@ -141,11 +158,14 @@ impl ListedLog {
                 txn_digest: Digest { entries: fields.next()?, sum: fields.next()? },
                 is_txn_index_damaged: fields.flag()?,
                 staleness: *STALENESS.get(fields.next::<usize>()?)?,
+                rewritten_end: fields.offset().unwrap_or_default(),
             }),
             "damage" => self.damage.push(ListedDamage {
                 offsets: fields.offsets()?,
                 since: Millis(fields.next()?),
                 is_gap: fields.flag()?,
+                proof: *[Proof::None, Proof::Loss, Proof::OpenEndedLoss]
+                    .get(fields.next().unwrap_or(0_usize))?,
             }),
             "confirmed" => self.gaps.confirm(fields.offsets()?),
             _ => return None,
@@ -158,8 +178,9 @@ impl ChecksFile {
     pub fn format(&self) -> String {
         let mut text = format!("{VERSION_LINE}\n");
         text.extend(self.shutdown.map(|epoch| format!("shutdown {}\n", epoch.0)));
+        let run = self.run.map(|run| format!(" {run}")).unwrap_or_default();
         for (partition, log) in &self.logs {
-            log.write(partition, &mut text).expect("a string accepts every write");
+            log.write(partition, &run, &mut text).expect("a string accepts every write");
         }
         let checksum = crc32c(text.as_bytes());
         text + &format!("checksum {checksum}\n")
@@ -172,19 +193,22 @@ impl ChecksFile {
         if checksum.parse() != Ok(crc32c(body.as_bytes())) || lines.next() != Some(VERSION_LINE) {
             return None;
         }
-        let (mut shutdown, mut logs) = (None, Vec::new());
+        let (mut shutdown, mut run, mut logs) = (None, None, Vec::new());
         for line in lines {
             let mut fields = Fields(line.split_ascii_whitespace());
             match fields.0.next()? {
                 "shutdown" => shutdown = Some(BrokerEpoch(fields.next()?)),
-                "log" => logs.push((
-                    TopicPartition::new(fields.0.next()?, fields.next()?),
-                    ListedLog::parse(&mut fields)?,
-                )),
+                "log" => {
+                    logs.push((
+                        TopicPartition::new(fields.0.next()?, fields.next()?),
+                        ListedLog::parse(&mut fields)?,
+                    ));
+                    run = fields.next();
+                }
                 kind => logs.last_mut()?.1.add_line(kind, &mut fields)?,
             }
         }
-        Some(Self { shutdown, logs: logs.into_iter().collect() })
+        Some(Self { shutdown, run, logs: logs.into_iter().collect() })
     }
 }
 

@@ -3,19 +3,36 @@
 //! The file is written before each checkpoint of log start offsets and of recovery points. Its log start offsets are
 //! therefore never below the checkpoint's, and it lists the transaction index entries that recovery trusts.
 
-use ottla_model::{BrokerEpoch, Offset};
+use ottla_model::{BrokerEpoch, Offset, TopicPartition};
 use ottla_record::crc::crc32c;
 
 use crate::checkpoint::{self, CLEAN_SHUTDOWN, OffsetCheckpoint};
-use crate::dir_shared::DirShared;
+use crate::dir_shared::{DirShared, Listing};
 use crate::disk::{temporary_path, write_file_atomically};
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::integrity::damage::DamageKind;
+use crate::listing::changes::Change;
 use crate::listing::format::{ChecksFile, ListedDamage, ListedLog, ListedSegment};
 use crate::names::CHECKS;
 use crate::segment::remove_if_there;
 use crate::text_file::read_lossy;
-use crate::view::LogStatus;
+use crate::view::{LogStartStore, LogStatus};
+
+impl LogStartStore for DirShared {
+    fn store(&self, log: &LogStatus) -> Result<(), StorageError> {
+        let mut on_disk = self.log_starts.lock();
+        let is_stored = log.integrity.state.lock().stored_log_start == log.log_start_offset();
+        if is_stored || self.listing.lock().is_closed {
+            return Ok(());
+        }
+        // Deleting records is the way out of a full disk.
+        unless_disk_full(self.write_log_starts(&mut on_disk)).inspect_err(|error| {
+            if error.is_disk_fault() {
+                log.go_offline(error)
+            }
+        })
+    }
+}
 
 impl DirShared {
     /// Calls `update` with the entries of the logs that have not been opened yet.
@@ -42,6 +59,16 @@ impl DirShared {
         file
     }
 
+    pub(crate) fn outdate_listing(&self, partition: &TopicPartition) {
+        self.listing.lock().outdated.extend(self.run.get().map(|_| partition.clone()));
+    }
+
+    /// Makes sure that the file does not claim to be exact, for a log whose next change has no marker.
+    pub(crate) fn withdraw_listing(&self) -> Result<(), StorageError> {
+        let is_withdrawn = self.listing.lock().is_withdrawn;
+        if is_withdrawn { Ok(()) } else { self.checkpoint_checks() }
+    }
+
     /// Writes the file with the present state of the logs.
     pub(crate) fn checkpoint_checks(&self) -> Result<(), StorageError> {
         self.write_checks(&self.log_starts.lock(), None)
@@ -58,9 +85,25 @@ impl DirShared {
         let metadata_log = self.metadata_log.lock().upgrade();
         let logs: Vec<_> = self.logs.lock().values().cloned().chain(metadata_log).collect();
         let stored = listing.stored.get_or_insert_with(|| self.read_checks());
-        let mut file = ChecksFile { shutdown: shutdown.or(stored.shutdown), logs: stored.logs.clone() };
+        let mut file = ChecksFile { shutdown: shutdown.or(stored.shutdown), ..stored.clone() };
+        let (disk, mut marked) = (self.context.files.disk(), Vec::new());
         for log in logs {
+            // This comes first, so that the entry has the results of these changes.
+            let (complete, is_unmarked, has_swap) = {
+                let markers = &log.integrity.state.lock().markers;
+                (
+                    markers.complete,
+                    markers.is_unmarked,
+                    markers.all.iter().any(|it| matches!(it, Change::Gaps { .. })),
+                )
+            };
+            file.run.take_if(|_| is_unmarked);
             let Some(mut entry) = list(&log, starts) else { continue };
+            if has_swap {
+                // A swap that a power failure undid would contradict the entry. The log's own sync reports any error.
+                let _ = disk.sync_dir(&self.path.join(log.partition.to_string()));
+            }
+            marked.extend((complete > 0).then(|| (log.clone(), complete, has_swap)));
             if log.is_metadata_log() {
                 // The high watermark is low after a restart, and the quorum closes its log before the directory closes.
                 let known = stored.logs.get(&log.partition).map_or(Offset::ZERO, |known| known.synced_end);
@@ -69,9 +112,35 @@ impl DirShared {
             }
             file.logs.insert(log.partition.clone(), entry);
         }
-        let text = file.format();
+        if listing.is_closed {
+            return Ok(());
+        }
+        listing.is_withdrawn = false;
+        self.replace_listing(&mut listing, &file.format())?;
+        (listing.is_closed, listing.is_withdrawn) = (shutdown.is_some(), file.run.is_none());
+        // A new log is listed once it has its topic id.
+        listing.outdated.retain(|it| !file.logs.contains_key(it) && self.logs.lock().contains_key(it));
+        for (log, count, has_swap) in marked {
+            let (dir, mut state) = (self.path.join(log.partition.to_string()), log.integrity.state.lock());
+            let markers = &mut state.markers;
+            let (listed, later) = markers.all.split_at(count);
+            for change in listed.iter().filter(|change| !later.contains(change)) {
+                remove_if_there(disk, &change.path(&dir))?;
+            }
+            markers.all.drain(..count);
+            markers.complete -= count;
+            drop(state);
+            if has_swap {
+                // A marker that returned would excuse an older copy of its segment.
+                let _ = disk.sync_dir(&dir);
+            }
+        }
+        Ok(())
+    }
+
+    fn replace_listing(&self, listing: &mut Listing, text: &str) -> Result<(), StorageError> {
         let written = Some((crc32c(text.as_bytes()), text.len()));
-        if listing.is_closed || listing.written == written {
+        if listing.written == written {
             return Ok(());
         }
         let (disk, path) = (self.context.files.disk(), self.path.join(CHECKS));
@@ -83,7 +152,6 @@ impl DirShared {
             }
             result => listing.written = result.map(|()| written)?,
         }
-        listing.is_closed = shutdown.is_some();
         Ok(())
     }
 }
@@ -98,12 +166,14 @@ fn list(log: &LogStatus, starts: &OffsetCheckpoint) -> Option<ListedLog> {
         txn_digest: segment.txn_index.digest(),
         is_txn_index_damaged: segment.txn_index.is_damaged(),
         staleness: segment.staleness(),
+        rewritten_end: log.get(&segment.rewritten_end),
     });
     let damage = segments.iter().flat_map(|segment| segment.damage());
     Some(ListedLog {
         topic_id: state.topic_id?,
         log_start: log.log_start_offset().max(starts.get(&log.partition).copied().unwrap_or(Offset::ZERO)),
         synced_end: log.synced_end(),
+        lost_end: state.lost_end,
         epochs_checksum: log.epochs().checksum(),
         gaps: state.gaps.clone(),
         scrub: state.scrub.clone(),
@@ -112,6 +182,7 @@ fn list(log: &LogStatus, starts: &OffsetCheckpoint) -> Option<ListedLog> {
             .map(|it| ListedDamage {
                 is_gap: it.kind() == DamageKind::Gap,
                 since: it.since,
+                proof: it.proof,
                 offsets: it.offsets,
             })
             .collect(),

@@ -11,6 +11,7 @@ use crate::disk::DiskFile;
 use crate::error::{AppendError, IoContext, StorageError};
 use crate::index::{OffsetEntry, TimeEntry};
 use crate::integrity::known_gaps::lacks_records;
+use crate::listing::changes::Change;
 use crate::producer_state::{AppendOrigin, TxnMarker};
 use crate::scan::read_marker;
 
@@ -55,6 +56,9 @@ impl Log {
         now: Millis,
     ) -> Result<Staged, AppendError> {
         self.check_online()?;
+        if self.has_unknown_end {
+            self.check_end_is_known()?;
+        }
         self.assert_current_epoch(leader_epoch);
         let stamped = batch.stamp(self.next_offset, leader_epoch);
         let checked =
@@ -299,9 +303,18 @@ impl Log {
     /// includes that gap if it can, because recovery must take a gap between segments for a lost tail.
     fn roll_for(&mut self, next: &BatchHeader, now: Millis) -> Result<(), StorageError> {
         if !self.config.cleanup_compact || next.last_offset() - self.next_offset > i64::from(i32::MAX) {
+            if next.base_offset > self.next_offset {
+                self.announce(Change::Gaps {
+                    start: self.active.segment.base_offset,
+                    end: next.base_offset,
+                    size: self.active.size,
+                })?;
+            }
             self.next_offset = self.next_offset.max(next.base_offset);
         }
-        self.roll(now)
+        let rolled = self.roll(now);
+        self.complete_changes();
+        rolled
     }
 
     /// Writes everything staged with one vectored write and makes it visible to readers.

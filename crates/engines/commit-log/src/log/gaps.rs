@@ -42,7 +42,7 @@ impl Loader {
         remove_markers(disk, &self.path, &mut self.roll_markers, |marker| marker.base_offset >= active_base)?;
         let cleaned_below = self.dir.cleaner_offset(partition).unwrap_or(Offset::ZERO);
         let mut gaps = Gaps::default();
-        for pair in self.segments.windows(2) {
+        for (at, pair) in self.segments.windows(2).enumerate() {
             let (segment, next_base) = (&pair[0], pair[1].base_offset);
             let was_synced = self.options.clean || next_base <= self.options.recovery_point;
             let is_marked = self.roll_markers.contains(&RollMarker::of(segment));
@@ -53,6 +53,14 @@ impl Loader {
             if end >= next_base {
                 continue;
             }
+            let is_loss = self.comparison.proves_loss(self.listed.as_ref(), segment, next_base);
+            if end < self.untorn_end(at) && (self.options.is_only_replica || !is_loss && !is_marked)
+                || segment.has_damage() && self.options.trust.is_cache_kept
+            {
+                // No crash has caused the gap, so it is either intended or damage.
+                continue;
+            }
+            self.report.logs_shortened |= usize::from(is_loss);
             let (end, path) = (end.max(log_start), segment.log.path());
             let was_longer = |marker: &RollMarker| {
                 marker.base_offset == segment.base_offset && marker.size_bytes > segment.size_bytes()

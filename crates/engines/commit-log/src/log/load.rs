@@ -20,12 +20,13 @@ use super::roll_marker::RollMarker;
 use super::sync::NameChanges;
 use super::{Active, Log, StagedBatches, new_view};
 use crate::config::LogConfig;
-use crate::dir_shared::DirShared;
+use crate::dir_shared::{DirShared, metadata_partition};
 use crate::disk::DirEntry;
 use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::{AbortedTxn, IndexEntry, TimeEntry};
 use crate::integrity::damage::DamageKind;
+use crate::listing::changes::Change;
 use crate::listing::format::{ListedLog, ScrubState};
 use crate::names::{self, offset_file, parse_offset_file};
 use crate::producer_state::ProducerStates;
@@ -48,6 +49,7 @@ impl Log {
         gaps.raise_compacted_end(dir.cleaner_offset(&partition).unwrap_or(Offset::ZERO));
         let loader = Loader {
             listed,
+            comparison: Default::default(),
             gaps,
             end: None,
             gap_before_last: None,
@@ -137,6 +139,9 @@ impl Loader {
 
     fn load(mut self, partition: TopicPartition) -> Result<(Log, LoadReport), StorageError> {
         let mut entries = self.list()?;
+        self.dir.find_kept_files(&self.path, &entries);
+        let markers: Vec<_> = entries.iter().filter_map(|entry| Change::parse(&entry.name)).collect();
+        self.weigh_listing(&entries, &markers);
         if self.restore_snapshots(&entries)? {
             entries = self.list()?;
         }
@@ -147,13 +152,22 @@ impl Loader {
         }
         self.read_epochs()?;
         let without_index = self.open_segments(&entries)?;
+        if partition == metadata_partition() {
+            // Only a clean shutdown leaves a snapshot inside a segment of this log, and it syncs the batches first.
+            let closed = self
+                .snapshots
+                .iter()
+                .filter(|it| self.segments.iter().all(|segment| segment.base_offset != **it));
+            self.options.synced_end = closed.copied().fold(self.options.synced_end, Offset::max);
+        }
+        self.reopen_restored_end()?;
+        self.replace_uncleaned_copies()?;
         self.check_txn_indexes()?;
         if self.options.clean {
             self.end = self.find_clean_end()?;
         }
         self.recover(&without_index)?;
-        let mut end = self.end.unwrap_or(self.options.log_start);
-        self.check_end(&partition, end)?;
+        let mut end = self.check_end(&partition, self.end.unwrap_or(self.options.log_start))?;
         if end < self.options.log_start && self.options.clean && self.options.recovery_point == end {
             // The log ends where the clean shutdown left it, so the checkpoint is wrong.
             tracing::warn!(%partition, log_end = %end, log_start = %self.options.log_start,
@@ -196,24 +210,10 @@ impl Loader {
         // A snapshot after a lost tail would report the lost batches as duplicates.
         let intact_end = gaps.lost_tail.unwrap_or(end);
         self.remove_snapshots(|offset| offset > intact_end)?;
-        self.into_log(partition, log_start, end, gaps)
-    }
-
-    /// Reports a log that ends before the batches that were synced. Only another replica can still have those.
-    fn check_end(&mut self, partition: &TopicPartition, end: Offset) -> Result<(), StorageError> {
-        let synced_end =
-            self.exactly_listed().map_or(self.options.recovery_point, |listed| listed.synced_end);
-        if !self.gaps.covers(&(end..synced_end)) {
-            let what =
-                format_args!("the log ends at offset {end}, but it was synced up to offset {synced_end}");
-            self.findings().add(DamageKind::Gap, &self.path, what);
-            self.report.logs_shortened = 1;
-        }
-        // After another crash, a torn write below the old recovery point would pass for damage.
-        match end < self.options.recovery_point {
-            true => unless_disk_full(self.dir.lower_recovery_point(partition, end)),
-            false => Ok(()),
-        }
+        let (log, report) = self.into_log(partition, log_start, end, gaps)?;
+        log.integrity.state.lock().markers.all = markers;
+        log.complete_changes();
+        Ok((log, report))
     }
 
     fn into_log(
@@ -269,6 +269,7 @@ impl Loader {
             roll_markers: self.roll_markers,
             kept_files: self.kept_files,
             lost_tail: None,
+            has_unknown_end: false,
             names: NameChanges::new(!self.options.clean),
             own_name: NameChanges::new(options.is_new),
             last_checkpoint: options.now,
@@ -290,17 +291,27 @@ impl Loader {
         self.gaps.restrict_to(log_start..end);
         let scrub = self.listed.as_ref().map(|listed| listed.scrub.clone());
         let mut state = log.integrity.state.lock();
+        state.lost_end = self.comparison.lost_end;
         (state.topic_id, state.gaps) = (topic_id, self.gaps);
         state.scrub = scrub.unwrap_or(ScrubState { known_since: options.now, ..ScrubState::default() });
         drop(state);
         if let Some(listed) = &self.listed {
-            log.find_listed_damage(listed, options.clean)?;
+            log.find_listed_damage(listed, &self.comparison)?;
+            log.has_unknown_end = log.check_end_is_known().is_err();
+        }
+        if options.clean
+            && self.listed.as_ref().is_some_and(|it| it.synced_end == end)
+            && log.snapshots.is_empty()
+            && log.size_bytes() > 0
+        {
+            log.findings().add_rebuilt(
+                DamageKind::Checkpoint,
+                &log.path,
+                "the producer snapshots are missing; rebuilding the state from the log",
+            );
         }
         match producers {
             Some(producers) => log.producers = producers,
-            // A clean shutdown leaves a snapshot unless there never was a producer. If the indexes were deleted, the
-            // snapshot may have been deleted too.
-            None if self.options.clean && log.snapshots.is_empty() && report.segments_recovered == 0 => {}
             None => log.rebuild_producers(self.options.now)?,
         }
         log.remove_stray_snapshots()?;
@@ -399,7 +410,8 @@ impl Loader {
             self.kept_files.extend(parse_offset_file(&entry.name, names::DAMAGED));
             for kind in &SEGMENT_KINDS[1..] {
                 let base = parse_offset_file(&entry.name, kind);
-                if base.is_some_and(|base| size_of(&offset_file(base, names::LOG)).is_none()) {
+                if let Some(base) = base.filter(|base| size_of(&offset_file(*base, names::LOG)).is_none()) {
+                    self.note_missing_segment(base);
                     remove_if_there(self.disk(), &self.path.join(&entry.name))?;
                 }
             }
@@ -428,7 +440,10 @@ impl Loader {
         Ok(without_index)
     }
 
-    fn remove_snapshots(&mut self, should_remove: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
+    pub(super) fn remove_snapshots(
+        &mut self,
+        should_remove: impl Fn(Offset) -> bool,
+    ) -> Result<(), StorageError> {
         for offset in self.snapshots.iter().filter(|offset| should_remove(**offset)) {
             remove_if_there(self.disk(), &self.path.join(offset_file(*offset, names::SNAPSHOT)))?;
         }

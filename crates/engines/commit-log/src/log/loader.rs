@@ -14,6 +14,8 @@ use crate::error::StorageError;
 use crate::integrity::damage::Findings;
 use crate::integrity::inspection::Expected;
 use crate::integrity::known_gaps::KnownGaps;
+use crate::listing::checksums::Checksum;
+use crate::listing::comparison::Comparison;
 use crate::listing::format::ListedLog;
 use crate::producer_state::ProducerStates;
 use crate::segment::Segment;
@@ -26,6 +28,7 @@ pub(crate) struct Loader {
     pub(crate) options: LoadOptions,
     /// The log's entry in `.ottla-checks`.
     pub(crate) listed: Option<ListedLog>,
+    pub(crate) comparison: Comparison,
     pub(crate) gaps: KnownGaps,
     /// The log end offset, once it is known. `None` for a log without segments.
     pub(crate) end: Option<Offset>,
@@ -96,6 +99,25 @@ pub struct LoadOptions {
     pub now: Millis,
     /// The directory was created just now.
     pub(crate) is_new: bool,
+    /// From `cleaner-offset-checkpoint`, whatever its checksum.
+    pub(crate) cleaner_offset: Offset,
+    /// An offset up to which the metadata log, which has no recovery point, is known to be synced.
+    pub(crate) synced_end: Offset,
+    pub(crate) is_only_replica: bool,
+    /// Whether an only replica has synced all records below its high watermark.
+    pub(crate) is_fsync: bool,
+    pub(crate) trust: Trust,
+}
+
+/// How far the evidence of a log directory counts.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Trust {
+    /// Whether the listing and the markers account for all offsets that were removed on purpose.
+    pub is_exact: bool,
+    /// Whether all that the last process has written is synced now.
+    pub is_cache_kept: bool,
+    pub log_start: Checksum,
+    pub high_watermark: Checksum,
 }
 
 impl LoadOptions {
@@ -109,6 +131,11 @@ impl LoadOptions {
             high_watermark: Offset::ZERO,
             now,
             is_new: false,
+            cleaner_offset: Offset::ZERO,
+            synced_end: Offset::ZERO,
+            is_only_replica: false,
+            is_fsync: false,
+            trust: Trust::default(),
         }
     }
 }

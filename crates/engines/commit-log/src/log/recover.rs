@@ -4,7 +4,7 @@
 //! Data below the recovery point is trusted if its segment's index is plausible; otherwise the whole segment is
 //! checked. Damage below the recovery point is recorded for a repair, and is never truncated.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use ottla_model::{Millis, Offset};
@@ -21,11 +21,21 @@ use crate::integrity::inspection::window::Reads;
 use crate::integrity::inspection::{Expected, Inspection, Step};
 use crate::integrity::known_gaps::lacks_records;
 use crate::producer_state::ProducerStates;
-use crate::scan::Walk;
-use crate::segment::{Boundary, Segment, holder};
+use crate::scan::{BatchAt, Walk};
+use crate::segment::{Boundary, Segment, Staleness, holder};
 
 /// Larger batches only cause a segment to be checked in full when its index has few entries.
 const PLAUSIBLE_BATCH_BYTES: u64 = 1 << 20;
+const REWRITE_BYTES: u64 = 256 << 10;
+
+/// What the batches of a segment have added up to.
+struct Recovered<'a> {
+    indexed: IndexBuilder,
+    producers: &'a mut ProducerStates,
+    aborted: Vec<AbortedTxn>,
+    /// Whether no offset has been missing so far.
+    is_dense: bool,
+}
 
 impl Loader {
     /// Checks the batches that may not have been synced, and rebuilds missing indexes.
@@ -72,9 +82,12 @@ impl Loader {
         for at in first..self.segments.len() {
             let (segment, ends_in_damage) = (self.segments[at].clone(), kept.ends_in_damage);
             let IndexBuilder { position: sound_bytes, next_offset: end, .. } =
-                self.recover_segment(&segment, std::mem::take(&mut kept), &mut producers)?;
+                self.recover_segment(at, std::mem::take(&mut kept), &mut producers)?;
             remaining.finish_one();
             self.end = Some(end);
+            self.comparison
+                .in_transaction
+                .extend((!producers.open_transactions().is_empty()).then_some(segment.base_offset));
             let complete = sound_bytes == segment.size_bytes() && !ends_in_damage;
             let next_base = self.segments.get(at + 1).map(|next| next.base_offset);
             // A gap is no damage (see `gaps`), but an overlap is: a power failure has undone a truncation.
@@ -87,6 +100,7 @@ impl Loader {
                 let rest = Boundary { position: sound_bytes, offset: end };
                 if next_base.is_some() || ends_in_damage || !is_incomplete_batch(&segment, rest)? {
                     self.report.logs_shortened = 1;
+                    self.keep_rest(at, rest)?;
                 }
                 // Remove the later segments first, so that an interrupted recovery finds the damage again.
                 self.remove_segments_from(at + 1)?;
@@ -158,37 +172,143 @@ impl Loader {
         }))
     }
 
-    /// Rebuilds the indexes of a segment up to its first invalid batch.
+    /// Keeps what follows `rest` in the segment `at` and the later ones, as far as it may have acknowledged records.
+    fn keep_rest(&self, at: usize, rest: Boundary) -> Result<(), StorageError> {
+        for (index, segment) in self.segments.iter().enumerate().skip(at).rev() {
+            let from = if index == at { rest } else { segment.start() };
+            let mut inspection =
+                Inspection::new(segment, from, Expected::of(segment, Offset::MAX), Reads::LONG)?;
+            let mut end =
+                if index == at && self.options.is_only_replica { self.known_end() } else { from.offset };
+            while let Some(step) = inspection.next()? {
+                if let Step::Batch(batch) = step {
+                    end = batch.header.next_offset();
+                }
+            }
+            if end > from.offset {
+                self.dir.keep(segment, (index == at).then_some(from.position), from.offset..end)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the batches of a segment up to the first invalid one.
+    fn add_until_flaw(
+        &mut self,
+        segment: &Segment,
+        recovered: &mut Recovered<'_>,
+    ) -> Result<(), StorageError> {
+        let mut scan = segment.scan(recovered.indexed.position, Walk::Bodies)?.until_damage();
+        while let Some(batch) =
+            scan.next()?.filter(|batch| recovered.indexed.is_in_order(batch) && batch.crc_matches())
+        {
+            self.add_batch(&batch, recovered);
+        }
+        // The error may be transient, and proves no torn write.
+        if scan.is_unreadable { Err(unreadable(segment)) } else { Ok(()) }
+    }
+
+    /// Adds the batches of the segment `at`, and records the damage that begins below `untorn_end` for a repair.
+    fn add_past_damage(
+        &mut self,
+        at: usize,
+        untorn_end: Offset,
+        recovered: &mut Recovered<'_>,
+    ) -> Result<(), StorageError> {
+        let (segment, end) = (
+            self.segments[at].clone(),
+            self.segments.get(at + 1).map_or(Offset::MAX, |next| next.base_offset),
+        );
+        let expected = Expected { batch_end: self.known_end(), ..self.expected(&segment, end) };
+        let from = Boundary { position: recovered.indexed.position, offset: recovered.indexed.next_offset };
+        let mut inspection = Inspection::new(&segment, from, expected, Reads::LONG)?;
+        while let Some(step) = inspection.next()? {
+            match step {
+                Step::Batch(batch) if recovered.indexed.is_in_order(&batch) => {
+                    self.add_batch(&batch, recovered)
+                }
+                Step::Damaged(damage) if damage.flaw == Flaw::Unreadable => return Err(unreadable(&segment)),
+                Step::Damaged(damage)
+                    if damage.offsets.start < untorn_end && damage.offsets.end < Offset::MAX =>
+                {
+                    recovered.indexed.skip(&damage);
+                    let mut replayed =
+                        Replayed { producers: std::mem::take(recovered.producers), skipped: Vec::new() };
+                    replayed.skip(&segment, damage);
+                    *recovered.producers = replayed.adopt();
+                    if segment.staleness() == Staleness::LacksMarker {
+                        segment.txn_index.mark_damaged();
+                    }
+                }
+                // The exit of a process can cut a batch short, but cannot change one.
+                Step::Damaged(damage)
+                    if damage.offsets.start < untorn_end && damage.flaw == Flaw::Checksum =>
+                {
+                    self.comparison.reached = self.comparison.reached.max(damage.offsets.start + 1);
+                    break;
+                }
+                _ => break,
+            }
+        }
+        Ok(())
+    }
+
+    fn add_batch(
+        &mut self,
+        batch: &BatchAt<'_>,
+        Recovered { indexed, producers, aborted, is_dense }: &mut Recovered<'_>,
+    ) {
+        let header = &batch.header;
+        self.gap_before_last = None;
+        if batch.magic == 2 && (header.base_offset > indexed.next_offset || lacks_records(header)) {
+            let gap = indexed.next_offset..header.base_offset;
+            let is_lone = std::mem::take(is_dense) && !lacks_records(header);
+            self.gap_before_last = (is_lone && !self.gaps.explains(&gap)).then_some(gap.start);
+            self.gaps.add_copied(indexed.next_offset, header, self.config.cleanup_compact);
+        }
+        self.epochs.observe(header.leader_epoch, header.base_offset);
+        aborted.extend(replay_batch(batch, producers));
+        indexed.add(batch);
+    }
+
+    /// Writes the recovered `bytes` of a segment again. After a failed sync the page cache has pages that count as
+    /// written, so no later sync would store them.
+    fn write_again(&self, segment: &Segment, bytes: Range<u64>) -> Result<(), StorageError> {
+        let start = if self.options.synced_end > segment.base_offset {
+            segment.boundary_before(self.options.synced_end)?.position
+        } else {
+            bytes.start
+        };
+        let (file, path) = (segment.file()?, segment.log.path());
+        let mut buffer = vec![0; bytes.end.saturating_sub(start).min(REWRITE_BYTES) as usize];
+        for position in (start..bytes.end).step_by(REWRITE_BYTES as usize) {
+            let part = &mut buffer[..(bytes.end - position).min(REWRITE_BYTES) as usize];
+            file.read_exact_at(part, position)
+                .and_then(|()| file.write_all_at(part, position))
+                .during("write", || path.clone())?;
+        }
+        // Only the file's owner may set the time, which matters only for batches without timestamps.
+        let _ = self.disk().set_modified_ms(&path, segment.created.0);
+        Ok(())
+    }
+
+    /// Rebuilds the indexes of the segment `at` up to its first torn write.
     fn recover_segment(
         &mut self,
-        segment: &Arc<Segment>,
+        at: usize,
         kept: Kept,
         producers: &mut ProducerStates,
     ) -> Result<IndexBuilder, StorageError> {
-        let mut indexed = kept.reset(segment, self.config.index_interval_bytes)?;
-        let (mut scan, mut aborted) = (segment.scan(kept.position, Walk::Bodies)?.until_damage(), Vec::new());
-        let mut is_dense = true;
+        let segment = &self.segments[at].clone();
+        let indexed = kept.reset(segment, self.config.index_interval_bytes)?;
+        let mut recovered = Recovered { indexed, producers, aborted: Vec::new(), is_dense: true };
         self.gap_before_last = None;
-        while !kept.ends_in_damage
-            && let Some(batch) =
-                scan.next()?.filter(|batch| indexed.is_in_order(batch) && batch.crc_matches())
-        {
-            let header = &batch.header;
-            self.gap_before_last = None;
-            if batch.magic == 2 && (header.base_offset > indexed.next_offset || lacks_records(header)) {
-                let gap = indexed.next_offset..header.base_offset;
-                let is_lone = std::mem::take(&mut is_dense) && !lacks_records(header);
-                self.gap_before_last = (is_lone && !self.gaps.explains(&gap)).then_some(gap.start);
-                self.gaps.add_copied(indexed.next_offset, header, self.config.cleanup_compact);
-            }
-            self.epochs.observe(header.leader_epoch, header.base_offset);
-            aborted.extend(replay_batch(&batch, producers));
-            indexed.add(&batch);
+        match self.untorn_end(at) {
+            _ if kept.ends_in_damage => {}
+            end if end > recovered.indexed.next_offset => self.add_past_damage(at, end, &mut recovered)?,
+            _ => self.add_until_flaw(segment, &mut recovered)?,
         }
-        if scan.is_unreadable {
-            // The error may be transient, and proves no torn write.
-            return Err(rustix::io::Errno::IO.into()).during("read", || segment.log.path());
-        }
+        let Recovered { mut indexed, aborted, .. } = recovered;
         segment.log.clear_suspicion();
         segment.txn_index.extend(aborted);
         segment.time_index.extend(std::mem::take(&mut indexed.times));
@@ -201,6 +321,12 @@ impl Loader {
         unless_disk_full(created.and_then(|()| segment.flush_indexes()))?;
         self.report.segments_recovered += 1;
         self.report.bytes_scanned += segment.size_bytes() - kept.position;
+        if !self.options.trust.is_cache_kept
+            && indexed.position > kept.position
+            && indexed.next_offset > self.options.synced_end
+        {
+            unless_disk_full(self.write_again(segment, kept.position..indexed.position))?;
+        }
         if indexed.position == segment.size_bytes() {
             segment.file()?.release().during("truncate", || segment.log.path())?;
         }
@@ -223,6 +349,10 @@ fn is_incomplete_batch(segment: &Arc<Segment>, rest: Boundary) -> Result<bool, S
     let mut inspection = Inspection::new(segment, rest, Expected::of(segment, Offset::MAX), Reads::LONG)?;
     Ok(segment.size_bytes() - rest.position < declared_bytes as u64
         && matches!(inspection.next()?, Some(Step::Damaged(damage)) if damage.flaw == Flaw::Incomplete))
+}
+
+fn unreadable(segment: &Segment) -> StorageError {
+    StorageError::Io { action: "read", path: segment.log.path(), source: rustix::io::Errno::IO.into() }
 }
 
 fn create_index<E: IndexEntry>(index: &SparseIndex<E>) -> Result<(), StorageError> {

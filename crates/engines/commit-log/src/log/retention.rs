@@ -11,6 +11,7 @@ use ottla_model::{Millis, Offset};
 use super::Log;
 use crate::config::Tiering;
 use crate::error::{ReadError, StorageError};
+use crate::listing::changes::Change;
 use crate::names;
 use crate::segment::{Segment, holder};
 
@@ -190,6 +191,7 @@ impl Log {
         if log_start > self.segments[0].base_offset {
             self.checkpoint_log_start(log_start)?;
         }
+        self.announce(Change::Start(new_base))?;
         let removed: Vec<_> = self.segments.drain(..count).collect();
         self.publish_segments();
         let removed_count = removed.len();
@@ -199,6 +201,7 @@ impl Log {
         if log_start > self.log_start_offset() {
             self.raise_log_start(log_start);
         }
+        self.complete_changes();
         // Snapshots below the first segment are no longer needed. The snapshot at its base offset stays, because replay
         // of the first segment starts from it.
         self.drop_snapshots(|snapshot| snapshot < new_base)?;

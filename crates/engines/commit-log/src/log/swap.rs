@@ -4,11 +4,13 @@
 //! ones get their final names. The next start undoes a swap that has a `.cleaned` file left, and completes any other.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ottla_model::{Millis, Offset};
 
 use super::Log;
 use crate::error::{IoContext, StorageError};
+use crate::listing::changes::Change;
 use crate::names::{self, offset_file, parse_offset_file};
 use crate::segment::{Segment, remove_if_there};
 
@@ -38,12 +40,24 @@ impl Log {
     ) -> Result<(), StorageError> {
         let is_source = |segment: &Arc<Segment>| sources.iter().any(|source| Arc::ptr_eq(source, segment));
         assert!(!is_source(&self.active.segment), "{}: a swap includes the active segment", self.partition());
-        let replaced = self.swap_files(&sources, &new, now);
+        for segment in &new {
+            segment.rewritten_end.store(segment.next_offset().map_or(0, |end| end.0), Ordering::Relaxed);
+        }
+        let next =
+            self.segments.partition_point(|it| it.base_offset <= sources[sources.len() - 1].base_offset);
+        let change = Change::Gaps {
+            start: sources[0].base_offset,
+            end: self.segments[next].base_offset,
+            size: new[0].size_bytes(),
+        };
+        let replaced = self.announce(change).and_then(|()| self.swap_files(&sources, &new, now));
         self.or_offline(replaced)?;
         if let Some(at) = self.segments.iter().position(is_source) {
             self.segments.splice(at..at + sources.len(), new);
         }
         self.publish_segments();
+        self.complete_changes();
+        self.dir.outdate_listing(self.partition());
         // Snapshots of segments that were merged away.
         let merged: Vec<Offset> = sources[1..].iter().map(|segment| segment.base_offset).collect();
         let dropped = self.drop_snapshots(|offset| merged.contains(&offset));

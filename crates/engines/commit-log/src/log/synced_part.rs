@@ -47,6 +47,8 @@ impl Loader {
                     aborted.extend(replay_batch(&batch, &mut replayed.producers));
                     builder.add(&batch);
                 }
+                // Recovery records this range, and continues after it.
+                Step::Damaged(damage) if damage.offsets.end > until && until < self.untorn_end(at) => break,
                 // Nothing is left that a truncation could lose, or a torn write follows a gap.
                 Step::Damaged(damage)
                     if damage.offsets.end > until

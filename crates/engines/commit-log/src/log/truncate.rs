@@ -11,9 +11,17 @@ use crate::index::{IndexEntry, SparseIndex};
 use crate::integrity::inspection::Step;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::reporting_scan::Origin;
+use crate::listing::changes::Change;
 use crate::names;
 use crate::producer_state::ProducerStates;
 use crate::segment::{Boundary, Segment, remove_if_there};
+
+/// What becomes of truncated batches.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Removed {
+    Deleted,
+    KeptAside,
+}
 
 impl Log {
     /// Removes the batch that holds `offset` and all later ones, so that the log ends at `offset`. Removes nothing if
@@ -25,6 +33,17 @@ impl Log {
     ///
     /// A damaged range that holds `offset` stays, and then ends there. After an error the log is offline.
     pub fn truncate_to(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+        self.truncate(offset, Removed::Deleted, now)
+    }
+
+    /// If the log has committed records from `offset` on, truncates it there and keeps the removed batches aside. An
+    /// election can give up their offsets, but this may be the last copy of the records.
+    pub fn set_aside_from(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+        let offset = offset.max(self.local_start_offset());
+        if offset < self.high_watermark() { self.truncate(offset, Removed::KeptAside, now) } else { Ok(()) }
+    }
+
+    fn truncate(&mut self, offset: Offset, removed: Removed, now: Millis) -> Result<(), StorageError> {
         self.write_staged()?;
         if offset >= self.log_end_offset() {
             if self.epochs.truncate_from_end(offset) {
@@ -37,7 +56,7 @@ impl Log {
             return self.truncate_fully_and_start_at(offset.min(self.log_start_offset()), now);
         };
         let kept = self.or_offline(self.truncation_point(&segment, offset))?;
-        let result = self.truncate_within(offset, segment, kept, now);
+        let result = self.truncate_within(offset, segment, kept, removed, now);
         self.or_offline(result)
     }
 
@@ -73,10 +92,23 @@ impl Log {
         offset: Offset,
         segment: Arc<Segment>,
         kept: Boundary,
+        removed: Removed,
         now: Millis,
     ) -> Result<(), StorageError> {
         self.leader_epoch = None;
+        self.announce(Change::End(offset))?;
         self.prepare_truncation(offset)?;
+        if removed == Removed::KeptAside {
+            let mut end = self.log_end_offset();
+            for later in self.segments.iter().rev().take_while(|it| it.base_offset > offset) {
+                self.dir.keep(
+                    later,
+                    None,
+                    later.base_offset..std::mem::replace(&mut end, later.base_offset),
+                )?;
+            }
+            self.dir.keep(&segment, Some(kept.position), offset..end)?;
+        }
         // Removing a marker reopens its transaction, so nothing is stable until the producers are rebuilt.
         self.shared.last_stable.store(self.log_start_offset().0, Ordering::Release);
         // Highest first: a crash in between leaves a log without holes.
@@ -108,6 +140,8 @@ impl Log {
         self.set_high_watermark(self.high_watermark().min(offset));
         self.update_last_stable_offset();
         self.end_change();
+        unless_disk_full(self.dir.lower_high_watermark(self.partition(), offset))?;
+        self.complete_changes();
         self.forget_truncated_gaps()
     }
 
@@ -115,6 +149,7 @@ impl Log {
     pub(super) fn remove_all(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.staged = StagedBatches::default();
         self.leader_epoch = None;
+        self.announce(Change::End(Offset::ZERO))?;
         self.prepare_truncation(offset)?;
         // The list stays until the restart replaces it, so that it is not empty after a fault in between.
         for segment in self.segments.clone().into_iter().rev() {
@@ -150,6 +185,8 @@ impl Log {
         self.synced_offset = offset;
         self.update_last_stable_offset();
         self.end_change();
+        unless_disk_full(self.dir.lower_high_watermark(self.partition(), offset))?;
+        self.complete_changes();
         self.forget_truncated_gaps()?;
         let path = self.path.clone();
         self.dir.context.files.disk().sync_dir(&path).during("sync", || path)

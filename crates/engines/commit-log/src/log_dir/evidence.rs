@@ -3,11 +3,13 @@
 //! | Evidence | Shows | Counts |
 //! |---|---|---|
 //! | The journal | Acknowledged bytes that the segments may lack | If `meta.properties` has its mark |
-//! | `.ottla-checks` | The segments, their synced end, and the highest log start | Unless another program has stopped |
-//! | `.kafka_cleanshutdown` | No write is torn, and the listing is exact | Until a start removes it |
-//! | `.ottla-running` | The page cache was kept, so the replicas may lead | In the same boot and mount |
-//! | The offset checkpoints | What needs no recovery, is deleted, committed or clean | If they are readable |
+//! | A `.unlisted` marker | Offsets were removed on purpose | With an exact listing |
+//! | A checkpoint with its checksum | What is deleted, committed or clean | Always |
+//! | `.ottla-checks` | The segments, their synced end and the log start | Exactly, unless another program has run |
+//! | `.kafka_cleanshutdown` | No write is torn | Until a start removes it |
+//! | `.ottla-running` | The page cache was kept, so only the last write is torn | In the same boot and mount |
 //! | A `.unsynced` marker | The size of a segment when it was rolled | Above the recovery point |
+//! | Any other checkpoint | The same as above | Never as the proof of a loss |
 
 use std::collections::BTreeMap;
 
@@ -15,15 +17,18 @@ use ottla_model::{BrokerEpoch, Millis, Offset, TopicPartition};
 
 use super::LogDir;
 use crate::checkpoint::{
-    self, CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetCheckpoint,
-    RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
+    CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT,
+    REPLICATION_CHECKPOINT,
 };
+use crate::disk::DirEntry;
 use crate::error::StorageError;
-use crate::journal::{OnDamage, ReplayOutcome};
+use crate::integrity::damage::DamageKind;
+use crate::journal::replay::{OnDamage, ReplayOutcome};
+use crate::listing::checksums::Checksum;
 use crate::listing::format::ListedLog;
 use crate::log::LoadOptions;
+use crate::log::loader::Trust;
 use crate::segment::remove_if_there;
-use crate::text_file::read_lossy;
 
 /// What the files at the top of a log directory say about its logs.
 pub(super) struct Evidence {
@@ -32,7 +37,10 @@ pub(super) struct Evidence {
     listed: BTreeMap<TopicPartition, ListedLog>,
     recovery_points: OffsetCheckpoint,
     pub log_starts: OffsetCheckpoint,
-    high_watermarks: OffsetCheckpoint,
+    pub high_watermarks: OffsetCheckpoint,
+    cleaner_offsets: OffsetCheckpoint,
+    pub is_journal_damaged: bool,
+    trust: Trust,
 }
 
 impl Evidence {
@@ -47,46 +55,86 @@ impl Evidence {
             log_start: offset(&self.log_starts),
             has_log_start: self.log_starts.contains_key(partition),
             high_watermark: offset(&self.high_watermarks),
-            now,
-            is_new: false,
+            cleaner_offset: offset(&self.cleaner_offsets),
+            trust: self.trust,
+            ..LoadOptions::unknown(now)
         };
         (options, self.listed.get(partition))
     }
 }
 
 impl LogDir {
-    /// Reads the evidence. It durably removes the clean shutdown marker, and replays the journal.
-    pub(super) fn gather_evidence(&self) -> Result<Evidence, StorageError> {
+    /// Reads the evidence among `entries`. It durably removes the clean shutdown marker, and replays the journal.
+    pub(super) fn gather_evidence(&self, entries: &[DirEntry]) -> Result<Evidence, StorageError> {
+        let (dir, run) = (&self.shared, self.shared.run.get());
         // The marker shows whether the listing is valid.
-        let listed = self.shared.with_stored_checks(|file| file.logs.clone());
+        let (listed, was_closed) =
+            dir.with_stored_checks(|file| (file.logs.clone(), file.shutdown.is_some()));
         let clean_marker = self.clean_marker()?;
+        let is_exact = self.is_listing_of_last_run() || was_closed && clean_marker.is_some();
+        let is_cache_kept = is_exact && run.is_some_and(|run| run.has_claim);
         if clean_marker.is_some() {
             remove_if_there(self.disk(), &self.path().join(CLEAN_SHUTDOWN))?;
             self.sync()?;
         }
-        if let ReplayOutcome::Replayed { writes, bytes } = self.replay_journal(OnDamage::Fail)? {
+        // The listing must stay exact if this start fails, and must not become so before it has been compared.
+        let id = run.map(|run| run.id).filter(|_| is_exact);
+        let is_changed = dir.with_stored_checks(|file| {
+            file.shutdown.take_if(|_| id.is_some());
+            std::mem::replace(&mut file.run, id) != id
+        });
+        if is_changed {
+            self.checkpoint_checks()?;
+        }
+        let needs_journal = is_exact && !is_cache_kept && !was_closed;
+        let replayed =
+            self.replay_journal(if needs_journal { OnDamage::FailWithoutMarkToo } else { OnDamage::Fail })?;
+        if let ReplayOutcome::Replayed { writes, bytes } = replayed {
             tracing::info!(dir = %self.path().display(), writes, bytes, "replayed the journal");
         }
-        let mut recovery_points = self.read_offsets(RECOVERY_POINT_CHECKPOINT)?;
+        let (mut recovery_points, _) = dir.read_offsets(RECOVERY_POINT_CHECKPOINT, entries)?;
         if recovery_points.is_empty() && clean_marker.is_none() {
             recovery_points = self.listed_recovery_points();
         }
-        let log_starts = self.read_offsets(LOG_START_CHECKPOINT)?;
-        let high_watermarks = self.read_offsets(REPLICATION_CHECKPOINT)?;
-        *self.shared.cleaner_offsets.lock() = self.read_offsets(CLEANER_CHECKPOINT)?;
-        *self.shared.recovery_points.lock() = recovery_points.clone();
-        *self.shared.log_starts.lock() = log_starts.clone();
-        *self.shared.high_watermarks.lock() = high_watermarks.clone();
-        Ok(Evidence { clean_marker, listed, recovery_points, log_starts, high_watermarks })
-    }
-
-    /// Reads a checkpoint. A damaged one is treated as empty, as in Kafka.
-    fn read_offsets(&self, name: &str) -> Result<OffsetCheckpoint, StorageError> {
-        let path = self.path().join(name);
-        let Some(text) = read_lossy(self.disk(), &path)? else { return Ok(OffsetCheckpoint::new()) };
-        Ok(checkpoint::parse_offsets(&text).unwrap_or_else(|error| {
-            tracing::warn!(path = %path.display(), %error, "ignoring a damaged checkpoint");
-            OffsetCheckpoint::new()
-        }))
+        let (log_starts, log_start) = dir.read_offsets(LOG_START_CHECKPOINT, entries)?;
+        let (high_watermarks, high_watermark) = dir.read_offsets(REPLICATION_CHECKPOINT, entries)?;
+        let (cleaner_offsets, cleaned) = dir.read_offsets(CLEANER_CHECKPOINT, entries)?;
+        // An offset that is too low costs a cleaning. One that is too high brings back deleted keys.
+        let trusted = cleaner_offsets.iter().filter(|(partition, offset)| match cleaned {
+            Checksum::Missing => listed.get(partition).is_none_or(|log| **offset <= log.gaps.compacted_end),
+            checksum => checksum == Checksum::Right,
+        });
+        *dir.cleaner_offsets.lock() =
+            trusted.map(|(partition, offset)| (partition.clone(), *offset)).collect();
+        if *dir.cleaner_offsets.lock() != cleaner_offsets {
+            if is_exact
+                && was_closed
+                && cleaner_offsets
+                    .iter()
+                    .any(|(it, offset)| listed.get(it).is_some_and(|log| *offset > log.gaps.compacted_end))
+            {
+                self.findings().add_rebuilt(
+                    DamageKind::Checkpoint,
+                    &self.path().join(CLEANER_CHECKPOINT),
+                    "an offset is higher than when it was stored; cleaning the logs again",
+                );
+            }
+            dir.stale_cleaner_entries.lock().extend(cleaner_offsets.keys().cloned());
+        }
+        *dir.recovery_points.lock() = recovery_points.clone();
+        *dir.log_starts.lock() = log_starts.clone();
+        *dir.high_watermarks.lock() = high_watermarks.clone();
+        let trust = Trust { is_exact, is_cache_kept, log_start, high_watermark };
+        let is_journal_damaged = matches!(replayed, ReplayOutcome::Salvaged { .. });
+        Ok(Evidence {
+            clean_marker,
+            listed,
+            recovery_points,
+            log_starts,
+            high_watermarks,
+            cleaner_offsets,
+            is_journal_damaged,
+            trust,
+        })
     }
 }

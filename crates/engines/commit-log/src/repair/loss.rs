@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use ottla_model::{Millis, Offset, ProducerId};
 use ottla_record::control::{EndTxnMarker, TransactionResult};
 
 use super::output::Output;
-use crate::disk::OpenMode;
+use crate::disk::{DiskFile, OpenMode};
 use crate::error::{IoContext, StorageError};
 use crate::integrity::damage::Damage;
 use crate::integrity::inspection::window::{PAGE_BYTES, Reads, Window};
@@ -121,16 +121,24 @@ pub(super) fn keep_bytes(
     let path = segment.log.path().with_file_name(offset_file(first_offset, names::DAMAGED));
     let file = segment.log.disk().open(&path, OpenMode::Create).during("create", || path.clone())?;
     let kept_len = file.len().during("stat", || path.clone())?;
-    let mut written = if kept_len == damage.bytes.end - damage.bytes.start { 0 } else { kept_len };
-    let (mut window, mut position) =
-        (Window::open(&segment.log, damage.bytes.end, Reads::LONG)?, damage.bytes.start);
-    while position < damage.bytes.end {
+    let written = if kept_len == damage.bytes.end - damage.bytes.start { 0 } else { kept_len };
+    copy_bytes(segment, damage.bytes.clone(), (&*file, &path), written).map(|()| path)
+}
+
+/// Copies `range` of a segment to the position `written` of a file, with zeros for what is unreadable, and syncs it.
+pub(super) fn copy_bytes(
+    segment: &Segment,
+    range: Range<u64>,
+    (file, path): (&dyn DiskFile, &Path),
+    mut written: u64,
+) -> Result<(), StorageError> {
+    let (mut window, mut position) = (Window::open(&segment.log, range.end, Reads::LONG)?, range.start);
+    while position < range.end {
         let zeros = &[0; PAGE_BYTES as usize]
-            [..(PAGE_BYTES - position % PAGE_BYTES).min(damage.bytes.end - position) as usize];
+            [..(PAGE_BYTES - position % PAGE_BYTES).min(range.end - position) as usize];
         let bytes = window.get(position, 1)?.unwrap_or(zeros);
-        file.write_all_at(bytes, written).during("write", || path.clone())?;
+        file.write_all_at(bytes, written).during("write", || path.to_owned())?;
         (position, written) = (position + bytes.len() as u64, written + bytes.len() as u64);
     }
-    file.sync().during("sync", || path.clone())?;
-    Ok(path)
+    file.sync().during("sync", || path.to_owned())
 }

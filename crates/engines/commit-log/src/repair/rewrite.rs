@@ -222,6 +222,13 @@ impl RewriteJob {
         let origin = &self.repair.origin;
         let open_later = match output.producers.open_transactions().is_empty() {
             true => Ok(OpenTransactions::new()),
+            // The later state was built without this hole, so it shows every transaction that has ended there as open.
+            false
+                if origin.segment.staleness() == Staleness::LacksMarker
+                    && origin.segment.txn_index.is_damaged() =>
+            {
+                Ok(OpenTransactions::new())
+            }
             false => self.open_at_end().map_or_else(|| self.not_committed_later(), Ok),
         };
         let mut endings = match open_later {

@@ -40,8 +40,9 @@ impl Priority {
     /// Returns the priority of writes to `path`, which is relative to the log directory.
     pub(super) fn of_file(path: &Path) -> Self {
         let Some((dir, name)) = path.to_str().and_then(|path| path.split_once('/')) else {
-            let is_optional =
-                path.to_str().is_some_and(|name| names::is_journal_file(name) || name == names::RUNNING);
+            let is_optional = path.to_str().is_some_and(|name| {
+                names::is_journal_file(name) || name == names::RUNNING || name.starts_with(names::CHECKSUM)
+            });
             return if is_optional { Self::Optional } else { Self::Essential };
         };
         let records = match PartitionDir::parse(dir) {
@@ -50,7 +51,10 @@ impl Priority {
             }
             _ => Self::Records,
         };
-        if [names::CLEANED, names::REPAIR_SPOOL, names::DAMAGED].iter().any(|suffix| name.ends_with(suffix)) {
+        if [names::CLEANED, names::REPAIR_SPOOL, names::DAMAGED, names::UNLISTED]
+            .iter()
+            .any(|suffix| name.ends_with(suffix))
+        {
             Self::Optional
         } else if name.ends_with(names::LOG) || records == Self::Essential && !name.contains(".checkpoint") {
             records

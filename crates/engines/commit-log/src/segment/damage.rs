@@ -62,8 +62,11 @@ impl Segment {
     pub(crate) fn add_damage(&self, found: &Damage) {
         let findings = self.log.findings();
         let since = if found.since == Millis::NONE { findings.now() } else { found.since };
-        let mut merged =
-            Damage { since, ..Damage::new(found.flaw, found.bytes.clone(), found.offsets.clone()) };
+        let mut merged = Damage {
+            since,
+            proof: found.proof,
+            ..Damage::new(found.flaw, found.bytes.clone(), found.offsets.clone())
+        };
         let is_new = self.update_damage(|damaged| {
             let includes = |it: &Damage| {
                 it.bytes.start <= found.bytes.start
@@ -81,6 +84,7 @@ impl Segment {
                 merged.offsets =
                     merged.offsets.start.min(known.offsets.start)..merged.offsets.end.max(known.offsets.end);
                 merged.since = merged.since.min(known.since);
+                merged.proof = merged.proof.max(known.proof);
                 let is_general = |flaw: &Flaw| !matches!(flaw, Flaw::Epoch | Flaw::Gap);
                 merged.flaw = [merged.flaw, known.flaw].into_iter().find(is_general).unwrap_or(Flaw::Header);
             }

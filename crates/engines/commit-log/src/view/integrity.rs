@@ -2,14 +2,17 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use ottla_model::{LeaderEpoch, Millis, Offset, Uuid};
 use parking_lot::Mutex;
 
 use super::LogStatus;
+use crate::error::StorageError;
 use crate::integrity::damage::{Damage, RepairState, RepairStatus};
 use crate::integrity::known_gaps::KnownGaps;
+use crate::listing::changes::Markers;
 use crate::listing::format::ScrubState;
 use crate::names::METADATA_TOPIC;
 use crate::repair::exclusion::RewriteExclusion;
@@ -48,6 +51,13 @@ pub(crate) struct IntegrityState {
     pub topic_id: Option<Uuid>,
     pub gaps: KnownGaps,
     pub scrub: ScrubState,
+    pub markers: Markers,
+    /// The end of the committed records that a replica has lost from the end of its log, or 0 once it follows a leader.
+    pub lost_end: Offset,
+    /// The directory whose checkpoints have the log.
+    pub dir: Option<Weak<dyn LogStartStore>>,
+    /// The log start offset at the last of those checkpoints.
+    pub stored_log_start: Offset,
     /// The bytes that the scrub has read of its current segment.
     pub scrubbed_bytes: u64,
     /// Batches whose leader epoch the log has recorded wrongly.
@@ -64,7 +74,18 @@ pub struct DamagedSegment {
     pub ranges: Vec<Damage>,
 }
 
+/// The directory of a log, as far as [`LogStatus::store_log_start`] needs it.
+pub(crate) trait LogStartStore: Send + Sync {
+    fn store(&self, log: &LogStatus) -> Result<(), StorageError>;
+}
+
 impl LogStatus {
+    /// Makes the log start offset durable, with those of all other logs in its directory. Blocks.
+    pub fn store_log_start(&self) -> Result<(), StorageError> {
+        let dir = self.integrity.state.lock().dir.as_ref().and_then(Weak::upgrade);
+        dir.map_or(Ok(()), |dir| dir.store(self))
+    }
+
     /// Returns the segments that have damaged ranges.
     pub fn damage(&self) -> Vec<DamagedSegment> {
         let segments = self.segments.load();

@@ -1,6 +1,7 @@
 //! Finding damage, and repairing it from a copy of the original batches.
 
 mod every_byte;
+mod exact_listing;
 mod finders;
 mod losses;
 mod swaps;

@@ -60,8 +60,7 @@ fn log_created_after_a_crash_does_not_inherit_the_offsets_of_a_deleted_log() {
     let dir = open_dir(RealDisk, temp.path());
     load_dir(&dir, &config());
     create(&dir, &config());
-    // Only the cleaner's entry remains, and it marks nothing as clean.
-    assert_eq!((entries(&temp), dir.cleaner_offset(&tp())), (1, Some(Offset::ZERO)));
+    assert_eq!((entries(&temp), dir.cleaner_offset(&tp())), (0, None));
 }
 
 #[test]

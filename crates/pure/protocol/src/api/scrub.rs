@@ -8,6 +8,15 @@ pub const ACTION_STATUS: i8 = 0;
 pub const ACTION_RUN: i8 = 1;
 /// Gives up the lost offsets of exactly one partition. Needs ALTER on the cluster and DELETE on the topic.
 pub const ACTION_ACCEPT_LOSS: i8 = 2;
+/// Lists the files that are kept aside in [`ScrubResponse::damage`], and nothing else. Needs DESCRIBE on the cluster.
+pub const ACTION_LIST_KEPT: i8 = 3;
+
+/// A kept file with batches that were removed from a log.
+pub const KEPT_RECORDS: &str = "records";
+/// An empty kept file, for offsets without which a log is served.
+pub const KEPT_MISSING: &str = "missing";
+/// A kept file of a damaged journal. It has no topic and no offsets.
+pub const KEPT_JOURNAL: &str = "journal";
 
 /// The first attempt at a repair is running.
 pub const STATE_REPAIRING: &str = "repairing";
@@ -15,6 +24,9 @@ pub const STATE_REPAIRING: &str = "repairing";
 pub const STATE_WAITING: &str = "waiting";
 /// Every source has responded, and none has the offsets.
 pub const STATE_LOST: &str = "lost";
+
+/// The cause of a lost range that may reach further than its last offset.
+pub const CAUSE_OPEN_END: &str = "the log may have had later offsets too, so it accepts no writes";
 
 /// Describes or starts the scrub of one broker's replicas, or gives up offsets of which no copy is left.
 #[derive(Message, Clone, Debug, PartialEq)]

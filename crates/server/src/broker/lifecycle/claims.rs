@@ -3,28 +3,36 @@
 //! The evidence in each log directory is the clean shutdown marker, or the [`claim`] of a dead process. Both name a
 //! broker epoch, so the next registration makes them invalid.
 
-use ottla_commit_log::claim;
-use ottla_model::BrokerEpoch;
+use ottla_commit_log::{LogDir, Run, claim};
+use ottla_model::{BrokerEpoch, Uuid};
 use tracing::{info, warn};
 
 use crate::broker::log_dirs::{BrokerDir, LogDirs};
 
-/// Returns the broker epoch of the previous process, if all directories of `log.dirs` are online and have all that it
-/// wrote. Otherwise returns -1.
-pub fn previous_epoch(log_dirs: &LogDirs) -> BrokerEpoch {
-    if log_dirs.any_offline() {
-        return BrokerEpoch::NONE;
-    }
-    let mut epochs = log_dirs.opened().iter().map(epoch_in);
-    let first = epochs.next().flatten();
-    first.filter(|_| epochs.all(|epoch| epoch == first)).unwrap_or(BrokerEpoch::NONE)
+/// Tells the directories which process ran last, and returns its broker epoch if all of `log.dirs` are online and have
+/// all that it wrote. Otherwise returns -1.
+pub fn begin_run(log_dirs: &LogDirs, incarnation: Uuid, previous: Option<Uuid>) -> BrokerEpoch {
+    // A process that registers twice changes only the second half of its id.
+    let id_of = |incarnation: Uuid| (u128::from_be_bytes(incarnation.0) >> 64) as u64;
+    let begin = |BrokerDir { dir, .. }: &BrokerDir| {
+        // An unreadable marker counts as missing. The directory is detected as offline when its logs are loaded.
+        let clean = dir.clean_marker();
+        let claimed = if matches!(clean, Ok(None)) { claimed_epoch(dir) } else { None };
+        dir.begin_run(Run {
+            id: id_of(incarnation),
+            previous_id: previous.map(id_of),
+            has_claim: claimed.is_some(),
+        });
+        clean.ok()?.or(claimed)
+    };
+    let epochs: Vec<_> = log_dirs.opened().iter().map(begin).collect();
+    let first = epochs.first().copied().flatten();
+    first
+        .filter(|_| !log_dirs.any_offline() && epochs.iter().all(|epoch| *epoch == first))
+        .unwrap_or(BrokerEpoch::NONE)
 }
 
-fn epoch_in(BrokerDir { dir, .. }: &BrokerDir) -> Option<BrokerEpoch> {
-    // An unreadable marker counts as missing. The directory is detected as offline when its logs are loaded.
-    if let Some(epoch) = dir.clean_marker().ok()? {
-        return Some(epoch);
-    }
+fn claimed_epoch(dir: &LogDir) -> Option<BrokerEpoch> {
     let verified = claim::verify(&*dir.shared_disk(), dir.path());
     let epoch =
         verified.inspect_err(|error| warn!(%error, "writes of the previous process may be lost")).ok()??;

@@ -123,6 +123,17 @@ impl BrokerLifecycle {
         BrokerEpoch(self.epoch.load(Ordering::Acquire))
     }
 
+    /// Returns the process that has registered last with this broker's id. It waits for the first image, which the node
+    /// publishes only when the quorum's leader has proved to continue its metadata log.
+    pub async fn previous_incarnation(&self) -> Result<Option<Uuid>, LifecycleError> {
+        let published = timeout(self.registration_timeout, self.metadata.wait_for(Offset::ZERO)).await;
+        published.map_err(|_| LifecycleError::NoController(self.registration_timeout))?;
+        if self.metadata.offset() < Offset::ZERO {
+            return Err(ControllerError::Stopping.into());
+        }
+        Ok(self.metadata.peek().cluster.broker(self.node_id).map(|known| known.incarnation))
+    }
+
     /// Registers this incarnation. On return, the registration is in the image and the broker is still fenced.
     pub async fn register(&self, registration: &Registration) -> Result<BrokerEpoch, LifecycleError> {
         let listener = |endpoint: &Endpoint| Listener {

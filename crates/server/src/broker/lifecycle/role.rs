@@ -90,7 +90,6 @@ impl BrokerRole {
         metadata: &MetadataHandle,
         publishing: &ControllerHandle,
     ) -> Result<Self, StartError> {
-        registration.previous_epoch = loops::run_long_here(|| claims::previous_epoch(&broker.log_dirs));
         let lifecycle = BrokerLifecycle::new(
             &broker.context.config,
             broker.context.controller.clone(),
@@ -98,6 +97,9 @@ impl BrokerRole {
             Arc::clone(&broker.log_dirs),
             Arc::clone(&broker.session),
         );
+        let previous = lifecycle.previous_incarnation().await?;
+        registration.previous_epoch =
+            loops::run_long_here(|| claims::begin_run(&broker.log_dirs, registration.incarnation, previous));
         // Register before loading, so that the image is at least as recent as the start of this process.
         lifecycle.register(&registration).await?;
         claims::revoke(&broker.log_dirs);

@@ -136,6 +136,8 @@ impl Maintenance {
                 recovery_points.then(|| dir.dir.checkpoint_recovery_points()),
                 log_starts.then(|| dir.dir.checkpoint_log_starts()),
                 high_watermarks.then(|| dir.dir.checkpoint_high_watermarks()),
+                dir.dir.is_listing_outdated().then(|| dir.dir.checkpoint_checks()),
+                Some(dir.dir.release_kept_files()),
             ];
             for error in written.into_iter().flatten().filter_map(Result::err) {
                 match error.is_disk_fault() {

@@ -100,7 +100,9 @@ impl Partition {
             self.log.truncate_fully_and_start_at(replicated.log_start, now)?;
             return Ok(self.follower_log());
         }
-        self.replicated_in = replicated.epoch;
+        if mem::replace(&mut self.replicated_in, replicated.epoch) != replicated.epoch {
+            self.log.forget_lost_end();
+        }
         let has_batches = !replicated.batches.is_empty() && !self.must_refetch(&replicated.batches);
         // A withdrawn replica leaves the reserve to those that are still needed.
         let mut is_full = has_batches && self.handle.is_withdrawn() && self.log.is_disk_full();
@@ -154,6 +156,7 @@ impl Partition {
                 let local = self.log.view().end_offset_for_epoch(leader.epoch);
                 let local = local.map(|(epoch, end)| EpochEnd { epoch, end });
                 let offset = truncation_offset(leader, local, self.log.log_end_offset());
+                self.set_aside_from(offset.max(log_start), now)?;
                 if offset <= log_start && log_start > Offset::ZERO {
                     // The log start offset may be inside a batch, which could not be appended to the remaining log.
                     self.log.truncate_fully_and_start_at(log_start, now)?;
@@ -161,7 +164,10 @@ impl Partition {
                     self.truncate(offset, now)?;
                 }
             }
-            Correction::EndsAt(offset) => self.truncate(offset, now)?,
+            Correction::EndsAt(offset) => {
+                self.set_aside_from(offset, now)?;
+                self.truncate(offset, now)?;
+            }
             Correction::BeginsAt(offset) => {
                 let partition = &self.handle.name;
                 info!(%partition, %offset, "log ends before the leader's log start offset: truncating fully");
@@ -197,11 +203,30 @@ impl Partition {
         }
     }
 
-    fn truncate(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
-        let (log_end, high_watermark) = (self.log.log_end_offset(), self.log.high_watermark());
+    /// Keeps a new leader from using the offsets of committed records again, unless it has another source.
+    pub(super) fn continue_after_lost_end(&mut self) {
+        if self.log.is_tiered()
+            || self.read_only.is_some()
+            || *self.handle.name.topic == *ottla_tier::METADATA_TOPIC
+        {
+            self.log.forget_lost_end();
+        } else if let Err(error) = self.log.continue_after_lost_end(clock::now()) {
+            warn!(partition = %self.handle.name, %error, "cannot continue the log after its lost records");
+        }
+    }
+
+    /// Keeps the committed records that the leader lacks. Those of a mirror are removed only at an operator's request.
+    fn set_aside_from(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+        let high_watermark = self.log.high_watermark();
         if offset < high_watermark {
             warn!(partition = %self.handle.name, %offset, %high_watermark, "truncating below the high watermark");
-        } else if offset < log_end {
+        }
+        if self.read_only.is_some() { Ok(()) } else { self.log.set_aside_from(offset, now) }
+    }
+
+    fn truncate(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+        let log_end = self.log.log_end_offset();
+        if offset < log_end {
             info!(partition = %self.handle.name, %offset, %log_end, "truncating the log to match the leader");
         }
         self.log.truncate_to(offset, now)

@@ -300,6 +300,7 @@ impl Partition {
         self.report_epoch_ahead(registration.leader_epoch);
         if registration.leader == self.context.node_id {
             self.truncate_lost_tail(registration.replicas.len());
+            self.continue_after_lost_end();
         }
         let moved = match &mut self.role {
             Role::Leads(leader) if leader.leader_epoch() == registration.leader_epoch => {

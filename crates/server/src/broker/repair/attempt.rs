@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_commit_log::{
-    Damage, DamageKind, DamagedSegment, Flaw, Holes, LogDir, Repair, RepairState, RepairStatus, SourceBatch,
-    StorageError,
+    Damage, DamageKind, DamagedSegment, Flaw, Holes, LogDir, Proof, Repair, RepairState, RepairStatus,
+    SourceBatch, StorageError,
 };
 use ottla_model::{LeaderEpoch, NodeId, Offset};
 use ottla_replication::repair::{
@@ -218,9 +218,16 @@ impl<'a> Attempt<'a> {
         } else if self.is_still_missing(damage, sources).await? {
             return Ok(RangeOutcome::Unrepaired(damage.repair.clone()));
         }
+        let view = self.handle.view();
         let kind = match damage.flaw {
             Flaw::Epoch => RangeKind::Epoch,
-            _ if damage.kind() == DamageKind::Gap => RangeKind::Gap,
+            Flaw::Gap if damage.proof == Proof::None => RangeKind::Gap,
+            // An operator may delete the oldest segments to make room.
+            Flaw::MissingFile
+                if view.known_gaps().covers(&(view.local_start_offset()..damage.offsets.start)) =>
+            {
+                RangeKind::Gap
+            }
             _ => RangeKind::Batches,
         };
         let (is_compacted, is_compacted_topic) =
@@ -444,6 +451,11 @@ impl<'a> Attempt<'a> {
             RangeOutcome::Confirmed(sources, missing) => {
                 let offsets = missing.iter().map(show).collect::<Vec<_>>().join(", ");
                 warn!(%path, %offsets, "no other copy has the missing offsets; serving the log with a gap");
+                if let Err(error) =
+                    missing.iter().try_for_each(|it| self.dir.note_missing(&self.handle.name, it))
+                {
+                    warn!(%path, %error, "cannot record the missing offsets");
+                }
                 if sources.is_empty() {
                     return;
                 }

@@ -38,7 +38,7 @@ use crate::broker::partition::{
 use crate::broker::tiering::{Restart, RestartFrom, Tiering};
 use crate::negotiation;
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
-use ottla_runtime::clock;
+use ottla_runtime::{clock, loops};
 
 /// The interval at which the quota is checked again. All throttled partitions wait until the same multiple of it, or
 /// the one that is due first could take the whole quota every time.
@@ -67,6 +67,8 @@ pub struct Fetcher {
     /// Whether a response has included a throttled partition. The quota is checked only from then on.
     any_throttled: bool,
     writes: FollowerWrites,
+    /// The partitions whose log start offsets the last response has moved.
+    moved_log_starts: Vec<(PartitionKey, Arc<PartitionHandle>)>,
 }
 
 /// Why a round failed.
@@ -106,6 +108,7 @@ impl Fetcher {
             failures: 0,
             retries: RetryLog::new(leader),
             any_throttled: false,
+            moved_log_starts: Vec::new(),
             writes: FollowerWrites::default(),
         }
     }
@@ -149,6 +152,7 @@ impl Fetcher {
                     self.session.forget(key);
                     resume();
                 }
+                Command::LogStartStored(key, offset) => self.session.log_start_stored(key, offset),
                 Command::Synced(key, offset) => self.session.synced(key, offset),
             }
         }
@@ -311,6 +315,26 @@ impl Fetcher {
         while let Some((slot, result)) = self.writes.next_result() {
             self.written(slot, result);
         }
+        if !self.moved_log_starts.is_empty() {
+            self.store_log_starts();
+        }
+    }
+
+    /// Makes the new log start offsets durable, while the fetcher continues.
+    #[cold]
+    fn store_log_starts(&mut self) {
+        let (moved, inbox) = (std::mem::take(&mut self.moved_log_starts), Arc::clone(&self.inbox));
+        tokio::spawn(loops::run_long(move || {
+            for (key, handle) in moved {
+                let offset = handle.log_start_offset();
+                match handle.view().store_log_start() {
+                    Ok(()) => inbox.send(Command::LogStartStored(key, offset)),
+                    Err(error) => {
+                        warn!(partition = %handle.name, %error, "cannot store the log start offset")
+                    }
+                }
+            }
+        }));
     }
 
     /// Delays the next fetch of a partition by the backoff.
@@ -424,7 +448,10 @@ impl Fetcher {
                 let moved =
                     followed.state.offset() != log.end || followed.state.last_epoch() != log.last_epoch;
                 followed.state.advance(log.end, log.last_epoch);
-                if moved || followed.has_log_start_moved() {
+                if followed.has_log_start_moved() {
+                    self.moved_log_starts.push((followed.key, followed.handle.clone()));
+                }
+                if moved {
                     self.session.touch(slot);
                 }
                 if !log.is_durable {

@@ -34,6 +34,8 @@ pub enum Command {
     HandOver(PartitionKey, Box<dyn FnOnce() + Send>),
     /// The partition's log is synced up to the offset.
     Synced(PartitionKey, Offset),
+    /// The partition's log start offset is durable up to the offset.
+    LogStartStored(PartitionKey, Offset),
 }
 
 impl Inbox {

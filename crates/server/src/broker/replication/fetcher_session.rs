@@ -28,8 +28,10 @@ pub struct Followed {
     pub asked: (LeaderEpoch, Offset),
     /// The sequence number of the request that sent them.
     requested_in: u64,
-    /// The log start offset that was last sent to the leader.
-    sent_log_start: i64,
+    /// The log start offset for the leader, which completes a deletion with it. It is reported once it is durable.
+    stored_log_start: Offset,
+    /// The one that is being stored.
+    latest_log_start: Offset,
 }
 
 /// The partitions of one fetcher.
@@ -80,6 +82,7 @@ impl FetchSession {
         match &mut self.slots[slot.0 as usize] {
             Some(known) => (known.handle, known.state) = (handle, state),
             free => {
+                let log_start = handle.log_start_offset();
                 let (asked, in_session) = ((LeaderEpoch::NONE, Offset::NONE), false);
                 *free = Some(Followed {
                     slot,
@@ -89,7 +92,8 @@ impl FetchSession {
                     in_session,
                     asked,
                     requested_in: 0,
-                    sent_log_start: -1,
+                    stored_log_start: log_start,
+                    latest_log_start: log_start,
                 });
             }
         }
@@ -139,6 +143,14 @@ impl FetchSession {
     pub fn synced(&mut self, key: PartitionKey, offset: Offset) {
         if let Some(followed) = self.find(&key) {
             followed.state.synced(offset);
+            self.touch_key(&key);
+        }
+    }
+
+    pub fn log_start_stored(&mut self, key: PartitionKey, offset: Offset) {
+        if let Some(followed) = self.find(&key) {
+            followed.stored_log_start =
+                offset.max(followed.stored_log_start).min(followed.handle.log_start_offset());
             self.touch_key(&key);
         }
     }
@@ -289,9 +301,9 @@ fn at(slots: &[Option<Followed>], slot: FollowedSlot) -> Option<&Followed> {
 }
 
 impl Followed {
-    /// Returns whether the log start offset differs from the one last sent to the leader.
-    pub fn has_log_start_moved(&self) -> bool {
-        self.sent_log_start != self.handle.log_start_offset().0
+    /// Returns whether the log start offset has changed since the last call.
+    pub fn has_log_start_moved(&mut self) -> bool {
+        std::mem::replace(&mut self.latest_log_start, self.handle.log_start_offset()) != self.latest_log_start
     }
 
     fn is_throttled(&self, node_id: NodeId) -> bool {
@@ -301,13 +313,12 @@ impl Followed {
     fn request(&mut self, limits: FetchLimits, number: u64) -> FetchPartition {
         self.requested_in = number;
         self.asked = (self.state.leader_epoch(), self.state.offset());
-        self.sent_log_start = self.handle.log_start_offset().0;
         FetchPartition {
             partition: self.handle.name.partition,
             current_leader_epoch: self.state.leader_epoch().0,
             fetch_offset: self.state.offset().0,
             last_fetched_epoch: self.state.last_epoch().0,
-            log_start_offset: self.sent_log_start,
+            log_start_offset: self.stored_log_start.min(self.latest_log_start).0,
             partition_max_bytes: limits.partition_bytes_max,
             ..Default::default()
         }

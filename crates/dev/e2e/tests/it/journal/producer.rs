@@ -30,6 +30,8 @@ pub struct Producer {
     pub acknowledged: usize,
     pub compacted: usize,
     pub recreations: usize,
+    /// Whether all records are too large for the journal.
+    pub is_large: bool,
 }
 
 impl Producer {
@@ -68,7 +70,11 @@ impl Producer {
         let now = Millis(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64);
         let data = |index| {
             let mut batch = BatchBuilder::default();
-            let value = self.requests.to_be_bytes().repeat(if fastrand::u8(..50) == 0 { 1200 } else { 20 });
+            let value = self.requests.to_be_bytes().repeat(if self.is_large || fastrand::u8(..50) == 0 {
+                1200
+            } else {
+                20
+            });
             batch.append(now, Some(&(self.requests % KEYS).to_be_bytes()), Some(&value));
             PartitionProduceData { index, records: Some(Records::Bytes(batch.build())) }
         };

@@ -72,9 +72,9 @@ pub fn clean() -> Result<()> {
         }
         // The new process has not verified these bytes, however recently they were written.
         site.case("old", |site, _| old.check_records(site).and_then(|()| old.await_batches(site)));
-        // A gap without any source is served, and is not lost.
-        alone.offsets.retain(|offset| !(40..60).contains(offset));
-        alone.batches.retain(|offset, _| !(40..60).contains(offset));
+        site.await_damage("gap", &["1 40 59 gap lost []"])?;
+        site.ottla(0, "scrub accept-loss gap:0 --yes")?;
+        alone.forget(site, 40..=59)?;
         site.case("gap", |site, _| alone.await_repair(site));
         site.cluster.await_in_sync()
     })

@@ -36,9 +36,16 @@ fn log_end(disk: &SimDisk) -> i64 {
 fn damage_keeps_the_directory_offline_until_the_journal_is_discarded() {
     type Damage = fn(&SimDisk);
     let cases: [(Damage, &str); 9] = [
-        (|disk| overwrite(disk, 0, 2 * 4096 + 200, b"x"), "commit 2 is invalid"),
-        (|disk| overwrite(disk, 0, 5 * 4096, &[0; 4096]), "commit 5 is invalid"),
-        (|disk| overwrite(disk, 1, 4096 + 4, &[0xff; 4]), "commit 6 is invalid"),
+        (|disk| overwrite(disk, 0, 2 * 4096, &[0; 8192]), "commit 2 is invalid"),
+        (
+            |disk| {
+                [(0, 5), (1, 1)]
+                    .into_iter()
+                    .for_each(|(file, at)| overwrite(disk, file, at * 4096 + 200, b"x"))
+            },
+            "commit 5 is invalid",
+        ),
+        (|disk| overwrite(disk, 1, 0, &[0; 24 << 10]), "it is empty"),
         (|disk| overwrite(disk, 1, 20, b"x"), "header is invalid"),
         (|disk| overwrite(disk, 1, 0, &[0; 4096]), "header is invalid"),
         (|disk| overwrite(disk, 1, 0, &[0; 8192]), "header is invalid"),
@@ -54,7 +61,42 @@ fn damage_keeps_the_directory_offline_until_the_journal_is_discarded() {
         assert_eq!((journal_files(&disk), is_marked(&disk)), (2, true));
         let outcome = open_dir(disk.clone(), DIR).replay_journal(OnDamage::Discard);
         assert!(matches!(outcome, Ok(ReplayOutcome::Discarded(_))), "{outcome:?}");
+        read_file(&disk, &Path::new(DIR).join("journal.0.damaged")).unwrap();
         assert_eq!((journal_files(&disk), is_marked(&disk), log_end(&disk)), (0, false, 1));
+    }
+}
+
+#[test]
+fn one_damaged_commit_costs_only_its_own_batch() {
+    for (file, position, bytes, commit) in [
+        (0, 4096 + 200, &b"x"[..], 1),
+        (0, 2 * 4096 + 200, b"x", 2),
+        (0, 5 * 4096, &[0; 4096], 5),
+        (1, 4096 + 4, &[0xff; 4], 6),
+    ] {
+        let disk = crashed();
+        overwrite(&disk, file, position, bytes);
+        let dir = open_dir(disk.clone(), DIR);
+        let loaded = load_dir(&dir, &config());
+        assert!(loaded.report.logs_shortened > 0 && !is_marked(&disk));
+        assert_eq!(loaded.logs[0].log_end_offset().0, commit);
+        let kept = dir
+            .kept_files()
+            .into_iter()
+            .map(|it| it.records.map(|(_, offsets)| offsets.start.0..offsets.end.0));
+        assert_eq!(Vec::from_iter(kept), [None, Some(commit..8)]);
+    }
+}
+
+#[test]
+fn mark_stays_until_the_missing_files_are_restored() {
+    for missing in [&[0][..], &[1], &[0, 1]] {
+        let (disk, hidden) = (crashed(), |index| Path::new(DIR).join(format!("hidden{index}")));
+        missing.iter().for_each(|index| disk.rename(&file(*index), &hidden(*index)).unwrap());
+        let error = start(&disk).unwrap_err().to_string();
+        assert!(error.contains("this file is missing") && error.contains("--discard"), "{error}");
+        missing.iter().for_each(|index| disk.rename(&hidden(*index), &file(*index)).unwrap());
+        assert_eq!(log_end(&disk), 8);
     }
 }
 
@@ -93,7 +135,7 @@ fn invalid_last_commit_is_torn_and_loses_no_void() {
 }
 
 #[test]
-fn files_without_the_mark_are_deleted_unread_and_rewriting_the_properties_keeps_it() {
+fn files_without_the_mark_are_removed_unread_and_rewriting_the_properties_keeps_it() {
     let disk = crashed();
     let dir = open_dir(disk.clone(), DIR);
     let meta = dir.meta_properties().unwrap().unwrap();

@@ -8,12 +8,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_auth::acl::Operation;
-use ottla_commit_log::{Damage, LogDir, LogView, RepairState};
+use ottla_commit_log::{Damage, KeptFile, LogDir, LogView, Proof, RepairState};
 use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::scrub::{
-    ACTION_ACCEPT_LOSS, ACTION_RUN, ACTION_STATUS, ScrubDamage, ScrubDirectory, ScrubLoss, ScrubRequest,
-    ScrubResponse,
+    ACTION_ACCEPT_LOSS, ACTION_LIST_KEPT, ACTION_RUN, ACTION_STATUS, CAUSE_OPEN_END, KEPT_JOURNAL,
+    KEPT_MISSING, KEPT_RECORDS, ScrubDamage, ScrubDirectory, ScrubLoss, ScrubRequest, ScrubResponse,
 };
 use ottla_replication::repair::Consent;
 use ottla_runtime::loops;
@@ -39,6 +39,10 @@ pub async fn handle(broker: &Arc<Broker>, context: &RequestContext, request: Scr
             Err((ErrorCode::BrokerNotAvailable, "The node is starting or stopping.".to_owned()))
         }
         ACTION_STATUS => Ok(()),
+        ACTION_LIST_KEPT => {
+            response.damage = loops::run_long_here(|| list_kept(broker, access.quiet(), &selection));
+            return response;
+        }
         ACTION_RUN | ACTION_ACCEPT_LOSS if !access.allows_cluster(Operation::Alter) => {
             Err((ErrorCode::ClusterAuthorizationFailed, "This needs ALTER on the cluster.".to_owned()))
         }
@@ -109,6 +113,28 @@ async fn accept_loss(
     Ok(())
 }
 
+fn list_kept(broker: &Broker, access: Access<'_>, selection: &Selection<'_>) -> Vec<ScrubDamage> {
+    let entry = |file: KeptFile| {
+        let entry = ScrubDamage {
+            kind: KEPT_JOURNAL.into(),
+            file: absolute(&file.path),
+            since_ms: file.modified.0,
+            ..Default::default()
+        };
+        let Some((log, offsets)) = file.records else { return Some(entry) };
+        (selection.has(&log.topic, log.partition) && access.allows_topic(Operation::Describe, &log.topic))
+            .then(|| ScrubDamage {
+                topic: Str::from(&*log.topic),
+                partition_index: log.partition,
+                first_offset: offsets.start.0,
+                last_offset: offsets.end.0 - 1,
+                kind: if file.bytes > 0 { KEPT_RECORDS } else { KEPT_MISSING }.into(),
+                ..entry
+            })
+    };
+    online_dirs(broker).iter().flat_map(LogDir::kept_files).filter_map(entry).collect()
+}
+
 fn online_dirs(broker: &Broker) -> Vec<LogDir> {
     let (mut dirs, all) = (broker.scrubs.dirs(), &broker.log_dirs);
     dirs.retain(|dir| !all.opened().iter().any(|it| it.dir.path() == dir.path() && all.has_failed(it.id)));
@@ -172,7 +198,11 @@ fn entries(log: &LogView, path: &Path, damage: &Damage) -> Vec<ScrubDamage> {
         file: absolute(path),
         since_ms: since.0,
         waiting_for: repair.waiting_for.iter().map(|id| id.0).collect(),
-        cause: repair.cause.as_deref().or(log.is_metadata_log().then_some(METADATA_CAUSE)).map(Str::from),
+        cause: (damage.proof == Proof::OpenEndedLoss)
+            .then_some(CAUSE_OPEN_END)
+            .or(repair.cause.as_deref())
+            .or(log.is_metadata_log().then_some(METADATA_CAUSE))
+            .map(Str::from),
         is_compacted: repair.is_compacted,
     };
     parts.iter().map(entry).collect()

@@ -9,6 +9,7 @@ use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
+use ottla_runtime::loops;
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::access::Access;
@@ -53,7 +54,13 @@ pub async fn handle(
             });
         }
     }
-    let mut deleted = deleted.into_iter();
+    // The first partition of each log directory stores the offsets of all.
+    let store = |(handle, offset): (Arc<PartitionHandle>, Offset)| {
+        handle.view().store_log_start().map_err(|error| error.error_code())?;
+        Ok((handle, offset))
+    };
+    let mut deleted =
+        loops::run_long_here(|| Vec::from_iter(deleted.into_iter().map(|it| it.and_then(store)))).into_iter();
     let mut topics = Vec::with_capacity(requested.len());
     for (name, offsets) in requested {
         let mut partitions = Vec::with_capacity(offsets.len());

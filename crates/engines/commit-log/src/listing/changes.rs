@@ -1,0 +1,70 @@
+//! Markers of the changes to a log since its last listing, with which that listing stays exact after a crash.
+//!
+//! A marker is an empty file in the log's directory. It is created before the change, and is removed after the first
+//! listing that has the result.
+
+use std::path::{Path, PathBuf};
+
+use ottla_model::Offset;
+
+use crate::disk::{Disk, OpenMode};
+use crate::error::{IoContext, StorageError};
+use crate::names::{UNLISTED, offset_file, parse_offset_file};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Change {
+    /// The segments below this offset are deleted.
+    Start(Offset),
+    /// The log is truncated to this offset.
+    End(Offset),
+    /// The segments from `start` to `end` may end with gaps. The first has at least `size` bytes.
+    Gaps { start: Offset, end: Offset, size: u64 },
+    /// A damaged journal had records up to this offset, or with [`Offset::MAX`] past the log end.
+    Journal(Offset),
+}
+
+/// The markers of an open log, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct Markers {
+    pub all: Vec<Change>,
+    /// How many of them belong to changes that are published.
+    pub complete: usize,
+    /// Whether a change without a marker is in progress.
+    pub is_unmarked: bool,
+}
+
+impl Change {
+    pub fn parse(name: &str) -> Option<Self> {
+        let (offset, rest) = name.strip_suffix(UNLISTED)?.split_once('.')?;
+        let offset = parse_offset_file(offset, "")?;
+        Some(match rest {
+            "start" => Self::Start(offset),
+            "end" => Self::End(offset),
+            "journal" => Self::Journal(offset),
+            _ => {
+                let (end, size) = rest.split_once('.')?;
+                Self::Gaps { start: offset, end: Offset(end.parse().ok()?), size: size.parse().ok()? }
+            }
+        })
+    }
+
+    pub fn path(self, dir: &Path) -> PathBuf {
+        let (offset, rest) = match self {
+            Self::Start(offset) => (offset, "start".to_owned()),
+            Self::End(offset) => (offset, "end".to_owned()),
+            Self::Journal(offset) => (offset, "journal".to_owned()),
+            Self::Gaps { start, end, size } => (start, format!("{end}.{size}")),
+        };
+        dir.join(offset_file(offset, &format!(".{rest}{UNLISTED}")))
+    }
+
+    /// Creates the marker. A file system keeps the order of names in a directory, so only one that precedes another
+    /// kind of change needs a sync.
+    pub fn mark(self, disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+        disk.open(&self.path(dir), OpenMode::Create).during("create", || self.path(dir))?;
+        match self {
+            Self::End(_) | Self::Journal(_) => disk.sync_dir(dir).during("sync", || dir.to_owned()),
+            Self::Start(_) | Self::Gaps { .. } => Ok(()),
+        }
+    }
+}

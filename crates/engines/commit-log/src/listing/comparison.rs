@@ -1,0 +1,63 @@
+//! What the listing and the markers of a log prove together.
+
+use ottla_model::Offset;
+
+use super::changes::Change;
+use super::format::{ListedLog, ListedSegment};
+use crate::segment::Segment;
+
+/// What a load has learned beyond the entry of its log.
+#[derive(Default)]
+pub(crate) struct Comparison {
+    /// Whether the entry and `changes` account for all offsets that were removed on purpose.
+    pub is_exact: bool,
+    pub changes: Vec<Change>,
+    /// An offset that the log has reached in a way that its last stop cannot have undone.
+    pub reached: Offset,
+    /// The end of the committed records that the log lacks, if other replicas may have them.
+    pub lost_end: Offset,
+    /// The base offset of the empty segment that stands for missing first ones.
+    pub lost_start: Option<Offset>,
+    /// The base offset of the empty segment after a lost end, if the log may have been longer still.
+    pub open_end: Option<Offset>,
+    /// The base offsets of the recovered segments at whose end a transaction is open.
+    pub in_transaction: Vec<Offset>,
+}
+
+impl Comparison {
+    /// Returns the lowest offset to which the log has been truncated since its listing.
+    pub fn truncated_to(&self) -> Offset {
+        self.changes
+            .iter()
+            .filter_map(|it| if let Change::End(end) = it { Some(*end) } else { None })
+            .min()
+            .unwrap_or(Offset::MAX)
+    }
+
+    /// Returns the entry of a segment that a cleaning or a repair has written, and that nothing has changed since.
+    pub fn rewritten<'a>(&self, listed: &'a ListedLog, base: Offset) -> Option<&'a ListedSegment> {
+        let is_changed = self
+            .changes
+            .iter()
+            .any(|it| matches!(it, Change::Gaps { start, end, .. } if (*start..*end).contains(&base)));
+        listed.segment(base).filter(|it| {
+            self.is_exact
+                && it.rewritten_end > Offset::ZERO
+                && !is_changed
+                && self.truncated_to() == Offset::MAX
+        })
+    }
+
+    /// Returns whether a gap between `segment` and the next one at `next` would be a new loss.
+    pub fn proves_loss(&self, listed: Option<&ListedLog>, segment: &Segment, next: Offset) -> bool {
+        let (base, bytes) = (segment.base_offset, segment.size_bytes());
+        let is_listed = matches!(listed.map(|it| it.segments_in(base..Offset::MAX)), Some([own, after, ..]) if (own.base_offset, after.base_offset) == (base, next) && own.size <= bytes);
+        let explains = |change: &Change| match *change {
+            Change::Start(start) => next <= start,
+            Change::End(end) => next == end,
+            Change::Gaps { start, end, size } => (start, size) <= (base, bytes) && next <= end,
+            Change::Journal(_) => false,
+        };
+        self.is_exact && !is_listed && !self.changes.iter().any(explains)
+    }
+}

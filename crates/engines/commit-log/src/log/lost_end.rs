@@ -1,0 +1,160 @@
+//! Decides whether a log has lost its end, and keeps an only replica from using those offsets again.
+
+use std::sync::Arc;
+
+use ottla_model::{Millis, Offset, TopicPartition};
+
+use super::loader::Loader;
+use super::{Log, SyncKind};
+use crate::error::{IoContext, StorageError, unless_disk_full};
+use crate::integrity::damage::{Damage, DamageKind, Flaw, Proof};
+use crate::listing::changes::Change;
+use crate::listing::checksums::Checksum;
+use crate::segment::{Segment, Staleness};
+
+impl Loader {
+    /// Returns whether the log has crashed in a way that keeps all acknowledged records.
+    fn has_kept_acknowledged(&self) -> bool {
+        let trust = self.options.trust;
+        self.comparison.is_exact && !self.options.clean && (trust.is_cache_kept || self.options.is_fsync)
+    }
+
+    /// Records a segment of which only an index or the listing is left. It may have had records.
+    pub(crate) fn note_missing_segment(&mut self, base_offset: Offset) {
+        if self.has_kept_acknowledged() && base_offset < self.comparison.truncated_to() {
+            self.comparison.reached = self.comparison.reached.max(base_offset + 1);
+        }
+    }
+
+    /// Returns an offset below which the log must have every batch.
+    pub(super) fn known_end(&self) -> Offset {
+        let (options, comparison) = (&self.options, &self.comparison);
+        let is_proof = self.has_kept_acknowledged() && options.trust.high_watermark == Checksum::Right;
+        let committed = is_proof.then(|| options.high_watermark.min(comparison.truncated_to()));
+        let synced = self.exactly_listed().map_or(options.recovery_point, |listed| listed.synced_end);
+        self.journalled()
+            .filter(|end| *end < Offset::MAX)
+            .chain(committed)
+            .fold(synced.max(comparison.reached), Offset::max)
+    }
+
+    /// Returns the ends that a damaged journal has recorded, unless the segments cannot lack its entries.
+    fn journalled(&self) -> impl Iterator<Item = Offset> {
+        let counts =
+            self.comparison.is_exact && self.options.is_only_replica && !self.options.trust.is_cache_kept;
+        self.comparison
+            .changes
+            .iter()
+            .filter_map(move |it| if let Change::Journal(end) = it { counts.then_some(*end) } else { None })
+    }
+
+    /// Returns the offset below which a flaw in the segment `at` is damage, and no write that a crash has torn.
+    pub(super) fn untorn_end(&self, at: usize) -> Offset {
+        let Some(listed) = self.listed.as_ref().filter(|_| self.comparison.is_exact) else {
+            return Offset::ZERO;
+        };
+        if self.options.trust.is_cache_kept {
+            return Offset::MAX;
+        } else if !self.options.is_only_replica {
+            return Offset::ZERO;
+        }
+        let is_synced = self.roll_markers.iter().all(|it| it.base_offset != self.segments[at].base_offset);
+        let closed = self.segments.get(at + 1).filter(|_| is_synced).map(|next| next.base_offset);
+        let ends = listed.damage.iter().map(|it| it.offsets.end).chain(closed);
+        ends.map(|end| end.min(self.comparison.truncated_to())).fold(self.known_end(), Offset::max)
+    }
+
+    /// Removes the empty segment after an open-ended loss if an operator has restored a file that reaches past it.
+    pub(super) fn reopen_restored_end(&mut self) -> Result<(), StorageError> {
+        let lost = self.listed.iter().flat_map(|it| &it.damage).find(|it| it.proof == Proof::OpenEndedLoss);
+        if let (Some(lost), [.., restored, empty]) = (lost, &self.segments[..])
+            && (empty.base_offset, empty.size_bytes()) == (lost.offsets.end, 0)
+            && restored.next_offset().is_ok_and(|end| end > empty.base_offset)
+        {
+            let start = lost.offsets.start;
+            (self.options.clean, self.options.recovery_point) = (false, start);
+            self.remove_snapshots(|offset| offset > start)?;
+            self.remove_segments_from(self.segments.len() - 1)?;
+        }
+        Ok(())
+    }
+
+    /// Reports a log that ends too early, and returns the offset at which it continues.
+    pub(super) fn check_end(
+        &mut self,
+        partition: &TopicPartition,
+        end: Offset,
+    ) -> Result<Offset, StorageError> {
+        let known_end = self.known_end().max(end + i64::from(self.journalled().any(|it| it == Offset::MAX)));
+        if let Some(listed) = self.listed.as_ref().filter(|_| self.comparison.is_exact) {
+            let is_right = self.options.trust.high_watermark == Checksum::Right;
+            let committed = if is_right { known_end.min(self.options.high_watermark) } else { Offset::ZERO };
+            self.comparison.lost_end = Some(committed.max(listed.lost_end))
+                .filter(|lost| !self.options.is_only_replica && !self.gaps.covers(&(end..*lost)))
+                .unwrap_or_default();
+        }
+        if !self.gaps.covers(&(end..known_end)) {
+            self.report.logs_shortened = 1;
+            if let Some(last) =
+                self.segments.last().filter(|_| self.comparison.is_exact && self.options.is_only_replica)
+            {
+                unless_disk_full(last.become_inactive())?;
+                self.segments.push(Arc::new(Segment::create(
+                    &self.dir.context.files,
+                    &self.path,
+                    known_end,
+                    self.options.now,
+                )?));
+                self.disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
+                self.comparison.open_end = self.has_kept_acknowledged().then_some(known_end);
+                self.comparison.reached = known_end;
+                return Ok(known_end);
+            }
+            let what =
+                format_args!("the log ends at offset {end}, but it was synced up to offset {known_end}");
+            self.findings().add(DamageKind::Gap, &self.path, what);
+        }
+        // After another crash, a torn write below the old recovery point would pass for damage.
+        unless_disk_full(self.dir.lower_recovery_point(partition, end)).map(|()| end)
+    }
+}
+
+impl Log {
+    /// Turns the committed records that the log has lost at its end into a gap, so that it does not use their offsets
+    /// again as the leader. After an error the log is offline.
+    pub fn continue_after_lost_end(&mut self, now: Millis) -> Result<(), StorageError> {
+        let lost = self.log_end_offset()..self.integrity.state.lock().lost_end;
+        if lost.is_empty() {
+            return Ok(());
+        }
+        let (segment, size) = (self.active.segment.clone(), self.active.size);
+        self.next_offset = lost.end;
+        let rolled = self.roll(now);
+        self.or_offline(rolled)?;
+        segment.add_damage(&Damage { proof: Proof::Loss, ..Damage::new(Flaw::Gap, size..size, lost) });
+        if !self.producers.open_transactions().is_empty() {
+            segment.set_staleness(Staleness::LacksMarker);
+            segment.txn_index.mark_damaged();
+        }
+        // Recovery would take a gap after the recovery point for a lost tail.
+        self.sync_job(SyncKind::Checkpoint).map_or(Ok(()), |job| self.complete_sync(job.run()))?;
+        self.forget_lost_end();
+        self.or_offline(self.dir.checkpoint_checks())
+    }
+
+    /// Records that a leader or the tier decides what follows the log's end.
+    pub fn forget_lost_end(&self) {
+        self.integrity.state.lock().lost_end = Offset::ZERO;
+    }
+
+    /// Fails while the next offset may have been used before.
+    #[cold]
+    pub(super) fn check_end_is_known(&mut self) -> Result<(), StorageError> {
+        let open = |it: &Arc<Segment>| {
+            Some(it.damage_error(&it.find_damage(|it| it.proof == Proof::OpenEndedLoss)?))
+        };
+        let error = self.segments.iter().find_map(open);
+        self.has_unknown_end = error.is_some();
+        error.map_or(Ok(()), Err)
+    }
+}

@@ -1,0 +1,185 @@
+//! Files that are kept aside instead of being deleted, because they may have the last copy of acknowledged records.
+//!
+//! Those of a log are named `<first offset>.<last offset>.<number>.damaged`. An empty one only records that its offsets
+//! are gone. Nothing reads them, and an operator may remove them at any time.
+
+use std::io::ErrorKind;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use ottla_model::{Millis, Offset, TopicPartition};
+use tracing::warn;
+
+use super::loss::copy_bytes;
+use crate::dir_shared::DirShared;
+use crate::disk::{DirEntry, OpenMode};
+use crate::error::{IoContext, StorageError, unless_disk_full};
+use crate::log_dir::LogDir;
+use crate::names::{self, DAMAGED, offset_file};
+use crate::segment::{Segment, remove_if_there};
+
+/// Kept files give way when less than one in this many bytes of the disk is free.
+const FREE_SHARE_MIN: u64 = 10;
+const JOURNAL: &str = "journal";
+
+/// A file that is kept aside.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct KeptFile {
+    pub path: PathBuf,
+    /// The log and the offsets, or `None` for a file of the journal.
+    pub records: Option<(TopicPartition, Range<Offset>)>,
+    pub bytes: u64,
+    pub modified: Millis,
+}
+
+impl LogDir {
+    /// Returns the files that are kept aside, oldest first. Blocks if there are any.
+    pub fn kept_files(&self) -> Vec<KeptFile> {
+        let (paths, mut files) = (self.shared.kept.lock().clone(), Vec::new());
+        for path in paths {
+            match self
+                .disk()
+                .open(&path, OpenMode::Read)
+                .and_then(|file| Ok((file.len()?, self.disk().modified_ms(&path)?)))
+            {
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    self.shared.kept.lock().retain(|it| *it != path)
+                }
+                found => {
+                    let (bytes, modified_ms) = found.unwrap_or_default();
+                    files.push(KeptFile {
+                        records: records_of(&path),
+                        path,
+                        bytes,
+                        modified: Millis(modified_ms),
+                    });
+                }
+            }
+        }
+        files.sort_by_key(|file| file.modified);
+        files
+    }
+
+    /// Removes the kept files whose offsets are below the log start, and others while the disk is nearly full.
+    pub fn release_kept_files(&self) -> Result<(), StorageError> {
+        for KeptFile { path, records, bytes, .. } in self.kept_files() {
+            let is_expired = records.is_some_and(|(log, offsets)| {
+                self.shared.logs.lock().get(&log).is_some_and(|it| offsets.end <= it.log_start_offset())
+            });
+            if is_expired || bytes > 0 && !self.shared.has_room_to_keep(0) {
+                let cause =
+                    if is_expired { "the log start offset has passed it" } else { "the disk is nearly full" };
+                warn!(path = %path.display(), bytes, "deleting a file that was kept aside, because {cause}");
+                remove_if_there(self.disk(), &path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the kept files of a log to the top of this directory, because the log has moved to another one.
+    pub fn detach_kept_files(&self, log: &TopicPartition) -> Result<(), StorageError> {
+        for KeptFile { path, records, .. } in self.kept_files() {
+            if let Some((_, offsets)) = records.filter(|(own, _)| own == log) {
+                let stem = self.path().join(format!("{log}@{}.{}", offsets.start, offsets.end + -1));
+                self.shared
+                    .add_kept(&stem, |to| self.disk().rename(&path, to).during("rename", || path.clone()))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records that a log is served without `offsets`.
+    pub fn note_missing(
+        &self,
+        partition: &TopicPartition,
+        offsets: &Range<Offset>,
+    ) -> Result<(), StorageError> {
+        let records = Some((partition.clone(), offsets.clone()));
+        if self.kept_files().iter().any(|it| it.records == records) {
+            return Ok(());
+        }
+        let stem = stem_of(&self.path().join(partition.to_string()), offsets);
+        self.shared.add_kept(&stem, |path| {
+            self.disk().open(path, OpenMode::Create).map(drop).during("create", || path.to_owned())
+        })
+    }
+}
+
+impl DirShared {
+    /// Remembers the kept files among the `entries` of `dir`.
+    pub(crate) fn find_kept_files(&self, dir: &Path, entries: &[DirEntry]) {
+        for entry in entries.iter().filter(|entry| entry.name.ends_with(DAMAGED)) {
+            let path = dir.join(&entry.name);
+            self.kept
+                .lock()
+                .extend((entry.name.starts_with(JOURNAL) || records_of(&path).is_some()).then_some(path));
+        }
+    }
+
+    /// Keeps a copy of a segment's bytes from `position` on, or without one the file itself.
+    pub(crate) fn keep(
+        &self,
+        segment: &Segment,
+        position: Option<u64>,
+        offsets: Range<Offset>,
+    ) -> Result<(), StorageError> {
+        let (disk, source, size) = (self.context.files.disk(), segment.log.path(), segment.size_bytes());
+        let Some(dir) = source.parent().filter(|_| position.unwrap_or(0) < size && !offsets.is_empty())
+        else {
+            return Ok(());
+        };
+        self.add_kept(&stem_of(dir, &offsets), |path| {
+            let Some(position) = position else {
+                return segment
+                    .file()?
+                    .sync()
+                    .and_then(|()| disk.rename(&source, path))
+                    .during("rename", || source.clone());
+            };
+            let file = disk.open(path, OpenMode::Create).during("create", || path.to_owned())?;
+            let end = if self.has_room_to_keep(size - position) { size } else { position };
+            unless_disk_full(copy_bytes(segment, position..end, (&*file, path), 0))
+        })
+    }
+
+    pub(crate) fn keep_journal_file(&self, source: &Path) -> Result<(), StorageError> {
+        let disk = self.context.files.disk();
+        self.add_kept(&self.path.join(JOURNAL), |path| {
+            disk.rename(source, path).during("rename", || source.to_owned())
+        })
+    }
+
+    /// Lets `create` make a file with an unused name that begins with `stem`, and syncs the name.
+    fn add_kept(
+        &self,
+        stem: &Path,
+        create: impl FnOnce(&Path) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let (disk, dir) = (self.context.files.disk(), stem.parent().unwrap_or(&self.path));
+        let mut paths = (0_u64..).map(|number| stem.with_added_extension(format!("{number}{DAMAGED}")));
+        let path = paths.find(|path| disk.modified_ms(path).is_err()).expect("the numbers do not end");
+        unless_disk_full(create(&path).and_then(|()| {
+            warn!(path = %path.display(), "keeping a file aside; `ottla scrub status` lists it until you delete it");
+            self.kept.lock().retain(|known| *known != path);
+            self.kept.lock().push(path);
+            disk.sync_dir(dir).during("sync", || dir.to_owned())
+        }))
+    }
+
+    fn has_room_to_keep(&self, bytes: u64) -> bool {
+        let is_low = |(total, usable): (u64, u64)| usable < total / FREE_SHARE_MIN + bytes;
+        !self.reserve.lacks_blocks() && !self.context.files.disk().space(&self.path).is_ok_and(is_low)
+    }
+}
+
+fn stem_of(dir: &Path, offsets: &Range<Offset>) -> PathBuf {
+    dir.join(offset_file(offsets.start, &format!(".{}", offsets.end + -1)))
+}
+
+fn records_of(path: &Path) -> Option<(TopicPartition, Range<Offset>)> {
+    let name = path.file_name()?.to_str()?;
+    let (log, name) = name.split_once('@').or_else(|| Some((path.parent()?.file_name()?.to_str()?, name)))?;
+    let mut numbers = name.split('.').map(|it| it.parse::<i64>().ok());
+    let (first, last) = (numbers.next()??, numbers.next()??);
+    Some((names::parse_topic_partition(log)?, Offset(first)..Offset(last.checked_add(1)?)))
+}

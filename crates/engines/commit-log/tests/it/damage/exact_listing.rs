@@ -1,0 +1,201 @@
+//! A listing that stays exact across a crash, the checksums of the checkpoints, and the files that are kept aside.
+
+use std::path::Path;
+
+use ottla_commit_log::disk::{CrashImage, SimFault, write_file_atomically};
+use ottla_commit_log::{CleanerLimits, Disk, Disposition, Proof, Run};
+use ottla_record::ValidBatch;
+
+use super::*;
+
+/// Loads an only replica in the process `id`, after the process `previous_id`.
+fn start(
+    disk: &SimDisk,
+    config: &LogConfig,
+    (previous_id, id): (u64, u64),
+    has_claim: bool,
+) -> (LogDir, Log) {
+    let dir = open_dir(disk.clone(), DIR);
+    dir.begin_run(Run { id, previous_id: Some(previous_id), has_claim });
+    let choose = |_: &_, _| Disposition::LoadOnlyReplica { config: config.clone(), is_fsync: false };
+    let log = dir.load_all(1, &choose, NOW).unwrap().logs.pop().unwrap();
+    (dir, log)
+}
+
+/// Returns the log of [`transactional_log`] in the process 1.
+fn running(config: &LogConfig) -> (SimDisk, LogDir, Log) {
+    let disk = transactional_log(config).0.crash(CrashImage::ProcessKilled);
+    let (dir, log) = start(&disk, config, (0, 1), false);
+    dir.checkpoint_high_watermarks().unwrap();
+    (disk, dir, log)
+}
+
+fn compacted() -> LogConfig {
+    LogConfig { cleanup_compact: true, min_cleanable_dirty_ratio: 0.0, ..settings() }
+}
+
+/// Deletes the first segment, compacts the log, and truncates it.
+fn change(dir: &LogDir, log: &mut Log) -> Result<(), StorageError> {
+    log.increment_log_start(log.segment_sizes()[1].0);
+    log.apply_retention(NOW)?;
+    let cleanable = log.cleanable(None, NOW)?.unwrap();
+    let mut cleaning = log.clean_job(cleanable, CleanerLimits::default(), NOW).start(&mut |_| ())?;
+    while let Some(group) = cleaning.next_group(&mut |_| ())? {
+        log.put_cleaned(group, NOW)?;
+    }
+    dir.set_cleaner_offset(&tp(), log.complete_clean(cleaning).unwrap().0)?;
+    log.truncate_to(Offset(16), NOW)
+}
+
+fn proofs(log: &Log) -> Vec<Proof> {
+    log.damage().iter().flat_map(|it| &it.ranges).map(|it| it.proof).collect()
+}
+
+#[test]
+fn crash_at_any_step_of_retention_compaction_or_truncation_is_no_loss() {
+    for step in 0.. {
+        let (disk, dir, mut log) = running(&compacted());
+        disk.inject(SimFault::StopAt(disk.operations() + step));
+        let changed = change(&dir, &mut log).and_then(|()| dir.checkpoint_checks());
+        for image in [CrashImage::ProcessKilled, CrashImage::LoseUnsynced, CrashImage::Torn(step)] {
+            let (dir, mut log) =
+                start(&disk.crash(image), &compacted(), (1, 2), image == CrashImage::ProcessKilled);
+            assert_undamaged(&dir, &mut log, &format!("step {step}, {image:?}"));
+        }
+        if changed.is_ok() && !disk.stopped() {
+            return assert!(step > 30 && file_names(&disk).iter().all(|name| !name.ends_with(".unlisted")));
+        }
+    }
+}
+
+#[test]
+fn changes_of_another_program_are_no_loss() {
+    let (disk, dir, mut log) = running(&compacted());
+    let path = Path::new(DIR).join(".ottla-checks");
+    let listing = ottla_commit_log::disk::read_file(&disk, &path).unwrap();
+    change(&dir, &mut log).and_then(|()| dir.checkpoint_checks()).unwrap();
+    write_file_atomically(&disk, &path, &listing).unwrap();
+    let (dir, mut log) = start(&disk.kill(), &compacted(), (7, 2), true);
+    assert_undamaged(&dir, &mut log, "after another program");
+    assert!(start(&disk.kill(), &compacted(), (1, 2), true).1.needs_repair());
+}
+
+#[test]
+fn retention_without_a_free_inode_is_no_loss() {
+    let (disk, _dir, mut log) = running(&settings());
+    disk.inject(SimFault::InodesLeft(0));
+    log.increment_log_start(log.segment_sizes()[1].0);
+    assert_eq!(log.apply_retention(NOW).unwrap(), 1);
+    let (dir, mut log) = start(&disk.kill(), &settings(), (1, 2), true);
+    assert_undamaged(&dir, &mut log, "without a marker");
+}
+
+#[test]
+fn lost_end_rejects_writes_across_restarts_until_the_file_is_restored() {
+    let (disk, _dir, mut log) = running(&settings());
+    let try_write = |log: &mut Log| {
+        log.stage(ValidBatch::trusted(batch(1, 3, NOW.0)), LeaderEpoch(2), CLIENT, NOW)
+            .map(|it| it.base_offset)
+    };
+    log.close_segments_below(log.log_end_offset(), NOW).unwrap();
+    (0..3).for_each(|_| drop(try_write(&mut log)));
+    let (end, name) =
+        (log.write_staged().unwrap().log_end_offset, segment_name(&log, log.segment_sizes().len() - 1));
+    let (bytes, mut disk) = (read(&disk, &name), disk.kill());
+    disk.remove_file(&path_of(&name)).unwrap();
+    for id in 2..5 {
+        let (dir, mut log) = start(&disk, &settings(), (id - 1, id), id != 4);
+        assert_eq!((proofs(&log), try_write(&mut log).is_ok()), (vec![Proof::OpenEndedLoss], false));
+        if id == 3 {
+            stop(&dir, log);
+        }
+        disk = disk.kill();
+    }
+    write(&disk, &name, &bytes);
+    let (_dir, mut log) = start(&disk, &settings(), (4, 5), true);
+    assert_eq!((proofs(&log), try_write(&mut log).unwrap()), (vec![], end));
+}
+
+#[test]
+fn open_transaction_is_rebuilt_if_all_snapshots_are_missing() {
+    let (disk, dir, mut log) = running(&settings());
+    let first = stage(&mut log, producer_batch(9, 0, 0, 1, true), 2, CLIENT).base_offset;
+    settle(&dir, &mut log);
+    stop(&dir, log);
+    file_names(&disk)
+        .iter()
+        .filter(|name| name.contains(".snapshot"))
+        .for_each(|name| disk.remove_file(&path_of(name)).unwrap());
+    let (dir, log) = start(&disk, &settings(), (1, 2), false);
+    assert_eq!((log.last_stable_offset(), dir.findings().rebuilds()), (first, 1));
+}
+
+#[test]
+fn cleaner_offset_counts_only_with_its_checksum() {
+    let (disk, dir, _log) = running(&compacted());
+    dir.set_cleaner_offset(&tp(), Offset(7)).unwrap();
+    let loaded = || start(&disk.kill(), &compacted(), (1, 2), true).0.cleaner_offset(&tp());
+    assert_eq!(loaded(), Some(Offset(7)));
+    write_file_atomically(&disk, &Path::new(DIR).join("cleaner-offset-checkpoint"), b"0\n1\nt 0 17\n")
+        .unwrap();
+    assert_eq!(loaded(), None);
+}
+
+#[test]
+fn committed_records_are_kept_aside_until_the_disk_is_nearly_full() {
+    let (disk, _dir, mut log) = running(&settings());
+    let removed: Vec<u8> = read_all(&log, Offset(3), 1).into_iter().flat_map(|it| it.bytes).collect();
+    log.set_aside_from(Offset(3), NOW).unwrap();
+    assert_eq!(log.log_end_offset(), Offset(3));
+    let disk = disk.crash(CrashImage::LoseUnsynced);
+    let (dir, _log) = start(&disk, &settings(), (1, 2), false);
+    dir.release_kept_files().unwrap();
+    let kept = dir
+        .kept_files()
+        .into_iter()
+        .flat_map(|it| ottla_commit_log::disk::read_file(&disk, &it.path).unwrap());
+    assert_eq!(Vec::from_iter(kept), removed);
+    let count = dir.kept_files().len();
+    disk.inject(SimFault::Full(disk.used_bytes() + 10));
+    dir.release_kept_files().unwrap();
+    let (total, usable) = dir.space().unwrap();
+    assert!(dir.kept_files().len() < count && usable >= total / 10);
+}
+
+#[test]
+fn kept_records_outlast_a_move_to_another_directory() {
+    let (disk, dir, mut log) = running(&settings());
+    log.set_aside_from(Offset(3), NOW).unwrap();
+    let kept = |dir: &LogDir| {
+        BTreeSet::from_iter(dir.kept_files().into_iter().map(|it| format!("{:?} {}", it.records, it.bytes)))
+    };
+    let before = kept(&dir);
+    dir.detach_kept_files(&tp()).unwrap();
+    dir.remove_dir(&dir.delete_log(log).unwrap()).unwrap();
+    let dir = open_dir(disk.kill(), DIR);
+    load_dir(&dir, &settings());
+    assert!(!before.is_empty() && kept(&dir) == before);
+}
+
+#[test]
+fn replica_that_leads_without_its_committed_end_does_not_use_those_offsets_again() {
+    let (mut disk, dir, log) = running(&settings());
+    let (last, end) = (log.segment_sizes().last().unwrap().0, log.log_end_offset());
+    stop(&dir, log);
+    disk.remove_file(&path_of(&format!("{:020}.log", last.0))).unwrap();
+    disk.sync_all(Path::new(DIR)).unwrap();
+    // It restarts once before its election, and once after it.
+    for id in 2..5 {
+        disk = disk.crash(CrashImage::LoseUnsynced);
+        let dir = open_dir(disk.clone(), DIR);
+        dir.begin_run(Run { id, previous_id: Some(id - 1), has_claim: false });
+        let mut log = load_dir(&dir, &settings()).logs.pop().unwrap();
+        if id == 3 {
+            log.continue_after_lost_end(NOW).unwrap();
+        }
+        assert_eq!(
+            (log.log_end_offset(), proofs(&log)),
+            if id == 2 { (last, vec![]) } else { (end, vec![Proof::Loss]) }
+        );
+    }
+}
