@@ -114,15 +114,16 @@ pub struct Outgoing {
 pub enum Fault {
     #[error("this node has imported data, but the other nodes have elected a leader that started empty")]
     SeedIgnored,
-    #[error("epoch {epoch} has two leaders, {known} and {other}")]
+    #[error("epoch {epoch} has two leaders, {known} and {other}; see docs/operations/lost-quorum.md")]
     TwoLeaders { epoch: LeaderEpoch, known: ottla_model::NodeId, other: ottla_model::NodeId },
     #[error(
         "node {me}, this node's id, already leads epoch {epoch}: another process has it, or this node's \
-         directory was emptied while it led"
+         directory was emptied while it led; see docs/operations/lost-quorum.md"
     )]
     LeadsElsewhere { epoch: LeaderEpoch, me: ottla_model::NodeId },
     #[error(
-        "the leader's log diverges from this one at offset {at}, below the high watermark {high_watermark}"
+        "the leader's log diverges from this one at offset {at}, below the high watermark {high_watermark}; see \
+         docs/operations/lost-quorum.md"
     )]
     CommittedLost { at: Offset, high_watermark: Offset },
     #[error(

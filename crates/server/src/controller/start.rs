@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI16;
 use std::time::Duration;
 
-use ottla_commit_log::{LogConfig, StorageError};
+use ottla_commit_log::disk::DirEntry;
+use ottla_commit_log::{LogConfig, LogDir, METADATA_TOPIC, StorageError, names};
 use ottla_controller::{ControllerConfig, ExitDetector, ProbeTicket, WatchEvent};
 use ottla_metadata::ReplayError;
-use ottla_model::{Millis, Uuid};
+use ottla_model::{Millis, Offset, Uuid};
 use ottla_protocol::Str;
-use ottla_raft::{Address, Identity, Outgoing, Part, RaftConfig, ReplicaKey, RequestId};
+use ottla_quorum::snapshot::SnapshotId;
+use ottla_raft::{Address, Identity, Outgoing, Part, RaftConfig, ReplicaKey, RequestId, VoterSet};
 use tokio::sync::{mpsc, watch};
 
 use super::event_loop::{ControllerThread, Fault, RunInBackground};
@@ -65,6 +67,8 @@ pub enum StartError {
     Quorum(#[from] QuorumError),
     #[error("the metadata log is inconsistent: {0}")]
     Replay(#[from] ReplayError),
+    #[error("{0}; see \"Repairing the metadata log\" in docs/operations/controllers.md")]
+    Damaged(QuorumError),
     #[error("cannot start the controller's thread: {0}")]
     Thread(std::io::Error),
 }
@@ -152,10 +156,18 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
     let disk = log_dir.shared_disk();
     let configured_voters = configured_voters(config);
     let raft = raft_config(options);
+    check_not_emptied(log_dir, &raft, &configured_voters)?;
     let log = open_log(log_dir, log_config, &raft, now)?;
     let listener = raft.listener.clone();
     let (driver, mut recovered) =
-        Driver::open(DriverOptions { config: raft, configured_voters, disk, log }, now)?;
+        Driver::open(DriverOptions { config: raft, configured_voters, disk, log }, now).map_err(|error| {
+            match error {
+                QuorumError::StateFile { .. }
+                | QuorumError::Snapshot(_)
+                | QuorumError::SnapshotMissing { .. } => StartError::Damaged(error),
+                error => error.into(),
+            }
+        })?;
     let from_4_3 = log_dir.path().join(crate::storage::BOOTSTRAP_CHECKPOINT);
     // An earlier leader may never have become active. Once a controller has, these records are no longer used.
     if recovered.snapshot.is_none() && from_4_3.exists() {
@@ -220,6 +232,30 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
     thread.driver.start(now)?;
     thread.settle(now)?;
     Ok(Prepared { thread, controller, metadata, stored_users })
+}
+
+/// Fails if the only controller has lost its metadata log. It would start a cluster without topics.
+fn check_not_emptied(log_dir: &LogDir, raft: &RaftConfig, voters: &VoterSet) -> Result<(), StorageError> {
+    let is_own =
+        |it: &Address| raft.me.endpoints.iter().any(|own| (&own.host, own.port) == (&it.host, it.port));
+    let is_alone = voters.ids().all(|id| id == raft.me.key.id) && raft.bootstrap.iter().all(is_own);
+    let path = log_dir.path().join(format!("{METADATA_TOPIC}-0"));
+    let has_records = |it: &DirEntry| {
+        it.len > 0 && it.name.ends_with(names::LOG)
+            || SnapshotId::parse(&it.name).is_some_and(|id| id.end > Offset::ZERO)
+    };
+    if is_alone
+        && log_dir.listed_metadata_end() > Some(Offset::ZERO)
+        && !log_dir.shared_disk().list(&path).unwrap_or_default().iter().any(has_records)
+    {
+        let reason = format!(
+            "the only controller has lost its log: restore the directory, or see docs/operations/lost-quorum.md. \
+             Deleting {} accepts the loss of all topics",
+            log_dir.path().join(names::CHECKS).display()
+        );
+        return Err(StorageError::Corrupt { path, reason });
+    }
+    Ok(())
 }
 
 fn raft_config(options: &Options<'_>) -> RaftConfig {

@@ -18,7 +18,7 @@ use ottla_protocol::EncodeError;
 use ottla_protocol::records::metadata::{
     AbortTransactionRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord, UnregisterControllerRecord,
 };
-use ottla_quorum::{StoredLog, StoredRecords};
+use ottla_quorum::{EPOCHS_SKIPPED, StoredLog, StoredRecords};
 use ottla_raft::{ControlRecord, LogPosition, QuorumState, ReplicaKey, Voter, VoterSet};
 
 use super::layout::{METADATA_PARTITION, is_recovery_interrupted, set_aside, staged_log};
@@ -27,8 +27,6 @@ use crate::config::ServerConfig;
 use crate::quorum::batches::{self, ControlData};
 use crate::quorum::{KRAFT_VERSIONS, QuorumError, configured_voters, controller_endpoints, state_file};
 
-/// The distance to the new epoch. It leaves room for the elections that only the lost voters took part in.
-const EPOCHS_SKIPPED: i32 = 1000;
 /// Brokers may have received blocks of producer ids that no remaining log records.
 const PRODUCER_IDS_SKIPPED: i64 = 1_000_000;
 /// The distance to a partition's new leader epoch and partition epoch. Its replicas, the tier and clients may have seen
