@@ -36,7 +36,7 @@ fn data_of_4fcc79d_is_served_and_accepts_writes_across_restarts() {
 /// Slow because it reads and hashes all tiered records three times.
 #[test]
 fn data_of_43a12a8_is_served_with_its_tier_and_schemas_and_accepts_writes_across_restarts() {
-    let (home, expected) = unpack_tiered();
+    let (home, expected) = unpack_tiered("43a12a8");
     check_node(&home, expected, "jobs", |node| {
         assert_healthy(node);
         let mut state = state_with_security_and_transactions(node);
@@ -46,8 +46,20 @@ fn data_of_43a12a8_is_served_with_its_tier_and_schemas_and_accepts_writes_across
 }
 
 #[test]
+fn data_of_79aac3f_is_served_with_the_records_that_only_its_journal_has() {
+    let (home, expected) = unpack_tiered("79aac3f");
+    let mut node = start(&home);
+    assert_healthy(&node);
+    let mut state = state_with_security_and_transactions(&node);
+    state["schemas"] = schemas(&node);
+    assert_eq!(state, expected, "{}", node.log);
+    assert_eq!(run(&node, &["scrub", "status"])[0]["kept_files"], json!([]));
+    assert!(node.stop(Signal::TERM).success() && !node.log.contains("found damage"), "{}", node.log);
+}
+
+#[test]
 fn node_of_43a12a8_continues_its_tier_and_its_backup() {
-    let (home, expected) = unpack_tiered();
+    let (home, expected) = unpack_tiered("43a12a8");
     let mut node = start(&home);
     run(&node, &["topics", "create", "later", "--partitions", "1"]);
     // Each of these records closes the segment before it.
@@ -75,11 +87,11 @@ fn node_of_43a12a8_continues_its_tier_and_its_backup() {
 #[test]
 fn backup_of_43a12a8_restores_a_node_with_the_tiered_records() {
     let _timer = Timer::HeartbeatSilence.set_ms(0);
-    let (original, expected) = unpack_tiered();
+    let (original, expected) = unpack_tiered("43a12a8");
     let mut tiered = records(&start(&original), "cold");
     assert_eq!(digest(&tiered), expected["topics"]["cold"]["sha256"]);
 
-    let (home, _) = unpack_tiered();
+    let (home, _) = unpack_tiered("43a12a8");
     fs::remove_dir_all(home.path().join("data")).unwrap();
     let (file, forever, nothing) =
         (home.path().join("server.properties"), "log.retention.ms=-1", "log.retention.bytes=0");
@@ -109,7 +121,8 @@ fn backup_of_43a12a8_restores_a_node_with_the_tiered_records() {
     assert!(node.stop(Signal::TERM).success() && !node.log.contains("ERROR"), "{}", node.log);
 
     // The old disks come back, without a marker that could have been revoked.
-    let ((old, _), store) = (unpack_tiered(), |home: &Home| format!("{}/tier", home.path().display()));
+    let ((old, _), store) =
+        (unpack_tiered("43a12a8"), |home: &Home| format!("{}/tier", home.path().display()));
     replace(&old.path().join("server.properties"), &store(&old), &store(&home));
     start(&old).wait_for("has taken it over");
 }
@@ -157,9 +170,9 @@ fn unpack(commit: &str) -> (Home, Value) {
     (home, state)
 }
 
-/// Unpacks `43a12a8`, and gives its node its store and a free port for the registry. The state has no znodes.
-fn unpack_tiered() -> (Home, Value) {
-    let (home, mut state) = unpack("43a12a8");
+/// Unpacks an archive, and gives its node its store and a free port for the registry. The state has no znodes.
+fn unpack_tiered(commit: &str) -> (Home, Value) {
+    let (home, mut state) = unpack(commit);
     let lines = format!("127.0.0.1:0\nremote.storage.url=file://{}/tier", home.path().display());
     replace(&home.path().join("server.properties"), "127.0.0.1:23596", &lines);
     state.as_object_mut().unwrap().remove("znodes");
