@@ -5,17 +5,19 @@
 //! checks the `promise`.
 
 mod cell;
+mod empty_majority;
 mod history;
 mod promise;
 mod site;
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use ottla_runtime::{clock, random};
 
-use self::cell::{Cell, Outcome};
+use self::cell::Cell;
+pub use self::empty_majority::run_empty_majority;
 use self::history::Stopped;
+use self::promise::Outcome;
 
 /// The place of the damaged node among the replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,8 +55,6 @@ pub struct Report {
     pub refused: usize,
     /// The failed writes and syncs of files that are not written again. They count as no cell.
     pub missed: usize,
-    /// The cells that break the promise for a lack of evidence, by their known limit.
-    pub excused: BTreeMap<&'static str, usize>,
     pub failures: Vec<String>,
 }
 
@@ -91,19 +91,12 @@ impl Report {
             Ok(Outcome::Reported) => self.reported += 1,
             Ok(Outcome::Refused) => self.refused += 1,
             Ok(Outcome::Missed) => self.missed += 1,
-            Err(error) => match cell.known_limit() {
-                Some(limit) => *self.excused.entry(limit).or_default() += 1,
-                None => self.failures.push(format!("{cell}: {error}")),
-            },
+            Err(error) => self.failures.push(format!("{cell}: {error}")),
         }
     }
 
     pub fn cells(&self) -> usize {
-        self.served
-            + self.reported
-            + self.refused
-            + self.excused.values().sum::<usize>()
-            + self.failures.len()
+        self.served + self.reported + self.refused + self.failures.len()
     }
 }
 
@@ -115,9 +108,9 @@ impl fmt::Display for Setting {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { served, reported, refused, missed, excused, failures } = self;
+        let Self { served, reported, refused, missed, failures } = self;
         failures.iter().try_for_each(|failure| writeln!(f, "{failure}"))?;
         write!(f, "{} cells: {served} served, {reported} reported, {refused} refused, ", self.cells())?;
-        write!(f, "{} failed, excused {excused:?}; {missed} faults did not strike", failures.len())
+        write!(f, "{} failed; {missed} faults did not strike", failures.len())
     }
 }

@@ -4,6 +4,7 @@ mod balancing;
 mod cluster;
 mod ensemble;
 mod groups;
+mod matrix;
 mod mirroring;
 mod remote_replication;
 mod repair;

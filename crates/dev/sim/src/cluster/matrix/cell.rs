@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use ottla_commit_log::disk::{SimDamage, SimFault, read_file};
 use ottla_commit_log::{Disk, METADATA_TOPIC, SimDisk, names};
 
-use super::history::{History, Stopped, TOPICS};
-use super::site::{DAMAGED, DIR, Site};
-use super::{Stop, promise};
+use super::Stop;
+use super::history::{History, Stopped};
+use super::promise::{self, Harm, Outcome};
+use super::site::{DAMAGED, DIR, Site, TOPICS};
 
 /// The name that stands for all files at the top whose names begin with a dot.
 const DOTFILES: &str = ".*";
@@ -19,8 +20,6 @@ pub struct Cell<'a> {
     pub stopped: &'a Stopped,
     /// Relative to the log directory.
     name: String,
-    /// Whether it is the last file of its kind in its directory.
-    is_last: bool,
     damage: Damage,
 }
 
@@ -38,15 +37,6 @@ enum Damage {
     FailedSync,
 }
 
-/// How a cell has kept the promise.
-pub enum Outcome {
-    Served,
-    Reported,
-    Refused,
-    /// The node has not written or synced the file.
-    Missed,
-}
-
 impl<'a> Cell<'a> {
     pub fn all(stopped: &'a Stopped) -> Vec<Self> {
         let disk = &stopped.disks[0];
@@ -61,7 +51,7 @@ impl<'a> Cell<'a> {
             let whole = if dir.is_empty() { DOTFILES.to_owned() } else { dir.clone() };
             let damages =
                 [Damage::Missing, Damage::Empty, Damage::Older(0), Damage::Older(stopped.copies.len() / 2)];
-            cells.extend(damages.map(|damage| Self { stopped, name: whole.clone(), is_last: true, damage }));
+            cells.extend(damages.map(|damage| Self { stopped, name: whole.clone(), damage }));
             let mut kinds = BTreeMap::<String, Vec<String>>::new();
             for name in files(disk, &dir) {
                 kinds.entry(name.replace(|it: char| it.is_ascii_digit(), "")).or_default().push(name);
@@ -74,7 +64,6 @@ impl<'a> Cell<'a> {
                     cells.extend(damages_of(stopped, name, is_last).map(|damage| Self {
                         stopped,
                         name: name.clone(),
-                        is_last,
                         damage,
                     }));
                 }
@@ -90,7 +79,11 @@ impl<'a> Cell<'a> {
             Damage::FailedSync => self.fail(&mut site, &mut history, SimFault::FailSync(0))?,
             _ => self.apply(&site.host(DAMAGED).disk).map(|()| true).map_err(|error| error.to_string())?,
         };
-        if has_struck { promise::check(self, site, history) } else { Ok(Outcome::Missed) }
+        let harm = Harm {
+            may_refuse: self.may_refuse(),
+            destroyed: TOPICS.map(|topic| (topic, self.destroyed(topic))).into(),
+        };
+        if has_struck { promise::check(&harm, site, history) } else { Ok(Outcome::Missed) }
     }
 
     /// Lets a write or a sync fail, restarts the node with its page cache, writes more, and stops it.
@@ -146,8 +139,7 @@ impl<'a> Cell<'a> {
         Ok(())
     }
 
-    /// Returns whether it is enough that the node refuses to start and names the procedure.
-    pub fn may_refuse(&self) -> bool {
+    fn may_refuse(&self) -> bool {
         self.name.starts_with(METADATA_TOPIC) || self.name == "meta.properties" || self.has_journal()
     }
 
@@ -155,8 +147,7 @@ impl<'a> Cell<'a> {
         names::is_journal_file(&self.name) || self.name == DOTFILES
     }
 
-    /// Returns the offsets of a topic whose bytes the damage may have destroyed.
-    pub fn destroyed(&self, topic: &str) -> Range<i64> {
+    fn destroyed(&self, topic: &str) -> Range<i64> {
         let dir = format!("{topic}-0/");
         let base_of = |name: &str| Some(names::parse_offset_file(name.strip_prefix(&dir)?, names::LOG)?.0);
         match base_of(&self.name) {
@@ -171,12 +162,6 @@ impl<'a> Cell<'a> {
             }
             None => 0..0,
         }
-    }
-
-    /// Returns the entry of "Known limits" in `docs/durability.md` that excuses this cell.
-    pub fn known_limit(&self) -> Option<&'static str> {
-        let _ = self.is_last;
-        None
     }
 }
 

@@ -15,15 +15,10 @@ use ottla_protocol::api::write_txn_markers::{
 };
 use ottla_record::BatchBuilder;
 
-use super::site::{DAMAGED, Site};
+use super::site::{COMPACTED, DAMAGED, FSYNC, PLAIN, Site, TOPICS, TRANSACTIONS};
 use super::{Replicas, Setting, Stop};
 use crate::cluster::host::BEGIN_MS;
 
-pub const PLAIN: &str = "plain";
-pub const COMPACTED: &str = "compacted";
-pub const TRANSACTIONS: &str = "transactions";
-pub const FSYNC: &str = "fsync";
-pub const TOPICS: [&str; 4] = [PLAIN, COMPACTED, TRANSACTIONS, FSYNC];
 /// The producer whose transaction is open when the node stops, and is aborted afterwards.
 pub const OPEN: i64 = 1000;
 

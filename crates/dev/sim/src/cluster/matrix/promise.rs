@@ -5,24 +5,42 @@
 //! accepted. No aborted record, deleted key or deleted record returns.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::api::scrub::{
-    ACTION_ACCEPT_LOSS, ACTION_STATUS, STATE_LOST, ScrubDamage, ScrubOffsets, ScrubRequest, ScrubTopic,
+    ACTION_ACCEPT_LOSS, ACTION_LIST_KEPT, ACTION_STATUS, STATE_LOST, ScrubDamage, ScrubOffsets, ScrubRequest,
+    ScrubTopic,
 };
 use ottla_record::{Batches, Record};
 
-use super::cell::{Cell, Outcome};
-use super::history::{self, FSYNC, History, OPEN, TOPICS};
-use super::site::{DAMAGED, Site};
+use super::history::{self, History, OPEN};
+use super::site::{COMPACTED, DAMAGED, FSYNC, Site, TOPICS};
 use super::{Replicas, Stop};
 
+/// How a cell has kept the promise.
+pub enum Outcome {
+    Served,
+    Reported,
+    Refused,
+    /// The node has not written or synced the file.
+    Missed,
+}
+
+/// What the damage of a cell may cost.
+pub struct Harm {
+    /// Whether it is enough that the node refuses to start and names the procedure.
+    pub may_refuse: bool,
+    /// The offsets of each topic whose bytes may be gone.
+    pub destroyed: BTreeMap<&'static str, Range<i64>>,
+}
+
 /// Starts the cluster, and checks what it serves before and after a scrub, further writes and their compaction.
-pub fn check(cell: &Cell<'_>, mut site: Site, mut history: History) -> Result<Outcome, String> {
+pub fn check(harm: &Harm, mut site: Site, mut history: History) -> Result<Outcome, String> {
     if let Err(error) = start(&mut site) {
         let names_procedure =
             |reason: String| ["`ottla ", ".md", "restore"].iter().any(|it| reason.contains(it));
-        let is_refusal = cell.may_refuse() && site.host(DAMAGED).ended().is_some_and(names_procedure);
+        let is_refusal = harm.may_refuse && site.host(DAMAGED).ended().is_some_and(names_procedure);
         return if is_refusal { Ok(Outcome::Refused) } else { Err(error) };
     }
     forget_unsynced(&mut site, &mut history)?;
@@ -37,10 +55,10 @@ pub fn check(cell: &Cell<'_>, mut site: Site, mut history: History) -> Result<Ou
     } else if let Some(topic) = rejecting.iter().find(|topic| damage.iter().all(|it| *it.topic != ***topic)) {
         return Err(format!("{topic} accepts no writes, and reports no loss"));
     }
-    let mut named = site.scrub_action(DAMAGED, 3)?.damage;
+    let mut named = site.scrub_action(DAMAGED, ACTION_LIST_KEPT)?.damage;
     named.extend(damage.iter().cloned());
     named.retain(|_| site.setting.replicas == Replicas::One);
-    early.into_iter().try_for_each(|served| served?.check(cell, &history, &named))?;
+    early.into_iter().try_for_each(|served| served?.check(harm, &history, &named))?;
 
     damage.iter().try_for_each(|lost| accept_loss(&mut site, lost))?;
     for topic in rejecting {
@@ -62,7 +80,7 @@ pub fn check(cell: &Cell<'_>, mut site: Site, mut history: History) -> Result<Ou
         if served.end < end {
             return Err(format!("{topic} on node {id} stops at offset {}, before {end}", served.end));
         }
-        served.check(cell, &history, &named).map_err(|error| format!("in the end, on node {id}, {error}"))?;
+        served.check(harm, &history, &named).map_err(|error| format!("in the end, on node {id}, {error}"))?;
     }
     Ok(if named.is_empty() { Outcome::Served } else { Outcome::Reported })
 }
@@ -84,9 +102,7 @@ pub fn forget_unsynced(site: &mut Site, history: &mut History) -> Result<(), Str
             let served = Served::read_with(site, DAMAGED, topic, ledger.synced_end, false)?.records;
             ledger.records.retain(|offset, _| *offset < ledger.synced_end || served.contains_key(offset));
             // A cleaning may have applied a tombstone of that end.
-            ledger
-                .records
-                .retain(|_, it| *topic != history::COMPACTED || !matches!(&*it.key, b"010" | b"013"));
+            ledger.records.retain(|_, it| *topic != COMPACTED || !matches!(&*it.key, b"010" | b"013"));
         }
     }
     Ok(())
@@ -164,7 +180,7 @@ impl Served {
     }
 
     /// Compares the records with those that were acknowledged. Only offsets that are `named` may be missing.
-    fn check(&self, cell: &Cell<'_>, history: &History, named: &[ScrubDamage]) -> Result<(), String> {
+    fn check(&self, harm: &Harm, history: &History, named: &[ScrubDamage]) -> Result<(), String> {
         let (topic, ledger) = (self.topic, &history.topics[self.topic]);
         let latest: BTreeMap<_, _> = ledger.records.iter().map(|(offset, it)| (&it.key, *offset)).collect();
         let keys: BTreeSet<_> = self.records.values().filter_map(|it| it.key.as_ref()).collect();
@@ -181,7 +197,7 @@ impl Served {
                     "has changed"
                 }
                 None if is_needed && !written.is_aborted && *offset >= ledger.log_start => match is_named {
-                    true if cell.destroyed(topic).contains(offset) => continue,
+                    true if harm.destroyed[topic].contains(offset) => continue,
                     true => "is given up although it was intact",
                     false => "is missing in silence",
                 },

@@ -10,7 +10,6 @@ use ottla_protocol::api::scrub::{ACTION_RUN, ACTION_STATUS, ScrubRequest, ScrubR
 use ottla_rpc::RpcNetwork;
 use ottla_store::MemoryStore;
 
-use super::history::TOPICS;
 use super::{Replicas, Setting, Stop};
 use crate::cluster::client::Client;
 use crate::cluster::host::{Driven, Host};
@@ -20,6 +19,11 @@ use crate::cluster::net::Net;
 use crate::cluster::node_log;
 use crate::cluster::world::CLIENTS;
 
+pub const PLAIN: &str = "plain";
+pub const COMPACTED: &str = "compacted";
+pub const TRANSACTIONS: &str = "transactions";
+pub const FSYNC: &str = "fsync";
+pub const TOPICS: [&str; 4] = [PLAIN, COMPACTED, TRANSACTIONS, FSYNC];
 pub const DIR: &str = "/data";
 /// The node whose files are damaged.
 pub const DAMAGED: i32 = 1;

@@ -1,0 +1,90 @@
+//! A fixed sample of the damage matrix. `cargo xtask sim --matrix` runs all of it.
+
+use ottla_sim::cluster::matrix::{Replicas, Report, Setting, Stop, run_empty_majority};
+
+/// Runs the first cell that matches each of `cells`, and returns how many were served, reported and refused.
+fn run(replicas: Replicas, has_elr: bool, stop: Stop, cells: &[&str]) -> [usize; 3] {
+    let (mut report, mut left) = (Report::default(), cells.to_vec());
+    let mut is_wanted = |name: &str| left.extract_if(.., |cell| name.contains(*cell)).count() > 0;
+    Setting { replicas, has_elr, stop }.run(&mut is_wanted, &mut report);
+    assert!(report.failures.is_empty() && left.is_empty(), "{report}; not found: {left:?}");
+    [report.served, report.reported, report.refused]
+}
+
+#[test]
+fn only_replica_names_what_it_has_lost_after_a_clean_shutdown() {
+    let cells = [
+        "plain-0/000.log Missing",
+        "plain-0/008.log Missing",
+        "plain-0/020.log Missing",
+        "fsync-0/ Missing",
+        "compacted-0/020.log Cut",
+    ];
+    assert_eq!(run(Replicas::One, true, Stop::Clean, &cells), [0, 5, 0]);
+}
+
+#[test]
+fn only_replica_names_what_it_has_lost_after_it_was_killed() {
+    let cells = [
+        "plain-0/016.log Flipped",
+        "plain-0/020.log Older",
+        "transactions-0/020.log Missing",
+        "compacted-0/000.log Missing",
+        "plain-0/ Older",
+    ];
+    assert_eq!(run(Replicas::One, true, Stop::Killed, &cells), [0, 5, 0]);
+}
+
+#[test]
+fn failed_sync_and_wrong_checkpoints_lose_nothing() {
+    let cells = [
+        "plain-0/020.log FailedSync",
+        "fsync-0/020.log FailedWrite",
+        " log-start-offset-checkpoint Older",
+        " cleaner-offset-checkpoint Flipped(16, 4)",
+        ".* Older",
+    ];
+    assert_eq!(run(Replicas::One, false, Stop::Clean, &cells), [5, 0, 0]);
+}
+
+#[test]
+fn node_refuses_to_start_without_its_journal_or_the_only_metadata_log() {
+    let cells = [".* Missing", "journal.0 Zeroed", "meta.properties Older", "__cluster_metadata-0/ Missing"];
+    assert_eq!(run(Replicas::One, false, Stop::PowerCut, &cells), [0, 0, 4]);
+}
+
+#[test]
+fn next_leader_is_repaired_after_it_was_killed() {
+    let cells = [
+        "plain-0/000.log Missing",
+        "compacted-0/000.log Missing",
+        "plain-0/020.log Cut",
+        "compacted-0/000.log Older(0)",
+        "compacted-0/012.log Older(14)",
+    ];
+    assert_eq!(run(Replicas::LeadsNext, true, Stop::Killed, &cells), [5, 0, 0]);
+}
+
+#[test]
+fn last_member_of_the_isr_does_not_lead_without_its_records() {
+    assert_eq!(
+        run(Replicas::LeadsNext, false, Stop::Clean, &["plain-0/020.log Missing", "fsync-0/ Missing"]),
+        [2, 0, 0]
+    );
+}
+
+#[test]
+fn follower_is_repaired_after_a_power_cut() {
+    let cells = ["transactions-0/000.log Zeroed", "fsync-0/016.log Missing"];
+    assert_eq!(run(Replicas::Follows, true, Stop::PowerCut, &cells), [2, 0, 0]);
+}
+
+#[test]
+fn node_keeps_its_metadata_when_empty_voters_have_formed_a_new_cluster() {
+    let reasons = run_empty_majority(Stop::Killed).unwrap();
+    assert!(reasons.iter().all(|it| it.contains("docs/operations/lost-quorum.md")), "{reasons:#?}");
+    assert!(
+        reasons.iter().any(|it| it.starts_with("node 1") && it.contains("committed metadata")),
+        "{reasons:#?}"
+    );
+}
