@@ -70,7 +70,7 @@ fn lost_offsets_block_consumers_until_they_are_given_up(site: &mut Site, name: &
     site.prints(1, &format!("scrub run {name} --wait"), "damage remains in 2 replicas")?;
     site.await_damage(name, &["1 48 51 batch lost []", "2 48 51 batch lost []"])?;
     let status = site.json(0, "scrub status")?;
-    check_fields("`status`", &status)?;
+    check_fields("`status`, an object", &status)?;
     check_fields("Each of `directories`", &status["directories"][0])?;
     check_fields("Each of `damage`", &status["damage"][0])?;
     check_health(site, "unavailable", 2, "lost-0 has lost offsets 48 to 51 on brokers 1,2")?;
