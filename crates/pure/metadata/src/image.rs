@@ -22,7 +22,7 @@ pub use delegation_tokens::{DelegationToken, DelegationTokensImage};
 pub use features::FeaturesImage;
 pub use producer_ids::ProducerIdsImage;
 pub use scram::{ScramCredential, ScramImage};
-pub use topics::{LeaderRecoveryState, PartitionRegistration, TopicImage, TopicsImage};
+pub use topics::{CleanElections, LeaderRecoveryState, PartitionRegistration, TopicImage, TopicsImage};
 
 use ottla_model::{Millis, Offset};
 use ottla_protocol::records::metadata::MetadataRecord;

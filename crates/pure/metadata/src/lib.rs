@@ -18,8 +18,8 @@ pub mod topic_policies;
 pub use delta::{MetadataChanges, MetadataDelta, TopicChange, TopicChangeKind};
 pub use error::ReplayError;
 pub use image::{
-    Acl, AclsImage, BrokerRegistration, ClientQuotasImage, ClusterImage, ConfigResource, ConfigsImage,
-    ControllerRegistration, DelegationToken, DelegationTokensImage, FeaturesImage, LeaderRecoveryState,
-    Listener, MetadataImage, PartitionRegistration, ProducerIdsImage, Provenance, QuotaEntity,
-    ScramCredential, ScramImage, SupportedRange, TopicImage, TopicsImage,
+    Acl, AclsImage, BrokerRegistration, CleanElections, ClientQuotasImage, ClusterImage, ConfigResource,
+    ConfigsImage, ControllerRegistration, DelegationToken, DelegationTokensImage, FeaturesImage,
+    LeaderRecoveryState, Listener, MetadataImage, PartitionRegistration, ProducerIdsImage, Provenance,
+    QuotaEntity, ScramCredential, ScramImage, SupportedRange, TopicImage, TopicsImage,
 };

@@ -7,6 +7,7 @@
 mod cell;
 mod empty_majority;
 mod history;
+mod last_copy;
 mod promise;
 mod site;
 
@@ -17,6 +18,7 @@ use ottla_runtime::{clock, random};
 use self::cell::Cell;
 pub use self::empty_majority::run_empty_majority;
 use self::history::Stopped;
+pub use self::last_copy::{Successor, run_return_of_leader};
 use self::promise::Outcome;
 
 /// The place of the damaged node among the replicas.

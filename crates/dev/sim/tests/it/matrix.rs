@@ -1,6 +1,8 @@
 //! A fixed sample of the damage matrix. `cargo xtask sim --matrix` runs all of it.
 
-use ottla_sim::cluster::matrix::{Replicas, Report, Setting, Stop, run_empty_majority};
+use ottla_sim::cluster::matrix::{
+    Replicas, Report, Setting, Stop, Successor, run_empty_majority, run_return_of_leader,
+};
 
 /// Runs the first cell that matches each of `cells`, and returns how many were served, reported and refused.
 fn run(replicas: Replicas, has_elr: bool, stop: Stop, cells: &[&str]) -> [usize; 3] {
@@ -87,4 +89,10 @@ fn node_keeps_its_metadata_when_empty_voters_have_formed_a_new_cluster() {
         reasons.iter().any(|it| it.starts_with("node 1") && it.contains("committed metadata")),
         "{reasons:#?}"
     );
+}
+
+#[test]
+fn killed_replica_keeps_what_it_truncates_only_after_an_election_that_may_have_lost_it() {
+    assert_eq!(run_return_of_leader(Successor::Empty), Ok(Vec::from_iter(2..24)));
+    assert_eq!(run_return_of_leader(Successor::Eligible), Ok(Vec::new()));
 }

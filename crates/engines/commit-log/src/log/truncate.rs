@@ -36,11 +36,10 @@ impl Log {
         self.truncate(offset, Removed::Deleted, now)
     }
 
-    /// If the log has committed records from `offset` on, truncates it there and keeps the removed batches aside. An
-    /// election can give up their offsets, but this may be the last copy of the records.
+    /// Truncates the log at `offset` or at its first segment, and keeps the removed batches aside. An election can give
+    /// up their offsets, but this may be the last copy of the records.
     pub fn set_aside_from(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
-        let offset = offset.max(self.local_start_offset());
-        if offset < self.high_watermark() { self.truncate(offset, Removed::KeptAside, now) } else { Ok(()) }
+        self.truncate(offset.max(self.local_start_offset()), Removed::KeptAside, now)
     }
 
     fn truncate(&mut self, offset: Offset, removed: Removed, now: Millis) -> Result<(), StorageError> {

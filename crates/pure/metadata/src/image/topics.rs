@@ -45,6 +45,31 @@ pub struct PartitionRegistration {
     pub leader_recovery_state: LeaderRecoveryState,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
+    pub clean_elections: CleanElections,
+}
+
+/// The latest leader epochs, in which every election is known to have kept all committed records.
+///
+/// No snapshot has this knowledge, so it differs between the nodes. All values therefore compare as equal.
+#[derive(Clone, Copy, Debug, Eq)]
+pub struct CleanElections {
+    /// The epoch after which they begin.
+    after: LeaderEpoch,
+}
+
+impl CleanElections {
+    pub const NONE: Self = Self { after: LeaderEpoch(i32::MAX) };
+
+    /// Returns whether the present leader has every committed record that was written in `epoch`.
+    pub fn cover(self, epoch: LeaderEpoch) -> bool {
+        epoch >= self.after
+    }
+}
+
+impl PartialEq for CleanElections {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// Whether the leader still has to recover from an unclean election.
@@ -97,6 +122,7 @@ impl PartitionRegistration {
             leader_recovery_state: recovery_state(record.leader_recovery_state, "PartitionRecord")?,
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
+            clean_elections: CleanElections { after: LeaderEpoch(record.leader_epoch) },
         })
     }
 
@@ -112,7 +138,7 @@ impl PartitionRegistration {
             None => replicas.iter().map(|replica| self.directory(*replica).unwrap_or(MIGRATING)).collect(),
         };
         let names_leader = record.leader != -2;
-        Ok(Self {
+        let mut merged = Self {
             directories,
             isr: kept(&record.isr, &self.isr),
             removing_replicas: kept(&record.removing_replicas, &self.removing_replicas),
@@ -126,8 +152,21 @@ impl PartitionRegistration {
             },
             leader_epoch: LeaderEpoch(self.leader_epoch.0.wrapping_add(names_leader.into())),
             partition_epoch: PartitionEpoch(self.partition_epoch.0.wrapping_add(1)),
+            clean_elections: self.clean_elections,
             replicas,
-        })
+        };
+        if names_leader && !merged.is_clean_successor_of(self) {
+            merged.clean_elections.after = merged.leader_epoch;
+        }
+        Ok(merged)
+    }
+
+    /// Returns whether the new leader lacks only records that were not committed. That is unknown for the last member
+    /// of an ISR. The previous leader has written all records, so it lacks one only if it has lost it.
+    fn is_clean_successor_of(&self, previous: &Self) -> bool {
+        let is_known = previous.has_leader()
+            || previous.elr.contains(&self.leader) && !previous.last_known_elr.contains(&self.leader);
+        !self.has_leader() || is_known && self.leader_recovery_state == LeaderRecoveryState::Recovered
     }
 
     /// The registration as one record, with what records of this level can hold.

@@ -2,5 +2,6 @@
 
 mod config_values;
 mod describe;
+mod elections;
 mod golden;
 mod properties;

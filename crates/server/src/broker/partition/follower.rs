@@ -189,6 +189,7 @@ impl Partition {
     fn truncate_at_gap(&mut self, now: Millis) -> Result<(), StorageError> {
         let Some(offset) = self.log.unconfirmed_gap() else { return Ok(()) };
         warn!(partition = %self.handle.name, %offset, "truncating at a gap in the log to fetch it from the leader");
+        self.set_aside_from(offset, now)?;
         self.log.truncate_to(offset, now)
     }
 
@@ -198,7 +199,9 @@ impl Partition {
         let is_only_copy = replica_count == 1 && self.durability != Durability::Fsync;
         let Some(offset) = self.log.lost_tail().filter(|_| !is_only_copy) else { return };
         warn!(partition = %self.handle.name, %offset, "truncating at a lost segment tail before becoming leader");
-        if let Err(error) = self.log.truncate_to(offset, clock::now()) {
+        let now = clock::now();
+        if let Err(error) = self.set_aside_from(offset, now).and_then(|()| self.log.truncate_to(offset, now))
+        {
             warn!(partition = %self.handle.name, %error, "cannot truncate the log");
         }
     }
@@ -215,13 +218,22 @@ impl Partition {
         }
     }
 
-    /// Keeps the committed records that the leader lacks. Those of a mirror are removed only at an operator's request.
+    /// Keeps the records from `offset` on aside if they may be the last copy of committed ones. The high watermark does
+    /// not suffice as evidence, because it lags, most of all after a crash. A mirror's records are removed only at an
+    /// operator's request.
     fn set_aside_from(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         let high_watermark = self.log.high_watermark();
         if offset < high_watermark {
             warn!(partition = %self.handle.name, %offset, %high_watermark, "truncating below the high watermark");
         }
-        if self.read_only.is_some() { Ok(()) } else { self.log.set_aside_from(offset, now) }
+        let epoch = self.log.view().epochs().epoch_of(offset.max(self.log.local_start_offset()));
+        let may_be_committed =
+            offset < high_watermark || !epoch.is_some_and(|it| self.clean_elections.cover(it));
+        if may_be_committed && self.read_only.is_none() {
+            self.log.set_aside_from(offset, now)
+        } else {
+            Ok(())
+        }
     }
 
     fn truncate(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {

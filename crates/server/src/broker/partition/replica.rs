@@ -15,8 +15,8 @@ use std::task::Waker;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_commit_log::{AppendError, AppendOrigin, Log, Staged, StorageError, VerificationGuard};
-use ottla_metadata::MetadataImage;
 use ottla_metadata::mirrors::MirrorState;
+use ottla_metadata::{CleanElections, MetadataImage};
 use ottla_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, ProducerId, Uuid,
 };
@@ -130,6 +130,7 @@ pub struct Partition {
     pub(super) read_only: Option<MirrorState>,
     /// Whether this is an eligible leader replica.
     pub(super) is_eligible: bool,
+    pub clean_elections: CleanElections,
     /// The last epoch in which a leader has accepted this follower's log as a prefix of its own.
     pub(super) replicated_in: LeaderEpoch,
     /// The offset that this follower has last fetched again, because the response had an unexpected gap.
@@ -210,6 +211,7 @@ impl Partition {
             awaited: None,
             read_only: None,
             is_eligible: false,
+            clean_elections: CleanElections::NONE,
             replicated_in: LeaderEpoch::NONE,
             refetched_offset: Offset::NONE,
             withdrawn: Vec::new(),

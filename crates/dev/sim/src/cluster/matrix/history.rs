@@ -161,7 +161,7 @@ impl History {
         let mut rejected = Vec::new();
         for (topic, written) in TOPICS.into_iter().zip(written) {
             let ledger = self.topics.entry(topic).or_default();
-            match produce(site, topic, &written, producer.filter(|_| written.is_aborted))? {
+            match produce(site, topic, &written, producer.filter(|_| written.is_aborted), -1)? {
                 None => rejected.push(topic),
                 Some(offset) if offset < ledger.end() => {
                     return Err(format!("offset {offset} of {topic} is used twice"));
@@ -210,11 +210,12 @@ impl History {
 }
 
 /// Returns the offset of the record, unless it is rejected.
-fn produce(
+pub fn produce(
     site: &mut Site,
     topic: &str,
     written: &Written,
     producer: Option<i64>,
+    acks: i16,
 ) -> Result<Option<i64>, String> {
     let mut batch = producer.map_or_else(BatchBuilder::default, |id| {
         BatchBuilder::default().producer(ProducerId(id), ProducerEpoch(0), 0).transactional()
@@ -224,7 +225,7 @@ fn produce(
     let topic_data = vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
     let request = ProduceRequest {
         transactional_id: producer.map(|_| "id".into()),
-        acks: -1,
+        acks,
         timeout_ms: 1000,
         topic_data,
     };
