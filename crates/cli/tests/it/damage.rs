@@ -6,6 +6,7 @@ use std::path::Path;
 use rustix::process::Signal;
 
 use crate::node::{Home, Node};
+use crate::processes::{COMBINED, Cluster};
 use crate::{ottla, stderr, stdout};
 
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -196,4 +197,37 @@ fn unlisted_only_replica_with_another_topic_id_becomes_a_stray_with_an_error() {
     let mut entries = fs::read_dir(home.data()).unwrap().map(|entry| entry.unwrap().path());
     let stray = entries.find(|path| path.to_string_lossy().ends_with("-stray")).unwrap();
     assert!(stray.join("00000000000000000030.log").exists());
+}
+
+#[test]
+fn only_replica_on_a_replaced_disk_is_lost_until_that_is_accepted() {
+    let mut cluster = Cluster::new("voters", &[(1, COMBINED)]);
+    let [metadata, data] = ["data/a", "data/b"].map(|name| cluster.path(1, name));
+    cluster.configure(1, &format!("metadata.log.dir={}\nlog.dirs={}", metadata.display(), data.display()));
+    cluster.format();
+    cluster.start();
+    cluster.run("topics create t --partitions 1");
+    cluster.write();
+    let format = "format --ignore-formatted --cluster-id 6XNTQ4fEQAaDabDiSpW6Rw";
+    for damage in [
+        "rm -r t-0 .ottla-checks",
+        "find . -mindepth 1 ! -name meta.properties -delete",
+        "find . -mindepth 1 -delete",
+    ] {
+        assert!(cluster.stop(1));
+        cluster.shell(&format!("cd '{}' && {damage}", data.display()));
+        assert!(cluster.offline(1, format).status.success());
+        // The loss outlasts a restart.
+        cluster.launch(&[1]);
+        cluster.await_brokers();
+        assert!(cluster.stop(1));
+        cluster.launch(&[1]);
+        cluster.await_brokers();
+        let health = || stdout(&ottla(["cluster", "health", "-b", &cluster.bootstrap()])).to_owned();
+        ottla_poll::until(|| health().contains("t-0 has lost offset 0"));
+        assert!(health().contains("accepts no writes"), "{damage}: {}", health());
+        cluster.run("scrub accept-loss t:0 --yes");
+        cluster.write();
+        assert_eq!(cluster.run("consume t --until-end -f %o=%s"), "1=x", "{damage}");
+    }
 }

@@ -224,6 +224,8 @@ impl LogDir {
         let entries = self.disk().list(self.path()).during("list", || self.path().to_owned())?;
         self.shared.find_kept_files(self.path(), &entries);
         let evidence = self.gather_evidence(&entries)?;
+        let is_unused =
+            self.shared.run.get().is_some() && entries.iter().all(|it| it.name != REPLICATION_CHECKPOINT);
         let mut loaded = LoadedDir {
             logs: Vec::new(),
             future_logs: Vec::new(),
@@ -288,7 +290,8 @@ impl LogDir {
         let is_shorter = |log: &Log| {
             evidence.high_watermarks.get(log.partition()).is_some_and(|it| log.log_end_offset() < *it)
         };
-        if loaded.logs.iter().any(is_shorter) {
+        // The file also shows that a broker has used the directory.
+        if is_unused || loaded.logs.iter().any(is_shorter) {
             unless_disk_full(self.checkpoint_high_watermarks())?;
         }
         let is_outdated = self.shared.with_stored_checks(|file| {

@@ -104,19 +104,13 @@ impl Reconciler {
         let layers = broker.layers_of(image);
         let threads = broker.layers().get(broker_key!("num.recovery.threads.per.data.dir")) as usize;
         let mut sum = Loaded { logs: 0, bytes_scanned: 0, clean: true, incomplete: 0 };
-        let (mut last_fault, stored) = (None, self.stored_partitions());
-        for (index, dir) in log_dirs.opened().iter().enumerate() {
-            let choose = |partition: &TopicPartition, topic_id: Option<Uuid>| {
-                disposition(image, &layers, broker.node_id, partition, topic_id)
-            };
-            let is_lost = |partition: &TopicPartition, topic_id| {
-                stored.as_ref().is_some_and(|it| !it.contains(partition))
-                    && is_assigned_here(image, broker.node_id, partition, Some(topic_id))
-                    && matches!(choose(partition, Some(topic_id)), Disposition::LoadOnlyReplica { .. })
-            };
-            let found = match dir
-                .dir
-                .replace_lost_directories(is_lost)
+        let choose = |partition: &TopicPartition, topic_id: Option<Uuid>| {
+            disposition(image, &layers, broker.node_id, partition, topic_id)
+        };
+        let (mut last_fault, lost) = (None, self.find_lost_logs(image, choose));
+        for ((index, dir), lost) in log_dirs.opened().iter().enumerate().zip(lost) {
+            let found = match lost
+                .replace(&dir.dir)
                 .and_then(|()| dir.dir.load_all(threads, &choose, clock::now()))
             {
                 Err(error @ StorageError::Foreign { .. }) => return Err(error),

@@ -1,6 +1,5 @@
 //! A log directory's part in the search for damage: its `.ottla-checks`, and the logs to scrub.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use ottla_model::{Offset, TopicPartition, Uuid};
@@ -12,7 +11,7 @@ use crate::error::{IoContext, StorageError};
 use crate::integrity::damage::{DamageKind, Findings};
 use crate::listing::format::{ChecksFile, ListedLog};
 use crate::log_dir::{Disposition, LogDir};
-use crate::names::{self, PartitionDir, offset_file};
+use crate::names::{self, offset_file};
 use crate::text_file::read_lossy;
 use crate::view::LogView;
 
@@ -54,51 +53,6 @@ impl LogDir {
         let previous = self.shared.run.get().and_then(|run| run.previous_id);
         previous.is_some()
             && self.shared.with_stored_checks(|file| file.run.filter(|_| file.shutdown.is_none())) == previous
-    }
-
-    /// Returns the partitions that have a directory with files of a log here, including future logs.
-    pub fn stored_partitions(&self) -> Result<BTreeSet<TopicPartition>, StorageError> {
-        let mut stored = BTreeSet::new();
-        for entry in self.disk().list(self.path()).during("list", || self.path().to_owned())? {
-            let path = self.path().join(&entry.name);
-            if let Some(PartitionDir::Live(partition) | PartitionDir::Future(partition)) =
-                PartitionDir::parse(&entry.name).filter(|_| entry.is_dir)
-                && (self.disk().modified_ms(&path.join(names::PARTITION_METADATA)).is_ok()
-                    || self.has_log_files(&path)?)
-            {
-                stored.insert(partition);
-            }
-        }
-        Ok(stored)
-    }
-
-    /// Creates a directory without segments for each listed log that `is_lost`, so that [`Self::load_all`] reports its
-    /// offsets and does not use them again.
-    pub fn replace_lost_directories(
-        &self,
-        is_lost: impl Fn(&TopicPartition, Uuid) -> bool,
-    ) -> Result<(), StorageError> {
-        if self.clean_marker()?.is_none() && !self.is_listing_of_last_run() {
-            return Ok(());
-        }
-        let lost: Vec<_> = self.shared.with_stored_checks(|file| {
-            file.logs
-                .iter()
-                .filter(|(it, log)| {
-                    (file.shutdown.is_none() || log.synced_end > Offset::ZERO) && is_lost(it, log.topic_id)
-                })
-                .map(|(it, log)| (it.to_string(), log.topic_id))
-                .collect()
-        });
-        lost.into_iter().try_for_each(|(name, topic_id)| {
-            let (path, text) = (self.path().join(name), checkpoint::format_partition_metadata(topic_id));
-            self.disk()
-                .create_dir(&path)
-                .and_then(|()| {
-                    write_file_atomically(self.disk(), &path.join(names::PARTITION_METADATA), text.as_bytes())
-                })
-                .during("create", || path)
-        })
     }
 
     /// Returns an offset below which the metadata log has been synced and committed, if one is recorded.

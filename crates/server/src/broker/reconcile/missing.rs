@@ -1,19 +1,84 @@
-//! Reports the partitions whose logs a starting broker does not find, as after its disk was replaced.
+//! Finds and reports the partitions whose logs a starting broker lacks, as after its disk was replaced.
 
-use std::collections::BTreeSet;
-
+use ottla_commit_log::{Disposition, LogDir, StorageError, Traces};
 use ottla_metadata::MetadataImage;
-use ottla_model::TopicPartition;
+use ottla_model::{Offset, TopicPartition, Uuid};
+use ottla_runtime::clock;
 use tracing::{info, warn};
 
 use super::Reconciler;
 
+/// The missing logs of which no other copy exists, and that one directory is to report.
+#[derive(Default)]
+pub(super) struct LostLogs {
+    listed: Vec<(TopicPartition, Uuid)>,
+    /// Each with an offset that it may have reached.
+    unlisted: Vec<(TopicPartition, Uuid, Offset)>,
+}
+
+impl LostLogs {
+    pub fn replace(&self, dir: &LogDir) -> Result<(), StorageError> {
+        self.listed
+            .iter()
+            .try_for_each(|(partition, topic_id)| dir.replace_listed_log(partition, *topic_id))?;
+        dir.replace_unlisted_logs(&self.unlisted, clock::now())
+    }
+}
+
+/// Returns an offset that a missing log may have reached, unless its directory shows that it had no records.
+fn unlisted_end(traces: &Traces, partition: &TopicPartition) -> Option<Offset> {
+    match (&traces.listed, &traces.high_watermarks) {
+        (Some(_), _) => None,
+        (None, Some(ends)) => ends.get(partition).copied().filter(|end| *end > Offset::ZERO),
+        (None, None) => Some(Offset(1)),
+    }
+}
+
 impl Reconciler {
-    /// Returns the partitions that have a log in any directory, or `None` if one of those cannot be read.
-    pub(super) fn stored_partitions(&self) -> Option<BTreeSet<TopicPartition>> {
-        let all: Option<Vec<_>> =
-            self.log_dirs.opened().iter().map(|it| it.dir.stored_partitions().ok()).collect();
-        Some(all.filter(|_| !self.log_dirs.any_offline())?.into_iter().flatten().collect())
+    /// Returns the lost logs for each opened directory. A log may be in a directory that cannot be read, so none is
+    /// lost then.
+    pub(super) fn find_lost_logs(
+        &self,
+        image: &MetadataImage,
+        choose: impl Fn(&TopicPartition, Option<Uuid>) -> Disposition,
+    ) -> Vec<LostLogs> {
+        let dirs = self.log_dirs.opened();
+        let mut lost = Vec::from_iter(dirs.iter().map(|_| LostLogs::default()));
+        let all: Option<Vec<_>> = dirs.iter().map(|it| it.dir.traces().ok()).collect();
+        let Some(all) = all.filter(|_| !self.log_dirs.any_offline()) else { return lost };
+        for topic in image.topics.iter() {
+            for (&index, known) in
+                topic.partitions.iter().filter(|(_, it)| it.replicas == [self.broker.node_id])
+            {
+                let name = TopicPartition::new(topic.name.clone(), index);
+                if all.iter().any(|it| it.stored.contains(&name))
+                    || !matches!(choose(&name, Some(topic.id)), Disposition::LoadOnlyReplica { .. })
+                {
+                    continue;
+                }
+                let entry =
+                    |it: &Traces| it.listed.as_ref()?.get(&name).copied().filter(|(id, _)| *id == topic.id);
+                if let Some((at, (_, had_records))) =
+                    all.iter().enumerate().find_map(|(at, it)| Some((at, entry(it)?)))
+                {
+                    lost[at].listed.extend(had_records.then_some((name, topic.id)));
+                    continue;
+                }
+                let assigned = known.directory(self.broker.node_id);
+                let is_unknown = assigned.is_none_or(|id| id.is_reserved());
+                let mut homes =
+                    (0..dirs.len()).filter(|at| is_unknown || dirs[*at].is_assigned(assigned)).peekable();
+                let found = match homes.peek() {
+                    Some(_) => homes.find_map(|at| Some((at, unlisted_end(&all[at], &name)?))),
+                    // The directory has been replaced or given up.
+                    None => Some((all.iter().position(|it| it.stored.is_empty()).unwrap_or(0), Offset(1))),
+                };
+                if let Some((at, end)) = found {
+                    lost[at].unlisted.push((name, topic.id, end));
+                }
+            }
+        }
+        lost
     }
 
     /// Warns of each partition that restarts empty, and counts the missing logs that another replica will supply.

@@ -1,0 +1,117 @@
+//! Logs whose directories are missing: what a log directory still knows of them, and what takes their place.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use ottla_model::{Millis, Offset, TopicPartition, Uuid};
+
+use crate::checkpoint::{self, OffsetCheckpoint, REPLICATION_CHECKPOINT};
+use crate::disk::write_file_atomically;
+use crate::epoch_cache::EpochCache;
+use crate::error::{IoContext, StorageError};
+use crate::integrity::damage::Proof;
+use crate::listing::format::{ListedDamage, ListedLog, ListedSegment, ScrubState};
+use crate::log_dir::LogDir;
+use crate::names::{self, PartitionDir};
+use crate::segment::{Segment, Staleness};
+use crate::text_file::read_lossy;
+
+/// What a log directory shows of its logs before they are loaded.
+#[derive(Debug)]
+pub struct Traces {
+    /// The partitions that have files of a log here, including future logs.
+    pub stored: BTreeSet<TopicPartition>,
+    /// The topic id of each log of an exact listing, and whether the log may have had records.
+    pub listed: Option<BTreeMap<TopicPartition, (Uuid, bool)>>,
+    /// `None` if no broker has used the directory.
+    pub high_watermarks: Option<OffsetCheckpoint>,
+}
+
+impl LogDir {
+    /// Reads the traces. It must follow [`Self::begin_run`], and precede [`Self::load_all`].
+    pub fn traces(&self) -> Result<Traces, StorageError> {
+        let mut stored = BTreeSet::new();
+        for entry in self.disk().list(self.path()).during("list", || self.path().to_owned())? {
+            let path = self.path().join(&entry.name);
+            if let Some(PartitionDir::Live(partition) | PartitionDir::Future(partition)) =
+                PartitionDir::parse(&entry.name).filter(|_| entry.is_dir)
+                && (self.disk().modified_ms(&path.join(names::PARTITION_METADATA)).is_ok()
+                    || self.has_log_files(&path)?)
+            {
+                stored.insert(partition);
+            }
+        }
+        let (is_clean, is_of_last_run) = (self.clean_marker()?.is_some(), self.is_listing_of_last_run());
+        let listed = self.shared.with_stored_checks(|file| {
+            let logs = file.logs.iter().map(|(partition, log)| {
+                (partition.clone(), (log.topic_id, is_of_last_run || log.synced_end > Offset::ZERO))
+            });
+            (is_of_last_run || is_clean && file.shutdown.is_some()).then(|| logs.collect())
+        });
+        let text = read_lossy(self.disk(), &self.path().join(REPLICATION_CHECKPOINT))?;
+        let high_watermarks = text.map(|text| checkpoint::parse_offsets(&text).unwrap_or_default());
+        Ok(Traces { stored, listed, high_watermarks })
+    }
+
+    /// Creates a directory without segments for a listed log, so that [`Self::load_all`] reports its offsets and does
+    /// not use them again.
+    pub fn replace_listed_log(&self, partition: &TopicPartition, topic_id: Uuid) -> Result<(), StorageError> {
+        let path = self.create_dir_of(partition)?.join(names::PARTITION_METADATA);
+        let text = checkpoint::format_partition_metadata(topic_id);
+        write_file_atomically(self.disk(), &path, text.as_bytes()).during("write", || path)
+    }
+
+    /// Creates logs that have lost the offsets below their `end` and perhaps later ones, each given as a partition, its
+    /// topic id and that end.
+    pub fn replace_unlisted_logs(
+        &self,
+        logs: &[(TopicPartition, Uuid, Offset)],
+        now: Millis,
+    ) -> Result<(), StorageError> {
+        if logs.is_empty() {
+            return Ok(());
+        }
+        // The entries come first, because a directory without one would pass for an empty log.
+        let entries = logs.iter().map(|(name, topic_id, end)| (name.clone(), lost_log(*topic_id, *end, now)));
+        self.shared.with_stored_checks(|file| file.logs.extend(entries));
+        self.checkpoint_checks()?;
+        for (partition, topic_id, end) in logs {
+            let path = self.create_dir_of(partition)?;
+            for base_offset in [*end, Offset::ZERO] {
+                Segment::create(&self.shared.context.files, &path, base_offset, now)?;
+            }
+            self.replace_listed_log(partition, *topic_id)?;
+        }
+        self.disk().sync_dir(self.path()).during("sync", || self.path().to_owned())
+    }
+
+    fn create_dir_of(&self, partition: &TopicPartition) -> Result<PathBuf, StorageError> {
+        let path = self.path().join(partition.to_string());
+        self.disk().create_dir(&path).during("create", || path.clone()).map(|()| path)
+    }
+}
+
+/// Returns the entry of a log that consists of a gap.
+fn lost_log(topic_id: Uuid, end: Offset, now: Millis) -> ListedLog {
+    let empty = |base_offset| ListedSegment {
+        base_offset,
+        size: 0,
+        txn_digest: Default::default(),
+        is_txn_index_damaged: false,
+        staleness: Staleness::Current,
+        rewritten_end: Offset::ZERO,
+    };
+    let gap =
+        ListedDamage { offsets: Offset::ZERO..end, since: now, is_gap: true, proof: Proof::OpenEndedLoss };
+    ListedLog {
+        topic_id,
+        log_start: Offset::ZERO,
+        synced_end: end,
+        lost_end: Offset::ZERO,
+        epochs_checksum: EpochCache::default().checksum(),
+        gaps: Default::default(),
+        scrub: ScrubState { known_since: now, ..ScrubState::default() },
+        segments: vec![empty(Offset::ZERO), empty(end)],
+        damage: vec![gap],
+    }
+}
