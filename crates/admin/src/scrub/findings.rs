@@ -72,7 +72,9 @@ impl Reports {
             let (node, file, partition) = (self.name(&[it.node]), it.file.escape_debug(), &it.partition);
             let offsets = describe_offsets(std::slice::from_ref(&it.offsets));
             let what = match &*it.kind {
-                KEPT_JOURNAL => format!("{node} could not replay all of a journal, and keeps it in"),
+                KEPT_JOURNAL => {
+                    format!("{node} could not replay all of a journal, and keeps what is left of it in")
+                }
                 KEPT_MISSING => format!("{partition} lacks the records at {offsets} on {node}, as noted by"),
                 _ => format!("{node} has removed {offsets} from {partition}, and keeps those records in"),
             };

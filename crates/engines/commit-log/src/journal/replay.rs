@@ -37,7 +37,8 @@ pub enum OnDamage {
     Fail,
     /// The same, also for files with commits but without the mark, since no other program can have removed that.
     FailWithoutMarkToo,
-    /// Sets the journal aside without replaying any of it, because the damage may hide a `void`.
+    /// Replays only the entries that continue their segments, and sets the journal aside. It overwrites nothing,
+    /// because the damage may hide a `void`.
     Discard,
 }
 
@@ -89,19 +90,24 @@ pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOu
         warn!(dir = %dir.display(), "removing journal files unread, because meta.properties has no journal mark");
         return paths.iter().try_for_each(set_aside).map(|()| ReplayOutcome::NoJournal);
     };
-    let is_damage =
-        |error: &StorageError| matches!(error, StorageError::Corrupt { .. }) || error.is_failed_disk();
-    let survey = match Survey::of(disk, dir, &paths, meta.directory_id, count) {
-        Err(error) if on_damage == OnDamage::Discard && is_damage(&error) => {
+    let mut survey = Survey::of(disk, dir, &paths, meta.directory_id, count)?;
+    match survey.damage.take() {
+        Some(damage) if on_damage == OnDamage::Discard => {
+            survey.lost = None;
+            survey.apply(dir, files, &shared.reserve, Writes::Continuing)?;
+            if !paths.iter().any(is_used) {
+                shared.note_missing_journal()?;
+            }
             // The mark goes first, because some of the files could pass for an intact journal.
             mark::clear(disk, dir)?;
-            return paths.iter().try_for_each(set_aside).map(|()| ReplayOutcome::Discarded(error));
+            return paths.iter().try_for_each(set_aside).map(|()| ReplayOutcome::Discarded(damage));
         }
-        Err(StorageError::Corrupt { path, reason }) => {
+        Some(StorageError::Corrupt { path, reason }) => {
             return Err(StorageError::corrupt(path, format!("{reason}; {remedy}")));
         }
-        survey => survey?,
-    };
+        Some(damage) => return Err(damage),
+        None => {}
+    }
     if let Some(Lost { path, number, .. }) = &survey.lost {
         files.findings().add(
             DamageKind::Batch,
@@ -110,7 +116,7 @@ pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOu
         );
         claim::remove(disk, dir)?;
     }
-    let outcome = survey.apply(dir, files, &shared.reserve)?;
+    let outcome = survey.apply(dir, files, &shared.reserve, Writes::All)?;
     unless_disk_full(mark::set(disk, dir, 0))?;
     let retire = |path: &PathBuf| {
         if survey.lost.as_ref().is_some_and(|it| it.path == *path) { set_aside(path) } else { delete(path) }
@@ -120,7 +126,15 @@ pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOu
     mark::clear(disk, dir).map(|()| outcome)
 }
 
-/// A journal that lacks at most one commit.
+/// The entries that a replay writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writes {
+    All,
+    /// Those that neither leave a hole nor change a byte other than zero.
+    Continuing,
+}
+
+/// The readable part of a journal.
 #[derive(Default)]
 struct Survey {
     free: Vec<PathBuf>,
@@ -131,6 +145,8 @@ struct Survey {
     /// For each log number, its last commit and the offset after its batches there.
     ends: BTreeMap<u64, (u64, Offset)>,
     lost: Option<Lost>,
+    /// The first damage that is worse than one lost commit.
+    damage: Option<StorageError>,
 }
 
 /// A damaged commit.
@@ -160,53 +176,79 @@ impl Survey {
         let named = || {
             (0..count.unwrap_or(paths.is_empty().into())).map(|index| dir.join(names::journal_file(index)))
         };
-        if let Some(missing) = named().find(|path| !paths.contains(path)) {
-            return Err(StorageError::corrupt(
+        let (mut survey, mut voids) = (Self::default(), BTreeSet::new());
+        survey.damage = named().find(|path| !paths.contains(path)).map(|missing| {
+            StorageError::corrupt(
                 missing,
                 "meta.properties has a journal mark, but this file is missing: restore it, for example if a copy has skipped names that begin with a dot",
-            ));
-        }
-        let (mut survey, mut voids) = (Self::default(), BTreeSet::new());
+            )
+        });
         for path in paths {
-            let content = read_file(disk, path).during("read", || path.clone())?;
-            // A crash can interrupt only the creation of the last file. The first is complete before the mark is set.
-            let is_zeroed = content.first().is_none_or(|byte| *byte == 0) && named().any(|it| it == *path);
-            if is_zeroed && Header::decode(&content).is_ok()
-                || content.is_empty() && count.is_none() && (paths.len() == 1 || Some(path) != paths.last())
-            {
-                return Err(StorageError::corrupt(path, "it is empty"));
-            }
-            let Some(header) = read_header(path, &content, directory_id)? else {
-                survey.free.push(path.clone());
-                continue;
-            };
-            let absent = visit(path, &content, header, |commit, entry| {
-                match entry {
-                    Entry::Log { number, topic_id, dir_name } if is_partition(dir_name) => {
-                        survey.logs.insert(number, (dir_name.to_owned(), topic_id));
-                    }
-                    Entry::Bytes { segment: (number, _), bytes, .. } => {
-                        let end = survey.ends.entry(number).or_default();
-                        *end = (commit, end_of(bytes)).max(*end);
-                    }
-                    Entry::Void { number } => _ = voids.insert(number),
-                    _ => return Err(StorageError::corrupt(path, "an entry names no partition")),
+            let added = read_file(disk, path).during("read", || path.clone()).and_then(|content| {
+                // A crash can interrupt only the creation of the last file. The first is complete before the mark.
+                let is_zeroed =
+                    content.first().is_none_or(|byte| *byte == 0) && named().any(|it| it == *path);
+                if is_zeroed && Header::decode(&content).is_ok()
+                    || content.is_empty()
+                        && count.is_none()
+                        && (paths.len() == 1 || Some(path) != paths.last())
+                {
+                    return Err(StorageError::corrupt(path, "it is empty"));
                 }
-                Ok(())
-            })?;
-            survey.used.push(SurveyedFile { path: path.clone(), header, absent });
+                survey.add_file(path, &content, directory_id, &mut voids)
+            });
+            survey.note_damage(added)?;
         }
         survey.used.sort_by_key(|used| (used.header.first_commit, used.absent.last().copied()));
-        survey.find_lost(disk, dir)?;
-        if survey.ends.keys().any(|number| !survey.logs.contains_key(number)) {
-            return Err(survey
-                .lost
-                .map_or(StorageError::corrupt(dir, "an entry of the journal names no partition"), |it| {
-                    missing_commit(&it.path, it.number)
-                }));
+        let found = survey.find_lost(disk, dir);
+        survey.note_damage(found)?;
+        if survey.damage.is_none() && survey.ends.keys().any(|number| !survey.logs.contains_key(number)) {
+            let unnamed = StorageError::corrupt(dir, "an entry of the journal names no partition");
+            survey.damage =
+                Some(survey.lost.as_ref().map_or(unnamed, |it| missing_commit(&it.path, it.number)));
         }
         survey.logs.retain(|number, _| !voids.contains(number));
         Ok(survey)
+    }
+
+    /// Records damage, and returns any other error.
+    fn note_damage(&mut self, result: Result<(), StorageError>) -> Result<(), StorageError> {
+        match result {
+            Err(error) if matches!(error, StorageError::Corrupt { .. }) || error.is_failed_disk() => {
+                self.damage.get_or_insert(error);
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    fn add_file(
+        &mut self,
+        path: &Path,
+        content: &[u8],
+        directory_id: Option<Uuid>,
+        voids: &mut BTreeSet<u64>,
+    ) -> Result<(), StorageError> {
+        let Some(header) = read_header(path, content, directory_id)? else {
+            self.free.push(path.to_owned());
+            return Ok(());
+        };
+        let absent = visit(path, content, header, |commit, entry| {
+            match entry {
+                Entry::Log { number, topic_id, dir_name } if is_partition(dir_name) => {
+                    self.logs.insert(number, (dir_name.to_owned(), topic_id));
+                }
+                Entry::Bytes { segment: (number, _), bytes, .. } => {
+                    let end = self.ends.entry(number).or_default();
+                    *end = (commit, end_of(bytes)).max(*end);
+                }
+                Entry::Void { number } => _ = voids.insert(number),
+                _ => return Err(StorageError::corrupt(path, "an entry names no partition")),
+            }
+            Ok(())
+        })?;
+        self.used.push(SurveyedFile { path: path.to_owned(), header, absent });
+        Ok(())
     }
 
     /// Finds the commit that is missing before a later one. Fails if there are several, which may hide a `void`.
@@ -273,6 +315,7 @@ impl Survey {
         dir: &Path,
         files: &Arc<FileCache>,
         reserve: &Reserve,
+        allowed: Writes,
     ) -> Result<ReplayOutcome, StorageError> {
         let mut segments = BTreeMap::<SegmentKey, Option<Destination>>::new();
         self.visit_bytes(files.disk(), |segment, position, bytes| {
@@ -280,7 +323,8 @@ impl Survey {
                 btree_map::Entry::Occupied(known) => known.into_mut(),
                 btree_map::Entry::Vacant(new) => new.insert(self.find(dir, files, segment)?),
             };
-            destination.as_mut().map_or(Ok(()), |it| it.check_same_log(bytes, position))
+            let overwritten = destination.as_mut().filter(|_| allowed == Writes::All);
+            overwritten.map_or(Ok(()), |it| it.check_same_log(bytes, position))
         })?;
         self.lost.iter().try_for_each(|lost| self.mark_losses(lost, dir, files))?;
         let (mut writes, mut written_bytes) = (0, 0);
@@ -290,6 +334,7 @@ impl Survey {
             // damaged commit it may have been.
             if let Some(destination) =
                 destination.filter(|it| it.len.is_some_and(|len| len >= position || self.lost.is_some()))
+                && (allowed == Writes::All || destination.is_continued_by(bytes, position))
             {
                 destination.write(bytes, position, reserve)?;
                 (writes, written_bytes) = (writes + 1, written_bytes + bytes.len() as u64);
@@ -362,17 +407,24 @@ struct Destination {
 }
 
 impl Destination {
+    /// Returns the stored bytes from `position` on, at most `len`.
+    fn read(&self, position: u64, len: usize) -> Option<Vec<u8>> {
+        let mut stored = vec![0; self.len?.saturating_sub(position).min(len as u64) as usize];
+        self.file.get().and_then(|file| file.read_exact_at(&mut stored, position)).ok().map(|()| stored)
+    }
+
+    fn is_continued_by(&self, bytes: &[u8], position: u64) -> bool {
+        let stored = self.read(position, bytes.len());
+        stored.is_some_and(|stored| stored.iter().zip(bytes).all(|(old, new)| *old == 0 || old == new))
+    }
+
     /// Fails if the file has a batch of another leader epoch in the place of one in `bytes`. No crash leaves that, so
     /// the file is a copy of another replica's, into which the entry would bring back truncated records.
     ///
     /// A single batch with the same checksum has a damaged epoch instead, which the entry repairs.
     fn check_same_log(&mut self, bytes: &[u8], position: u64) -> Result<(), StorageError> {
-        let stored_len = self.len.unwrap_or(0).saturating_sub(position).min(bytes.len() as u64);
-        let mut stored = vec![0; stored_len as usize];
         // The write repairs what cannot be read, or reports the error.
-        if self.file.get().and_then(|file| file.read_exact_at(&mut stored, position)).is_err() {
-            return Ok(());
-        }
+        let Some(stored) = self.read(position, bytes.len()) else { return Ok(()) };
         let header_at = |bytes: &[u8], at: usize| BatchHeader::parse(bytes.get(at..)?).ok();
         let mut at = 0;
         while let Some(own) = header_at(bytes, at) {
@@ -459,6 +511,8 @@ fn visit<'a>(
         match number.wrapping_sub(expected) {
             0 => _ = absent.pop(),
             1 => {}
+            // A second number is enough to show that several are missing.
+            _ if number > expected => absent.push((expected + 1, position)),
             _ => return Err(missing_commit(path, expected)),
         }
         (position, expected) = (position + format::commit_bytes(entries.len()), number.wrapping_add(1));

@@ -98,10 +98,7 @@ impl LogDir {
         if self.kept_files().iter().any(|it| it.records == records) {
             return Ok(());
         }
-        let stem = stem_of(&self.path().join(partition.to_string()), offsets);
-        self.shared.add_kept(&stem, |path| {
-            self.disk().open(path, OpenMode::Create).map(drop).during("create", || path.to_owned())
-        })
+        self.shared.add_empty(&stem_of(&self.path().join(partition.to_string()), offsets))
     }
 }
 
@@ -146,6 +143,18 @@ impl DirShared {
         let disk = self.context.files.disk();
         self.add_kept(&self.path.join(JOURNAL), |path| {
             disk.rename(source, path).during("rename", || source.to_owned())
+        })
+    }
+
+    /// Records that a journal has been given up of which no file was left.
+    pub(crate) fn note_missing_journal(&self) -> Result<(), StorageError> {
+        self.add_empty(&self.path.join(JOURNAL))
+    }
+
+    fn add_empty(&self, stem: &Path) -> Result<(), StorageError> {
+        let disk = self.context.files.disk();
+        self.add_kept(stem, |path| {
+            disk.open(path, OpenMode::Create).map(drop).during("create", || path.to_owned())
         })
     }
 

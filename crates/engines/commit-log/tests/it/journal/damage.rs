@@ -35,8 +35,8 @@ fn log_end(disk: &SimDisk) -> i64 {
 #[test]
 fn damage_keeps_the_directory_offline_until_the_journal_is_discarded() {
     type Damage = fn(&SimDisk);
-    let cases: [(Damage, &str); 9] = [
-        (|disk| overwrite(disk, 0, 2 * 4096, &[0; 8192]), "commit 2 is invalid"),
+    let cases: [(Damage, &str, i64); 9] = [
+        (|disk| overwrite(disk, 0, 2 * 4096, &[0; 8192]), "commit 2 is invalid", 2),
         (
             |disk| {
                 [(0, 5), (1, 1)]
@@ -44,16 +44,21 @@ fn damage_keeps_the_directory_offline_until_the_journal_is_discarded() {
                     .for_each(|(file, at)| overwrite(disk, file, at * 4096 + 200, b"x"))
             },
             "commit 5 is invalid",
+            5,
         ),
-        (|disk| overwrite(disk, 1, 0, &[0; 24 << 10]), "it is empty"),
-        (|disk| overwrite(disk, 1, 20, b"x"), "header is invalid"),
-        (|disk| overwrite(disk, 1, 0, &[0; 4096]), "header is invalid"),
-        (|disk| overwrite(disk, 1, 0, &[0; 8192]), "header is invalid"),
-        (|disk| disk.open(&file(0), OpenMode::ReadWrite).unwrap().set_len(0).unwrap(), "it is empty"),
-        (|disk| disk.open(&file(1), OpenMode::ReadWrite).unwrap().set_len(8192).unwrap(), "has 8192 bytes"),
-        (|disk| change_header(disk, 27), "belongs to the directory"),
+        (|disk| overwrite(disk, 1, 0, &[0; 24 << 10]), "it is empty", 6),
+        (|disk| overwrite(disk, 1, 20, b"x"), "header is invalid", 6),
+        (|disk| overwrite(disk, 1, 0, &[0; 4096]), "header is invalid", 6),
+        (|disk| overwrite(disk, 1, 0, &[0; 8192]), "header is invalid", 6),
+        (|disk| disk.open(&file(0), OpenMode::ReadWrite).unwrap().set_len(0).unwrap(), "it is empty", 1),
+        (
+            |disk| disk.open(&file(1), OpenMode::ReadWrite).unwrap().set_len(8192).unwrap(),
+            "has 8192 bytes",
+            6,
+        ),
+        (|disk| change_header(disk, 27), "belongs to the directory", 1),
     ];
-    for (damage, reason) in cases {
+    for (damage, reason, intact_end) in cases {
         let disk = crashed();
         damage(&disk);
         let error = start(&disk).unwrap_err().to_string();
@@ -62,8 +67,32 @@ fn damage_keeps_the_directory_offline_until_the_journal_is_discarded() {
         let outcome = open_dir(disk.clone(), DIR).replay_journal(OnDamage::Discard);
         assert!(matches!(outcome, Ok(ReplayOutcome::Discarded(_))), "{outcome:?}");
         read_file(&disk, &Path::new(DIR).join("journal.0.damaged")).unwrap();
-        assert_eq!((journal_files(&disk), is_marked(&disk), log_end(&disk)), (0, false, 1));
+        assert_eq!(
+            (journal_files(&disk), is_marked(&disk), log_end(&disk)),
+            (0, false, intact_end),
+            "{reason}"
+        );
     }
+}
+
+#[test]
+fn discarded_journal_changes_no_stored_batch() {
+    const SEGMENT: &str = "00000000000000000000.log";
+    let disk = crashed();
+    let stored = [read_file(&disk, &path_of(SEGMENT)).unwrap(), vec![7; 10]].concat();
+    write(&disk, SEGMENT, &stored);
+    overwrite(&disk, 0, 2 * 4096, &[0; 8192]);
+    open_dir(disk.clone(), DIR).replay_journal(OnDamage::Discard).unwrap();
+    assert_eq!(read_file(&disk, &path_of(SEGMENT)).unwrap(), stored);
+}
+
+#[test]
+fn discarded_journal_leaves_a_note_if_all_its_files_are_missing() {
+    let disk = crashed();
+    (0..2).for_each(|index| disk.remove_file(&file(index)).unwrap());
+    let dir = open_dir(disk.clone(), DIR);
+    dir.replay_journal(OnDamage::Discard).unwrap();
+    assert_eq!(Vec::from_iter(dir.kept_files().into_iter().map(|it| (it.records, it.bytes))), [(None, 0)]);
 }
 
 #[test]
