@@ -40,7 +40,9 @@ impl Loader {
         // A crash during a roll or a truncation can leave a marker for the active segment.
         let active_base = self.segments[self.segments.len() - 1].base_offset;
         remove_markers(disk, &self.path, &mut self.roll_markers, |marker| marker.base_offset >= active_base)?;
-        let cleaned_below = self.dir.cleaner_offset(partition).unwrap_or(Offset::ZERO);
+        // Another program leaves no checksum for its cleaner's checkpoint.
+        let unchecked = if self.comparison.is_exact { Offset::ZERO } else { self.options.cleaner_offset };
+        let cleaned_below = self.dir.cleaner_offset(partition).unwrap_or(unchecked);
         let mut gaps = Gaps::default();
         for (at, pair) in self.segments.windows(2).enumerate() {
             let (segment, next_base) = (&pair[0], pair[1].base_offset);
