@@ -5,16 +5,20 @@ use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use ottla_commit_log::disk::{SimDamage, SimFault, read_file};
+use ottla_commit_log::disk::{CrashImage, SimDamage, SimFault, read_file};
 use ottla_commit_log::{Disk, METADATA_TOPIC, SimDisk, names};
 
-use super::Stop;
 use super::history::{History, Stopped};
 use super::promise::{self, Harm, Outcome};
 use super::site::{DAMAGED, DIR, Site, TOPICS};
+use super::{Replicas, Stop};
 
 /// The name that stands for all files at the top whose names begin with a dot.
 const DOTFILES: &str = ".*";
+/// The name that stands for the whole disk.
+const DISK: &str = "*";
+/// The commits of a journal file follow a header of this size.
+const JOURNAL_HEADER_BYTES: usize = 4096;
 
 pub struct Cell<'a> {
     pub stopped: &'a Stopped,
@@ -47,6 +51,11 @@ impl<'a> Cell<'a> {
             .filter(|it| it.is_dir)
             .map(|it| it.name + "/");
         let mut cells = Vec::new();
+        // Nothing could show an only node that its whole disk is another.
+        if stopped.setting.replicas != Replicas::One {
+            let damages = [Damage::Missing, Damage::Older(0), Damage::Older(stopped.copies.len() / 2)];
+            cells.extend(damages.map(|damage| Self { stopped, name: DISK.to_owned(), damage }));
+        }
         for dir in dirs.chain([String::new()]) {
             let whole = if dir.is_empty() { DOTFILES.to_owned() } else { dir.clone() };
             let damages =
@@ -77,6 +86,14 @@ impl<'a> Cell<'a> {
         let has_struck = match self.damage {
             Damage::FailedWrite => self.fail(&mut site, &mut history, SimFault::FailWrite(0))?,
             Damage::FailedSync => self.fail(&mut site, &mut history, SimFault::FailSync(0))?,
+            Damage::Missing if self.name == DISK => {
+                site.host(DAMAGED).replace_disk(1);
+                true
+            }
+            Damage::Older(index) if self.name == DISK => {
+                site.host(DAMAGED).disk = self.stopped.copies[index].kill().crash(CrashImage::LoseUnsynced);
+                true
+            }
             _ => self.apply(&site.host(DAMAGED).disk).map(|()| true).map_err(|error| error.to_string())?,
         };
         let harm = Harm {
@@ -140,7 +157,10 @@ impl<'a> Cell<'a> {
     }
 
     fn may_refuse(&self) -> bool {
-        self.name.starts_with(METADATA_TOPIC) || self.name == "meta.properties" || self.has_journal()
+        let is_one_commit = matches!(self.damage, Damage::Flipped(JOURNAL_HEADER_BYTES.., _));
+        self.name.starts_with(METADATA_TOPIC)
+            || self.name == "meta.properties"
+            || self.has_journal() && !is_one_commit
     }
 
     fn has_journal(&self) -> bool {
