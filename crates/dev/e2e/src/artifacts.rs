@@ -72,17 +72,26 @@ pub fn gssapi_binary() -> Result<PathBuf> {
 
 /// Returns `OTTLA_LAST_RELEASE_BIN`, or else builds the last release from the repository's history.
 pub fn last_release_binary() -> Result<PathBuf> {
+    release_binary(LAST_RELEASE, "OTTLA_LAST_RELEASE_BIN")
+}
+
+/// Returns `OTTLA_0_4_BIN`, or else builds release 0.4.0 from the repository's history.
+pub fn release_0_4_binary() -> Result<PathBuf> {
+    release_binary("79aac3f", "OTTLA_0_4_BIN")
+}
+
+fn release_binary(commit: &str, variable: &str) -> Result<PathBuf> {
     tier::require(Need::LastRelease)?;
-    if let Some(path) = std::env::var_os("OTTLA_LAST_RELEASE_BIN").map(PathBuf::from) {
-        ensure!(path.is_file(), "OTTLA_LAST_RELEASE_BIN is {}, which is not a file", path.display());
+    if let Some(path) = std::env::var_os(variable).map(PathBuf::from) {
+        ensure!(path.is_file(), "{variable} is {}, which is not a file", path.display());
         return Ok(path.canonicalize()?);
     }
-    let dir = made(&format!("ottla-{LAST_RELEASE}"), &[], |dir| {
+    let dir = made(&format!("ottla-{commit}"), &[], |dir| {
         let (source, archive) = (dir.join("source"), dir.join("source.tar"));
         let mut git = Command::new("git");
         git.current_dir(crate_dir().join("../../..")).args(["archive", "--prefix=source/", "--output"]);
-        run(git.arg(&archive).arg(LAST_RELEASE))
-            .context("export the last release; in a shallow clone, run `git fetch --unshallow`")?;
+        run(git.arg(&archive).arg(commit))
+            .context("export a release; in a shallow clone, run `git fetch --unshallow`")?;
         run(Command::new("tar").current_dir(dir).arg("-xf").arg(&archive))?;
         let arguments = "build --locked -q --package ottla-cli --target-dir target".split(' ');
         run(Command::new("cargo").current_dir(&source).args(arguments))?;

@@ -13,6 +13,7 @@ mod restarts;
 mod running;
 mod site;
 mod topic;
+mod upgrades;
 
 use crate::Named;
 
@@ -30,6 +31,8 @@ pub const TESTS: &[Named] = &[
     ("slow_election", restarts::election),
     ("slow_clients", foreign::clients),
     ("with_apache", foreign::apache),
+    ("upgrade_from_0_4", upgrades::from_0_4),
+    ("upgrade_from_apache", upgrades::from_apache),
     ("device_errors", devices::read_errors),
     ("device_and_page_cache", devices::page_cache),
 ];
