@@ -119,6 +119,12 @@ impl Loader {
     }
 }
 
+impl Segment {
+    pub(super) fn has_open_end(&self) -> bool {
+        self.find_damage(|it| it.proof == Proof::OpenEndedLoss).is_some()
+    }
+}
+
 impl Log {
     /// Turns the committed records that the log has lost at its end into a gap, so that it does not use their offsets
     /// again as the leader. After an error the log is offline.

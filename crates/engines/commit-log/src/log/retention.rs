@@ -165,7 +165,10 @@ impl Log {
             let next_base = self.segments.get(count + 1).map(|next| next.base_offset);
             let upper = next_base.unwrap_or(self.log_end_offset());
             let is_last_and_empty = next_base.is_none() && segment.size_bytes() == 0;
-            if is_last_and_empty || upper > high_watermark || !due(segment, next_base)? {
+            // Expiry does not reveal where the log has ended, so only an operator may end that state.
+            let is_awaited =
+                self.has_unknown_end && upper > self.log_start_offset() && segment.has_open_end();
+            if is_last_and_empty || is_awaited || upper > high_watermark || !due(segment, next_base)? {
                 return Ok(count);
             }
         }

@@ -199,3 +199,22 @@ fn replica_that_leads_without_its_committed_end_does_not_use_those_offsets_again
         );
     }
 }
+
+/// Returns a disk on which [`running`] has been replaced by a lost log, and the files that the log had.
+fn replaced() -> (SimDisk, Vec<(String, Vec<u8>)>) {
+    let (old, dir, log) = running(&settings());
+    let topic_id = log.topic_id().unwrap();
+    stop(&dir, log);
+    let disk = SimDisk::new();
+    open_dir(disk.clone(), DIR).replace_unlisted_logs(&[(tp(), topic_id, Offset(1))], NOW).unwrap();
+    (disk, file_names(&old).into_iter().map(|name| (name.clone(), read(&old, &name))).collect())
+}
+
+#[test]
+fn retention_does_not_end_a_loss_of_unknown_length() {
+    let config = LogConfig { retention_ms: 1, retention_bytes: 0, ..settings() };
+    let (_dir, mut log) = start(&replaced().0, &config, (1, 2), false);
+    log.set_high_watermark(log.log_end_offset());
+    assert_eq!(log.apply_retention(ottla_model::Millis::MAX).unwrap(), 0);
+    assert_eq!(proofs(&log), [Proof::OpenEndedLoss]);
+}
