@@ -396,8 +396,8 @@ impl Loader {
         self.list()
     }
 
-    /// Opens the existing segments. Returns the positions of those with a missing or incomplete index.
-    fn open_segments(&mut self, entries: &[DirEntry]) -> Result<Vec<usize>, StorageError> {
+    /// Opens the existing segments. Returns the base offsets of those with a missing or incomplete index.
+    fn open_segments(&mut self, entries: &[DirEntry]) -> Result<Vec<Offset>, StorageError> {
         let mut without_index = Vec::new();
         let size_of = |name: &str| {
             entries.binary_search_by(|entry| entry.name.as_str().cmp(name)).ok().map(|at| entries[at].len)
@@ -426,7 +426,7 @@ impl Loader {
                 .iter()
                 .all(|kind| size_of(&offset_file(base, kind)).is_some());
             if !has_index || !sizes.txn_index.is_multiple_of(AbortedTxn::BYTES as u64) {
-                without_index.push(self.segments.len());
+                without_index.push(base);
             }
             let path = self.path.join(&entry.name);
             let created = match self.disk().modified_ms(&path) {

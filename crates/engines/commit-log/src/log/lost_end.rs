@@ -64,19 +64,28 @@ impl Loader {
         ends.map(|end| end.min(self.comparison.truncated_to())).fold(self.known_end(), Offset::max)
     }
 
-    /// Removes the empty segment after an open-ended loss if an operator has restored a file that reaches past it.
+    /// Removes the empty segments around an open-ended loss, as far as an operator has restored files in their place.
     pub(super) fn reopen_restored_end(&mut self) -> Result<(), StorageError> {
-        let lost = self.listed.iter().flat_map(|it| &it.damage).find(|it| it.proof == Proof::OpenEndedLoss);
-        if let (Some(lost), [.., restored, empty]) = (lost, &self.segments[..])
-            && (empty.base_offset, empty.size_bytes()) == (lost.offsets.end, 0)
-            && restored.next_offset().is_ok_and(|end| end > empty.base_offset)
-        {
-            let start = lost.offsets.start;
-            (self.options.clean, self.options.recovery_point) = (false, start);
-            self.remove_snapshots(|offset| offset > start)?;
-            self.remove_segments_from(self.segments.len() - 1)?;
+        let Some(listed) = &self.listed else { return Ok(()) };
+        let lost =
+            listed.damage.iter().find(|it| it.proof == Proof::OpenEndedLoss).map(|it| it.offsets.clone());
+        let last = self.segments.iter().rfind(|it| it.size_bytes() > 0);
+        let Some((lost, last)) = lost.zip(last) else { return Ok(()) };
+        let is_passed = last.next_offset().is_ok_and(|end| end > lost.end);
+        // Such an entry has never described the files, so it proves nothing about them.
+        let is_invented = listed.segments.iter().all(|it| it.size == 0) && lost.start == Offset::ZERO;
+        if !is_passed && !is_invented {
+            return Ok(());
         }
-        Ok(())
+        (self.options.clean, self.options.recovery_point) = (false, lost.start);
+        self.remove_snapshots(|offset| offset > lost.start)?;
+        self.comparison.is_exact &= !is_invented;
+        self.listed.take_if(|_| is_passed && is_invented);
+        let is_placeholder = |it: &mut Arc<Segment>| {
+            it.size_bytes() == 0
+                && (is_passed && it.base_offset == lost.end || is_invented && it.base_offset == lost.start)
+        };
+        self.segments.extract_if(.., is_placeholder).try_for_each(|it| it.remove_files())
     }
 
     /// Reports a log that ends too early, and returns the offset at which it continues.

@@ -39,7 +39,7 @@ struct Recovered<'a> {
 
 impl Loader {
     /// Checks the batches that may not have been synced, and rebuilds missing indexes.
-    pub(super) fn recover(&mut self, without_index: &[usize]) -> Result<(), StorageError> {
+    pub(super) fn recover(&mut self, without_index: &[Offset]) -> Result<(), StorageError> {
         let recovery_point = self.options.recovery_point;
         let first = match self.options.clean {
             true => self.segments.len(),
@@ -56,7 +56,7 @@ impl Loader {
             let segment = &self.segments[at];
             if !segment.is_txn_index_plausible(end)? {
                 segment.txn_index.mark_damaged();
-            } else if without_index.binary_search(&at).is_err() {
+            } else if without_index.binary_search(&segment.base_offset).is_err() {
                 continue;
             } else if self.exactly_listed().is_some_and(|it| it.segment(segment.base_offset).is_some()) {
                 self.findings().add_rebuilt(DamageKind::Index, &segment.log.path(), "an index is missing");
@@ -70,7 +70,7 @@ impl Loader {
             known = Some((at + 1, producers));
         }
         let Some(segment) = self.segments.get(first).cloned() else { return Ok(()) };
-        let trusted = match without_index.contains(&first) {
+        let trusted = match without_index.contains(&segment.base_offset) {
             true => None,
             false => {
                 trusted_end(&segment, self.expected(&segment, Offset::MAX), self.config.index_interval_bytes)?

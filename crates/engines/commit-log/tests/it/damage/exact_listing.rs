@@ -218,3 +218,18 @@ fn retention_does_not_end_a_loss_of_unknown_length() {
     assert_eq!(log.apply_retention(ottla_model::Millis::MAX).unwrap(), 0);
     assert_eq!(proofs(&log), [Proof::OpenEndedLoss]);
 }
+
+#[test]
+fn files_that_are_restored_over_a_lost_log_take_its_place() {
+    let intact = running(&settings()).2;
+    for first in [Offset::ZERO, intact.segment_sizes()[1].0] {
+        let (disk, files) = replaced();
+        let (dir, log) = start(&disk, &settings(), (1, 2), false);
+        stop(&dir, log);
+        let restored = files.iter().filter(|(name, _)| **name >= *format!("{:020}", first.0));
+        restored.for_each(|(name, bytes)| write(&disk, name, bytes));
+        let (_dir, log) = start(&disk, &settings(), (2, 3), false);
+        assert_eq!((proofs(&log), log.log_start_offset()), (vec![], first));
+        assert_eq!(log.segment_sizes(), intact.segment_sizes()[usize::from(first.0 > 0)..]);
+    }
+}
