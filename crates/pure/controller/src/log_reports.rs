@@ -26,6 +26,8 @@ pub(crate) struct LogReport {
     /// The epoch of the last batch, if there is one.
     last_epoch: Option<LeaderEpoch>,
     end: Offset,
+    /// The end of the committed records that the log has lost, or 0.
+    lost_end: Offset,
 }
 
 impl LogReports {
@@ -43,6 +45,7 @@ impl LogReports {
                     leader_epoch: LeaderEpoch(log.leader_epoch),
                     last_epoch: (log.last_epoch >= 0).then_some(LeaderEpoch(log.last_epoch)),
                     end: Offset(log.end_offset),
+                    lost_end: Offset(log.lost_end_offset),
                 };
                 let is_wanted = image.topics.partition(key.0, key.1).is_some_and(|known| {
                     !known.has_leader()
@@ -94,6 +97,13 @@ impl LogReports {
         let highest_epoch = reports().filter_map(|report| report.last_epoch).max();
         let best = reports().min_by_key(|report| Reverse((report.last_epoch.or(highest_epoch), report.end)));
         best.map(|report| report.replica)
+    }
+
+    /// Returns whether `leader` would use offsets again at which a replica has lost committed records. A log with
+    /// batches continues after those that it has lost itself.
+    pub fn reuses_offsets(&self, key: PartitionKey, leader: NodeId) -> bool {
+        let next = self.get(key, leader).map(|it| it.end.max(it.last_epoch.map_or(it.end, |_| it.lost_end)));
+        self.of(key).any(|report| next.is_some_and(|next| next < report.lost_end))
     }
 }
 

@@ -290,7 +290,16 @@ impl<'a> PartitionChange<'a> {
             (Election::BestLog(_), _) if has_lost_all => best_log(Awaited::LastKnownLeader),
             _ => None,
         };
+        let leader = leader.filter(|leader| !self.needs_consent(*leader));
         leader.map_or(clean(NodeId::NONE), unclean)
+    }
+
+    /// Returns whether the reports of all replicas prove a loss, which only an unclean election may accept.
+    fn needs_consent(&self, leader: NodeId) -> bool {
+        let (reports, key) = (self.state.reports, (self.topic_id, self.index));
+        matches!(self.election, Election::BestLog(_))
+            && self.replicas.iter().all(|id| reports.get(key, *id).is_some())
+            && reports.reuses_offsets(key, leader)
     }
 
     /// Returns the acceptable replica with the best reported log, unless an awaited replica may have a better one.

@@ -136,10 +136,14 @@ impl Segment {
 
 impl Log {
     /// Turns the committed records that the log has lost at its end into a gap, so that it does not use their offsets
-    /// again as the leader. After an error the log is offline.
+    /// again as the leader. A log without batches has no epochs by which to repair a gap, so its election has given
+    /// those offsets up. After an error the log is offline.
     pub fn continue_after_lost_end(&mut self, now: Millis) -> Result<(), StorageError> {
-        let lost = self.log_end_offset()..self.integrity.state.lock().lost_end;
-        if lost.is_empty() {
+        let Some(lost) = self.lost_end() else { return Ok(()) };
+        if self.size_bytes() == 0 {
+            tracing::warn!(partition = %self.partition(), end = %lost.end,
+                "becoming leader with an empty log, which has lost its records; their offsets are used again");
+            self.forget_lost_end();
             return Ok(());
         }
         let (segment, size) = (self.active.segment.clone(), self.active.size);

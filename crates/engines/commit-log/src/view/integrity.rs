@@ -86,6 +86,11 @@ impl LogStatus {
         dir.map_or(Ok(()), |dir| dir.store(self))
     }
 
+    /// Returns the committed offsets that a replica has lost from the end of its log, until it leads or follows.
+    pub fn lost_end(&self) -> Option<Range<Offset>> {
+        Some(self.log_end_offset()..self.integrity.state.lock().lost_end).filter(|lost| !lost.is_empty())
+    }
+
     /// Returns the segments that have damaged ranges.
     pub fn damage(&self) -> Vec<DamagedSegment> {
         let segments = self.segments.load();

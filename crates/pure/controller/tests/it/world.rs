@@ -365,6 +365,7 @@ impl World {
                 + words.number("leader-epoch", 0) as i32,
             last_epoch: words.number("last", 0) as i32,
             end_offset: words.number("end", 0),
+            lost_end_offset: words.number("lost", 0),
         };
         let request = ReportLogsRequest {
             broker_id,

@@ -29,6 +29,9 @@ pub struct ReportedLog {
     /// The leader epoch of the last batch, or -1 if there is none.
     pub last_epoch: i32,
     pub end_offset: i64,
+    /// The end of the committed records that the log has lost after `end_offset`, or 0.
+    #[field(versions = "0+", tag = 0, ignorable)]
+    pub lost_end_offset: i64,
 }
 
 /// The response to [`ReportLogsRequest`].

@@ -99,6 +99,7 @@ impl LogReporter {
             leader_epoch: leader_epoch.0,
             last_epoch: last_epoch.0,
             end_offset: end.0,
+            lost_end_offset: handle.view().lost_end().map_or(0, |lost| lost.end.0),
         })
     }
 }

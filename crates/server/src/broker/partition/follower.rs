@@ -206,14 +206,19 @@ impl Partition {
         }
     }
 
-    /// Keeps a new leader from using the offsets of committed records again, unless it has another source.
-    pub(super) fn continue_after_lost_end(&mut self) {
+    /// Forgets the end that the log has lost if the tier or a mirror's source decides what follows.
+    pub(super) fn leave_lost_end_to_source(&self) {
         if self.log.is_tiered()
             || self.read_only.is_some()
             || *self.handle.name.topic == *ottla_tier::METADATA_TOPIC
         {
             self.log.forget_lost_end();
-        } else if let Err(error) = self.log.continue_after_lost_end(clock::now()) {
+        }
+    }
+
+    /// Keeps a new leader from using the offsets of committed records again.
+    pub(super) fn continue_after_lost_end(&mut self) {
+        if let Err(error) = self.log.continue_after_lost_end(clock::now()) {
             warn!(partition = %self.handle.name, %error, "cannot continue the log after its lost records");
         }
     }

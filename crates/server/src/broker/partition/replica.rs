@@ -300,6 +300,7 @@ impl Partition {
     /// Applies the role from the metadata log: leader, follower, or waiting for a leader.
     pub fn apply(&mut self, registration: &Registration, now: Millis) {
         self.report_epoch_ahead(registration.leader_epoch);
+        self.leave_lost_end_to_source();
         if registration.leader == self.context.node_id {
             self.truncate_lost_tail(registration.replicas.len());
             self.continue_after_lost_end();

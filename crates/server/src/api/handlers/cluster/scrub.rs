@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_auth::acl::Operation;
-use ottla_commit_log::{Damage, KeptFile, LogDir, LogView, Proof, RepairState};
+use ottla_commit_log::{Damage, DamageKind, KeptFile, LogDir, LogView, Proof, RepairState};
 use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::scrub::{
@@ -16,7 +16,7 @@ use ottla_protocol::api::scrub::{
     KEPT_MISSING, KEPT_RECORDS, ScrubDamage, ScrubDirectory, ScrubLoss, ScrubRequest, ScrubResponse,
 };
 use ottla_replication::repair::Consent;
-use ottla_runtime::loops;
+use ottla_runtime::{clock, loops};
 
 use crate::api::access::Access;
 use crate::api::audit;
@@ -25,6 +25,8 @@ use crate::broker::Broker;
 use crate::broker::log_dirs::checkpoint_all;
 
 const METADATA_CAUSE: &str = "the metadata log is not repaired automatically";
+const LOST_END_CAUSE: &str = "the log has lost these committed records; unless another replica has them, the partition \
+    has no leader until you restore its files, or give up the offsets with `ottla elect unclean`";
 
 type Failure = (ErrorCode, String);
 
@@ -159,14 +161,16 @@ fn describe(broker: &Broker, access: Access<'_>, selection: &Selection<'_>, resp
                 response.pending_replicas += i32::from(log.is_scrub_pending());
                 scrubbed_partitions += usize::from(!log.is_metadata_log());
             }
-            let segments = log.damage();
-            if segments.is_empty()
+            let (segments, lost_end) = (log.damage(), lost_end(broker, &dir, &log));
+            if segments.is_empty() && lost_end.is_none()
                 || log.is_metadata_log()
                 || access.allows_topic(Operation::Describe, &log.partition().topic)
             {
                 let ranges =
                     segments.iter().flat_map(|segment| segment.ranges.iter().map(|it| (&segment.path, it)));
-                response.damage.extend(ranges.flat_map(|(path, damage)| entries(&log, path, damage)));
+                response
+                    .damage
+                    .extend(ranges.flat_map(|(path, damage)| entries(&log, path, damage)).chain(lost_end));
             } else {
                 response.hidden_damaged_replicas += 1;
             }
@@ -181,6 +185,24 @@ fn describe(broker: &Broker, access: Access<'_>, selection: &Selection<'_>, resp
             .count()
     });
     response.offline_replicas = assigned.sum::<usize>().saturating_sub(scrubbed_partitions) as i32;
+}
+
+/// Returns the entry for the end that a replica has lost, while an election has yet to decide what follows.
+fn lost_end(broker: &Broker, dir: &LogDir, log: &LogView) -> Option<ScrubDamage> {
+    let (offsets, name, image) = (log.lost_end()?, log.partition(), broker.image());
+    let known = image.topics.by_name(&name.topic)?.partitions.get(&name.partition)?;
+    (!known.has_leader()).then(|| ScrubDamage {
+        topic: Str::from(&*name.topic),
+        partition_index: name.partition,
+        first_offset: offsets.start.0,
+        last_offset: offsets.end.0 - 1,
+        kind: DamageKind::Gap.name().into(),
+        state: RepairState::Waiting.name().into(),
+        file: absolute(&dir.path().join(name.to_string())),
+        since_ms: clock::now().0,
+        cause: Some(LOST_END_CAUSE.into()),
+        ..Default::default()
+    })
 }
 
 /// Returns the entries for a range: one, or one for each part that is lost.
