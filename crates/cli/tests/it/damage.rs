@@ -231,3 +231,64 @@ fn only_replica_on_a_replaced_disk_is_lost_until_that_is_accepted() {
         assert_eq!(cluster.run("consume t --until-end -f %o=%s"), "1=x", "{damage}");
     }
 }
+
+/// Runs `script` in a directory with the log directories `a` and `b`, and with that of the stopped node's log of `t-0`
+/// in `$1` and the other in `$2`. The log has had the offsets 0 to 2. Returns the cluster after its next start.
+fn restart_with_two_dirs(before: &str, script: &str) -> Cluster {
+    let mut cluster = Cluster::new("voters", &[(1, COMBINED)]);
+    cluster.configure(1, &format!("metadata.log.dir={}", cluster.path(1, "metadata").display()));
+    cluster.format();
+    cluster.start();
+    cluster.run("topics create t --partitions 1");
+    (0..3).for_each(|_| cluster.write());
+    cluster.run(before);
+    assert!(cluster.stop(1));
+    cluster.shell(&format!("cd 1.data && if [ -d a/t-0 ]; then set a b; else set b a; fi && {script}"));
+    cluster.launch(&[1]);
+    cluster.await_brokers();
+    cluster
+}
+
+fn await_problem(cluster: &Cluster, text: &str) {
+    ottla_poll::until(|| stdout(&ottla(["cluster", "health", "-b", &cluster.bootstrap()])).contains(text));
+}
+
+#[test]
+fn missing_log_is_lost_although_another_directory_is_offline() {
+    let cluster = restart_with_two_dirs("topics list", "rm -r $1/t-0 $2 && touch $2");
+    await_problem(&cluster, "t-0 has lost offsets 0 to 2");
+}
+
+#[test]
+fn log_is_lost_if_one_of_another_topic_has_its_place() {
+    let script =
+        "rm $1/t-0/* && printf 'version: 0\\ntopic_id: adlO3IE4TquI0hX2pNi26g' > $1/t-0/partition.metadata";
+    await_problem(&restart_with_two_dirs("topics list", script), "t-0 has lost offsets 0 to 2");
+}
+
+#[test]
+fn future_log_does_not_stand_for_a_missing_one() {
+    let script = "rm $1/t-0/0* && mv $1/t-0 $2/t-0.00000000000000000000000000000001-future";
+    await_problem(&restart_with_two_dirs("topics list", script), "t-0 has lost offsets 0 to 2");
+}
+
+#[test]
+fn deleted_records_stay_deleted_if_a_log_is_moved_by_hand() {
+    let cluster = restart_with_two_dirs("records delete t:0 --before 2 --yes", "mv $1/t-0 $2");
+    assert_eq!(cluster.run("consume t --until-end -f %o"), "2");
+}
+
+#[test]
+fn shorter_log_waits_for_an_operator_if_the_last_member_of_the_isr_has_lost_its_log() {
+    let mut cluster = Cluster::with_separate_controllers(1, &["data"]);
+    assert!(cluster.stop(5));
+    cluster.write();
+    assert!(cluster.stop(4));
+    cluster.shell("rm -r data4/t-0");
+    cluster.launch(&[4, 5]);
+    cluster.await_brokers();
+    await_problem(&cluster, "t-0 is damaged on broker 4 at offsets 0 to 1");
+    assert!(cluster.partition("t")["leader"].as_i64().is_none_or(|id| id < 0));
+    cluster.run("elect unclean t --yes");
+    assert_eq!(cluster.run("consume t --until-end -f %o"), "0");
+}

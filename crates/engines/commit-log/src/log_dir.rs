@@ -326,6 +326,7 @@ impl LogDir {
             return Ok(None);
         }
         let mut listed = listed.filter(|_| !is_future);
+        let displaced = listed.filter(|it| options.trust.is_exact && Some(it.topic_id) != topic_id);
         if let Some(other) = listed.take_if(|listed| topic_id.is_some_and(|id| id != listed.topic_id))
             && !self.is_listed_topic(topic_id)
             && self.restore_topic_id((partition, path), other, options.clean, choose)?
@@ -339,7 +340,15 @@ impl LogDir {
             }
             Disposition::Stray => {
                 self.rename_dir(path, partition, "-stray")?;
-                return self.sync().map(|()| None);
+                self.sync()?;
+                // A directory of another topic has taken the place of the listed log.
+                let is_wanted = |it: &&ListedLog| {
+                    it.synced_end > Offset::ZERO
+                        && matches!(choose(partition, Some(it.topic_id)), Disposition::LoadOnlyReplica { .. })
+                };
+                let Some(lost) = displaced.filter(is_wanted) else { return Ok(None) };
+                self.replace_listed_log(partition, lost.topic_id)?;
+                return self.load_or_stray(partition, path, options, Some(lost), choose);
             }
         };
         Log::load(self.shared.clone(), path.to_owned(), partition.clone(), config, options, listed.cloned())

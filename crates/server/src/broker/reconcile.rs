@@ -107,7 +107,7 @@ impl Reconciler {
         let choose = |partition: &TopicPartition, topic_id: Option<Uuid>| {
             disposition(image, &layers, broker.node_id, partition, topic_id)
         };
-        let (mut last_fault, lost) = (None, self.find_lost_logs(image, choose));
+        let (mut last_fault, lost) = (None, self.find_lost_logs(image, &layers));
         for ((index, dir), lost) in log_dirs.opened().iter().enumerate().zip(lost) {
             let found = match lost
                 .replace(&dir.dir)
@@ -123,7 +123,7 @@ impl Reconciler {
             };
             sum.bytes_scanned += found.report.bytes_scanned;
             sum.clean &= found.clean;
-            sum.incomplete += found.report.logs_shortened;
+            sum.incomplete += found.report.logs_shortened.max(lost.count());
             if !found.deleted_dirs.is_empty() {
                 let (partitions, dir) = (found.deleted_dirs.len(), &dir.dir);
                 info!(dir = %dir.path().display(), partitions, "removing leftover directories of deleted partitions");
@@ -690,12 +690,9 @@ fn disposition(
     let topic = image.topics.by_name(&partition.topic);
     let registration = topic.and_then(|topic| topic.partitions.get(&partition.partition));
     if is_assigned_here(image, node_id, partition, topic_id) {
-        let TopicSettings { log: config, durability, mirror, .. } =
-            TopicSettings::resolve(layers, image, &partition.topic);
-        // These logs continue after what the store or the mirror's source has.
-        let has_source = config.tiering.is_some()
-            || *partition.topic == *ottla_tier::METADATA_TOPIC
-            || mirror.is_some_and(|it| it.state.is_read_only());
+        let settings = TopicSettings::resolve(layers, image, &partition.topic);
+        let has_source = missing::has_source(&partition.topic, &settings);
+        let TopicSettings { log: config, durability, .. } = settings;
         return match registration.is_some_and(|known| known.replicas == [node_id]) && !has_source {
             true => Disposition::LoadOnlyReplica { config, is_fsync: durability == Durability::Fsync },
             false => Disposition::Load(config),

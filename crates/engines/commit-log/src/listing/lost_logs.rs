@@ -19,8 +19,10 @@ use crate::text_file::read_lossy;
 /// What a log directory shows of its logs before they are loaded.
 #[derive(Debug)]
 pub struct Traces {
-    /// The partitions that have files of a log here, including future logs.
+    /// The partitions that have files of a log here.
     pub stored: BTreeSet<TopicPartition>,
+    /// The same for future logs.
+    pub futures: BTreeSet<TopicPartition>,
     /// The topic id of each log of an exact listing, and whether the log may have had records.
     pub listed: Option<BTreeMap<TopicPartition, (Uuid, bool)>>,
     /// `None` if no broker has used the directory.
@@ -30,15 +32,18 @@ pub struct Traces {
 impl LogDir {
     /// Reads the traces. It must follow [`Self::begin_run`], and precede [`Self::load_all`].
     pub fn traces(&self) -> Result<Traces, StorageError> {
-        let mut stored = BTreeSet::new();
+        let (mut stored, mut futures) = (BTreeSet::new(), BTreeSet::new());
         for entry in self.disk().list(self.path()).during("list", || self.path().to_owned())? {
             let path = self.path().join(&entry.name);
-            if let Some(PartitionDir::Live(partition) | PartitionDir::Future(partition)) =
-                PartitionDir::parse(&entry.name).filter(|_| entry.is_dir)
-                && (self.disk().modified_ms(&path.join(names::PARTITION_METADATA)).is_ok()
-                    || self.has_log_files(&path)?)
+            let (found, partition) = match PartitionDir::parse(&entry.name).filter(|_| entry.is_dir) {
+                Some(PartitionDir::Live(partition)) => (&mut stored, partition),
+                Some(PartitionDir::Future(partition)) => (&mut futures, partition),
+                _ => continue,
+            };
+            if self.disk().modified_ms(&path.join(names::PARTITION_METADATA)).is_ok()
+                || self.has_log_files(&path)?
             {
-                stored.insert(partition);
+                found.insert(partition);
             }
         }
         let (is_clean, is_of_last_run) = (self.clean_marker()?.is_some(), self.is_listing_of_last_run());
@@ -50,7 +55,13 @@ impl LogDir {
         });
         let text = read_lossy(self.disk(), &self.path().join(REPLICATION_CHECKPOINT))?;
         let high_watermarks = text.map(|text| checkpoint::parse_offsets(&text).unwrap_or_default());
-        Ok(Traces { stored, listed, high_watermarks })
+        Ok(Traces { stored, futures, listed, high_watermarks })
+    }
+
+    /// Takes over the entry of a log that an operator has moved here from `source`.
+    pub fn adopt_entry(&self, source: &LogDir, partition: &TopicPartition) {
+        let entry = source.shared.with_stored_checks(|file| file.logs.get(partition).cloned());
+        self.shared.with_stored_checks(|file| file.logs.extend(entry.map(|it| (partition.clone(), it))));
     }
 
     /// Creates a directory without segments for a listed log, so that [`Self::load_all`] reports its offsets and does

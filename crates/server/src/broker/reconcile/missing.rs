@@ -1,14 +1,16 @@
 //! Finds and reports the partitions whose logs a starting broker lacks, as after its disk was replaced.
 
-use ottla_commit_log::{Disposition, LogDir, StorageError, Traces};
-use ottla_metadata::MetadataImage;
+use ottla_commit_log::{LogDir, StorageError, Traces};
+use ottla_metadata::configs::Layers;
+use ottla_metadata::{MetadataImage, PartitionRegistration};
 use ottla_model::{Offset, TopicPartition, Uuid};
 use ottla_runtime::clock;
 use tracing::{info, warn};
 
 use super::Reconciler;
+use crate::broker::partition::TopicSettings;
 
-/// The missing logs of which no other copy exists, and that one directory is to report.
+/// The missing logs that one directory is to report.
 #[derive(Default)]
 pub(super) struct LostLogs {
     listed: Vec<(TopicPartition, Uuid)>,
@@ -17,12 +19,37 @@ pub(super) struct LostLogs {
 }
 
 impl LostLogs {
+    pub fn count(&self) -> usize {
+        self.listed.len() + self.unlisted.len()
+    }
+
     pub fn replace(&self, dir: &LogDir) -> Result<(), StorageError> {
         self.listed
             .iter()
             .try_for_each(|(partition, topic_id)| dir.replace_listed_log(partition, *topic_id))?;
         dir.replace_unlisted_logs(&self.unlisted, clock::now())
     }
+}
+
+/// What has become of the log of an assigned partition. Each number is the index of a directory.
+enum Fate {
+    /// It is in its place, is new, or may be in a directory that cannot be read.
+    Unremarkable,
+    Moved {
+        from: usize,
+        to: usize,
+    },
+    /// The exact listing of this directory has it.
+    Listed(usize),
+    /// It has existed, and may have reached this offset.
+    Unlisted(usize, Offset),
+}
+
+/// Returns whether a log continues after what the store or a mirror's source has.
+pub(super) fn has_source(topic: &str, settings: &TopicSettings) -> bool {
+    settings.log.tiering.is_some()
+        || topic == ottla_tier::METADATA_TOPIC
+        || settings.mirror.as_ref().is_some_and(|it| it.state.is_read_only())
 }
 
 /// Returns an offset that a missing log may have reached, unless its directory shows that it had no records.
@@ -35,50 +62,72 @@ fn unlisted_end(traces: &Traces, partition: &TopicPartition) -> Option<Offset> {
 }
 
 impl Reconciler {
-    /// Returns the lost logs for each opened directory. A log may be in a directory that cannot be read, so none is
-    /// lost then.
-    pub(super) fn find_lost_logs(
-        &self,
-        image: &MetadataImage,
-        choose: impl Fn(&TopicPartition, Option<Uuid>) -> Disposition,
-    ) -> Vec<LostLogs> {
-        let dirs = self.log_dirs.opened();
+    /// Returns the lost logs for each opened directory, and hands the entries of moved logs to their directories.
+    pub(super) fn find_lost_logs(&self, image: &MetadataImage, layers: &Layers) -> Vec<LostLogs> {
+        let (dirs, node_id) = (self.log_dirs.opened(), self.broker.node_id);
         let mut lost = Vec::from_iter(dirs.iter().map(|_| LostLogs::default()));
-        let all: Option<Vec<_>> = dirs.iter().map(|it| it.dir.traces().ok()).collect();
-        let Some(all) = all.filter(|_| !self.log_dirs.any_offline()) else { return lost };
+        let readable = dirs.iter().enumerate().filter_map(|(at, it)| Some((at, it.dir.traces().ok()?)));
+        let readable = Vec::from_iter(readable);
         for topic in image.topics.iter() {
-            for (&index, known) in
-                topic.partitions.iter().filter(|(_, it)| it.replicas == [self.broker.node_id])
-            {
-                let name = TopicPartition::new(topic.name.clone(), index);
-                if all.iter().any(|it| it.stored.contains(&name))
-                    || !matches!(choose(&name, Some(topic.id)), Disposition::LoadOnlyReplica { .. })
-                {
-                    continue;
-                }
-                let entry =
-                    |it: &Traces| it.listed.as_ref()?.get(&name).copied().filter(|(id, _)| *id == topic.id);
-                if let Some((at, (_, had_records))) =
-                    all.iter().enumerate().find_map(|(at, it)| Some((at, entry(it)?)))
-                {
-                    lost[at].listed.extend(had_records.then_some((name, topic.id)));
-                    continue;
-                }
-                let assigned = known.directory(self.broker.node_id);
-                let is_unknown = assigned.is_none_or(|id| id.is_reserved());
-                let mut homes =
-                    (0..dirs.len()).filter(|at| is_unknown || dirs[*at].is_assigned(assigned)).peekable();
-                let found = match homes.peek() {
-                    Some(_) => homes.find_map(|at| Some((at, unlisted_end(&all[at], &name)?))),
-                    // The directory has been replaced or given up.
-                    None => Some((all.iter().position(|it| it.stored.is_empty()).unwrap_or(0), Offset(1))),
-                };
-                if let Some((at, end)) = found {
-                    lost[at].unlisted.push((name, topic.id, end));
+            let has_source = || has_source(&topic.name, &TopicSettings::resolve(layers, image, &topic.name));
+            for (&index, known) in topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&node_id)) {
+                let (name, is_only) =
+                    (TopicPartition::new(topic.name.clone(), index), known.replicas.len() == 1);
+                match self.fate(&readable, &name, topic.id, known) {
+                    Fate::Moved { from, to } => dirs[to].dir.adopt_entry(&dirs[from].dir, &name),
+                    // An election needs to know how far the log has reached.
+                    Fate::Listed(at) if (is_only || !known.has_leader()) && !has_source() => {
+                        lost[at].listed.push((name, topic.id));
+                    }
+                    Fate::Unlisted(at, end) if is_only && !has_source() => {
+                        lost[at].unlisted.push((name, topic.id, end))
+                    }
+                    _ => {}
                 }
             }
         }
         lost
+    }
+
+    /// `readable` has the traces of each directory that can be read, with its index.
+    fn fate(
+        &self,
+        readable: &[(usize, Traces)],
+        name: &TopicPartition,
+        topic_id: Uuid,
+        known: &PartitionRegistration,
+    ) -> Fate {
+        let (dirs, assigned) = (self.log_dirs.opened(), known.directory(self.broker.node_id));
+        let is_assigned = |at: usize| dirs[at].is_assigned(assigned);
+        let entry = |it: &Traces| it.listed.as_ref()?.get(name).copied().filter(|(id, _)| *id == topic_id);
+        let listed = readable.iter().find_map(|(at, it)| Some((*at, it, entry(it)?.1)));
+        // A future log is complete once the metadata names its directory.
+        let has_log = |(at, it): &&(usize, Traces)| {
+            it.stored.contains(name) || it.futures.contains(name) && is_assigned(*at)
+        };
+        if let Some((to, found)) = readable.iter().find(has_log) {
+            let is_moved = found.stored.contains(name) && found.listed.is_some() && entry(found).is_none();
+            return match listed {
+                Some((from, source, _)) if is_moved && !source.stored.contains(name) => {
+                    Fate::Moved { from, to: *to }
+                }
+                _ => Fate::Unremarkable,
+            };
+        }
+        let is_partial = self.log_dirs.any_offline() || readable.len() < dirs.len();
+        if is_partial && assigned != Some(Uuid::ONE) && !readable.iter().any(|(at, _)| is_assigned(*at)) {
+            return Fate::Unremarkable;
+        } else if let Some((at, _, had_records)) = listed {
+            return if had_records { Fate::Listed(at) } else { Fate::Unremarkable };
+        }
+        let is_unknown = assigned.is_none_or(|id| id.is_reserved());
+        let mut homes = readable.iter().filter(|(at, _)| is_unknown || is_assigned(*at)).peekable();
+        let found = match homes.peek() {
+            Some(_) => homes.find_map(|(at, it)| Some((*at, unlisted_end(it, name)?))),
+            // The directory has been replaced or given up.
+            None => readable.iter().min_by_key(|(_, it)| it.stored.len()).map(|(at, _)| (*at, Offset(1))),
+        };
+        found.map_or(Fate::Unremarkable, |(at, end)| Fate::Unlisted(at, end))
     }
 
     /// Warns of each partition that restarts empty, and counts the missing logs that another replica will supply.
