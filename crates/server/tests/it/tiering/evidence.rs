@@ -33,9 +33,10 @@ fn truncated_metadata_is_a_hole_without_a_restart_and_a_rebuild_closes_it() {
             .await;
         assert_eq!(error(fetch(&mut client, &[0]).await[0].error_code), ErrorCode::UnknownServerError);
 
+        // The writes come first, because an expired segment is rolled at any size.
+        write(&mut client, 0, 41..45).await;
         // The known segments are past the retention, but the hole may not be. Copies continue.
         configure(&mut client, &[("retention.ms", "1")]).await;
-        write(&mut client, 0, 41..45).await;
         until_async(async || list(&mut client, LATEST_TIERED).await == Ok(44)).await;
         assert_eq!(
             (list(&mut client, EARLIEST).await, list(&mut client, EARLIEST_LOCAL).await),
