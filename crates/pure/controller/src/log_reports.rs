@@ -99,6 +99,10 @@ impl LogReports {
         best.map(|report| report.replica)
     }
 
+    pub fn has_lost_records(&self, key: PartitionKey, replica: NodeId) -> bool {
+        self.get(key, replica).is_some_and(|report| report.lost_end > report.end)
+    }
+
     /// Returns whether `leader` would use offsets again at which a replica has lost committed records. A log with
     /// batches continues after those that it has lost itself.
     pub fn reuses_offsets(&self, key: PartitionKey, leader: NodeId) -> bool {

@@ -294,11 +294,13 @@ impl<'a> PartitionChange<'a> {
         leader.map_or(clean(NodeId::NONE), unclean)
     }
 
-    /// Returns whether the reports of all replicas prove a loss, which only an unclean election may accept.
+    /// Returns whether the reports prove a loss, which only an unclean election may accept. A leader that has lost
+    /// records itself reports them, so it may be elected without a replica that stays absent.
     fn needs_consent(&self, leader: NodeId) -> bool {
         let (reports, key) = (self.state.reports, (self.topic_id, self.index));
+        let is_complete = self.replicas.iter().all(|id| reports.get(key, *id).is_some());
         matches!(self.election, Election::BestLog(_))
-            && self.replicas.iter().all(|id| reports.get(key, *id).is_some())
+            && (is_complete || !reports.has_lost_records(key, leader))
             && reports.reuses_offsets(key, leader)
     }
 

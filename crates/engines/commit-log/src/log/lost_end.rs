@@ -143,6 +143,7 @@ impl Log {
         if self.size_bytes() == 0 {
             tracing::warn!(partition = %self.partition(), end = %lost.end,
                 "becoming leader with an empty log, which has lost its records; their offsets are used again");
+            self.or_offline(self.dir.note_missing(self.path(), &lost))?;
             self.forget_lost_end();
             return Ok(());
         }

@@ -98,7 +98,7 @@ impl LogDir {
         if self.kept_files().iter().any(|it| it.records == records) {
             return Ok(());
         }
-        self.shared.add_empty(&stem_of(&self.path().join(partition.to_string()), offsets))
+        self.shared.note_missing(&self.path().join(partition.to_string()), offsets)
     }
 }
 
@@ -144,6 +144,11 @@ impl DirShared {
         self.add_kept(&self.path.join(JOURNAL), |path| {
             disk.rename(source, path).during("rename", || source.to_owned())
         })
+    }
+
+    /// Records that the log in `dir` is served without `offsets`.
+    pub(crate) fn note_missing(&self, dir: &Path, offsets: &Range<Offset>) -> Result<(), StorageError> {
+        self.add_empty(&stem_of(dir, offsets))
     }
 
     /// Records that a journal has been given up of which no file was left.

@@ -233,3 +233,20 @@ fn files_that_are_restored_over_a_lost_log_take_its_place() {
         assert_eq!(log.segment_sizes(), intact.segment_sizes()[usize::from(first.0 > 0)..]);
     }
 }
+
+#[test]
+fn replica_that_leads_with_an_emptied_log_leaves_a_note_of_its_offsets() {
+    let (disk, dir, log) = running(&settings());
+    let end = log.log_end_offset();
+    stop(&dir, log);
+    file_names(&disk)
+        .iter()
+        .filter(|it| it.starts_with('0'))
+        .for_each(|it| disk.remove_file(&path_of(it)).unwrap());
+    let dir = open_dir(disk.kill(), DIR);
+    dir.begin_run(Run { id: 2, previous_id: Some(1), has_claim: false });
+    let mut log = load_dir(&dir, &settings()).logs.pop().unwrap();
+    log.continue_after_lost_end(NOW).unwrap();
+    let noted = Vec::from_iter(dir.kept_files().into_iter().map(|it| it.records));
+    assert_eq!((log.log_end_offset(), noted), (Offset::ZERO, vec![Some((tp(), Offset::ZERO..end))]));
+}
