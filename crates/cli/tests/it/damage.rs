@@ -274,8 +274,11 @@ fn future_log_does_not_stand_for_a_missing_one() {
 
 #[test]
 fn deleted_records_stay_deleted_if_a_log_is_moved_by_hand() {
-    let cluster = restart_with_two_dirs("records delete t:0 --before 2 --yes", "mv $1/t-0 $2");
-    assert_eq!(cluster.run("consume t --until-end -f %o"), "2");
+    // The second target is like a new disk.
+    for script in ["mv $1/t-0 $2", "find $2 -type f ! -name meta.properties -delete && mv $1/t-0 $2"] {
+        let cluster = restart_with_two_dirs("records delete t:0 --before 2 --yes", script);
+        assert_eq!(cluster.run("consume t --until-end -f %o"), "2", "{script}");
+    }
 }
 
 #[test]

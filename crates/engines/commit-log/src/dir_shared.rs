@@ -78,6 +78,8 @@ pub(crate) struct Listing {
     pub is_withdrawn: bool,
     /// The logs that have been created, deleted or rewritten since the file was written.
     pub outdated: BTreeSet<TopicPartition>,
+    /// The logs whose stored entries are from the exact listing of another directory.
+    pub adopted: BTreeSet<TopicPartition>,
 }
 
 /// The journal's threads may outlive the directory's lock.

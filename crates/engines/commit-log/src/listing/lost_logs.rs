@@ -58,10 +58,11 @@ impl LogDir {
         Ok(Traces { stored, futures, listed, high_watermarks })
     }
 
-    /// Takes over the entry of a log that an operator has moved here from `source`.
+    /// Takes over the entry of a log that an operator has moved here from `source`, whose listing is exact.
     pub fn adopt_entry(&self, source: &LogDir, partition: &TopicPartition) {
         let entry = source.shared.with_stored_checks(|file| file.logs.get(partition).cloned());
         self.shared.with_stored_checks(|file| file.logs.extend(entry.map(|it| (partition.clone(), it))));
+        self.shared.listing.lock().adopted.insert(partition.clone());
     }
 
     /// Creates a directory without segments for a listed log, so that [`Self::load_all`] reports its offsets and does

@@ -11,7 +11,7 @@
 //! | A `.unsynced` marker | The size of a segment when it was rolled | Above the recovery point |
 //! | Any other checkpoint | The same as above | Never as the proof of a loss |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_model::{BrokerEpoch, Millis, Offset, TopicPartition};
 
@@ -35,6 +35,7 @@ pub(super) struct Evidence {
     /// The broker epoch of a clean shutdown.
     pub clean_marker: Option<BrokerEpoch>,
     listed: BTreeMap<TopicPartition, ListedLog>,
+    adopted: BTreeSet<TopicPartition>,
     recovery_points: OffsetCheckpoint,
     pub log_starts: OffsetCheckpoint,
     pub high_watermarks: OffsetCheckpoint,
@@ -56,7 +57,7 @@ impl Evidence {
             has_log_start: self.log_starts.contains_key(partition),
             high_watermark: offset(&self.high_watermarks),
             cleaner_offset: offset(&self.cleaner_offsets),
-            trust: self.trust,
+            trust: Trust { is_exact: self.trust.is_exact || self.adopted.contains(partition), ..self.trust },
             ..LoadOptions::unknown(now)
         };
         (options, self.listed.get(partition))
@@ -129,6 +130,7 @@ impl LogDir {
         Ok(Evidence {
             clean_marker,
             listed,
+            adopted: std::mem::take(&mut dir.listing.lock().adopted),
             recovery_points,
             log_starts,
             high_watermarks,

@@ -106,7 +106,7 @@ impl Reconciler {
             it.stored.contains(name) || it.futures.contains(name) && is_assigned(*at)
         };
         if let Some((to, found)) = readable.iter().find(has_log) {
-            let is_moved = found.stored.contains(name) && found.listed.is_some() && entry(found).is_none();
+            let is_moved = found.stored.contains(name) && entry(found).is_none();
             return match listed {
                 Some((from, source, _)) if is_moved && !source.stored.contains(name) => {
                     Fate::Moved { from, to: *to }
