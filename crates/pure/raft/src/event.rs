@@ -132,6 +132,11 @@ pub enum Fault {
          `ottla format`"
     )]
     MigratedStateLost(Offset),
+    #[error(
+        "a peer has another leader for epoch {0}, which this node has led, as when most voters have lost their disks. Do \
+         not delete this node's log: it may be the last copy of the committed metadata. See docs/operations/lost-quorum.md"
+    )]
+    LeadershipDenied(LeaderEpoch),
     #[error("a peer rejected a request as invalid: {0}")]
     Refused(&'static str),
 }

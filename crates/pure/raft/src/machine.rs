@@ -528,7 +528,11 @@ impl Raft {
         }
         if !matches!(purpose, Purpose::Join | Purpose::Versions { .. }) {
             if response.error == ErrorCode::InvalidRequest {
-                return self.fault(Fault::Refused(purpose.name()));
+                let is_announcement = matches!(purpose, Purpose::Begin { .. } | Purpose::End { .. });
+                return self.fault(match is_announcement {
+                    true => Fault::LeadershipDenied(self.epoch),
+                    false => Fault::Refused(purpose.name()),
+                });
             }
             let Leadership { epoch, .. } = response.leadership;
             // Apache Kafka 4.4.0 sends no epoch when it rejects a FetchSnapshot request.
