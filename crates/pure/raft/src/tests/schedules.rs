@@ -145,14 +145,14 @@ fn every_deliberate_fault_is_found() {
     // The seed that last found each bug, which is tried first.
     for (planted_bug, seed) in [
         (PlantedBug::VoteTwice, 2),
-        (PlantedBug::VoteForShortLogs, 0),
-        (PlantedBug::RespondBeforeStored, 29),
-        (PlantedBug::FetchBeforeFlushed, 0),
+        (PlantedBug::VoteForShortLogs, 3),
+        (PlantedBug::RespondBeforeStored, 106),
+        (PlantedBug::FetchBeforeFlushed, 2),
         (PlantedBug::CommitAlone, 0),
-        (PlantedBug::CommitOldEpochs, 1713),
-        (PlantedBug::SkipPositionCheck, 2),
+        (PlantedBug::CommitOldEpochs, 228),
+        (PlantedBug::SkipPositionCheck, 11),
         (PlantedBug::KeepDiverged, 0),
-        (PlantedBug::ChangeVotersAtOnce, 2),
+        (PlantedBug::ChangeVotersAtOnce, 65),
         (PlantedBug::LeadAgain, 0),
     ] {
         let is_found =
