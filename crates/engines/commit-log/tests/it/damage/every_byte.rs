@@ -36,8 +36,10 @@ fn change_every_byte(moment: Moment) {
     let files = dirs
         .iter()
         .flat_map(|dir| disk.list(dir).unwrap().into_iter().map(|file| (dir.join(file.name), file.len)));
-    for (path, position) in files.flat_map(|(path, len)| (0..len).map(move |at| (path.clone(), at))) {
-        for mask in [1, 2 << (position % 7)] {
+    let bytes = Vec::from_iter(files.flat_map(|(path, len)| (0..len).map(move |at| (path.clone(), at))));
+    let change_all = |mask_of: fn(u64) -> u8| {
+        for (path, position) in bytes.iter().cloned() {
+            let mask = mask_of(position);
             let what = format!("{moment:?}: byte {position} of {} ^ {mask}", path.display());
             let disk = disk.crash(CrashImage::ProcessKilled);
             let loaded = (moment == Moment::Running).then(|| load(&disk));
@@ -63,7 +65,11 @@ fn change_every_byte(moment: Moment) {
             assert!(all(&log) == original && committed(&log) == expected, "{what}");
             assert!(!original.iter().any(|it| log.epochs().contradicts(&it.header)), "{what}");
         }
-    }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| change_all(|_| 1));
+        change_all(|position| 2 << (position % 7));
+    });
 }
 
 #[test]
