@@ -29,6 +29,7 @@ const EVENTS: [Event; 17] = [
     Event::Crash,
 ];
 
+/// Slow because it simulates whole nodes until every rare event has occurred.
 #[test]
 fn damage_heals_in_seeds_that_have_every_kind_of_damage_and_repair() {
     let mut counts = Counts::default();
