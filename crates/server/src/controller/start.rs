@@ -69,6 +69,11 @@ pub enum StartError {
     Replay(#[from] ReplayError),
     #[error("{0}; see \"Repairing the metadata log\" in docs/operations/controllers.md")]
     Damaged(QuorumError),
+    #[error(
+        "this node is the only voter, but the quorum knows it by the directory id {0}: restore that directory.id in the \
+         meta.properties of the metadata log's directory, or see docs/operations/lost-quorum.md"
+    )]
+    OtherDirectory(Uuid),
     #[error("cannot start the controller's thread: {0}")]
     Thread(std::io::Error),
 }
@@ -168,6 +173,14 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
                 error => error.into(),
             }
         })?;
+    // With the address of another controller, the voters may have changed since.
+    let is_own = |(_, port): &(String, u16)| config.controller_listeners().any(|it| it.port == *port);
+    if let Some(voter) = driver.raft().voter_with_other_directory()
+        && driver.raft().voters().len() == 1
+        && matches!(&config.quorum.bootstrap_servers[..], [only] if is_own(only))
+    {
+        return Err(StartError::OtherDirectory(voter.directory));
+    }
     let from_4_3 = log_dir.path().join(crate::storage::BOOTSTRAP_CHECKPOINT);
     // An earlier leader may never have become active. Once a controller has, these records are no longer used.
     if recovered.snapshot.is_none() && from_4_3.exists() {

@@ -56,6 +56,11 @@ fn node_refuses_to_start_without_its_journal_or_the_only_metadata_log() {
 }
 
 #[test]
+fn only_voter_refuses_to_start_with_another_directory_id() {
+    assert_eq!(run(Replicas::One, true, Stop::Clean, &["meta.properties Flipped(33, 4)"]), [0, 0, 1]);
+}
+
+#[test]
 fn next_leader_is_repaired_after_it_was_killed() {
     let cells = [
         "plain-0/000.log Missing",
