@@ -329,7 +329,12 @@ impl LogDir {
         let displaced = listed.filter(|it| options.trust.is_exact && Some(it.topic_id) != topic_id);
         if let Some(other) = listed.take_if(|listed| topic_id.is_some_and(|id| id != listed.topic_id))
             && !self.is_listed_topic(topic_id)
-            && self.restore_topic_id((partition, path), other, options.clean, choose)?
+            && self.restore_topic_id(
+                (partition, path),
+                (other, topic_id.unwrap_or(Uuid::ZERO)),
+                options.clean,
+                choose,
+            )?
         {
             (topic_id, listed) = (Some(other.topic_id), Some(other));
         }

@@ -101,3 +101,12 @@ fn killed_replica_keeps_what_it_truncates_only_after_an_election_that_may_have_l
     assert_eq!(run_return_of_leader(Successor::Empty), Ok(Vec::from_iter(2..24)));
     assert_eq!(run_return_of_leader(Successor::Eligible), Ok(Vec::new()));
 }
+
+#[test]
+fn damaged_topic_id_is_restored_after_a_power_cut() {
+    // The node reports only the unsynced records that the power cut has taken.
+    assert_eq!(
+        run(Replicas::One, true, Stop::PowerCut, &["compacted-0/partition.metadata Flipped(42, 4)"]),
+        [0, 1, 0]
+    );
+}

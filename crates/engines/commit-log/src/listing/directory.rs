@@ -85,11 +85,11 @@ impl LogDir {
     }
 
     /// Rewrites a `partition.metadata` with an unknown topic id, if the listed id is that of the cluster metadata and
-    /// the directory has the listed files. Returns whether it has.
+    /// the directory has the listed files or the id `found` differs only in a few bits. Returns whether it has.
     pub(crate) fn restore_topic_id(
         &self,
         (partition, path): (&TopicPartition, &Path),
-        listed: &ListedLog,
+        (listed, found): (&ListedLog, Uuid),
         is_exact: bool,
         choose: &dyn Fn(&TopicPartition, Option<Uuid>) -> Disposition,
     ) -> Result<bool, StorageError> {
@@ -98,7 +98,12 @@ impl LogDir {
             let file = files.iter().find(|file| file.name == offset_file(last.base_offset, names::LOG));
             file.is_some_and(|file| file.len == last.size || file.len > last.size && !is_exact)
         });
-        if !has_last_segment || choose(partition, Some(listed.topic_id)) == Disposition::Stray {
+        // A power failure may have shortened the last segment. One character of the text has six bits of the id.
+        let is_similar =
+            (u128::from_be_bytes(found.0) ^ u128::from_be_bytes(listed.topic_id.0)).count_ones() <= 6;
+        if !(has_last_segment || is_similar && !is_exact)
+            || choose(partition, Some(listed.topic_id)) == Disposition::Stray
+        {
             return Ok(false);
         }
         let path = path.join(names::PARTITION_METADATA);
