@@ -12,7 +12,8 @@ pub const PROPERTIES: &str = "broker.session.timeout.ms=1000\nbroker.heartbeat.i
 const OF_MATRIX: &str = "broker.session.timeout.ms=1000\nbroker.heartbeat.interval.ms=250\nnum.replica.fetchers=1\n\
     log.roll.ms=9000000\nlog.index.interval.bytes=100\nlog.cleaner.backoff.ms=200\nlog.cleaner.dedupe.buffer.size=1100000\n\
     replica.high.watermark.checkpoint.interval.ms=1\nreplica.fetch.backoff.ms=100\nmetadata.max.idle.interval.ms=0\n\
-    metadata.log.max.record.bytes.between.snapshots=1000\ntransaction.partition.verification.enable=false\n";
+    metadata.log.max.record.bytes.between.snapshots=1000\ntransaction.partition.verification.enable=false\n\
+    initial.broker.registration.timeout.ms=10000\n";
 
 /// The session timeout and the rebalance timeout of every member.
 pub(super) const TIMEOUT_MS: i32 = 2_000;

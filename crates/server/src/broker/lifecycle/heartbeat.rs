@@ -58,7 +58,11 @@ pub enum LifecycleError {
         MetadataVersion::MIN.release(), MetadataVersion::LATEST.release()
     )]
     UnsupportedFeatures,
-    #[error("could not register with a controller within {} ms", .0.as_millis())]
+    #[error(
+        "could not register with a controller within {} ms; check that a quorum is reachable, and restore \
+         meta.properties if it does not have that cluster's id",
+        .0.as_millis()
+    )]
     NoController(Duration),
     #[error(transparent)]
     Controller(#[from] ControllerError),

@@ -98,6 +98,7 @@ impl<'a> Cell<'a> {
         };
         let harm = Harm {
             may_refuse: self.may_refuse(),
+            may_be_foreign: self.name == "meta.properties",
             destroyed: TOPICS.map(|topic| (topic, self.destroyed(topic))).into(),
         };
         if has_struck { promise::check(&harm, site, history) } else { Ok(Outcome::Missed) }

@@ -31,6 +31,8 @@ pub enum Outcome {
 pub struct Harm {
     /// Whether it is enough that the node refuses to start and names the procedure.
     pub may_refuse: bool,
+    /// Whether the node may have another cluster id, which only the controllers can notice.
+    pub may_be_foreign: bool,
     /// The offsets of each topic whose bytes may be gone.
     pub destroyed: BTreeMap<&'static str, Range<i64>>,
 }
@@ -38,8 +40,10 @@ pub struct Harm {
 /// Starts the cluster, and checks what it serves before and after a scrub, further writes and their compaction.
 pub fn check(harm: &Harm, mut site: Site, mut history: History) -> Result<Outcome, String> {
     if let Err(error) = start(&mut site) {
-        let names_procedure =
-            |reason: String| ["`ottla ", ".md", "restore"].iter().any(|it| reason.contains(it));
+        let names_procedure = |reason: String| {
+            ["`ottla ", ".md", "restore"].iter().any(|it| reason.contains(it))
+                && (harm.may_be_foreign || !reason.contains("could not register"))
+        };
         let is_refusal = harm.may_refuse && site.host(DAMAGED).ended().is_some_and(names_procedure);
         return if is_refusal { Ok(Outcome::Refused) } else { Err(error) };
     }
