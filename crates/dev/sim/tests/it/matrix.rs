@@ -82,8 +82,8 @@ fn last_member_of_the_isr_does_not_lead_without_its_records() {
 
 #[test]
 fn follower_is_repaired_after_a_power_cut() {
-    let cells = ["transactions-0/000.log Zeroed", "fsync-0/016.log Missing"];
-    assert_eq!(run(Replicas::Follows, true, Stop::PowerCut, &cells), [2, 0, 0]);
+    let cells = ["transactions-0/000.log Zeroed", "fsync-0/016.log Missing", " compacted-0/ Older(0)"];
+    assert_eq!(run(Replicas::Follows, true, Stop::PowerCut, &cells), [3, 0, 0]);
 }
 
 #[test]

@@ -203,7 +203,10 @@ impl Loader {
             }
         }
         self.check_epochs(log_start, end)?;
-        let gaps = self.find_gaps(&partition, log_start)?;
+        let mut gaps = self.find_gaps(&partition, log_start)?;
+        if self.has_lost_cleaned_end(end) {
+            gaps.unconfirmed = Some(log_start);
+        }
         if gaps.lost_tail.or(self.gap_before_last).is_some() {
             self.report.logs_shortened = 1;
         }

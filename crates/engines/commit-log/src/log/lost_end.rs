@@ -88,6 +88,16 @@ impl Loader {
         self.segments.extract_if(.., is_placeholder).try_for_each(|it| it.remove_files())
     }
 
+    /// Returns whether a replica that ends at `end` has lost batches that were already compacted. The leader may no
+    /// longer have their tombstones and markers, so the whole log must be fetched again.
+    pub(super) fn has_lost_cleaned_end(&self, end: Offset) -> bool {
+        let is_cleaned = self.listed.as_ref().is_some_and(|it| it.gaps.compacted_end >= end);
+        self.comparison.lost_end > end
+            && self.config.cleanup_compact
+            && is_cleaned
+            && end > self.options.log_start
+    }
+
     /// Reports a log that ends too early, and returns the offset at which it continues.
     pub(super) fn check_end(
         &mut self,
