@@ -55,6 +55,8 @@ pub struct Report {
     pub reported: usize,
     /// The cells in which it has refused to start.
     pub refused: usize,
+    /// The cells that a known limit covers.
+    pub excused: usize,
     /// The failed writes and syncs of files that are not written again. They count as no cell.
     pub missed: usize,
     pub failures: Vec<String>,
@@ -92,13 +94,14 @@ impl Report {
             Ok(Outcome::Served) => self.served += 1,
             Ok(Outcome::Reported) => self.reported += 1,
             Ok(Outcome::Refused) => self.refused += 1,
+            Ok(Outcome::Excused) => self.excused += 1,
             Ok(Outcome::Missed) => self.missed += 1,
             Err(error) => self.failures.push(format!("{cell}: {error}")),
         }
     }
 
     pub fn cells(&self) -> usize {
-        self.served + self.reported + self.refused + self.failures.len()
+        self.served + self.reported + self.refused + self.excused + self.failures.len()
     }
 }
 
@@ -110,9 +113,9 @@ impl fmt::Display for Setting {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { served, reported, refused, missed, failures } = self;
+        let Self { served, reported, refused, excused, missed, failures } = self;
         failures.iter().try_for_each(|failure| writeln!(f, "{failure}"))?;
         write!(f, "{} cells: {served} served, {reported} reported, {refused} refused, ", self.cells())?;
-        write!(f, "{} failed; {missed} faults did not strike", failures.len())
+        write!(f, "{excused} excused, {} failed; {missed} faults did not strike", failures.len())
     }
 }

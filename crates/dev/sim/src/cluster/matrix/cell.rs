@@ -101,7 +101,15 @@ impl<'a> Cell<'a> {
             may_be_foreign: self.name == "meta.properties",
             destroyed: TOPICS.map(|topic| (topic, self.destroyed(topic))).into(),
         };
-        if has_struck { promise::check(&harm, site, history) } else { Ok(Outcome::Missed) }
+        if !has_struck {
+            return Ok(Outcome::Missed);
+        }
+        // An older copy of a whole disk looks like a replica that was down for longer than `delete.retention.ms`.
+        let was_away = self.name == DISK && matches!(self.damage, Damage::Older(_));
+        match promise::check(&harm, site, history) {
+            Err(error) if was_away && error.ends_with(promise::KEY_HAS_RETURNED) => Ok(Outcome::Excused),
+            outcome => outcome,
+        }
     }
 
     /// Lets a write or a sync fail, restarts the node with its page cache, writes more, and stops it.

@@ -18,11 +18,15 @@ use super::history::{self, History, OPEN};
 use super::site::{COMPACTED, DAMAGED, FSYNC, Site, TOPICS};
 use super::{Replicas, Stop};
 
+pub const KEY_HAS_RETURNED: &str = "is a missing tombstone, whose key has returned";
+
 /// How a cell has kept the promise.
 pub enum Outcome {
     Served,
     Reported,
     Refused,
+    /// The cell breaks the promise in a way that no evidence can show.
+    Excused,
     /// The node has not written or synced the file.
     Missed,
 }
@@ -203,6 +207,7 @@ impl Served {
                 None if is_needed && !written.is_aborted && *offset >= ledger.log_start => match is_named {
                     true if harm.destroyed[topic].contains(offset) => continue,
                     true => "is given up although it was intact",
+                    false if written.value.is_none() => KEY_HAS_RETURNED,
                     false => "is missing in silence",
                 },
                 _ => continue,
