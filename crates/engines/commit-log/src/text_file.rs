@@ -15,6 +15,12 @@ pub(crate) fn read_topic_id(disk: &dyn Disk, dir: &Path) -> Result<Option<Uuid>,
     Ok(text.and_then(|text| checkpoint::parse_partition_metadata(&text).ok()))
 }
 
+/// Returns whether `found` is `expected` with at most one damaged character, which has six bits of the id. Two random
+/// ids are never that close.
+pub(crate) fn is_same_topic(found: Uuid, expected: Uuid) -> bool {
+    (u128::from_be_bytes(found.0) ^ u128::from_be_bytes(expected.0)).count_ones() <= 6
+}
+
 /// Reads a text file, or returns `None` if it is missing. Bytes that are not UTF-8 are an error.
 pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageError> {
     let text = read_if_there(disk, path)?.map(String::from_utf8).transpose();

@@ -104,9 +104,8 @@ fn killed_replica_keeps_what_it_truncates_only_after_an_election_that_may_have_l
 
 #[test]
 fn damaged_topic_id_is_restored_after_a_power_cut() {
+    let cells =
+        ["fsync-0/partition.metadata Flipped(42, 4)", "compacted-0/partition.metadata Flipped(42, 4)"];
     // The node reports only the unsynced records that the power cut has taken.
-    assert_eq!(
-        run(Replicas::One, true, Stop::PowerCut, &["compacted-0/partition.metadata Flipped(42, 4)"]),
-        [0, 1, 0]
-    );
+    assert_eq!(run(Replicas::One, true, Stop::PowerCut, &cells), [0, 2, 0]);
 }

@@ -28,7 +28,7 @@ use crate::listing::changes::Change;
 use crate::names::{self, METADATA_TOPIC};
 use crate::reserve::{Priority, Reserve};
 use crate::segment::remove_if_there;
-use crate::text_file::read_topic_id;
+use crate::text_file::{is_same_topic, read_topic_id};
 
 /// What replay does with a damaged journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -377,7 +377,7 @@ impl Survey {
         let Some((dir_name, topic_id)) = self.logs.get(&number) else { return Ok(None) };
         let dir = dir.join(dir_name);
         if read_topic_id(files.disk(), &dir)?
-            .is_some_and(|found| found != *topic_id && *topic_id != Uuid::ZERO)
+            .is_some_and(|found| !is_same_topic(found, *topic_id) && *topic_id != Uuid::ZERO)
         {
             return Ok(None);
         }

@@ -12,7 +12,7 @@ use crate::integrity::damage::{DamageKind, Findings};
 use crate::listing::format::{ChecksFile, ListedLog};
 use crate::log_dir::{Disposition, LogDir};
 use crate::names::{self, offset_file};
-use crate::text_file::read_lossy;
+use crate::text_file::{is_same_topic, read_lossy};
 use crate::view::LogView;
 
 impl LogDir {
@@ -98,10 +98,8 @@ impl LogDir {
             let file = files.iter().find(|file| file.name == offset_file(last.base_offset, names::LOG));
             file.is_some_and(|file| file.len == last.size || file.len > last.size && !is_exact)
         });
-        // A power failure may have shortened the last segment. One character of the text has six bits of the id.
-        let is_similar =
-            (u128::from_be_bytes(found.0) ^ u128::from_be_bytes(listed.topic_id.0)).count_ones() <= 6;
-        if !(has_last_segment || is_similar && !is_exact)
+        // A power failure may have shortened the last segment.
+        if !(has_last_segment || is_same_topic(found, listed.topic_id) && !is_exact)
             || choose(partition, Some(listed.topic_id)) == Disposition::Stray
         {
             return Ok(false);

@@ -180,7 +180,7 @@ fn replay_skips_another_topic_and_creates_no_file_or_hole() {
     const SEGMENT: &str = "00000000000000000000.log";
     let changes: [fn(&SimDisk); 4] = [
         |disk| {
-            let other = checkpoint::format_partition_metadata(Uuid::from_u128(9 << 80));
+            let other = checkpoint::format_partition_metadata(Uuid::from_u128(0xffff << 80));
             write(disk, names::PARTITION_METADATA, other.as_bytes());
         },
         |disk| write(disk, SEGMENT, b""),
