@@ -223,12 +223,13 @@ fn kept_table(kept: &[Damage]) -> Table {
         Table::new(&["broker", "topic", "partition", "first_offset", "last_offset", "kind", "kept_file"]);
     for it in kept {
         let of_log = (!it.partition.topic.is_empty()).then_some(it);
+        let offsets = of_log.map(|it| &it.offsets).filter(|offsets| !offsets.is_empty());
         table.row([
             it.node.0.into(),
             of_log.map(|it| it.partition.topic.to_string()).into(),
             of_log.map(|it| it.partition.partition).into(),
-            of_log.map(|it| *it.offsets.start()).into(),
-            of_log.map(|it| *it.offsets.end()).into(),
+            offsets.map(|it| *it.start()).into(),
+            offsets.map(|it| *it.end()).into(),
             it.kind.as_str().into(),
             it.file.as_str().into(),
         ]);

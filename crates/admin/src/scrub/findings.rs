@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_client::Peers;
 use ottla_model::NodeId;
-use ottla_protocol::api::scrub::{CAUSE_OPEN_END, KEPT_JOURNAL, KEPT_MISSING};
+use ottla_protocol::api::scrub::{CAUSE_OPEN_END, KEPT_JOURNAL, KEPT_MISSING, KEPT_UNKNOWN};
 
 use super::Reports;
 use super::damage::{Damage, State, describe_offsets};
@@ -76,6 +76,10 @@ impl Reports {
                     format!("{node} could not replay all of a journal, and keeps what is left of it in")
                 }
                 KEPT_MISSING => format!("{partition} lacks the records at {offsets} on {node}, as noted by"),
+                KEPT_UNKNOWN => format!(
+                    "{partition} may have lost its last records, because {node} lost its log while no other replica \
+                     was in sync, as noted by"
+                ),
                 _ => format!("{node} has removed {offsets} from {partition}, and keeps those records in"),
             };
             format!("{what} {file}; delete that file when you no longer need it")

@@ -232,6 +232,20 @@ fn only_replica_on_a_replaced_disk_is_lost_until_that_is_accepted() {
     }
 }
 
+#[test]
+fn replaced_disk_of_the_last_replica_in_sync_is_noted() {
+    let mut cluster = Cluster::with_separate_controllers(1, &["a"]);
+    assert!(cluster.stop(5) && cluster.stop(4));
+    cluster.shell("rm -r a4");
+    assert!(cluster.offline(4, "format --cluster-id 6XNTQ4fEQAaDabDiSpW6Rw").status.success());
+    cluster.launch(&[4, 5]);
+    cluster.await_brokers();
+    ottla_poll::until(|| cluster.passes("cluster health"));
+    assert_eq!(cluster.run("consume t --until-end -f %o=%s"), "0=x");
+    let health = cluster.run("cluster health");
+    assert!(health.contains("t-0 may have lost its last records, because broker 4"), "{health}");
+}
+
 /// Runs `script` in a directory with the log directories `a` and `b`, and with that of the stopped node's log of `t-0`
 /// in `$1` and the other in `$2`. The log has had the offsets 0 to 2. Returns the cluster after its next start.
 fn restart_with_two_dirs(before: &str, script: &str) -> Cluster {

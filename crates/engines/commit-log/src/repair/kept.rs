@@ -1,7 +1,7 @@
 //! Files that are kept aside instead of being deleted, because they may have the last copy of acknowledged records.
 //!
 //! Those of a log are named `<first offset>.<last offset>.<number>.damaged`. An empty one only records that its offsets
-//! are gone. Nothing reads them, and an operator may remove them at any time.
+//! are gone, or without offsets that some may be. Nothing reads them, and an operator may remove them at any time.
 
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -26,7 +26,7 @@ const JOURNAL: &str = "journal";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeptFile {
     pub path: PathBuf,
-    /// The log and the offsets, or `None` for a file of the journal.
+    /// The log and the offsets, which are empty if they are unknown. `None` for a file of the journal.
     pub records: Option<(TopicPartition, Range<Offset>)>,
     pub bytes: u64,
     pub modified: Millis,
@@ -64,7 +64,8 @@ impl LogDir {
     pub fn release_kept_files(&self) -> Result<(), StorageError> {
         for KeptFile { path, records, bytes, .. } in self.kept_files() {
             let is_expired = records.is_some_and(|(log, offsets)| {
-                self.shared.logs.lock().get(&log).is_some_and(|it| offsets.end <= it.log_start_offset())
+                let start = self.shared.logs.lock().get(&log).map(|it| it.log_start_offset());
+                !offsets.is_empty() && start.is_some_and(|start| offsets.end <= start)
             });
             if is_expired || bytes > 0 && !self.shared.has_room_to_keep(0) {
                 let cause =
@@ -80,9 +81,9 @@ impl LogDir {
     pub fn detach_kept_files(&self, log: &TopicPartition) -> Result<(), StorageError> {
         for KeptFile { path, records, .. } in self.kept_files() {
             if let Some((_, offsets)) = records.filter(|(own, _)| own == log) {
-                let stem = self.path().join(format!("{log}@{}.{}", offsets.start, offsets.end + -1));
-                self.shared
-                    .add_kept(&stem, |to| self.disk().rename(&path, to).during("rename", || path.clone()))?;
+                self.shared.add_kept(&self.detached_stem(log, &offsets), |to| {
+                    self.disk().rename(&path, to).during("rename", || path.clone())
+                })?;
             }
         }
         Ok(())
@@ -99,6 +100,15 @@ impl LogDir {
             return Ok(());
         }
         self.shared.note_missing(&self.path().join(partition.to_string()), offsets)
+    }
+
+    /// Records that a log is gone which may have had records that no other replica has.
+    pub fn note_unknown_loss(&self, partition: &TopicPartition) -> Result<(), StorageError> {
+        self.shared.add_empty(&self.detached_stem(partition, &(Offset::ZERO..Offset::ZERO)))
+    }
+
+    fn detached_stem(&self, log: &TopicPartition, offsets: &Range<Offset>) -> PathBuf {
+        self.path().join(format!("{log}@{}.{}", offsets.start, offsets.end + -1))
     }
 }
 

@@ -15,6 +15,8 @@ pub const ACTION_LIST_KEPT: i8 = 3;
 pub const KEPT_RECORDS: &str = "records";
 /// An empty kept file, for offsets without which a log is served.
 pub const KEPT_MISSING: &str = "missing";
+/// An empty kept file, for a log that was lost while no other replica was in sync. It has no offsets.
+pub const KEPT_UNKNOWN: &str = "unknown";
 /// A kept file of a damaged journal. It has no topic and no offsets.
 pub const KEPT_JOURNAL: &str = "journal";
 

@@ -3,7 +3,7 @@
 use ottla_commit_log::{LogDir, StorageError, Traces};
 use ottla_metadata::configs::Layers;
 use ottla_metadata::{MetadataImage, PartitionRegistration};
-use ottla_model::{Offset, TopicPartition, Uuid};
+use ottla_model::{NodeId, Offset, TopicPartition, Uuid};
 use ottla_runtime::clock;
 use tracing::{info, warn};
 
@@ -16,6 +16,8 @@ pub(super) struct LostLogs {
     listed: Vec<(TopicPartition, Uuid)>,
     /// Each with an offset that it may have reached.
     unlisted: Vec<(TopicPartition, Uuid, Offset)>,
+    /// Those that were the last in sync. Nothing shows whether the other replicas have all of their records.
+    last_in_sync: Vec<TopicPartition>,
 }
 
 impl LostLogs {
@@ -24,6 +26,11 @@ impl LostLogs {
     }
 
     pub fn replace(&self, dir: &LogDir) -> Result<(), StorageError> {
+        for partition in &self.last_in_sync {
+            if let Err(error) = dir.note_unknown_loss(partition) {
+                warn!(%partition, %error, "cannot record that the partition may have lost records");
+            }
+        }
         self.listed
             .iter()
             .try_for_each(|(partition, topic_id)| dir.replace_listed_log(partition, *topic_id))?;
@@ -50,6 +57,10 @@ pub(super) fn has_source(topic: &str, settings: &TopicSettings) -> bool {
     settings.log.tiering.is_some()
         || topic == ottla_tier::METADATA_TOPIC
         || settings.mirror.as_ref().is_some_and(|it| it.state.is_read_only())
+}
+
+fn has_other_in_sync(known: &PartitionRegistration, node_id: NodeId) -> bool {
+    known.isr.iter().chain(&known.elr).chain(&known.last_known_elr).any(|id| *id != node_id)
 }
 
 /// Returns an offset that a missing log may have reached, unless its directory shows that it had no records.
@@ -81,6 +92,9 @@ impl Reconciler {
                     }
                     Fate::Unlisted(at, end) if is_only && !has_source() => {
                         lost[at].unlisted.push((name, topic.id, end))
+                    }
+                    Fate::Unlisted(at, _) if !is_only && !has_other_in_sync(known, node_id) => {
+                        lost[at].last_in_sync.push(name)
                     }
                     _ => {}
                 }
@@ -146,8 +160,7 @@ impl Reconciler {
                 let is_eligible =
                     has_dir && known.elr.iter().chain(&known.isr).any(|id| *id == self.broker.node_id);
                 eligible += usize::from(is_eligible && known.replicas.len() > 1);
-                let mut electable = known.isr.iter().chain(&known.elr).chain(&known.last_known_elr);
-                if electable.any(|id| *id != self.broker.node_id) {
+                if has_other_in_sync(known, self.broker.node_id) {
                     replicated += 1;
                 } else {
                     warn!(%partition,

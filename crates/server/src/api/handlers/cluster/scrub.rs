@@ -13,7 +13,8 @@ use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::scrub::{
     ACTION_ACCEPT_LOSS, ACTION_LIST_KEPT, ACTION_RUN, ACTION_STATUS, CAUSE_OPEN_END, KEPT_JOURNAL,
-    KEPT_MISSING, KEPT_RECORDS, ScrubDamage, ScrubDirectory, ScrubLoss, ScrubRequest, ScrubResponse,
+    KEPT_MISSING, KEPT_RECORDS, KEPT_UNKNOWN, ScrubDamage, ScrubDirectory, ScrubLoss, ScrubRequest,
+    ScrubResponse,
 };
 use ottla_replication::repair::Consent;
 use ottla_runtime::{clock, loops};
@@ -124,13 +125,18 @@ fn list_kept(broker: &Broker, access: Access<'_>, selection: &Selection<'_>) -> 
             ..Default::default()
         };
         let Some((log, offsets)) = file.records else { return Some(entry) };
+        let kind = match file.bytes {
+            0 if offsets.is_empty() => KEPT_UNKNOWN,
+            0 => KEPT_MISSING,
+            _ => KEPT_RECORDS,
+        };
         (selection.has(&log.topic, log.partition) && access.allows_topic(Operation::Describe, &log.topic))
             .then(|| ScrubDamage {
                 topic: Str::from(&*log.topic),
                 partition_index: log.partition,
                 first_offset: offsets.start.0,
                 last_offset: offsets.end.0 - 1,
-                kind: if file.bytes > 0 { KEPT_RECORDS } else { KEPT_MISSING }.into(),
+                kind: kind.into(),
                 ..entry
             })
     };
