@@ -225,7 +225,14 @@ pub fn static_member_keeps_its_instance_id_until_it_closes(config: &ClientConfig
     assert_eq!(until(|| second.poll(POLL).err()).code(), Some(ErrorCode::UnreleasedInstanceId));
     first.close().unwrap();
     assert_eq!(group.admin.delete_group(group.name).unwrap_err().code(), Some(ErrorCode::NonEmptyGroup));
-    assert_eq!(read(&mut second, 1), [1]);
+    // The poll that returned the error may have sent another join before `first` had left.
+    match until(|| Some(second.poll(POLL)).filter(|polled| !polled.as_ref().is_ok_and(Records::is_empty))) {
+        Ok(records) => assert_eq!(Vec::from_iter(records.iter().map(|it| it.offset().0)), [1]),
+        Err(error) => {
+            assert_eq!(error.code(), Some(ErrorCode::UnreleasedInstanceId));
+            assert_eq!(read(&mut second, 1), [1]);
+        }
+    }
 }
 
 pub fn member_that_stops_polling_loses_its_partitions(config: &ClientConfig) {

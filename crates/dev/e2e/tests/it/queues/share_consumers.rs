@@ -98,8 +98,10 @@ impl Site {
 
         self.advance(1);
         let mut closing = self.client.subscribe(queue.name, &[])?;
-        receive_after(&mut *closing, 40, 3)?;
+        // Once the lock has expired, `stalled` must go. The Java client may still be fetching in the background.
+        self.await_waiting(&queue, &mut *closing, (1, false))?;
         stalled.close()?;
+        receive_after(&mut *closing, 40, 3)?;
         closing.close()?;
 
         let mut last = self.client.subscribe(queue.name, &[])?;
