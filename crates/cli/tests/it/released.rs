@@ -84,6 +84,7 @@ fn node_of_43a12a8_continues_its_tier_and_its_backup() {
     assert!(node.stop(Signal::TERM).success() && !node.log.contains("ERROR"), "{}", node.log);
 }
 
+/// Slow because it starts three nodes, and reads all tiered records before and after the restore.
 #[test]
 fn backup_of_43a12a8_restores_a_node_with_the_tiered_records() {
     let _timer = Timer::HeartbeatSilence.set_ms(0);

@@ -11,7 +11,7 @@ const EVENTS: [Event; 5] = [Event::Takeover, Event::Move, Event::Retirement, Eve
 #[test]
 fn cluster_ends_balanced_and_without_throttles_in_seeds_that_have_every_event() {
     let mut counts = Counts::default();
-    let has_all = (0..SEEDS_MAX).any(|seed| {
+    let has_all = (1..=SEEDS_MAX).any(|seed| {
         counts.add(&passed(run(seed, 20)).counts);
         EVENTS.iter().all(|event| counts.get(*event) > 0)
     });

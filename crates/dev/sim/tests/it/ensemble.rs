@@ -4,9 +4,9 @@ use ottla_sim::ensemble::run;
 
 use crate::cluster::{passed, repeated};
 
-#[test]
-fn ensemble_keeps_its_guarantees_in_every_layout() {
-    let reports: Vec<_> = (0..5).map(|seed| passed(run(seed, 15, None))).collect();
+/// The seeds 0 to 4 have every layout.
+fn assert_guarantees(seeds: &[u64]) {
+    let reports: Vec<_> = seeds.iter().map(|seed| passed(run(*seed, 15, None))).collect();
     for report in &reports {
         assert!(
             report.writes > 100 && report.reads > 100 && report.events > 100,
@@ -15,6 +15,21 @@ fn ensemble_keeps_its_guarantees_in_every_layout() {
     }
     assert!(reports.iter().any(|report| report.crashes > 0 && report.resumed_sessions > 0));
     assert!(reports.iter().any(|report| report.expired_sessions > 0));
+}
+
+#[test]
+fn ensemble_keeps_its_guarantees_in_seeds_0_and_4() {
+    assert_guarantees(&[0, 4]);
+}
+
+#[test]
+fn ensemble_keeps_its_guarantees_in_seeds_1_and_3() {
+    assert_guarantees(&[1, 3]);
+}
+
+#[test]
+fn ensemble_keeps_its_guarantees_in_seed_2() {
+    assert_guarantees(&[2]);
 }
 
 #[test]

@@ -8,7 +8,6 @@ use crate::cluster::{passed, repeated};
 /// A change of the server changes every run, and few events are certain in one seed. One or two seeds usually suffice.
 const SEEDS_MAX: u64 = 8;
 
-/// Slow because it simulates whole nodes until every rare event has occurred.
 #[test]
 fn replicas_stay_identical_in_seeds_that_have_every_event() {
     let mut counts = Counts::default();

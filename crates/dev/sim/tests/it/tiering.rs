@@ -29,11 +29,15 @@ const EVENTS: [Event; 18] = [
     Event::Crash,
 ];
 
-/// Runs the first seeds that have these slips, until all `events` have occurred.
 fn run_until(slips: &[Slip], seconds: u64, events: &[Event]) {
+    run_from(0, slips, seconds, events);
+}
+
+/// Runs the seeds from `first` on that have these slips, until all `events` have occurred.
+fn run_from(first: u64, slips: &[Slip], seconds: u64, events: &[Event]) {
     let mut counts = Counts::default();
     let missing = |counts: &Counts| events.iter().find(|event| counts.get(**event) == 0);
-    for seed in (0..1_000).filter(|seed| Slip::of_seed(*seed) == slips).take(SEEDS_MAX) {
+    for seed in (first..1_000).filter(|seed| Slip::of_seed(*seed) == slips).take(SEEDS_MAX) {
         counts.add(&passed(run(seed, seconds, None)).counts);
         if missing(&counts).is_none() {
             break;
@@ -65,7 +69,8 @@ fn rebuild_recovers_tiered_records_after_the_loss_of_the_first_metadata() {
 
 #[test]
 fn rebuild_recovers_tiered_records_after_the_loss_of_the_last_metadata() {
-    run_until(
+    run_from(
+        18,
         &[Slip::LostMetadata(Records::Last)],
         SLIP_SECONDS,
         &[Event::LostLastMetadata, Event::Relisted],
@@ -74,7 +79,7 @@ fn rebuild_recovers_tiered_records_after_the_loss_of_the_last_metadata() {
 
 #[test]
 fn broker_with_another_store_copies_and_deletes_nothing() {
-    run_until(&[Slip::OtherStore], SLIP_SECONDS, &[Event::OtherStoreCall]);
+    run_from(13, &[Slip::OtherStore], SLIP_SECONDS, &[Event::OtherStoreCall]);
 }
 
 #[test]
