@@ -254,8 +254,8 @@ impl Host {
     /// [`replaced_directory_id`].
     pub fn replace_disk(&mut self, times: u32) {
         self.disk = SimDisk::new();
-        let options =
-            FormatOptions { cluster_id: CLUSTER.into(), quorum: Quorum::None, ..FormatOptions::default() };
+        let quorum = if self.config.quorum.voters.is_empty() { Quorum::None } else { Quorum::Configured };
+        let options = FormatOptions { cluster_id: CLUSTER.into(), quorum, ..FormatOptions::default() };
         format(&self.disk, &self.config, options, replaced_directory_id(self.id, times));
     }
 

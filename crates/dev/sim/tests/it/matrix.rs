@@ -87,6 +87,11 @@ fn follower_is_repaired_after_a_power_cut() {
 }
 
 #[test]
+fn static_voter_is_repaired_on_a_replaced_disk() {
+    assert_eq!(run(Replicas::Follows, false, Stop::Clean, &["Clean * Missing"]), [1, 0, 0]);
+}
+
+#[test]
 fn node_keeps_its_metadata_when_empty_voters_have_formed_a_new_cluster() {
     let reasons = run_empty_majority(Stop::Killed).unwrap();
     assert!(reasons.iter().all(|it| it.contains("docs/operations/lost-quorum.md")), "{reasons:#?}");
