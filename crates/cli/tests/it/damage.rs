@@ -243,7 +243,7 @@ fn replaced_disk_of_the_last_replica_in_sync_is_noted() {
     ottla_poll::until(|| cluster.passes("cluster health"));
     assert_eq!(cluster.run("consume t --until-end -f %o=%s"), "0=x");
     let health = cluster.run("cluster health");
-    assert!(health.contains("t-0 may have lost its last records, because broker 4"), "{health}");
+    assert_eq!(health.matches("t-0 may have lost its last records, because broker 4").count(), 1, "{health}");
 }
 
 /// Runs `script` in a directory with the log directories `a` and `b`, and with that of the stopped node's log of `t-0`

@@ -117,10 +117,16 @@ impl DirShared {
     pub(crate) fn find_kept_files(&self, dir: &Path, entries: &[DirEntry]) {
         for entry in entries.iter().filter(|entry| entry.name.ends_with(DAMAGED)) {
             let path = dir.join(&entry.name);
-            self.kept
-                .lock()
-                .extend((entry.name.starts_with(JOURNAL) || records_of(&path).is_some()).then_some(path));
+            if entry.name.starts_with(JOURNAL) || records_of(&path).is_some() {
+                self.remember_kept(path);
+            }
         }
+    }
+
+    fn remember_kept(&self, path: PathBuf) {
+        let mut kept = self.kept.lock();
+        kept.retain(|known| *known != path);
+        kept.push(path);
     }
 
     /// Keeps a copy of a segment's bytes from `position` on, or without one the file itself.
@@ -184,8 +190,7 @@ impl DirShared {
         let path = paths.find(|path| disk.modified_ms(path).is_err()).expect("the numbers do not end");
         unless_disk_full(create(&path).and_then(|()| {
             warn!(path = %path.display(), "keeping a file aside; `ottla scrub status` lists it until you delete it");
-            self.kept.lock().retain(|known| *known != path);
-            self.kept.lock().push(path);
+            self.remember_kept(path);
             disk.sync_dir(dir).during("sync", || dir.to_owned())
         }))
     }
