@@ -61,6 +61,11 @@ fn only_voter_refuses_to_start_with_another_directory_id() {
 }
 
 #[test]
+fn broker_refuses_to_start_with_the_directory_id_of_another() {
+    assert_eq!(run(Replicas::LeadsNext, true, Stop::Clean, &["meta.properties Flipped(33, 4)"]), [0, 0, 1]);
+}
+
+#[test]
 fn next_leader_is_repaired_after_it_was_killed() {
     let cells = [
         "plain-0/000.log Missing",

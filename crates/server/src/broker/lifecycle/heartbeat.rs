@@ -59,6 +59,11 @@ pub enum LifecycleError {
     )]
     UnsupportedFeatures,
     #[error(
+        "the controller rejected this broker's registration: INVALID_REGISTRATION (119); if another broker has the \
+         directory.id in one of this broker's meta.properties, restore that file"
+    )]
+    InvalidRegistration,
+    #[error(
         "could not register with a controller within {} ms; check that a quorum is reachable, and restore \
          meta.properties if it does not have that cluster's id",
         .0.as_millis()
@@ -201,6 +206,7 @@ impl BrokerLifecycle {
                     tokio::time::sleep(REGISTRATION_INTERVAL).await;
                 }
                 ErrorCode::UnsupportedVersion => return Err(LifecycleError::UnsupportedFeatures),
+                ErrorCode::InvalidRegistration => return Err(LifecycleError::InvalidRegistration),
                 code => return Err(LifecycleError::Rejected(code)),
             }
         }
