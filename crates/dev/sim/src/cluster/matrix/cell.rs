@@ -104,11 +104,21 @@ impl<'a> Cell<'a> {
         if !has_struck {
             return Ok(Outcome::Missed);
         }
-        // An older copy of a whole disk looks like a replica that was down for longer than `delete.retention.ms`.
-        let was_away = self.name == DISK && matches!(self.damage, Damage::Older(_));
         match promise::check(&harm, site, history) {
-            Err(error) if was_away && error.ends_with(promise::KEY_HAS_RETURNED) => Ok(Outcome::Excused),
+            Err(error) if self.excuse().is_some_and(|it| error.ends_with(it)) => Ok(Outcome::Excused),
             outcome => outcome,
+        }
+    }
+
+    /// Returns the violation that a known limit covers in this cell.
+    fn excuse(&self) -> Option<&'static str> {
+        let has_crashed = self.stopped.setting.stop != Stop::Clean;
+        match (self.name.as_str(), self.damage) {
+            // It looks like a replica that was down for longer than `delete.retention.ms`.
+            (DISK, Damage::Older(_)) => Some(promise::KEY_HAS_RETURNED),
+            // It looks like a damaged checkpoint of the log start offsets, which must delete nothing.
+            (DOTFILES, Damage::Older(_)) if has_crashed => Some(promise::RECORD_HAS_RETURNED),
+            _ => None,
         }
     }
 

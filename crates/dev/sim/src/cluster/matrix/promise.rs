@@ -19,6 +19,7 @@ use super::site::{COMPACTED, DAMAGED, FSYNC, Site, TOPICS};
 use super::{Replicas, Stop};
 
 pub const KEY_HAS_RETURNED: &str = "is a missing tombstone, whose key has returned";
+pub const RECORD_HAS_RETURNED: &str = "has returned after its deletion";
 
 /// How a cell has kept the promise.
 pub enum Outcome {
@@ -200,7 +201,7 @@ impl Served {
                 .any(|it| *it.topic == *topic && (it.first_offset..=it.last_offset).contains(offset));
             let what = match self.records.get(offset) {
                 Some(_) if written.is_aborted => "is served although it is not committed",
-                Some(_) if *offset < ledger.log_start => "has returned after its deletion",
+                Some(_) if *offset < ledger.log_start => RECORD_HAS_RETURNED,
                 Some(it) if (it.key.as_ref(), &it.value) != (Some(&written.key), &written.value) => {
                     "has changed"
                 }
