@@ -267,6 +267,9 @@ fn log_that_was_truncated_and_has_grown_again_stops_the_table() {
     lake.copy(0, "");
     lake.node.stop(Signal::KILL);
     fs::write(&segment, first).unwrap();
+    // A checkpoint of the longer log would prove the loss, and the node would reject writes.
+    let forget = "cd data && rm -f .ottla-checks .ottla-sum.* re*-offset-checkpoint";
+    assert!(lake.home.shell(forget).status().unwrap().success());
     lake.restart_node("data");
     lake.send("orders", "c d");
     lake.copy(1, "was truncated below the table's next offset 2");
