@@ -86,6 +86,12 @@ fn last_member_of_the_isr_does_not_lead_without_its_records() {
 }
 
 #[test]
+fn batch_that_has_moved_within_a_compacted_log_is_fetched_again() {
+    let cells = ["compacted-0/016.log Flipped(7, 4)"];
+    assert_eq!(run(Replicas::LeadsNext, true, Stop::PowerCut, &cells), [1, 0, 0]);
+}
+
+#[test]
 fn follower_is_repaired_after_a_power_cut() {
     let cells = ["transactions-0/000.log Zeroed", "fsync-0/016.log Missing", " compacted-0/ Older(0)"];
     assert_eq!(run(Replicas::Follows, true, Stop::PowerCut, &cells), [3, 0, 0]);

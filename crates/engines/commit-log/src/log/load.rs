@@ -53,6 +53,7 @@ impl Log {
             gaps,
             end: None,
             gap_before_last: None,
+            last_gap: None,
             kept_files: Vec::new(),
             dir,
             path,

@@ -34,6 +34,8 @@ pub(crate) struct Loader {
     pub(crate) end: Option<Offset>,
     /// The start of an unexpected gap before the last recovered batch, whose base offset may be damaged.
     pub(crate) gap_before_last: Option<Offset>,
+    /// The start of any gap before that batch, also of one that compaction may have left.
+    pub(crate) last_gap: Option<Offset>,
     pub(crate) kept_files: Vec<Offset>,
     pub(crate) report: LoadReport,
     pub(crate) segments: Vec<Arc<Segment>>,

@@ -100,6 +100,8 @@ impl Loader {
                 let rest = Boundary { position: sound_bytes, offset: end };
                 if next_base.is_some() || ends_in_damage || !is_incomplete_batch(&segment, rest)? {
                     self.report.logs_shortened = 1;
+                    // If a damaged base offset has moved the last batch ahead, what follows it seems out of order.
+                    self.gap_before_last = self.last_gap;
                     self.keep_rest(at, rest)?;
                 }
                 // Remove the later segments first, so that an interrupted recovery finds the damage again.
@@ -259,11 +261,12 @@ impl Loader {
         Recovered { indexed, producers, aborted, is_dense }: &mut Recovered<'_>,
     ) {
         let header = &batch.header;
-        self.gap_before_last = None;
+        (self.gap_before_last, self.last_gap) = (None, None);
         if batch.magic == 2 && (header.base_offset > indexed.next_offset || lacks_records(header)) {
             let gap = indexed.next_offset..header.base_offset;
             let is_lone = std::mem::take(is_dense) && !lacks_records(header);
             self.gap_before_last = (is_lone && !self.gaps.explains(&gap)).then_some(gap.start);
+            self.last_gap = (!gap.is_empty()).then_some(gap.start);
             self.gaps.add_copied(indexed.next_offset, header, self.config.cleanup_compact);
         }
         self.epochs.observe(header.leader_epoch, header.base_offset);
@@ -302,7 +305,7 @@ impl Loader {
         let segment = &self.segments[at].clone();
         let indexed = kept.reset(segment, self.config.index_interval_bytes)?;
         let mut recovered = Recovered { indexed, producers, aborted: Vec::new(), is_dense: true };
-        self.gap_before_last = None;
+        (self.gap_before_last, self.last_gap) = (None, None);
         match self.untorn_end(at) {
             _ if kept.ends_in_damage => {}
             end if end > recovered.indexed.next_offset => self.add_past_damage(at, end, &mut recovered)?,
