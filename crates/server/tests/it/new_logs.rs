@@ -1,6 +1,7 @@
 //! Tests requests for a partition that the metadata shows before the broker has created its log.
 
 use std::sync::mpsc;
+use std::time::Duration;
 
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::api::fetch::FetchRequest;
@@ -8,6 +9,7 @@ use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest
 use ottla_protocol::api::produce::ProduceRequest;
 use ottla_timers::Timer;
 use tokio::io::AsyncWriteExt;
+use tokio::time::timeout;
 
 use crate::cluster::within;
 use crate::node::{Client, TestNode, frame_of};
@@ -15,26 +17,35 @@ use crate::quorum::create;
 use crate::replication::{create_topic, error_of, fetch, produce};
 use crate::timers::with_timer;
 
-/// Creates the topic `new`, whose log is not created until the returned sender is dropped.
-async fn create_without_log(node: &TestNode) -> (Uuid, mpsc::SyncSender<()>) {
-    let reconciler = node.running.node.broker().reconciler.clone();
-    let (hold, held) = mpsc::sync_channel(0);
-    std::thread::spawn(move || {
-        let _locked = reconciler.lock();
-        held.iter().count()
-    });
-    hold.send(()).unwrap();
-    let controller = node.running.node.controller().clone();
-    tokio::spawn(async move { controller.create_topics(create("new", 1)).await });
-    let topic_id = within(async {
-        loop {
-            if let Some(topic) = node.running.node.image().topics.by_name("new") {
-                return topic.id;
+/// Creates a topic whose log is not created until the returned sender is dropped. Also returns its name and its id.
+///
+/// An earlier image may be the one that waits for the reconciler. The topic then does not appear, so this retries.
+async fn create_without_log(node: &TestNode) -> (String, Uuid, mpsc::SyncSender<()>) {
+    for name in (0..60).map(|attempt| format!("new{attempt}")) {
+        let reconciler = node.running.node.broker().reconciler.clone();
+        let (hold, held) = mpsc::sync_channel(0);
+        std::thread::spawn(move || {
+            let _locked = reconciler.lock();
+            held.iter().count()
+        });
+        hold.send(()).unwrap();
+        let (controller, request) = (node.running.node.controller().clone(), create(&name, 1));
+        let created = tokio::spawn(async move { controller.create_topics(request).await });
+        let topic_id = timeout(Duration::from_secs(1), async {
+            loop {
+                if let Some(topic) = node.running.node.image().topics.by_name(&name) {
+                    return topic.id;
+                }
+                tokio::task::yield_now().await;
             }
-            tokio::task::yield_now().await;
+        });
+        if let Ok(topic_id) = topic_id.await {
+            return (name, topic_id, hold);
         }
-    });
-    (topic_id.await, hold)
+        drop(hold);
+        within(created).await.unwrap().unwrap();
+    }
+    panic!("no topic appears before its log");
 }
 
 async fn send(node: &TestNode, frames: &[u8]) -> Client {
@@ -47,12 +58,12 @@ async fn send(node: &TestNode, frames: &[u8]) -> Client {
 async fn requests_wait_for_a_new_log_without_delaying_other_connections() {
     let node = TestNode::start("").await;
     let ready = create_topic(&node, &[1], &[]).await;
-    let (new, hold) = create_without_log(&node).await;
+    let (name, new, hold) = create_without_log(&node).await;
     let mut producer = send(&node, &frame_of(&produce(new, b"v", -1, 30_000), 13).repeat(3)).await;
     let request = FetchRequest { replica_state: Default::default(), ..fetch(new, -1, (0, -1), Some(0)) };
     let mut consumer = send(&node, &frame_of(&request, 17)).await;
     let partition = ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp: -2 };
-    let topics = vec![ListOffsetsTopic { name: "new".into(), partitions: vec![partition] }];
+    let topics = vec![ListOffsetsTopic { name: name.as_str().into(), partitions: vec![partition] }];
     let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
     let mut lister = send(&node, &frame_of(&request, 7)).await;
 
@@ -74,7 +85,7 @@ async fn requests_wait_for_a_new_log_without_delaying_other_connections() {
 fn request_fails_if_the_log_is_not_created_in_time() {
     with_timer(Timer::LogCreation, 100, async {
         let node = TestNode::start("").await;
-        let (new, hold) = create_without_log(&node).await;
+        let (_, new, hold) = create_without_log(&node).await;
         let response = within(node.client().await.send(&produce(new, b"v", -1, 30_000), 13)).await;
         assert_eq!(error_of(&response).0, Some(ErrorCode::NotLeaderOrFollower));
         drop(hold);
