@@ -47,12 +47,19 @@ fn data_of_43a12a8_is_served_with_its_tier_and_schemas_and_accepts_writes_across
 
 #[test]
 fn data_of_79aac3f_is_served_with_the_records_that_only_its_journal_has() {
+    let (home, mut expected) = unpack_tiered("79aac3f");
+    expected.as_object_mut().unwrap().remove("schemas").unwrap();
+    let mut node = start(&home);
+    assert_eq!(state_with_security_and_transactions(&node), expected, "{}", node.log);
+    assert!(node.stop(Signal::TERM).success() && !node.log.contains("found damage"), "{}", node.log);
+}
+
+#[test]
+fn node_of_79aac3f_is_healthy_and_has_its_schemas() {
     let (home, expected) = unpack_tiered("79aac3f");
     let mut node = start(&home);
     assert_healthy(&node);
-    let mut state = state_with_security_and_transactions(&node);
-    state["schemas"] = schemas(&node);
-    assert_eq!(state, expected, "{}", node.log);
+    assert_eq!(schemas(&node), expected["schemas"]);
     assert_eq!(run(&node, &["scrub", "status"])[0]["kept_files"], json!([]));
     assert!(node.stop(Signal::TERM).success() && !node.log.contains("found damage"), "{}", node.log);
 }
