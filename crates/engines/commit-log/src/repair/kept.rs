@@ -1,7 +1,7 @@
 //! Files that are kept aside instead of being deleted, because they may have the last copy of acknowledged records.
 //!
 //! Those of a log are named `<first offset>.<last offset>.<number>.damaged`. An empty one only records that its offsets
-//! are gone, or without offsets that some may be. Nothing reads them, and an operator may remove them at any time.
+//! are gone. The range `0.-1` stands for unknown offsets. Nothing reads these files, and an operator may remove them.
 
 use std::io::ErrorKind;
 use std::ops::Range;
