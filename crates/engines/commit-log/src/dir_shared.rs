@@ -42,7 +42,7 @@ pub(crate) struct DirShared {
     /// The files that have the checksums of the checkpoints.
     pub checksums: Mutex<BTreeMap<&'static str, PathBuf>>,
     /// The files that have been kept aside, oldest first. Some may have been removed since.
-    pub kept: Mutex<Vec<PathBuf>>,
+    pub kept: Mutex<BTreeSet<PathBuf>>,
     /// The `-delete` directories that have not been removed yet.
     pub deleted_dirs: Mutex<BTreeSet<PathBuf>>,
     pub lock: Mutex<Option<Box<dyn Send + Sync + Debug>>>,

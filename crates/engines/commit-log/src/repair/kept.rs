@@ -42,9 +42,7 @@ impl LogDir {
                 .open(&path, OpenMode::Read)
                 .and_then(|file| Ok((file.len()?, self.disk().modified_ms(&path)?)))
             {
-                Err(error) if error.kind() == ErrorKind::NotFound => {
-                    self.shared.kept.lock().retain(|it| *it != path)
-                }
+                Err(error) if error.kind() == ErrorKind::NotFound => _ = self.shared.kept.lock().remove(&path),
                 found => {
                     let (bytes, modified_ms) = found.unwrap_or_default();
                     files.push(KeptFile {
@@ -118,15 +116,9 @@ impl DirShared {
         for entry in entries.iter().filter(|entry| entry.name.ends_with(DAMAGED)) {
             let path = dir.join(&entry.name);
             if entry.name.starts_with(JOURNAL) || records_of(&path).is_some() {
-                self.remember_kept(path);
+                self.kept.lock().insert(path);
             }
         }
-    }
-
-    fn remember_kept(&self, path: PathBuf) {
-        let mut kept = self.kept.lock();
-        kept.retain(|known| *known != path);
-        kept.push(path);
     }
 
     /// Keeps a copy of a segment's bytes from `position` on, or without one the file itself.
@@ -190,7 +182,7 @@ impl DirShared {
         let path = paths.find(|path| disk.modified_ms(path).is_err()).expect("the numbers do not end");
         unless_disk_full(create(&path).and_then(|()| {
             warn!(path = %path.display(), "keeping a file aside; `ottla scrub status` lists it until you delete it");
-            self.remember_kept(path);
+            self.kept.lock().insert(path);
             disk.sync_dir(dir).during("sync", || dir.to_owned())
         }))
     }
