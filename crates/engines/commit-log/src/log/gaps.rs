@@ -72,6 +72,9 @@ impl Loader {
                 tracing::warn!(path = %path.display(), from = %end, to = %next_base,
                     "offsets are missing: the end of the segment was lost before it was synced");
                 gaps.lost_tail.get_or_insert(end);
+            } else if self.config.cleanup_compact && !is_loss {
+                tracing::info!(path = %path.display(), from = %end, to = %next_base,
+                    "found a gap that an interrupted compaction may have left; a follower fetches from there again");
             } else {
                 tracing::warn!(path = %path.display(), from = %end, to = %next_base,
                     "offsets are missing after the segment; keeping the segments that follow the gap");

@@ -1,6 +1,7 @@
 //! Another program runs on a broker's directory, and is killed just after retention and compaction. The listing that
 //! this version has left there is then outdated, and must cause no report.
 
+use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
@@ -40,8 +41,14 @@ fn upgrade(other: Implementation, binary: Option<PathBuf>) -> Result<()> {
             launch(site, other, binary.clone())?;
             topics.extend(create(site, &format!("{end}-after"))?);
             topics.iter_mut().try_for_each(|topic| topic.append(site, 25, key))?;
+            let checkpoint = topics[0].log(site, 1).with_file_name("cleaner-offset-checkpoint");
+            let before = fs::read(&checkpoint);
             shrink(site, &mut topics)?;
             site.cluster.kill(&[1])?;
+            if end == "killed" {
+                // The kill has come before the cleaner's checkpoint.
+                fs::write(&checkpoint, before?)?;
+            }
             launch(site, Implementation::Ottla, None)?;
             check(site, &topics)?;
         }
