@@ -302,8 +302,14 @@ impl Health {
         let (Tiers { stores, problems: replicas, .. }, mut problems) = (&self.tiers, Vec::new());
         for (id, store) in stores {
             if let Some(cause) = &store.outage {
-                let text =
-                    format!("the object store {} is unavailable to broker {id}: {cause}", store.location);
+                let text = match store.is_split {
+                    true => {
+                        format!("broker {id} leaves the object store {} unchanged: {cause}", store.location)
+                    }
+                    false => {
+                        format!("the object store {} is unavailable to broker {id}: {cause}", store.location)
+                    }
+                };
                 problems.push((Status::Degraded, text));
             }
         }

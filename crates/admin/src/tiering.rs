@@ -115,8 +115,10 @@ impl Tiers {
 
     /// Adds the response of one broker.
     pub(crate) fn add(&mut self, broker: NodeId, response: DescribeTieringResponse) {
-        let outage = response.store.as_ref().and_then(|store| store.outage.as_ref());
-        let outage = outage.map(|cause| format!("the object store is unavailable: {cause}"));
+        let outage = response.store.as_ref().and_then(|store| {
+            let state = if store.is_split { "left unchanged" } else { "unavailable" };
+            Some(format!("the object store is {state}: {}", store.outage.as_ref()?))
+        });
         self.stores.extend(response.store.map(|store| (broker, store)));
         for topic in response.topics {
             let name: Arc<str> = topic.name.as_str().into();

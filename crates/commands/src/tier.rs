@@ -1,6 +1,7 @@
-//! `ottla tier`: repairs tiered storage after its metadata or its store's marker was lost.
+//! `ottla tier`: repairs tiered storage after a loss of its metadata or its marker, or a restore from an older copy.
 
 mod adopt;
+mod conflict;
 mod rebuild;
 
 use anyhow::Result;
@@ -14,9 +15,11 @@ pub type Args = Actions<Action>;
 
 #[derive(clap::Subcommand)]
 pub enum Action {
-    /// List the object store's segments in __remote_log_metadata again, after that topic has lost records
+    /// List the object store's segments in __remote_log_metadata again, after that topic has lost records, or end a
+    /// conflict between a log and the store
     Rebuild(rebuild::Args),
-    /// Make the object store of one broker the cluster's, although it lacks the cluster's marker
+    /// Make the object store of one broker the cluster's, although it lacks the cluster's marker or another copy of the
+    /// cluster has used it
     Adopt(adopt::Args),
 }
 

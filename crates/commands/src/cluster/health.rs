@@ -146,7 +146,8 @@ impl Report {
         let mut stores = BTreeMap::<&str, (usize, usize)>::new();
         for store in health.tiers.stores.values() {
             let (available, all) = stores.entry(store.location.as_str()).or_default();
-            (*available, *all) = (*available + usize::from(store.outage.is_none()), *all + 1);
+            (*available, *all) =
+                (*available + usize::from(store.outage.is_none() || store.is_split), *all + 1);
         }
         for (location, (available, all)) in stores {
             writeln!(

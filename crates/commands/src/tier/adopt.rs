@@ -58,8 +58,8 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
         return Ok(());
     }
     args.consent
-        .confirm(&format!("let the brokers copy segments to {}, and delete objects there. The source of this cluster, or a cluster \
-         that was restored from it, loses that store", store.location))?;
+        .confirm(&format!("let the brokers copy segments to {}, and delete objects there. Any other copy of this cluster, its source, \
+         or a cluster that was restored from it, loses that store", store.location))?;
     call(false).await?;
     note!("adopted {}; give every broker this store", store.location);
     Ok(())

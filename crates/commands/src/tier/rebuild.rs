@@ -13,9 +13,11 @@ use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, Client, Error, Target};
 use ottla_model::{ErrorCode, NodeId, TopicPartition, Uuid};
 use ottla_protocol::api::rebuild_tier::{
-    LOWER, PREVIEW, REGISTER, RebuildOutline, RebuildPartition, RebuildResult, RebuildTierRequest,
+    KEEP_LOG, KEEP_TIER, LOWER, PREVIEW, REGISTER, RebuildConflict, RebuildOutline, RebuildPartition,
+    RebuildResult, RebuildTierRequest,
 };
 
+use super::conflict::{self, Side};
 use crate::confirm::Consent;
 use crate::exit::Failures;
 use crate::select;
@@ -34,6 +36,10 @@ pub struct Args {
     /// on purpose, if their objects are still there
     #[arg(long)]
     lower_log_start: bool,
+    /// End a conflict between a partition's log and the store's by keeping one of them. Without this option, the
+    /// command says what each choice gives up
+    #[arg(long, value_enum, value_name = "SIDE")]
+    keep: Option<Side>,
     /// Print what would change, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -48,6 +54,8 @@ struct Partition {
     topic_id: Uuid,
     leader: NodeId,
     followers: Vec<NodeId>,
+    /// The conflict that the last preview has shown.
+    conflict: Option<RebuildConflict>,
 }
 
 /// The preview of one partition.
@@ -64,11 +72,18 @@ type Step<'a> = (NodeId, &'a Partition, i64);
 pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
     let (client, mut failures) = (admin.client(), Failures::default());
     let partitions = select_partitions(admin, &args.topics, &mut failures).await?;
-    let plans = preview(client, partitions, args, &mut failures).await;
+    let mut plans = preview(client, partitions, args, &mut failures).await;
+    if let Some(side) = args.keep {
+        plans = decide(client, plans, (side, args), &mut failures).await?;
+    } else {
+        for Planned { partition: Partition { name, conflict, .. }, .. } in &plans {
+            failures.check(name, conflict.as_ref().map_or(Ok(()), |it| Err(conflict::describe(it))));
+        }
+    }
     table(&plans).print_or(format, "no selected partition is tiered")?;
     plans.iter().for_each(|plan| remark(plan, args));
     let changes: Vec<_> = plans.iter().filter(|it| it.outline.segments > 0).collect();
-    if changes.is_empty() && !plans.is_empty() {
+    if changes.is_empty() && plans.iter().any(|it| it.outline.conflict.is_none()) {
         note!("there is no segment to list");
     } else if !changes.is_empty() && !args.dry_run {
         let names: Vec<_> = changes.iter().map(|it| it.partition.name.clone()).collect();
@@ -93,7 +108,9 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
         }
         note!("listed {} again", plural(listed as usize, "segment"));
     }
-    for Planned { partition, outline, .. } in plans.iter().filter(|it| it.outline.hole_start_offset >= 0) {
+    for Planned { partition, outline, .. } in
+        plans.iter().filter(|it| it.outline.hole_start_offset >= 0 && it.outline.conflict.is_none())
+    {
         let (first, end) = (outline.hole_start_offset, outline.hole_end_offset);
         let missing = anyhow!(
             "the store has no segment with the offsets {first} to {}. Put their objects back, or give up all earlier \
@@ -105,6 +122,36 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
         failures.check(&partition.name, Err::<(), _>(missing));
     }
     failures.or(Ok(()))
+}
+
+/// Ends the conflicts among `plans`, and returns the plans that follow from that.
+async fn decide(
+    client: &Client,
+    plans: Vec<Planned>,
+    (side, args): (Side, &Args),
+    failures: &mut Failures,
+) -> Result<Vec<Planned>> {
+    let all = plans.iter().map(|it| &it.partition);
+    let conflicts: Vec<_> = all.filter_map(|it| Some((it, it.conflict.as_ref()?))).collect();
+    conflicts
+        .iter()
+        .for_each(|(partition, it)| warning!("{}: {}", partition.name, conflict::outcome(it, side)));
+    if conflicts.is_empty() {
+        note!("no selected partition is in a conflict");
+    }
+    if conflicts.is_empty() || args.dry_run {
+        return Ok(plans);
+    }
+    let names: Vec<_> = conflicts.iter().map(|(it, _)| it.name.clone()).collect();
+    let takes_store = conflicts.iter().any(|(_, it)| it.takes_store);
+    args.consent.confirm(&conflict::question(&select::describe(&names), side, takes_store))?;
+    let (step, mut ended) = (if side == Side::Log { KEEP_LOG } else { KEEP_TIER }, 0);
+    for (partition, _) in conflicts {
+        let result = send(client, step, &[(partition.leader, partition, -1)]).await.remove(0);
+        ended += usize::from(failures.check(&partition.name, result).is_some());
+    }
+    note!("ended {}", plural(ended, "conflict"));
+    Ok(preview(client, plans.into_iter().map(|it| it.partition).collect(), args, failures).await)
 }
 
 async fn select_partitions(
@@ -130,7 +177,7 @@ fn locate(metadata: &Metadata, name: &TopicPartition) -> Result<Partition> {
     let (known, leader) =
         known.and_then(|it| Some((it, it.leader?))).ok_or_else(|| anyhow!("it has no leader"))?;
     let followers = known.replicas.iter().copied().filter(|id| *id != leader).collect();
-    Ok(Partition { name: name.clone(), topic_id: topic.id, leader, followers })
+    Ok(Partition { name: name.clone(), topic_id: topic.id, leader, followers, conflict: None })
 }
 
 /// Returns the plans of the tiered partitions.
@@ -165,7 +212,10 @@ async fn preview(
             Err(error) => Err(error.into()),
         };
         let previewed = failures.check(&partition.name, previewed);
-        plans.extend(previewed.map(|(log_start, outline)| Planned { partition, log_start, outline }));
+        plans.extend(previewed.map(|(log_start, outline)| {
+            let partition = Partition { conflict: outline.conflict.clone(), ..partition };
+            Planned { partition, log_start, outline }
+        }));
     }
     plans
 }
@@ -215,8 +265,14 @@ async fn send(client: &Client, step: i8, steps: &[Step<'_>]) -> Vec<Result<Rebui
         let mut results = Vec::new();
         for places in places.chunks(PARTITIONS_PER_REQUEST) {
             let partitions = places.iter().map(|at| {
-                let (_, Partition { name, topic_id, .. }, log_start_offset) = steps[*at];
-                RebuildPartition { topic_id: *topic_id, partition_index: name.partition, log_start_offset }
+                let (_, Partition { name, topic_id, conflict, .. }, log_start_offset) = steps[*at];
+                let conflict = conflict.clone();
+                RebuildPartition {
+                    topic_id: *topic_id,
+                    partition_index: name.partition,
+                    log_start_offset,
+                    conflict,
+                }
             });
             let request = RebuildTierRequest { step, partitions: partitions.collect() };
             let response = client.call_private(Target::Node(*broker), request).await;

@@ -42,6 +42,10 @@ impl Block {
         if let Err(reason) = block.scan(segment, start) {
             block.set_damage(key, start.position, &reason);
         }
+        assert!(
+            block.batches.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start && a.positions.end == b.positions.start),
+            "invariant: the batches of a block are consecutive, and their offsets ascend"
+        );
         block.batches.shrink_to_fit();
         block
     }

@@ -182,6 +182,7 @@ impl<K: Copy + Ord + Send + Sync + 'static, V: Cached> Cache<K, V> {
         let (mut state, now) = (self.state.lock(), Instant::now());
         state.loads -= 1;
         let entry = state.entries.get_mut(&key).expect("invariant: only its load removes a loading entry");
+        assert!(entry.value.is_none(), "invariant: a key has one load at a time");
         let is_needed = entry.usage != Usage::Ahead;
         let (bytes, is_damaged, value) = match result {
             Ok(value) => (value.memory_bytes(), value.is_damaged(), Ok(Arc::new(value))),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_backup::Lease;
 use ottla_store::{BoxFuture, Parts, Store, StoreError, StoreErrorKind};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -136,7 +137,10 @@ impl Monitor {
         let state = &mut *self.state.lock();
         let counters = state.counters.entry(action).or_default();
         counters.requests += 1;
-        counters.errors += u64::from(result.is_err());
+        // A broker looks for leases that have never been written.
+        let is_answer =
+            |error: &StoreError| error.kind == StoreErrorKind::Missing && key.contains(&Lease::root(""));
+        counters.errors += u64::from(result.is_err_and(|error| !is_answer(error)));
         counters.bytes += result.unwrap_or(0);
         let failure = match result.map_err(|error| (error.kind, error)) {
             Err((StoreErrorKind::Source, _)) => return,

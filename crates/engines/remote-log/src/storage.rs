@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use ottla_backup::Marker;
+use ottla_backup::{Lease, Marker};
 use ottla_commit_log::checkpoint::parse_epochs;
-use ottla_commit_log::producer_state::decode_snapshot;
+use ottla_commit_log::producer_state::{SnapshotEntry, decode_snapshot, encode_snapshot};
 use ottla_commit_log::{AbortedTxn, LocalStart};
 use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_runtime::pacer::Pacer;
@@ -25,6 +25,8 @@ use crate::monitor::Monitor;
 
 /// Follows the prefix in the key with which a node tests the store.
 const PROBE: &str = "_probe-";
+/// Follows the key of a manifest that an operator has given up.
+const GIVEN_UP: &str = ".given-up";
 /// The limit on a segment's indexes. Kafka's defaults keep them below a tenth of it.
 const INDEXES_BYTES_MAX: u64 = 256 << 20;
 
@@ -93,7 +95,11 @@ impl RemoteStorage {
     /// Returns a storage whose loads run on `runtime`.
     pub fn new(store: Arc<dyn Store>, config: RemoteConfig, runtime: &Handle) -> Arc<Self> {
         let (changed, sixteenth) = (Arc::new(Notify::new()), config.cache_bytes / 16);
-        let probes = vec![format!("{}{PROBE}", config.prefix), Marker::root(&config.prefix)];
+        let probes = vec![
+            format!("{}{PROBE}", config.prefix),
+            Marker::root(&config.prefix),
+            Lease::root(&config.prefix),
+        ];
         Arc::new(Self {
             store: Monitor::with_probes(store, probes),
             blocks: Cache::new(12 * sixteenth, changed.clone(), runtime.clone()),
@@ -161,6 +167,13 @@ impl RemoteStorage {
         self.store.delete(&self.keys(segment).of(object)).await
     }
 
+    /// Renames the manifest of a segment, so that nothing finds it again. Its other objects stay.
+    pub async fn give_up(&self, segment: &RemoteSegment) -> Result<(), StoreError> {
+        let key = self.keys(segment).of(SegmentObject::Manifest);
+        self.store.put(&format!("{key}{GIVEN_UP}"), self.store.get(&key, None).await?).await?;
+        self.store.delete(&key).await
+    }
+
     /// Returns whether the store has all objects of a segment.
     pub async fn has(&self, segment: &RemoteSegment) -> Result<bool, StoreError> {
         Ok(self.has_object(segment, SegmentObject::Manifest).await?
@@ -210,6 +223,33 @@ impl RemoteStorage {
             true => Ok(bytes),
             false => Err(RemoteError::damaged(key, format!("got {} bytes instead of {len}", bytes.len()))),
         }
+    }
+
+    /// Expires the producers in the snapshot of a segment that another copy of the cluster has written, so that no
+    /// replica takes a new owner of an id for the old one. Open transactions keep their first offsets.
+    pub async fn expire_producers(&self, segment: &RemoteSegment) -> Result<(), RemoteError> {
+        let (ranges, key) =
+            (self.manifest(segment).await?.indexes, self.keys(segment).of(SegmentObject::Indexes));
+        let mut indexes = Vec::from(self.get(&key, None).await?);
+        let place = ranges.producer_snapshot.start as usize..ranges.producer_snapshot.end as usize;
+        let snapshot = indexes.get_mut(place).ok_or_else(|| RemoteError::damaged(&key, "it is too short"))?;
+        let producers = decode_snapshot(snapshot).map_err(|error| RemoteError::damaged(&key, error))?;
+        let expire = |it: SnapshotEntry| SnapshotEntry {
+            epoch: 0,
+            last_sequence: -1,
+            last_offset: -1,
+            offset_delta: 0,
+            timestamp: 0,
+            coordinator_epoch: -1,
+            ..it
+        };
+        let expired = encode_snapshot(&Vec::from_iter(producers.into_iter().map(expire)));
+        // With the same size the manifest stays valid, so one write replaces the snapshot.
+        if expired.len() != snapshot.len() {
+            return Err(RemoteError::damaged(&key, "its producer snapshot has an unexpected size"));
+        }
+        snapshot.copy_from_slice(&expired);
+        Ok(self.store.put(&key, indexes.into()).await?)
     }
 
     /// Returns the state with which a replica continues after `segment`.

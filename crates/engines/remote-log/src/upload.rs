@@ -48,6 +48,11 @@ impl RemoteStorage {
         segment: &RemoteSegment,
         local: ExportedSegment,
     ) -> Result<(), UploadError> {
+        assert_eq!(
+            segment.start..segment.end,
+            local.offsets,
+            "invariant: a manifest describes the uploaded file"
+        );
         let (keys, local) = (self.keys(segment), Arc::new(local));
         // The store requests the parts in order, and each of them once.
         let parts = |positions: Range<u64>| -> BoxFuture<'static, Result<Bytes, String>> {

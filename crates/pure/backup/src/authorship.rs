@@ -71,12 +71,13 @@ mod tests {
     use ottla_metadata::configs::ownership::{DIVERGED, MARKER, Receipts};
     use ottla_metadata::features::{METADATA_VERSION, MetadataVersion};
     use ottla_metadata::{MetadataDelta, Provenance};
-    use ottla_model::{ConfigResourceType, NodeId, Uuid};
+    use ottla_model::{ConfigResourceType, Millis, NodeId, Uuid};
     use ottla_protocol::records::metadata::{
         ConfigRecord, FeatureLevelRecord, MetadataRecord, RegisterBrokerRecord, TopicRecord,
     };
 
     use super::*;
+    use crate::{Heartbeat, Lease, Object};
 
     fn hidden(name: &str, value: impl ToString) -> MetadataRecord {
         let (resource_type, value) = (ConfigResourceType::Broker as i8, Some(value.to_string().into()));
@@ -154,6 +155,44 @@ mod tests {
         assert_eq!(relation(true, &image(200, copy())), Authorship::Diverged);
         let recorded = image(200, [marker(600), process(701, 150), hidden(DIVERGED, 100)]);
         assert_eq!(relation(true, &recorded), Authorship::KnownDiverged);
+    }
+
+    #[test]
+    fn lease_is_another_copys_if_its_receipt_is_unknown_or_its_process_has_outlived_its_registration() {
+        let receipt = |id| {
+            hidden(&Receipts::name(NodeId(1)), format!("20:{}", Receipts::lease_id(Uuid::from_u128(id))))
+        };
+        let written = image(100, [process(700, 10), receipt(700)]);
+        let lease = Lease::new(&written, NodeId(1), Uuid::from_u128(700), Heartbeat::STOPPED).unwrap();
+        assert_eq!(Object::decode(Object::of(&lease).encode(Millis(5))).unwrap(), (lease, Millis(5)));
+        for (offset, records, expected) in [
+            (100, vec![process(700, 10), receipt(700)], Authorship::Own),
+            (200, vec![process(701, 101), receipt(700)], Authorship::Own),
+            (99, vec![process(700, 10), receipt(700)], Authorship::Diverged),
+            (200, vec![process(701, 100), receipt(700)], Authorship::Diverged),
+            (200, vec![process(702, 150), receipt(700), hidden(DIVERGED, 100)], Authorship::KnownDiverged),
+            (200, vec![process(702, 150), receipt(700), hidden(DIVERGED, 101)], Authorship::Own),
+            (200, vec![process(702, 150), receipt(699)], Authorship::KnownDiverged),
+        ] {
+            let image = image(offset, records);
+            assert_eq!(lease.authorship(NodeId(1), &image), expected, "{image:?}");
+            assert_eq!(Lease::released(&image, NodeId(1)).authorship(NodeId(1), &image), Authorship::Own);
+        }
+        assert_eq!(Lease::new(&image(200, [process(701, 150)]), NodeId(1), lease.process, lease.beat), None);
+    }
+
+    #[test]
+    fn receipts_of_images_never_displace_that_of_the_last_lease() {
+        let (lease, mut receipts) = (Receipts::lease_id(Uuid::from_u128(700)), Receipts::default());
+        for offset in 0..50 {
+            let id = if offset == 0 { lease } else { Uuid::from_u128((offset as u128) << 64) };
+            let config = hidden(&Receipts::name(NodeId(1)), receipts.with(Offset(offset), id));
+            receipts = image(offset, [config]).configs.receipts(NodeId(1));
+            assert_eq!(
+                (receipts.last_lease(), receipts.has(Offset(offset), id)),
+                (Some((Offset(0), lease)), Some(true))
+            );
+        }
     }
 
     #[test]

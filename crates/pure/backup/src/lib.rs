@@ -4,6 +4,7 @@
 //! The manifests of segments give topics, offsets and epochs. A backup adds what `ottla restore` needs besides: an
 //! [`ImageBackup`], the [`LogStarts`], the [`GroupOffsets`] and the [`SchemaLog`]. A [`Heartbeat`] shows that a broker
 //! is running, an [`Origin`] which incarnation of a cluster has written an image, and a [`Marker`] whose store it is.
+//! A [`Lease`] shows which copy of the cluster uses the store, also without a backup.
 //!
 //! Invariant: an object's key contains its [`Version`], so a stale writer cannot replace newer data.
 
@@ -13,6 +14,7 @@ mod group_offsets;
 mod heartbeat;
 mod image;
 mod keys;
+mod lease;
 mod log_starts;
 mod marker;
 mod object;
@@ -25,6 +27,7 @@ pub use group_offsets::{GroupOffset, GroupOffsets, OffsetsReplay};
 pub use heartbeat::{BEAT_MAX, Heartbeat};
 pub use image::{ImageBackup, WithheldConfig, has_administrative_change};
 pub use keys::{BackupKeys, Listing, Series, Version};
+pub use lease::Lease;
 pub use log_starts::{LogStart, LogStarts};
 pub use marker::Marker;
 pub use object::{Content, Object, ObjectError};

@@ -213,8 +213,11 @@ impl ConfigControl<'_> {
                     resource_type,
                     resource_name: name.clone(),
                     name: Str::from(change.name.as_str()),
-                    value: value.map(Str::from),
+                    value: value.clone().map(Str::from),
                 }));
+            }
+            if resource_type == BROKER {
+                records.extend(tier_guard::conflict_records(self.state, &change.name, value.as_deref()));
             }
         }
         self.check_resource(resource_type, name, resource)?;

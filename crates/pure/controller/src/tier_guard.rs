@@ -4,9 +4,10 @@
 //! compaction. A change is compared with the state before it, so a cluster that already breaks a rule can still be
 //! configured and repaired.
 
-use ottla_metadata::configs::{self, ConfigMap, ConfigSource, Layers, TopicKey};
+use ottla_metadata::configs::{self, ConfigMap, ConfigSource, Layers, TopicKey, ownership};
 use ottla_metadata::{ConfigResource, ConfigsImage, broker_key, topic_key};
 use ottla_model::{ConfigResourceType, ErrorCode};
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 
 use crate::admitted_configs::AdmittedConfigs;
 use crate::{Rejection, State};
@@ -14,6 +15,8 @@ use crate::{Rejection, State};
 const METADATA_TOPIC: &str = "__remote_log_metadata";
 const POLICY: TopicKey<Vec<String>> = topic_key!("cleanup.policy");
 const RETENTIONS: [TopicKey<i64>; 2] = [topic_key!("retention.ms"), topic_key!("retention.bytes")];
+/// The most leader epochs that one report of a conflict skips. Each takes a record.
+const EPOCHS_MAX: i32 = 1_000;
 
 /// Returns whether `topic` is `__remote_log_metadata` while another topic is tiered, and so must keep all its records.
 pub fn lists_tiered_segments(configs: &ConfigsImage, topic: &str) -> bool {
@@ -42,6 +45,21 @@ fn check_unlisted(state: State<'_>, topic: &str, action: &str, consequence: &str
          {consequence}"
     );
     Err(Rejection::new(ErrorCode::PolicyViolation, message))
+}
+
+/// Returns the records that follow a broker's report of a conflict with the tier. They begin a leader epoch above the
+/// store's, in which the leader can continue after either log.
+pub(crate) fn conflict_records(state: State<'_>, name: &str, value: Option<&str>) -> Vec<MetadataRecord> {
+    let raise = || {
+        let ((topic_id, partition_id), stored) =
+            (ownership::parse_conflict_name(name)?, value?.parse().ok()?);
+        let known = state.image.topics.by_id(topic_id)?.partitions.get(&partition_id)?;
+        let record =
+            PartitionChangeRecord { topic_id, partition_id, leader: known.leader.0, ..Default::default() };
+        let count = i32::saturating_sub(stored, known.leader_epoch.0).clamp(0, EPOCHS_MAX - 1) + 1;
+        Some(vec![record.into(); count as usize])
+    };
+    raise().unwrap_or_default()
 }
 
 /// Checks that a resource may have the configs `after`. Returns the message of the first violation.

@@ -89,6 +89,10 @@ impl Catalog {
 
     /// Returns the state of a segment, or `None` if it is unknown or deleted.
     pub fn state(&self, segment: &RemoteSegment) -> Option<SegmentState> {
-        Some(self.partitions.get(&segment.partition)?.get(&segment.id)?.state)
+        Some(self.entry(segment.partition, segment.id)?.state)
+    }
+
+    pub fn entry(&self, partition: PartitionId, id: Uuid) -> Option<&CatalogEntry> {
+        self.partitions.get(&partition)?.get(&id)
     }
 }

@@ -125,6 +125,11 @@ impl Facts<'_> {
         let has_hole = self.tier.hole().is_some();
         let reason = |it: &CatalogEntry| Some((it.segment.clone(), self.reason(it, has_hole)?));
         let mut garbage: Vec<_> = catalog.iter().filter_map(reason).collect();
+        let is_read = |it: &RemoteSegment| self.tier.find(it.end + -1).is_some_and(|read| read.id == it.id);
+        assert!(
+            !garbage.iter().any(|(it, _)| is_read(it)),
+            "invariant: no segment that the leader reads is garbage"
+        );
         garbage.sort_by_key(|(it, _)| (it.end, it.id));
         garbage
     }

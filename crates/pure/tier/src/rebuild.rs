@@ -1,9 +1,9 @@
-//! Recovery from the store: of the catalog after its records were lost, and of a leader that has lost its log.
+//! Recovery of the catalog from the store, after its records were lost.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_model::{LeaderEpoch, Offset};
+use ottla_model::Offset;
 
 use crate::catalog::CatalogEntry;
 use crate::segment::{RemoteSegment, SegmentState};
@@ -56,36 +56,11 @@ impl RebuildPlan {
                 }
             }
         }
+        assert!(lowest_start <= log.log_start, "invariant: a rebuild never raises the log start offset");
         let (tier, log) = with_start(log.log_start);
         let mut added: Vec<_> =
             unlisted.into_iter().filter(|it| it.end > log.log_start && log.includes(it)).cloned().collect();
         added.sort_by_key(|it| (it.start, it.end, it.id));
         Self { added, lowest_start, log, tier }
     }
-}
-
-/// Returns the segment after which a leader must continue, because `log` lacks committed records that the tier has. Its
-/// leader must not have appended yet.
-pub fn continuation<'a>(
-    segments: impl IntoIterator<Item = &'a Arc<RemoteSegment>>,
-    log: &LocalLog,
-) -> Option<&'a Arc<RemoteSegment>> {
-    let newest = segments.into_iter().max_by_key(|it| (it.last_epoch(), it.end, it.id))?;
-    let last_epoch = log.epochs.iter().rfind(|(_, start)| *start < log.log_end).map(|(epoch, _)| *epoch);
-    // Records of a later epoch have replaced the tier's, as after an earlier unclean election.
-    let last_epoch = last_epoch.unwrap_or(LeaderEpoch::NONE);
-    let is_behind = newest.last_epoch() >= last_epoch && newest.end > log.log_end
-        || last_epoch.is_some() && newest.last_epoch() > last_epoch;
-    Some(newest).filter(|it| is_behind && it.end > log.log_start)
-}
-
-/// Returns the newest segment in the store, if the catalog does not list it and `log` has not deleted its offsets.
-pub fn newest_unlisted<'a>(
-    listed: &[Arc<RemoteSegment>],
-    unlisted: &'a [Arc<RemoteSegment>],
-    log: &LocalLog,
-) -> Option<&'a Arc<RemoteSegment>> {
-    let age = |it: &RemoteSegment| (it.last_epoch(), it.end);
-    let newest = unlisted.iter().max_by_key(|it| age(it))?;
-    (newest.end > log.log_start && listed.iter().all(|it| age(it) < age(newest))).then_some(newest)
 }

@@ -62,6 +62,10 @@ impl Tier {
             readable.filter(|it| it.end > log.log_start && log.includes(it)).cloned().collect();
         segments.sort_by_key(|it| (it.start, Reverse(it.end), it.id));
         segments.dedup_by(|next, kept| next.end <= kept.end);
+        assert!(
+            segments.is_sorted_by(|a, b| a.start < b.start && a.end < b.end),
+            "invariant: the starts and the ends of a tier's segments ascend"
+        );
         let local_start = log.local_start();
         let extend = |end: Offset, next: &Arc<RemoteSegment>| if next.contains(end) { next.end } else { end };
         let pending_offset = segments.iter().fold(local_start, extend);

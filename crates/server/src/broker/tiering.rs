@@ -7,26 +7,27 @@
 //!
 //! Every step is safe to repeat, and safe beside a former leader that has not noticed its replacement. Three steps
 //! cannot be undone, and each verifies its reason: [`log_start`], [`release`] and [`deletion`]. The last two also need
-//! the store's [`ownership`].
+//! the store's [`ownership`]. A new leader first compares its log with the tier: see [`recovery`].
 
 mod backup;
 mod claim;
-mod continuation;
+mod conflict;
 mod copier;
 mod deletion;
-mod divergence;
+mod evidence;
 mod failures;
+mod leases;
 mod log_start;
 mod metadata_topic;
 mod orphans;
 mod ownership;
 mod queries;
 mod rebuild;
+mod recovery;
 mod release;
 mod replica;
 mod restart;
 mod shared;
-mod sharing;
 mod snapshot;
 mod store_watch;
 mod takeover;
@@ -34,23 +35,26 @@ mod takeover;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
+use ottla_backup::Heartbeat;
 use ottla_coordinator::ImageUpdate;
 use ottla_metadata::topic_key;
-use ottla_model::{ConfigResourceType, LeaderEpoch, NodeId, Offset};
+use ottla_model::{ConfigResourceType, ErrorCode, LeaderEpoch, NodeId, Offset};
+use ottla_protocol::api::rebuild_tier::RebuildConflict;
 use ottla_remote_log::RemoteStorage;
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::workers::Workers;
 use ottla_store::Store;
-use ottla_tier::PartitionId;
+use ottla_tier::{Owner, PartitionId};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
-use tracing::debug;
+use tokio::time::{Instant, sleep, timeout};
 
 use self::backup::Backup;
 pub use self::backup::{BackupStatus, Part as BackupPart};
 pub use self::claim::Survey;
+pub use self::conflict::Side;
 use self::orphans::Orphans;
 use self::ownership::Doubt;
 pub use self::rebuild::Rebuild;
@@ -59,12 +63,14 @@ use self::replica::TieredReplica;
 pub use self::restart::{Restart, RestartFrom};
 pub use self::shared::TierError;
 use self::shared::{Shared, partition_id};
-use self::sharing::Sharing;
 use super::auto_topics::AutoTopics;
 use super::context::BrokerContext;
 use super::leadership::{LeadershipListener, ReplicaRole};
 use super::partition::{PartitionHandle, Partitions};
 use crate::metadata::MetadataHandle;
+
+/// How long a shutdown waits for the release of its lease.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The object store of a broker and the threads that call it, which tiering and remote replication share.
 #[derive(Clone)]
@@ -86,7 +92,6 @@ impl StoreAccess {
 pub struct Tiering {
     shared: Arc<Shared>,
     backup: Arc<Backup>,
-    sharing: Sharing,
     replicas: Mutex<BTreeMap<PartitionId, Arc<TieredReplica>>>,
 }
 
@@ -106,7 +111,6 @@ impl Tiering {
         let shared = Shared::new(broker, partitions, network, auto_topics, (store, workers, metadata));
         Arc::new(Self {
             backup: Backup::new(shared.config.backup_interval),
-            sharing: Sharing::default(),
             shared,
             replicas: Mutex::default(),
         })
@@ -114,6 +118,7 @@ impl Tiering {
 
     /// Starts the tasks, once the broker has joined its cluster.
     pub fn start(self: &Arc<Self>) -> TieringTasks {
+        self.shared.ownership.start();
         self.shared.tasks.resume();
         let tiering = self.clone();
         let wake_all = move || tiering.replicas.lock().values().for_each(|replica| replica.wake.notify_one());
@@ -136,18 +141,18 @@ impl Tiering {
     pub fn store_problem(&self) -> Option<String> {
         match self.shared.ownership.problem() {
             Some(Doubt::Wrong(problem)) => Some(problem),
-            unknown => self
-                .storage()
-                .store()
-                .outage()
-                .or(unknown.map(|doubt| doubt.to_string()))
-                .or(self.sharing.problem()),
+            unknown => self.storage().store().outage().or(unknown.map(|doubt| doubt.to_string())),
         }
     }
 
     /// Returns whether the store is confirmed as the cluster's.
     pub fn is_store_confirmed(&self) -> bool {
         self.shared.ownership.is_confirmed()
+    }
+
+    /// Returns whether the brokers use different copies of the store.
+    pub fn is_store_split(&self) -> bool {
+        self.shared.ownership.owner() == Owner::Split
     }
 
     /// Returns whether the objects below this cluster's id are this incarnation's to delete.
@@ -184,6 +189,7 @@ impl Tiering {
     /// Returns how many of a sample of the cluster's segments this broker's store has, unless it cannot be adopted.
     /// Call it in [`Self::run`].
     pub async fn survey_store(&self) -> Result<Survey, TierError> {
+        self.inspect_backup().await;
         claim::check_adoption(&self.shared).await?;
         claim::survey(&self.shared).await
     }
@@ -191,6 +197,27 @@ impl Tiering {
     /// Makes this broker's store the cluster's. Call it in [`Self::run`].
     pub async fn adopt_store(&self) -> Result<(), TierError> {
         claim::adopt(&self.shared).await
+    }
+
+    /// Finds out whose backup the store has before it is adopted, unless that is known. The ownership gets the outcome.
+    async fn inspect_backup(&self) {
+        if !self.shared.ownership.has_own_history() {
+            let _ = self.backup.images.inspect(&self.shared).await;
+        }
+    }
+
+    /// Ends the conflict of a led partition, unless it differs from the one `seen`. Call it in [`Self::run`].
+    pub async fn keep(
+        &self,
+        handle: &PartitionHandle,
+        side: Side,
+        seen: &RebuildConflict,
+    ) -> Result<(), TierError> {
+        let replica = self.replicas.lock().get(&partition_id(handle)).cloned();
+        let replica = replica.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        self.inspect_backup().await;
+        let _turn = replica.checks.turn.lock().await;
+        conflict::keep(&self.shared, handle, side, seen).await.inspect(|()| replica.wake.notify_one())
     }
 
     /// Plans the rebuild of a led partition's metadata, as if its log start offset were `lowered`. Call it in
@@ -276,7 +303,7 @@ impl Tiering {
     async fn clean_up(self: Arc<Self>) {
         let mut orphans = Orphans::default();
         loop {
-            let (began, reads_all) = (Instant::now(), orphans.reads_all());
+            let began = Instant::now();
             copier::delete_abandoned(&self.shared).await;
             for id in orphans.clean_up(&self.shared).await {
                 if !self.replicas.lock().contains_key(&id)
@@ -285,9 +312,6 @@ impl Tiering {
                 {
                     self.visit(&handle);
                 }
-            }
-            if reads_all && let Err(error) = self.sharing.check(&self.shared).await {
-                debug!(%error, "cannot look up the copies of other brokers");
             }
             sleep(self.shared.config.task_interval.saturating_sub(began.elapsed())).await;
         }
@@ -306,6 +330,8 @@ impl LeadershipListener for Tiering {
     fn on_image(&self, update: &ImageUpdate<'_>) {
         if update.changes.configs.iter().any(|resource| resource.kind == ConfigResourceType::Broker) {
             self.shared.apply_configs(update.image);
+            // Another broker may have recorded a lease.
+            self.shared.ownership.changed.notify_one();
         }
     }
 }
@@ -315,6 +341,10 @@ impl TieringTasks {
     pub async fn stop(self) {
         self.0.tasks.stop().await;
         self.1.mark_stopped(&self.0).await;
+        if self.0.ownership.owner().writes_lease() {
+            // After a failure, the next process waits for the lease to expire.
+            let _ = timeout(RELEASE_TIMEOUT, leases::write(&self.0, Heartbeat::STOPPED)).await;
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! An operator's slips with a tier or a backup. Each deletes nothing, shows in `cluster health`, and can be undone.
 
+mod copies;
 mod rollback;
 
 use std::collections::BTreeMap;
@@ -35,6 +36,17 @@ impl Cluster {
         cluster.run(&format!("topics create orders -p 1 --replication {} {TIERED} {retention}", ids.len()));
         cluster.produce("orders", "a b c d");
         cluster.await_local_start(3);
+        cluster
+    }
+
+    /// Returns a stopped cluster like [`Self::with_tier`], whose store has no backup.
+    fn without_backup(store: &Path, ids: &[i32]) -> Self {
+        let mut cluster = Self::with_tier(store, ids);
+        cluster.stop_all();
+        cluster.configure_brokers("remote.backup.interval.ms=0");
+        if store.join("_backup").exists() {
+            fs::remove_dir_all(store.join("_backup")).unwrap();
+        }
         cluster
     }
 
@@ -77,6 +89,13 @@ impl Cluster {
             (0..3).for_each(|index| {
                 fs::remove_dir_all(self.directory(id, &format!("{METADATA}-{index}"))).unwrap()
             });
+        }
+    }
+
+    /// Removes what shows how far the logs of node 1 have reached.
+    fn lose_listings(&self) {
+        for dir in ["a", "b"] {
+            fs::remove_file(self.path(1, "data").join(dir).join(".ottla-checks")).unwrap();
         }
     }
 
@@ -171,15 +190,20 @@ fn rebuild_lowers_the_log_start_only_on_request_and_then_on_every_replica() {
 }
 
 #[test]
-fn partition_that_lost_its_only_log_continues_after_its_tier() {
+fn partition_that_lost_its_only_log_continues_after_its_tier_and_reports_the_untiered_offsets() {
     let store = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::with_tier(store.path(), &[1]);
     cluster.stop_all();
     fs::remove_dir_all(cluster.directory(1, "orders-0")).unwrap();
-    cluster.start();
-    cluster.produce("orders", "x y");
-    assert_eq!(cluster.consume("orders"), "0:a 1:b 2:c 3:x 4:y");
-    cluster.await_backup("", &["orders-0 0..4"], 0);
+    for value in ["x", "y"] {
+        cluster.stop_all();
+        cluster.launch(&[1]);
+        until(|| stdout(&run(&cluster.bootstrap(), "cluster health")).contains("orders-0 has lost offset 3"));
+        cluster.produce("orders", value);
+    }
+    cluster.run("scrub accept-loss orders:0 --yes");
+    assert_eq!(cluster.consume("orders"), "0:a 1:b 2:c 4:x 5:y");
+    cluster.await_backup("", &["orders-0 0..5"], 0);
 }
 
 #[test]
@@ -344,6 +368,7 @@ fn lost_disk_waits_for_a_missing_store_and_then_continues_after_the_tier() {
     cluster.stop_all();
     cluster.lose_metadata();
     fs::remove_dir_all(cluster.directory(1, "orders-0")).unwrap();
+    cluster.lose_listings();
     fs::rename(&store, &away).unwrap();
     fs::create_dir(&store).unwrap();
     cluster.start_degraded("its log is lost, and only the store can show where it ended");
@@ -369,6 +394,7 @@ fn older_logs(store: &Path) -> Cluster {
         fs::remove_dir_all(&log).unwrap();
         fs::rename(saved, log).unwrap();
     }
+    cluster.lose_listings();
     cluster
 }
 
@@ -392,7 +418,7 @@ fn older_log_that_has_reused_tiered_offsets_copies_nothing() {
     cluster.produce("orders", "x y z");
     cluster.stop_all();
     fs::rename(&away, &store).unwrap();
-    cluster.start_degraded("the store has the offsets up to 5 of an earlier log");
+    cluster.start_degraded("its log conflicts with the store's");
     cluster.await_backup("", &["orders-0 0..6"], 0);
 }
 
@@ -411,20 +437,6 @@ fn local_segment_stays_if_the_store_has_lost_an_object_of_its_copy() {
     cluster.run("topics set orders local.retention.bytes=1 --yes");
     cluster.await_degraded("lacks an object of the segment");
     assert_eq!(cluster.consume("orders"), format!("{ALL} 4:e"));
-}
-
-#[test]
-fn broker_that_keeps_the_old_url_after_a_move_is_reported() {
-    let _timer = Timer::TierFailure.set_ms(300);
-    let (store, moved) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut cluster = Cluster::with_tier(store.path(), &[1, 2]);
-    cluster.stop_all();
-    copy(store.path(), moved.path());
-    cluster.use_store(1, moved.path());
-    cluster.start();
-    cluster.run(&format!("topics create single -p 1 --replication 1 {TIERED}"));
-    cluster.produce("single", "x y");
-    cluster.await_degraded("If the two brokers use different copies of the store");
 }
 
 #[test]

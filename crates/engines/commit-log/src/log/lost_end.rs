@@ -147,10 +147,10 @@ impl Segment {
 impl Log {
     /// Turns the committed records that the log has lost at its end into a gap, so that it does not use their offsets
     /// again as the leader. A log without batches has no epochs by which to repair a gap, so its election has given
-    /// those offsets up. After an error the log is offline.
+    /// those offsets up, unless the tier has supplied the epochs. After an error the log is offline.
     pub fn continue_after_lost_end(&mut self, now: Millis) -> Result<(), StorageError> {
         let Some(lost) = self.lost_end() else { return Ok(()) };
-        if self.size_bytes() == 0 {
+        if self.size_bytes() == 0 && !self.is_tiered() {
             tracing::warn!(partition = %self.partition(), end = %lost.end,
                 "becoming leader with an empty log, which has lost its records; their offsets are used again");
             self.or_offline(self.dir.note_missing(self.path(), &lost))?;
@@ -172,7 +172,7 @@ impl Log {
         self.or_offline(self.dir.checkpoint_checks())
     }
 
-    /// Records that a leader or the tier decides what follows the log's end.
+    /// Records that a leader or a mirror's source decides what follows the log's end.
     pub fn forget_lost_end(&self) {
         self.integrity.state.lock().lost_end = Offset::ZERO;
     }

@@ -42,7 +42,9 @@ impl LogDir {
                 .open(&path, OpenMode::Read)
                 .and_then(|file| Ok((file.len()?, self.disk().modified_ms(&path)?)))
             {
-                Err(error) if error.kind() == ErrorKind::NotFound => _ = self.shared.kept.lock().remove(&path),
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    _ = self.shared.kept.lock().remove(&path)
+                }
                 found => {
                     let (bytes, modified_ms) = found.unwrap_or_default();
                     files.push(KeptFile {

@@ -1,6 +1,7 @@
 //! The changes that are rejected because they would make tiered records unreadable.
 
 use ottla_controller::ControllerConfig;
+use ottla_metadata::configs::ownership::conflict_name;
 use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::Str;
 use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
@@ -201,5 +202,17 @@ fn changes_that_are_harmless_alone_are_rejected_in_one_request() {
         let messages = alter_together(&mut tiered(KEEPS_ALL), &changes);
         assert_eq!(messages[0], "");
         assert_says(&messages[1], "retention.bytes=1");
+    }
+}
+
+#[test]
+fn report_of_a_conflict_begins_a_leader_epoch_above_the_stores() {
+    let mut cluster = tiered(KEEPS_ALL);
+    let name = conflict_name(cluster.controller.image().topics.id("orders").unwrap(), 0);
+    for (value, expected) in [("=7", 8), ("=3", 9), ("", 9), ("=x", 9), ("=2147483647", 1_009)] {
+        assert_eq!(alter(&mut cluster, ALL_BROKERS, &format!("{name}{value}")), "");
+        let image = cluster.controller.image();
+        let partition = &image.topics.by_name("orders").unwrap().partitions[&0];
+        assert_eq!((partition.leader, partition.leader_epoch.0), (NodeId(1), expected), "{value}");
     }
 }

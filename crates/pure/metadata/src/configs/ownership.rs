@@ -9,18 +9,31 @@ use super::effective::ConfigMap;
 
 /// The random id of the marker object that the cluster's store has. It is set once.
 pub const MARKER: &str = "remote.storage.owner.marker";
-/// The metadata offset of the last backed-up image that has been found to come from a later state of the cluster.
+/// The metadata offset from which backed-up images and leases have been found to come from another copy of the cluster.
 pub const DIVERGED: &str = "remote.storage.owner.diverged";
 /// The comma-separated ids of the clusters from which a restored cluster takes its store over.
 pub const REPLACES: &str = "remote.storage.owner.replaces";
 
 const PREFIX: &str = "remote.storage.owner.";
+const CONFLICT: &str = "remote.storage.owner.conflict.";
 /// The number of [`Receipts`] that are kept of each broker.
 const RECEIPTS_MAX: usize = 16;
 
 /// Returns whether `name` is one of these configs.
 pub fn is_hidden(name: &str) -> bool {
     name.starts_with(PREFIX)
+}
+
+/// Returns the name of the config that exists while a partition's log conflicts with the store's. Its value is the last
+/// leader epoch of the store's log.
+pub fn conflict_name(topic_id: Uuid, partition: i32) -> String {
+    format!("{CONFLICT}{topic_id}.{partition}")
+}
+
+/// Returns the topic id and the partition in a [`conflict_name`].
+pub fn parse_conflict_name(name: &str) -> Option<(Uuid, i32)> {
+    let (topic_id, partition) = name.strip_prefix(CONFLICT)?.split_once('.')?;
+    Some((topic_id.parse().ok()?, partition.parse().ok()?))
 }
 
 /// The values of these configs.
@@ -44,7 +57,7 @@ impl StoreOwner {
     }
 }
 
-/// The random ids that one broker has recorded for its last images before it wrote them, each with the metadata offset
+/// The random ids that one broker has recorded for its last backed-up images and leases, each with the metadata offset
 /// at that time, oldest first. A copy of the nodes that was made earlier lacks them.
 #[derive(Clone, Debug, Default)]
 pub struct Receipts(Vec<(Offset, Uuid)>);
@@ -61,14 +74,26 @@ impl Receipts {
         Self(entries.filter_map(|entry| parse(entry.split_once(':')?)).collect())
     }
 
-    /// Returns the value of the config with one more id.
+    /// Returns the value of the config with one more id. An image's id does not displace that of the last lease.
     pub fn with(mut self, offset: Offset, id: Uuid) -> String {
+        let oldest = self.0.len().checked_sub(RECEIPTS_MAX).map(|at| self.0[at]);
+        self.0.extend(self.last_lease().filter(|it| Some(*it) == oldest && Self::lease_id(id) != id));
         self.0.push((offset, id));
         let kept = &self.0[self.0.len().saturating_sub(RECEIPTS_MAX)..];
         kept.iter().map(|(offset, id)| format!("{offset}:{id}")).collect::<Vec<_>>().join(",")
     }
 
-    /// Returns whether an image with this offset and id was recorded, or `None` if its entry may have been dropped.
+    /// Returns the id for the lease of a broker's process. Only such an id begins with eight zero bytes.
+    pub fn lease_id(process: Uuid) -> Uuid {
+        Uuid::from_u128(u128::from(u128::from_be_bytes(process.0) as u64))
+    }
+
+    /// Returns the entry of the last process that has written a lease.
+    pub fn last_lease(&self) -> Option<(Offset, Uuid)> {
+        self.0.iter().copied().rfind(|(_, id)| Self::lease_id(*id) == *id)
+    }
+
+    /// Returns whether an entry with this offset and id was recorded, or `None` if its entry may have been dropped.
     pub fn has(&self, offset: Offset, id: Uuid) -> Option<bool> {
         let is_listed = self.0.iter().any(|(_, known)| *known == id);
         (is_listed || self.0.len() < RECEIPTS_MAX || self.0[0].0 < offset).then_some(is_listed)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use ottla_model::{ConfigResourceType, NodeId};
+use ottla_model::{ConfigResourceType, NodeId, Uuid};
 use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
 use crate::ReplayError;
@@ -71,7 +71,13 @@ impl ConfigsImage {
         configs::ownership::StoreOwner::from_configs(&self.of(&ConfigResource::default_broker()))
     }
 
-    /// Returns what a broker has recorded of the images that it has backed up.
+    /// Returns whether a partition's log has been found to conflict with the store's.
+    pub fn has_tier_conflict(&self, topic_id: Uuid, partition: i32) -> bool {
+        let name = configs::ownership::conflict_name(topic_id, partition);
+        self.of(&ConfigResource::default_broker()).contains_key(name.as_str())
+    }
+
+    /// Returns what a broker has recorded of its backed-up images and its leases.
     pub fn receipts(&self, broker: NodeId) -> configs::ownership::Receipts {
         configs::ownership::Receipts::from_configs(&self.of(&ConfigResource::default_broker()), broker)
     }

@@ -36,6 +36,9 @@ pub struct TieringStore {
     pub damages: Vec<Str>,
     pub cache_used_bytes: i64,
     pub cache_limit_bytes: i64,
+    /// Whether `outage` says that the brokers use different copies of the store, each of which works.
+    #[field(versions = "0+", tag = 0)]
+    pub is_split: bool,
 }
 
 #[derive(Message, Clone, Debug, PartialEq)]

@@ -10,12 +10,16 @@ pub const PREVIEW: i8 = 0;
 pub const LOWER: i8 = 1;
 /// The step in which a leader lists the segments from its log start offset on.
 pub const REGISTER: i8 = 2;
+/// The step in which a leader ends a conflict by giving up the store's segments that its log does not have.
+pub const KEEP_LOG: i8 = 3;
+/// The step in which a leader ends a conflict by continuing after the store's segments. [`REGISTER`] must follow.
+pub const KEEP_TIER: i8 = 4;
 
 /// Lists the segments that are in the object store in `__remote_log_metadata` again.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 20008, versions = "0", flexible = "0+")]
 pub struct RebuildTierRequest {
-    /// [`PREVIEW`], [`LOWER`] or [`REGISTER`].
+    /// [`PREVIEW`], [`LOWER`], [`REGISTER`], [`KEEP_LOG`] or [`KEEP_TIER`].
     pub step: i8,
     pub partitions: Vec<RebuildPartition>,
 }
@@ -27,6 +31,9 @@ pub struct RebuildPartition {
     /// The lower log start offset to set or to preview, or -1.
     #[field(default = -1)]
     pub log_start_offset: i64,
+    /// The conflict that the preview has shown. The steps that end one fail if it has changed.
+    #[field(versions = "0+", tag = 0)]
+    pub conflict: Option<RebuildConflict>,
 }
 
 /// The response to [`RebuildTierRequest`].
@@ -46,7 +53,7 @@ pub struct RebuildResult {
     pub error_message: Option<Str>,
     /// The replica's log start offset after the step.
     pub log_start_offset: i64,
-    /// Null from a follower, and for [`LOWER`].
+    /// Null from a follower, and for other steps than [`PREVIEW`] and [`REGISTER`].
     pub plan: Option<RebuildOutline>,
 }
 
@@ -71,4 +78,21 @@ pub struct RebuildOutline {
     pub hole_end_offset: i64,
     /// Why some of the manifests cannot be used.
     pub unusable: Vec<Str>,
+    /// No segment is listed while there is one.
+    #[field(versions = "0+", tag = 0)]
+    pub conflict: Option<RebuildConflict>,
+}
+
+/// Two logs of one partition: the leader's, and that in the store.
+#[derive(Message, Clone, Debug, PartialEq)]
+pub struct RebuildConflict {
+    pub log_end_offset: i64,
+    /// The first offset of the leader's log that [`KEEP_TIER`] gives up. It is the end if there is none.
+    pub log_loss_offset: i64,
+    pub tier_end_offset: i64,
+    /// The first offset of the segments that [`KEEP_LOG`] gives up, and their number.
+    pub tier_loss_offset: i64,
+    pub tier_loss_segments: i32,
+    /// Whether either step also takes the store over from another copy of the cluster.
+    pub takes_store: bool,
 }

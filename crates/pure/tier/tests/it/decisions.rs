@@ -6,14 +6,14 @@ use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
 use ottla_tier::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
 use ottla_tier::{
     Catalog, CatalogEntry, CopyLag, DeletedEnd, Facts, LocalLog, RebuildPlan, RemoteSegment, Retention, Tier,
-    TierRecord, complete_epochs, continuation,
+    TierRecord, complete_epochs,
 };
 use proptest::prelude::*;
 
 use crate::segment;
 
 /// Returns a log with one byte per offset. `bounds` has the base offsets of its segments, and then its end.
-fn log(log_start: i64, bounds: &[i64], epochs: &[(i32, i64)]) -> LocalLog {
+pub fn log(log_start: i64, bounds: &[i64], epochs: &[(i32, i64)]) -> LocalLog {
     LocalLog {
         log_start: Offset(log_start),
         segments: bounds.windows(2).map(|pair| (Offset(pair[0]), (pair[1] - pair[0]) as u64)).collect(),
@@ -213,18 +213,6 @@ fn rebuild_adds_the_segments_of_this_log_from_its_start_on() {
     let without_second = [&stored[..1], &stored[2..]].concat();
     assert_eq!(plan(0, &without_second), (vec![0, 200], 0, Some((100, 200))));
     assert_eq!(plan(300, &without_second), (vec![], 200, None));
-}
-
-#[test]
-fn leader_continues_after_the_tier_only_if_that_has_later_records() {
-    let segments = [segment(0, 100, &[(0, 0)]), segment(100, 200, &[(2, 100)])];
-    let end = |log: LocalLog| continuation(&segments, &log).map(|it| it.end.0);
-    assert_eq!(end(log(0, &[0, 0], &[])), Some(200), "the log is lost");
-    assert_eq!(end(log(0, &[0, 150], &[(0, 0), (2, 100)])), Some(200), "it is behind");
-    assert_eq!(end(log(0, &[0, 250], &[(0, 0)])), Some(200), "its tail was never committed");
-    assert_eq!(end(log(0, &[0, 200], &[(0, 0), (2, 100)])), None);
-    assert_eq!(end(log(0, &[0, 50], &[(3, 0)])), None, "it has replaced the tier's log");
-    assert_eq!(end(log(300, &[300, 300], &[])), None, "all its records are deleted");
 }
 
 #[test]

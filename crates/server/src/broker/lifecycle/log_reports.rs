@@ -99,7 +99,12 @@ impl LogReporter {
             leader_epoch: leader_epoch.0,
             last_epoch: last_epoch.0,
             end_offset: end.0,
-            lost_end_offset: handle.view().lost_end().map_or(0, |lost| lost.end.0),
+            // Any leader of a tiered log continues after its lost end.
+            lost_end_offset: handle
+                .view()
+                .lost_end()
+                .filter(|_| !handle.view().is_tiered())
+                .map_or(0, |it| it.end.0),
         })
     }
 }

@@ -206,12 +206,9 @@ impl Partition {
         }
     }
 
-    /// Forgets the end that the log has lost if the tier or a mirror's source decides what follows.
+    /// Forgets the end that the log has lost if a mirror's source or a rebuild from the store supplies its records.
     pub(super) fn leave_lost_end_to_source(&self) {
-        if self.log.is_tiered()
-            || self.read_only.is_some()
-            || *self.handle.name.topic == *ottla_tier::METADATA_TOPIC
-        {
+        if self.read_only.is_some() || *self.handle.name.topic == *ottla_tier::METADATA_TOPIC {
             self.log.forget_lost_end();
         }
     }

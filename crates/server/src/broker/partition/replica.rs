@@ -30,6 +30,7 @@ use tracing::warn;
 
 pub use self::handle::PartitionHandle;
 pub use self::mirror::{MirrorWriteError, write_rejection};
+pub use self::tier::Continuation;
 use super::append::{Acks, AppendOutcome, Appended, Completion, Durability, StagedAppend};
 use super::follower_task::{HeldResult, QueuedTask, ShardResults};
 use super::leadership::{LeadershipState, ReplicaSets};
@@ -126,6 +127,10 @@ pub struct Partition {
     role: Role,
     /// The registration by which this replica leads once its log has been compared with the tier.
     awaited: Option<Registration>,
+    /// Whether an unclean election or a conflict makes that comparison necessary.
+    may_lack_tier: bool,
+    /// Whether the log conflicts with the store's. Only an operator's decision may then change it.
+    pub is_in_conflict: bool,
     /// The state of a mirror topic that is not stopped. Only the mirror may then change the log.
     pub(super) read_only: Option<MirrorState>,
     /// Whether this is an eligible leader replica.
@@ -209,6 +214,8 @@ impl Partition {
             leader_acks: Acks::Leader,
             role: Role::Follows,
             awaited: None,
+            may_lack_tier: false,
+            is_in_conflict: false,
             read_only: None,
             is_eligible: false,
             clean_elections: CleanElections::NONE,
@@ -467,6 +474,9 @@ impl Partition {
         let StagedAppend { batch, acks, deadline, completion } = append;
         if self.read_only.is_some() {
             self.complete_read_only(completion);
+            return false;
+        } else if self.is_in_conflict {
+            self.reject_in_conflict(completion);
             return false;
         }
         let leader = match &self.role {

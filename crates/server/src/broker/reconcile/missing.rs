@@ -80,14 +80,17 @@ impl Reconciler {
         let readable = dirs.iter().enumerate().filter_map(|(at, it)| Some((at, it.dir.traces().ok()?)));
         let readable = Vec::from_iter(readable);
         for topic in image.topics.iter() {
-            let has_source = || has_source(&topic.name, &TopicSettings::resolve(layers, image, &topic.name));
+            let settings = || TopicSettings::resolve(layers, image, &topic.name);
+            let has_source = || has_source(&topic.name, &settings());
+            // A tier lacks the last records, whose offsets only the listing shows.
+            let needs_end = || !has_source() || settings().log.tiering.is_some();
             for (&index, known) in topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&node_id)) {
                 let (name, is_only) =
                     (TopicPartition::new(topic.name.clone(), index), known.replicas.len() == 1);
                 match self.fate(&readable, &name, topic.id, known) {
                     Fate::Moved { from, to } => dirs[to].dir.adopt_entry(&dirs[from].dir, &name),
                     // An election needs to know how far the log has reached.
-                    Fate::Listed(at) if (is_only || !known.has_leader()) && !has_source() => {
+                    Fate::Listed(at) if (is_only || !known.has_leader()) && needs_end() => {
                         lost[at].listed.push((name, topic.id));
                     }
                     Fate::Unlisted(at, end) if is_only && !has_source() => {

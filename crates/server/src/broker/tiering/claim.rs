@@ -93,7 +93,7 @@ impl Claim {
         })?;
         self.is_written = true;
         write_marker(shared, self.id, &takeover).await.map_err(Doubt::unknown)?;
-        let recorded = shared.set_hidden_config(MARKER, self.id.to_string()).await;
+        let recorded = shared.set_hidden_config(MARKER, Some(self.id.to_string())).await;
         match shared.broker.image().configs.store_owner().marker {
             Some(id) if id == self.id => {
                 info!(marker = %id, segments = found, "claimed the object store for this cluster")
@@ -111,17 +111,22 @@ pub async fn adopt(shared: &Shared) -> Result<(), TierError> {
     let id = known.unwrap_or_else(random::uuid);
     write_marker(shared, id, &check_adoption(shared).await?).await?;
     if known.is_none() {
-        shared.set_hidden_config(MARKER, id.to_string()).await?;
+        shared.set_hidden_config(MARKER, Some(id.to_string())).await?;
     }
     info!(marker = %id, "adopted the object store on an operator's request");
     shared.ownership.check_marker().await?;
-    Ok(())
+    let mut leases = shared.leases.lock().await;
+    leases.take_over(shared).await?;
+    Ok(leases.renew(shared).await?)
 }
 
 /// Fails if an adoption would take the store from a running cluster, or if the backup shows that this cluster is an
 /// older copy.
 pub async fn check_adoption(shared: &Shared) -> Result<Takeover, TierError> {
     shared.ownership.check_history()?;
+    if shared.broker.image().configs.store_owner().marker.is_some() {
+        shared.leases.lock().await.check_unused(shared).await?;
+    }
     Takeover::check(shared, successor(shared).await?).await
 }
 

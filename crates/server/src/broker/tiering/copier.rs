@@ -120,7 +120,7 @@ impl Copier {
                 shared.ownership.confirm().await?;
                 // A deletion that began during the upload may have missed objects. A later one cannot.
                 shared.metadata.catch_up(segment.partition, Instant::now()).await?;
-                shared.metadata.watch_upload(&segment)
+                shared.metadata.state(&segment) == Some(SegmentState::CopyStarted)
             }
             Err(UploadError::Store(error)) => return Err(error.into()),
             Err(UploadError::Local(cause)) if segment.end > handle.log_start_offset() => {

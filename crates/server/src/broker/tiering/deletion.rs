@@ -62,7 +62,7 @@ async fn verified(
     match reason {
         Reason::Garbage(handle, epoch) => {
             let snapshot = Snapshot::take(shared, handle).await?;
-            if snapshot.local.leader_epoch != Some(epoch) {
+            if snapshot.deleting_epoch() != Some(epoch) {
                 return Err(ErrorCode::NotLeaderOrFollower.into());
             }
             let garbage = snapshot.facts().garbage(&snapshot.listed.segments);

@@ -48,7 +48,7 @@ impl Failures {
             TierError::Storage(_)
             | TierError::Damaged(_)
             | TierError::Hole { .. }
-            | TierError::EarlierLog { .. } => Duration::ZERO,
+            | TierError::Conflict { .. } => Duration::ZERO,
             _ => Timer::TierFailure.or(REPORT_AFTER),
         };
         if state.since.get_or_insert_with(Instant::now).elapsed() >= delay {
@@ -56,7 +56,7 @@ impl Failures {
             if state.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                 state.logged_at = Some(Instant::now());
                 match error {
-                    TierError::Hole { .. } | TierError::EarlierLog { .. } => error!(%partition, "{error}"),
+                    TierError::Hole { .. } | TierError::Conflict { .. } => error!(%partition, "{error}"),
                     _ => warn!(%partition, %error, "cannot tier the partition; retrying"),
                 }
             }

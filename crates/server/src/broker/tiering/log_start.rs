@@ -8,38 +8,37 @@ use super::shared::{Shared, TierError, partition_id};
 use super::snapshot::{Local, Snapshot};
 use crate::broker::partition::PartitionHandle;
 
-/// Applies the total retention on the leader. Returns whether the log start offset has risen.
+/// Applies the total retention on the leader.
 ///
 /// It needs no store, and an incomplete catalog only makes it keep more.
 pub async fn apply_retention(
     handle: &PartitionHandle,
     snapshot: &Snapshot,
     epoch: LeaderEpoch,
-) -> Result<bool, TierError> {
-    let Some((log_start, reason)) = snapshot.facts().next_log_start() else { return Ok(false) };
+) -> Result<(), TierError> {
+    let Some((log_start, reason)) = snapshot.facts().next_log_start() else { return Ok(()) };
     let listed = snapshot.listed.clone();
     let raised = handle.run(move |partition| {
         partition.handle.check_leader_epoch(epoch)?;
         // The log or its config may have changed.
         let holds = Snapshot::new(Local::of(partition)?, listed).facts().log_start_for(reason) >= log_start;
-        if holds { partition.delete_records(log_start).map(|()| true) } else { Ok(false) }
+        if holds && !partition.is_in_conflict {
+            partition.delete_records(log_start).map(|()| true)
+        } else {
+            Ok(false)
+        }
     });
-    let has_risen = raised.await?;
-    if has_risen {
+    if raised.await? {
         info!(partition = %handle.name, %log_start, %reason, "raised the log start offset of a tiered partition");
     }
-    Ok(has_risen)
+    Ok(())
 }
 
-/// Decides an [assumed](ottla_commit_log::LogStatus::is_start_assumed) log start offset. Returns whether it has risen.
+/// Decides an [assumed](ottla_commit_log::LogStatus::is_start_assumed) log start offset.
 ///
 /// A log that was not tiered at its last checkpoint began at its first segment. That is believed only if neither the
 /// catalog nor the confirmed store has anything before that segment, because the checkpoint may be lost instead.
-pub async fn settle_assumed(
-    shared: &Shared,
-    handle: &PartitionHandle,
-    tier: &Tier,
-) -> Result<bool, TierError> {
+pub async fn settle_assumed(shared: &Shared, handle: &PartitionHandle, tier: &Tier) -> Result<(), TierError> {
     let mut first_record = tier.hole_at(tier.first_offset());
     if let Some(end) = first_record {
         let (topic, id) = (&handle.name.topic, partition_id(handle));
@@ -55,7 +54,7 @@ pub async fn settle_assumed(
         partition.log.confirm_log_start();
         first_record.map(|offset| partition.delete_records(offset).map(|()| offset)).transpose()
     });
-    let Some(log_start) = settled.await? else { return Ok(false) };
+    let Some(log_start) = settled.await? else { return Ok(()) };
     info!(partition = %handle.name, %log_start, "the log starts where it did before it was tiered");
-    Ok(true)
+    Ok(())
 }

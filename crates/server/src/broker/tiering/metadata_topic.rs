@@ -64,9 +64,7 @@ struct State {
     cursors: BTreeMap<i32, Arc<tokio::sync::Mutex<Cursor>>>,
     /// The partitions with records that were written when the topic had another number of partitions.
     misplaced: BTreeSet<PartitionId>,
-    /// This broker's uploaded copies, until a record finishes or deletes them.
-    uploaded: BTreeMap<Uuid, Arc<RemoteSegment>>,
-    /// Those of them that another broker has begun to delete.
+    /// This broker's unfinished copies that another broker has begun to delete.
     overtaken: Vec<Arc<RemoteSegment>>,
     creation_began: Option<Instant>,
 }
@@ -141,16 +139,8 @@ impl MetadataTopic {
         self.with_catalog(segment.partition, |catalog| catalog.state(segment))
     }
 
-    /// Returns whether an uploaded copy is still unfinished, and if so watches it for [`Self::take_overtaken`].
-    pub fn watch_upload(&self, segment: &Arc<RemoteSegment>) -> bool {
-        let State { catalogs, uploaded, .. } = &mut *self.state.lock();
-        let is_unfinished = catalogs.values().any(|it| it.state(segment) == Some(SegmentState::CopyStarted));
-        uploaded.extend(is_unfinished.then(|| (segment.id, segment.clone())));
-        is_unfinished
-    }
-
-    /// Returns the watched copies that were deleted instead of finished. Their objects may still exist: a stale leader
-    /// of this topic reads a deletion late, and can upload after it.
+    /// Returns this broker's copies that another one has deleted before they were finished. Their objects may still
+    /// exist, because a replaced leader can upload after the deletion. Its next process finds the same records.
     pub fn take_overtaken(&self) -> Vec<Arc<RemoteSegment>> {
         std::mem::take(&mut self.state.lock().overtaken)
     }
@@ -191,6 +181,10 @@ impl MetadataTopic {
         segments: &[Arc<RemoteSegment>],
         state: SegmentState,
     ) -> Result<(), MetadataError> {
+        assert!(
+            segments.is_sorted_by(|a, b| a.partition == b.partition),
+            "invariant: a batch has one partition's records"
+        );
         let (mut batch, now) = (BatchBuilder::default(), clock::now());
         let is_new = state == SegmentState::CopyStarted;
         for segment in segments.iter().filter(|it| self.state(it).map_or(is_new, |known| known < state)) {
@@ -322,16 +316,20 @@ impl MetadataTopic {
         records: Vec<TierRecord>,
         is_complete: bool,
     ) -> Result<(), ErrorCode> {
-        let State { shape: known, catalogs, misplaced, uploaded, overtaken, .. } = &mut *self.state.lock();
+        let State { shape: known, catalogs, misplaced, overtaken, .. } = &mut *self.state.lock();
         if *known != shape(topic) {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
         let catalog = progress.loading.as_mut().unwrap_or_else(|| catalogs.entry(index).or_default());
         for record in records {
-            if let TierRecord::Update(update) = &record {
-                overtaken.extend(
-                    uploaded.remove(&update.id).filter(|_| update.state > SegmentState::CopyFinished),
-                );
+            if let TierRecord::Update(update) = &record
+                && update.state == SegmentState::DeleteStarted
+                && update.broker != self.broker.node_id
+            {
+                let unfinished = catalog.entry(record.partition(), update.id).filter(|it| {
+                    it.state == SegmentState::CopyStarted && it.segment.broker == self.broker.node_id
+                });
+                overtaken.extend(unfinished.map(|it| it.segment.clone()));
             }
             match metadata_partition(record.partition(), known.1) == index {
                 true => catalog.replay(record),

@@ -26,15 +26,10 @@ pub struct Orphans {
 }
 
 impl Orphans {
-    /// Returns whether the next round reads all metadata partitions.
-    pub fn reads_all(&self) -> bool {
-        self.rounds.is_multiple_of(FOREIGN_ROUNDS)
-    }
-
     /// Runs one round. Returns the other partitions that have segments.
     pub async fn clean_up(&mut self, shared: &Arc<Shared>) -> Vec<PartitionId> {
         let Some(topic) = shared.metadata.topic() else { return Vec::new() };
-        let (reads_all, began) = (self.reads_all(), Instant::now());
+        let (reads_all, began) = (self.rounds.is_multiple_of(FOREIGN_ROUNDS), Instant::now());
         self.rounds += 1;
         let leads = |index| topic.partitions.get(&index).is_some_and(|it| it.leader == shared.broker.node_id);
         for index in topic.partitions.keys().copied().filter(|index| reads_all || leads(*index)) {

@@ -1,16 +1,18 @@
-//! Whether the store that this broker has opened is its cluster's.
+//! Whether the store that this broker has opened is its cluster's. [`Claims::owner`] decides that.
 //!
 //! Any bucket or directory may be writable: one with a mistyped prefix, or the mount point of a missing mount. Only the
-//! cluster's [`Marker`] proves the right one. Without that proof a broker copies nothing, deletes no object, applies no
-//! local retention and writes no backup. Each of those steps reads the marker itself, because a mount can vanish.
+//! cluster's [`Marker`] proves the right one, and only the [leases](super::leases) that no copy of the cluster or of
+//! the store is in use too. Without that proof a broker copies nothing, deletes no object, applies no local retention
+//! and writes no backup. Each of those steps reads the marker and the lease itself, because a mount can vanish.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_backup::{Marker, Object};
-use ottla_model::Uuid;
+use ottla_backup::{Lease, Marker, Object};
+use ottla_model::{NodeId, Uuid};
 use ottla_remote_log::RemoteStorage;
 use ottla_store::{Store, StoreErrorKind};
+use ottla_tier::{Check, Claims, Owner, Rival, Tenure};
 use ottla_timers::Timer;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -24,8 +26,10 @@ const REPORT_AFTER: Duration = Duration::from_secs(10);
 pub struct Ownership {
     broker: Arc<BrokerContext>,
     storage: Arc<RemoteStorage>,
+    /// The incarnation id with which this process has registered, and the cluster's next producer id at that time.
+    start: OnceLock<(Uuid, i64)>,
     state: Mutex<State>,
-    /// Notified when [`Self::is_confirmed`] has changed.
+    /// Asks for the next check.
     pub changed: Notify,
 }
 
@@ -33,8 +37,20 @@ struct State {
     marker: Result<(), Doubt>,
     /// Whether the backup shows that no other copy of this cluster has used the store.
     history: Result<(), Doubt>,
-    /// When the store was last confirmed, or else when the broker started.
+    leases: Result<LeaseFindings, Doubt>,
+    /// Counts the times that this process has taken its lease.
+    terms: u64,
+    /// When the store was last confirmed or a lease was being watched, or else when the broker started.
     confirmed_at: Instant,
+}
+
+/// What the leases of all brokers show.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaseFindings {
+    pub tenure: Tenure,
+    pub rival: Rival,
+    /// A broker whose last lease is not in this store.
+    pub elsewhere: Option<NodeId>,
 }
 
 /// Why a store is not confirmed.
@@ -60,10 +76,39 @@ impl Doubt {
 
 impl Ownership {
     pub fn new(broker: Arc<BrokerContext>, storage: Arc<RemoteStorage>) -> Self {
-        let unchecked = Err(Doubt::unknown("the first check has not ended"));
-        let state = State { marker: unchecked.clone(), history: unchecked, confirmed_at: Instant::now() };
+        let unchecked = Doubt::unknown("the first check has not ended");
+        let state = State {
+            marker: Err(unchecked.clone()),
+            history: Err(unchecked.clone()),
+            leases: Err(unchecked),
+            terms: 0,
+            confirmed_at: Instant::now(),
+        };
         storage.set_doubted(true);
-        Self { broker, storage, state: Mutex::new(state), changed: Notify::new() }
+        Self { broker, storage, start: OnceLock::new(), state: Mutex::new(state), changed: Notify::new() }
+    }
+
+    /// Returns the id of this process, and the next producer id at the first call, which must follow its registration.
+    pub fn start(&self) -> (Uuid, i64) {
+        *self.start.get_or_init(|| {
+            let image = self.broker.image();
+            let process = image.cluster.broker(self.broker.node_id).map(|it| it.incarnation);
+            (process.unwrap_or_default(), image.producer_ids.next_producer_id)
+        })
+    }
+
+    pub fn process(&self) -> Uuid {
+        self.start().0
+    }
+
+    pub fn owner(&self) -> Owner {
+        self.state.lock().owner()
+    }
+
+    /// Returns a number that changes when another copy of the cluster may have used the store, while that is confirmed.
+    pub fn term(&self) -> Option<u64> {
+        let state = self.state.lock();
+        (state.owner() == Owner::Confirmed).then_some(state.terms)
     }
 
     /// Returns the outcome of the last check.
@@ -72,7 +117,7 @@ impl Ownership {
     }
 
     pub fn is_confirmed(&self) -> bool {
-        self.last_check().is_ok()
+        self.owner() == Owner::Confirmed
     }
 
     /// Returns the doubt that an operator should see.
@@ -86,6 +131,11 @@ impl Ownership {
     pub async fn confirm(&self) -> Result<(), Doubt> {
         self.last_check()?;
         self.check_marker().await?;
+        match self.read_lease(self.broker.node_id).await {
+            Ok(Some(lease)) if lease.process == self.process() => {}
+            Ok(_) => self.set_leases(Err(Doubt::unknown("this broker's lease has been replaced"))),
+            Err(doubt) => self.set_leases(Err(doubt)),
+        }
         self.last_check()
     }
 
@@ -100,9 +150,13 @@ impl Ownership {
         Marker::key(self.storage.prefix(), &self.broker.cluster_id, id)
     }
 
-    async fn read_marker(&self) -> Result<(), Doubt> {
+    fn marker_id(&self) -> Result<Uuid, Doubt> {
         let id = self.broker.image().configs.store_owner().marker;
-        let key = self.marker_key(id.ok_or_else(|| Doubt::unknown("the cluster has not recorded a store"))?);
+        id.ok_or_else(|| Doubt::unknown("the cluster has not recorded a store"))
+    }
+
+    async fn read_marker(&self) -> Result<(), Doubt> {
+        let key = self.marker_key(self.marker_id()?);
         let problem = match self.storage.store().get(&key, None).await.map(Object::decode::<Marker>) {
             Ok(Ok((Marker { successor: None }, _))) => return Ok(()),
             Ok(Ok((Marker { successor: Some(successor) }, _))) => return Err(Doubt::taken_over(&successor)),
@@ -118,12 +172,41 @@ impl Ownership {
         Err(Doubt::Wrong(problem))
     }
 
+    pub fn lease_key(&self, broker: NodeId) -> Result<String, Doubt> {
+        Ok(Lease::key(self.storage.prefix(), &self.broker.cluster_id, self.marker_id()?, broker))
+    }
+
+    /// Returns the lease of a broker, if there is one. A damaged one is [`Doubt::Wrong`].
+    pub async fn read_lease(&self, broker: NodeId) -> Result<Option<Lease>, Doubt> {
+        let key = self.lease_key(broker)?;
+        let is_recorded = self.broker.image().configs.receipts(broker).last_lease().is_some();
+        match self.storage.store().get(&key, None).await.map(Object::decode::<Lease>) {
+            Ok(Ok((lease, _))) => Ok(Some(lease)),
+            Ok(Err(error)) => Err(Doubt::Wrong(format!(
+                "its lease {key} is damaged: {error}. Run `ottla tier adopt` to replace it"
+            ))),
+            Err(error) if error.kind == StoreErrorKind::Missing => Ok(None),
+            // S3 denies a missing key to a caller that may not list.
+            Err(error) if error.kind == StoreErrorKind::Denied && !is_recorded => Ok(None),
+            Err(error) => Err(Doubt::unknown(error)),
+        }
+    }
+
     pub fn set_marker(&self, outcome: Result<(), Doubt>) {
         self.update(|state| state.marker = outcome);
     }
 
     pub fn set_history(&self, outcome: Result<(), Doubt>) {
         self.update(|state| state.history = outcome);
+    }
+
+    pub fn set_leases(&self, outcome: Result<LeaseFindings, Doubt>) {
+        self.update(|state| {
+            state.terms += u64::from(
+                outcome.as_ref().is_ok_and(|it| it.tenure != Tenure::Held || it.rival != Rival::None),
+            );
+            state.leases = outcome;
+        });
     }
 
     /// Returns whether the backup has shown no other history of this cluster.
@@ -141,20 +224,61 @@ impl Ownership {
 
     fn update(&self, change: impl FnOnce(&mut State)) {
         let state = &mut *self.state.lock();
-        let was_confirmed = state.check().is_ok();
+        let before = state.owner();
         change(state);
-        if was_confirmed {
+        if matches!(before, Owner::Confirmed | Owner::Pending) {
             state.confirmed_at = Instant::now();
         }
-        self.storage.set_doubted(state.marker.is_err());
-        if was_confirmed != state.check().is_ok() {
+        let after = state.owner();
+        // Another copy of the store may have the objects that this one lacks.
+        self.storage.set_doubted(state.marker.is_err() || after == Owner::Split);
+        if (before == Owner::Confirmed) != (after == Owner::Confirmed) {
             self.changed.notify_one();
         }
     }
 }
 
 impl State {
+    fn owner(&self) -> Owner {
+        let check = |outcome: &Result<(), Doubt>| match outcome {
+            Ok(()) => Check::Passed,
+            Err(Doubt::Unknown(_)) => Check::Unknown,
+            Err(Doubt::Wrong(_)) => Check::Failed,
+        };
+        let (rival, tenure, sharing) = match self.leases {
+            Ok(it) => (it.rival, it.tenure, it.elsewhere.map_or(Check::Passed, |_| Check::Failed)),
+            Err(_) => (Rival::Unknown, Tenure::Unknown, Check::Unknown),
+        };
+        Claims { marker: check(&self.marker), backup: check(&self.history), rival, tenure, sharing }.owner()
+    }
+
+    /// Explains [`Self::owner`], unless that is confirmed.
     fn check(&self) -> Result<(), Doubt> {
-        self.marker.clone().and_then(|()| self.history.clone())
+        self.marker.clone()?;
+        if let Err(Doubt::Wrong(_)) = self.history {
+            return self.history.clone();
+        }
+        let elsewhere = self.leases.clone()?.elsewhere.unwrap_or(NodeId(-1));
+        Err(match self.owner() {
+            Owner::Confirmed => return Ok(()),
+            Owner::Clone => Doubt::Wrong(
+                "another copy of this cluster has been running with it, so this one is a clone. Give it a copy of the \
+                 store, and run `ottla tier adopt`"
+                    .to_owned(),
+            ),
+            Owner::OlderCopy => Doubt::Wrong(
+                "another copy of this cluster has used it since these nodes were copied. If this cluster is to own \
+                 the store from now on, run `ottla tier adopt`"
+                    .to_owned(),
+            ),
+            Owner::Split => Doubt::Wrong(format!(
+                "it lacks the last lease of broker {elsewhere}. If the two brokers use different copies of the store, \
+                 give both the URL of the right one. If that broker is down for good, run `ottla tier adopt`"
+            )),
+            Owner::Pending => Doubt::unknown("the lease of another process has not expired"),
+            Owner::Vacant | Owner::Unknown | Owner::Foreign => {
+                self.history.clone().err().unwrap_or_else(|| Doubt::unknown("this broker has no lease yet"))
+            }
+        })
     }
 }

@@ -6,13 +6,14 @@
 use std::ops::Range;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
-use ottla_tier::{RebuildPlan, SegmentState};
+use ottla_protocol::api::rebuild_tier::RebuildConflict;
+use ottla_tier::{LastBatch, RebuildPlan, SegmentState};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::divergence::has_diverged;
 use super::shared::{Shared, TierError, partition_id};
 use super::snapshot::Snapshot;
+use super::{conflict, evidence};
 use crate::broker::partition::PartitionHandle;
 
 /// The most segments in a batch of records, each of which has about 150 bytes and its leader epochs.
@@ -28,6 +29,8 @@ pub struct Rebuild {
     pub hole: Option<Range<Offset>>,
     /// Why each of the other manifests cannot be used.
     pub unusable: Vec<String>,
+    /// The plan is empty until that has been decided.
+    pub conflict: Option<RebuildConflict>,
 }
 
 /// Plans a rebuild on the leader, with the log start offset lowered to `lowered` if that is given.
@@ -40,14 +43,18 @@ pub async fn plan(
     shared.metadata.catch_up(id, Instant::now()).await?;
     let listed = shared.metadata.segments(id).into_iter().filter(|it| it.state != SegmentState::CopyStarted);
     let listed: Vec<_> = listed.map(|it| it.segment).collect();
-    shared.ownership.last_check()?;
+    shared.ownership.check_marker().await?;
     let mut inventory = shared.storage.inventory((&handle.name.topic, id), &listed, usize::MAX).await?;
-    shared.ownership.confirm().await?;
+    shared.ownership.check_marker().await?;
+    let conflict = conflict::find(shared, handle).await?.map(|it| it.outline);
+    inventory.segments.retain(|_| conflict.is_none());
     let snapshot = Snapshot::take(shared, handle).await?;
     let log = &snapshot.local.log;
-    if let Some(end) = inventory.segments.iter().filter(|it| log.includes(it)).map(|it| it.end).max() {
-        let doubt = match has_diverged(shared, handle, &snapshot, end).await {
-            Ok(has_diverged) => has_diverged.then(|| "the leader has other records there".to_owned()),
+    if let Some(last) = inventory.segments.iter().filter(|it| log.includes(it)).max_by_key(|it| it.end) {
+        let doubt = match evidence::compare_batch(shared, handle, &snapshot, epoch, last).await {
+            Ok(batch) => {
+                (batch == LastBatch::Different).then(|| "the leader has other records there".to_owned())
+            }
             Err(error) => Some(error.to_string()),
         };
         // Local retention would replace the leader's records by theirs.
@@ -67,7 +74,7 @@ pub async fn plan(
     let retained = local.facts(&plan.log, &plan.tier).next_log_start();
     let (retained_offset, hole) =
         (retained.map_or(plan.log.log_start, |(offset, _)| offset), plan.tier.hole());
-    Ok(Rebuild { plan, retained_offset, hole, unusable: inventory.unusable })
+    Ok(Rebuild { plan, retained_offset, hole, unusable: inventory.unusable, conflict })
 }
 
 /// Lowers the log start offset of a replica. The leader first verifies that the store has the records.

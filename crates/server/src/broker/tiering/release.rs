@@ -33,10 +33,14 @@ impl Release {
         snapshot: &Snapshot,
     ) -> Result<(), TierError> {
         let mut released = Offset::ZERO;
-        let outcome = match snapshot.tier.hole().is_none() && shared.ownership.is_confirmed() {
+        let outcome = match snapshot.tier.hole().is_none()
+            && !snapshot.local.is_in_conflict
+            && shared.ownership.is_confirmed()
+        {
             true => self.find_copies(shared, handle, snapshot, &mut released).await,
             false => Ok(()),
         };
+        assert!(released <= snapshot.tier.pending_offset(), "invariant: only tiered offsets are released");
         if snapshot.local.log.segments.get(1).is_some_and(|(next_base, _)| *next_base <= released) {
             make_durable(handle, released)?;
         }
@@ -67,6 +71,9 @@ impl Release {
             .run(move |it| it.log.locally_expired_offset(next_round).map_err(|error| error.error_code()));
         let needed = if copies.is_empty() { Offset::ZERO } else { needed.await? };
         *end = local.log.local_start();
+        if *end < needed {
+            shared.ownership.confirm().await?;
+        }
         for copy in copies {
             if *end >= needed {
                 break;

@@ -22,11 +22,12 @@ use tracing::info;
 use super::copier::Copier;
 use super::deletion::{self, Reason, is_tier_disabled};
 use super::failures::{Failures, PAUSE};
+use super::log_start;
+use super::recovery::{self, Checks};
 use super::release::Release;
 use super::restart::Restarts;
 use super::shared::{Shared, TierError, partition_id};
 use super::snapshot::{Snapshot, limits};
-use super::{continuation, log_start};
 use crate::broker::partition::PartitionHandle;
 
 /// The most segments that are deleted before the backlog is counted again.
@@ -37,6 +38,7 @@ pub struct TieredReplica {
     /// Starts the next round.
     pub wake: Arc<Notify>,
     pub restarts: Restarts,
+    pub checks: Checks,
     remote: Arc<RemoteLog>,
     release: Release,
     rounds: Failures,
@@ -45,8 +47,6 @@ pub struct TieredReplica {
     deletion_backlog: AtomicUsize,
     /// See [`TierStatus::untiered_ms_max`]. It is negative for none.
     untiered_ms_max: AtomicI64,
-    /// Whether this replica has passed [`continuation::compare`].
-    is_compared: AtomicBool,
     has_ended: AtomicBool,
 }
 
@@ -82,6 +82,7 @@ impl TieredReplica {
             handle: handle.clone(),
             wake,
             restarts: Restarts::default(),
+            checks: Checks::default(),
             remote,
             release: Release::default(),
             rounds: Failures::default(),
@@ -89,7 +90,6 @@ impl TieredReplica {
             deletions: Activity::default(),
             deletion_backlog: AtomicUsize::default(),
             untiered_ms_max: AtomicI64::new(-1),
-            is_compared: AtomicBool::default(),
             has_ended: AtomicBool::default(),
         })
     }
@@ -160,46 +160,30 @@ impl TieredReplica {
             self.start_activities();
             return self.delete_tier(shared, since).await;
         }
-        if let Some(epoch) = handle.awaited_epoch() {
-            continuation::check(shared, handle, epoch).await?;
-        }
+        // No failure may prevent the later steps, each of which has its own conditions.
+        let checked = self.checks.run(shared, handle).await;
         if handle.leadership().leads && self.is_copying(shared) {
             let rolled =
                 handle.run(|it| it.log.roll_by_clock(clock::now()).map_err(|error| error.error_code()));
             *wait = Duration::from_millis(rolled.await?.max(0) as u64).max(PAUSE).min(*wait);
         }
-        if let Err(error) = shared.metadata.catch_up(partition_id(handle), since).await {
-            let snapshot = Snapshot::take(shared, handle).await?;
-            if let Some(epoch) = snapshot.local.leader_epoch {
-                log_start::apply_retention(handle, &snapshot, epoch).await?;
-            }
-            return Err(error.into());
+        let loaded = shared.metadata.catch_up(partition_id(handle), since).await;
+        let snapshot = Snapshot::take(shared, handle).await?;
+        let settled = match loaded.is_ok() && handle.view().is_start_assumed() {
+            true => log_start::settle_assumed(shared, handle, &snapshot.tier).await,
+            false => Ok(()),
+        };
+        if let Some(epoch) = snapshot.deleting_epoch() {
+            log_start::apply_retention(handle, &snapshot, epoch).await?;
         }
-        let mut snapshot = self.refresh(shared).await?;
-        let mut settled = Ok(false);
-        if handle.view().is_start_assumed() {
-            settled = log_start::settle_assumed(shared, handle, &snapshot.tier).await;
+        if let Err(error) = loaded {
+            return checked.and(Err(error.into()));
         }
-        if matches!(settled, Ok(true)) {
-            snapshot = self.refresh(shared).await?;
-        }
-        if let Some(epoch) = snapshot.local.leader_epoch
-            && (continuation::check_unwritten(shared, handle, &snapshot, epoch).await?
-                || log_start::apply_retention(handle, &snapshot, epoch).await?)
-        {
-            snapshot = self.refresh(shared).await?;
-        }
-        let mut compared = Ok(false);
-        if let Some(epoch) = snapshot.local.leader_epoch.filter(|_| !self.is_compared.load(Ordering::Relaxed))
-        {
-            compared = continuation::compare(shared, handle, epoch).await;
-            self.is_compared.store(compared.is_ok(), Ordering::Relaxed);
-            snapshot = self.refresh(shared).await?;
-        }
+        let snapshot = self.refresh(shared).await?;
         self.plan_activities(shared, &snapshot);
         let released = self.release.update(shared, handle, &snapshot).await;
-        settled?;
-        let Some(hole) = snapshot.tier.hole() else { return compared.and(released).map(|()| true) };
+        checked.and(settled)?;
+        let Some(hole) = snapshot.tier.hole() else { return released.map(|()| true) };
         let cause = match shared.metadata.is_misplaced(partition_id(handle)) {
             true => "whose number of partitions has changed",
             false => "which may have lost records",
@@ -232,7 +216,9 @@ impl TieredReplica {
 
     fn plan_activities(&self, shared: &Shared, snapshot: &Snapshot) {
         let is_leader = snapshot.local.leader_epoch.is_some();
-        let backlog = if is_leader { snapshot.facts().garbage(&snapshot.listed.segments).len() } else { 0 };
+        let backlog = snapshot
+            .deleting_epoch()
+            .map_or(0, |_| snapshot.facts().garbage(&snapshot.listed.segments).len());
         self.deletion_backlog.store(backlog, Ordering::Relaxed);
         let lag_ms = self.copy_lag(shared).filter(|_| is_leader).and_then(|lag| match lag {
             CopyLag { ms: None, bytes: None | Some(0) } => Some(0),
@@ -271,9 +257,7 @@ impl TieredReplica {
 
     /// Returns whether a segment has been copied.
     async fn copy_next(&self, shared: &Shared, copier: &mut Copier) -> Result<bool, TierError> {
-        let may_copy = self.handle.leadership().leads
-            && self.handle.view().is_tiered()
-            && self.is_compared.load(Ordering::Relaxed);
+        let may_copy = self.handle.leadership().leads && self.handle.view().is_tiered();
         let Some(lag) = may_copy.then(|| self.copy_lag(shared)).flatten() else {
             copier.abandon(shared);
             return Ok(false);
@@ -285,6 +269,10 @@ impl TieredReplica {
         // Until a rebuild, new records would be apart from those of the earlier segments.
         let is_misplaced = tier.hole().is_some() && shared.metadata.is_misplaced(partition_id(&self.handle));
         let Some(epoch) = local.leader_epoch.filter(|_| !is_misplaced) else { return Ok(false) };
+        shared.ownership.last_check()?;
+        if !self.checks.has_passed(shared, epoch) {
+            return Ok(false);
+        }
         let pending = tier.pending_offset().max(self.handle.log_start_offset());
         let Some(copy) = copier.copy(shared, &self.handle, (pending, epoch), lag).await? else {
             return Ok(false);
@@ -337,7 +325,7 @@ impl TieredReplica {
             return Ok(false);
         }
         let snapshot = self.refresh(shared).await?;
-        let epoch = snapshot.local.leader_epoch.unwrap_or(LeaderEpoch::NONE);
+        let epoch = snapshot.deleting_epoch().unwrap_or(LeaderEpoch::NONE);
         let garbage =
             if epoch.is_some() { snapshot.facts().garbage(&snapshot.listed.segments) } else { Vec::new() };
         self.deletion_backlog.store(garbage.len(), Ordering::Relaxed);
@@ -350,9 +338,10 @@ impl TieredReplica {
     /// Deletes all segments of a partition that has been switched off with `remote.log.delete.on.disable`. Returns
     /// whether any are left.
     async fn delete_tier(&self, shared: &Shared, since: Instant) -> Result<bool, TierError> {
-        if let Some(epoch) = self.handle.awaited_epoch() {
-            self.handle.run(move |it| it.lead_after_tier(epoch, it.log.log_end_offset(), None)).await?;
-            shared.partitions.wake_pending();
+        if let Some(epoch) =
+            self.handle.awaited_epoch().or(Some(self.handle.leader_epoch()).filter(|it| it.is_some()))
+        {
+            recovery::end_conflict(shared, &self.handle, epoch).await?;
         }
         // `Tiering::clean_up` starts the task again on a later leader.
         if !is_tier_disabled(shared, &self.handle) || shared.metadata.topic().is_none() {

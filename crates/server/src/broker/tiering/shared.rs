@@ -1,12 +1,14 @@
 //! What the tasks of tiering have in common.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use ottla_commit_log::StorageError;
-use ottla_metadata::configs::{BrokerKey, TopicKey};
+use ottla_metadata::configs::ownership::Receipts;
+use ottla_metadata::configs::{AlterOperation, BrokerKey, TopicKey};
 use ottla_metadata::{MetadataImage, broker_key};
-use ottla_model::{ConfigResourceType, ErrorCode, Offset};
+use ottla_model::{ConfigResourceType, ErrorCode, Offset, Uuid};
 use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -19,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
+use super::leases::Leases;
 use super::metadata_topic::{MetadataError, MetadataTopic};
 use super::ownership::{Doubt, Ownership};
 use crate::broker::auto_topics::AutoTopics;
@@ -33,6 +36,10 @@ use crate::metadata::MetadataHandle;
 const DELETION_REQUESTS_MAX: usize = 16;
 /// The most folders that new leaders list at once.
 const COMPARISONS_MAX: usize = 8;
+/// The time between two checks of the store, unless `remote.log.manager.task.interval.ms` is shorter.
+const STORE_TICK: Duration = Duration::from_secs(5);
+/// How long a broker waits for its image to reach an offset that another broker has written into the store.
+const IMAGE_LAG_MAX: Duration = Duration::from_secs(1);
 const IMAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Shared {
@@ -42,6 +49,9 @@ pub struct Shared {
     pub peers: Arc<PeerClient>,
     pub storage: Arc<RemoteStorage>,
     pub ownership: Ownership,
+    pub leases: tokio::sync::Mutex<Leases>,
+    /// Whether the first check of the store has ended.
+    pub is_store_checked: AtomicBool,
     pub metadata: MetadataTopic,
     pub tasks: Arc<Workers>,
     /// The uploads that may run at once.
@@ -52,6 +62,8 @@ pub struct Shared {
     pub deletion_requests: Semaphore,
     pub comparisons: Semaphore,
     pub images: MetadataHandle,
+    /// Held while this broker changes its receipts.
+    receipts: tokio::sync::Mutex<()>,
 }
 
 /// The evidence that the image has had every change that was committed before some moment.
@@ -83,21 +95,22 @@ pub enum TierError {
     )]
     Hole { first: Offset, last: Offset, cause: &'static str },
     #[error(
-        "the store has the offsets up to {last} of an earlier log, which this leader has lost and now reuses. \
-         Nothing is copied. If there is a backup, stop the cluster and run `ottla restore` to get them back. To give \
-         them up, move the segments that {METADATA_TOPIC} does not list out of the store, beginning with {key}"
+        "its log conflicts with the store's, so it accepts no writes and keeps both. Run `ottla tier rebuild {topic}:\
+         {index}` to see the two, and to decide"
     )]
-    EarlierLog { last: Offset, key: String },
+    Conflict { topic: Arc<str>, index: i32 },
     #[error("its log is lost, and only the store can show where it ended")]
     LostLog,
+    #[error("its log cannot be compared with the tier until the store and {METADATA_TOPIC} can be read")]
+    Uncompared,
+    #[error("{0}")]
+    Refused(String),
     #[error(
         "this broker's store lacks an object of the segment {0}, so its local records are kept. Check that all \
          brokers have the same store, and that nothing else deletes objects there"
     )]
     NotInStore(String),
-    #[error(
-        "the related cluster {0} is running with this store. Stop it, or give this cluster a copy of the store"
-    )]
+    #[error("{0} is running with this store. Stop it, or give this cluster a copy of the store")]
     InUse(String),
     #[error("cannot record the store's owner in the cluster metadata: {0}")]
     Unrecorded(String),
@@ -114,7 +127,7 @@ impl TierError {
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Partition(error) => *error,
-            Self::InUse(_) => ErrorCode::PolicyViolation,
+            Self::InUse(_) | Self::Refused(_) => ErrorCode::PolicyViolation,
             Self::Metadata(_) | Self::StaleImage => ErrorCode::ReplicaNotAvailable,
             _ => ErrorCode::KafkaStorageError,
         }
@@ -154,6 +167,9 @@ impl Shared {
         let shared = Self {
             ownership: Ownership::new(broker.clone(), storage.clone()),
             storage,
+            leases: Default::default(),
+            is_store_checked: AtomicBool::default(),
+            receipts: Default::default(),
             metadata: MetadataTopic::new(broker.clone(), partitions.clone(), peers.clone(), auto_topics),
             copies: Semaphore::new(copies.max(1)),
             abandoned: Mutex::default(),
@@ -180,16 +196,25 @@ impl Shared {
         );
     }
 
+    pub fn store_tick(&self) -> Duration {
+        self.config.task_interval.min(STORE_TICK)
+    }
+
     /// Returns the value of a boolean config of a topic.
     pub fn topic_flag(&self, topic: &str, key: TopicKey<bool>) -> bool {
         let image = self.broker.image();
         self.broker.layers_of(&image).of_topic(&image.configs.topic(topic)).get(key)
     }
 
-    /// Sets one of the [configs that name the store's owner](ottla_metadata::configs::ownership). Returns when the
+    /// Sets or deletes one of the [configs that name the store's owner](ottla_metadata::configs::ownership). Returns when the
     /// image has the outcome, also that of another broker's attempt.
-    pub async fn set_hidden_config(&self, name: &str, value: String) -> Result<(), TierError> {
-        let config = AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
+    pub async fn set_hidden_config(&self, name: &str, value: Option<String>) -> Result<(), TierError> {
+        let operation = if value.is_some() { AlterOperation::Set } else { AlterOperation::Delete };
+        let config = AlterableConfig {
+            name: name.into(),
+            config_operation: operation as i8,
+            value: value.map(Into::into),
+        };
         let resource = AlterConfigsResource {
             resource_type: ConfigResourceType::Broker as i8,
             configs: vec![config],
@@ -212,6 +237,24 @@ impl Shared {
         }
     }
 
+    /// Records a receipt of this broker with the metadata offset `offset`, unless the image has it.
+    pub async fn record_receipt(&self, id: Uuid, offset: Offset) -> Result<(), TierError> {
+        let (_turn, broker) = (self.receipts.lock().await, self.broker.node_id);
+        let receipts = self.broker.image().configs.receipts(broker);
+        if receipts.has(offset, id) == Some(true) {
+            return Ok(());
+        }
+        self.set_hidden_config(&Receipts::name(broker), Some(receipts.with(offset, id))).await
+    }
+
+    /// Waits until the image has reached `offset`, or is known to be current without that.
+    pub async fn await_image(&self, offset: Offset) -> Result<(), TierError> {
+        match timeout(IMAGE_LAG_MAX, self.images.wait_for(offset)).await {
+            Ok(()) => Ok(()),
+            Err(_) => self.await_current_image().await.map(drop),
+        }
+    }
+
     /// Waits until the image has every change that was committed before the call. An older one may lack a new topic or
     /// its tiering, whose segments would then look like garbage.
     pub async fn await_current_image(&self) -> Result<CurrentImage, TierError> {
@@ -220,7 +263,8 @@ impl Shared {
         self.await_committed().await.map(CurrentImage)
     }
 
-    async fn await_committed(&self) -> Result<(), TierError> {
+    /// Waits until the image has what the controller has committed, although that may just have been replaced.
+    pub async fn await_committed(&self) -> Result<(), TierError> {
         let last = self.broker.controller.last_offset().await.ok_or(TierError::StaleImage)?;
         let _ = timeout(IMAGE_TIMEOUT, self.images.wait_for(last)).await;
         if self.images.offset() >= last { Ok(()) } else { Err(TierError::StaleImage) }

@@ -6,7 +6,9 @@ use ottla_commit_log::LogConfig;
 use ottla_metadata::mirrors::MirrorState;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_runtime::clock;
-use ottla_tier::{CatalogEntry, DeletedEnd, Facts, LocalLog, Retention, Tier, complete_epochs};
+use ottla_tier::{
+    CatalogEntry, DeletedEnd, Facts, LeaderLog, LocalLog, RemoteSegment, Retention, Tier, complete_epochs,
+};
 
 use super::shared::{Shared, TierError, partition_id};
 use crate::broker::partition::{Partition, PartitionHandle};
@@ -19,6 +21,11 @@ pub struct Local {
     pub generation: u64,
     /// The epoch in which this broker leads.
     pub leader_epoch: Option<LeaderEpoch>,
+    /// The log end offset at the start of that epoch, or else now.
+    epoch_start: Offset,
+    /// Whether a leader that has not begun to serve may lack records.
+    pub is_suspect: bool,
+    pub is_in_conflict: bool,
     high_watermark: Offset,
     expired: Offset,
     is_mirroring: bool,
@@ -54,6 +61,9 @@ impl Local {
             config: log.config().clone(),
             generation: log.generation(),
             leader_epoch,
+            epoch_start: leader_epoch.map_or(log.log_end_offset(), |_| handle.epoch_start()),
+            is_suspect: partition.is_log_suspect() && leader_epoch.is_none(),
+            is_in_conflict: partition.is_in_conflict,
             high_watermark: log.high_watermark(),
             expired: expired.map_err(|error| error.error_code())?,
             // Until the alignment has ended, a replica that still needs the old segments can become the leader.
@@ -102,6 +112,24 @@ impl Snapshot {
 
     pub fn facts(&self) -> Facts<'_> {
         self.local.facts(&self.local.log, &self.tier)
+    }
+
+    pub fn leader_log(&self, epoch: LeaderEpoch) -> LeaderLog<'_> {
+        LeaderLog { log: &self.local.log, epoch, epoch_start: self.local.epoch_start }
+    }
+
+    /// Returns the epoch in which this broker leads, unless a conflict keeps it from deleting.
+    pub fn deleting_epoch(&self) -> Option<LeaderEpoch> {
+        self.local.leader_epoch.filter(|_| !self.local.is_in_conflict)
+    }
+
+    /// Returns the segments of the catalog, in any state.
+    pub fn known(&self) -> Vec<Arc<RemoteSegment>> {
+        self.listed.segments.iter().map(|it| it.segment.clone()).collect()
+    }
+
+    pub fn readable(&self) -> Vec<Arc<RemoteSegment>> {
+        self.listed.segments.iter().filter(|it| it.is_readable()).map(|it| it.segment.clone()).collect()
     }
 }
 

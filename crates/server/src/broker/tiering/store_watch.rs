@@ -1,10 +1,12 @@
 //! The task that checks a broker's store: that it is the cluster's, and that it works.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_model::Backoff;
 use ottla_runtime::log_limit::LogLimit;
+use ottla_tier::Owner;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info};
 
@@ -14,21 +16,19 @@ use super::failures::PAUSE;
 use super::ownership::Doubt;
 use super::shared::Shared;
 
-/// The time between two checks, unless `remote.log.manager.task.interval.ms` is shorter.
-const TICK: Duration = Duration::from_secs(5);
 /// The least time between a check and one that a failed call has asked for.
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
 /// A broker that writes no backup still reads that of its cluster, once in this many ticks.
 const INSPECTION_TICKS: u32 = 12;
 const LOG_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Checks the store periodically and after failed calls. Calls `on_change` when it has become usable or unusable.
+/// Checks the store periodically and after failed calls. Calls `on_change` when its owner or its availability has changed.
 pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, on_change: impl Fn()) {
     let Shared { storage, config, broker, ownership, .. } = &*shared;
-    let tick = config.task_interval.min(TICK);
+    let tick = shared.store_tick();
     let mut pauses = Backoff::new(PAUSE.min(tick), tick).pauses();
     let (mut claim, errors) = (Claim::new(), LogLimit::new(LOG_INTERVAL));
-    let (mut needs_probe, mut was_usable) = (true, (false, true));
+    let (mut needs_probe, mut was_usable) = (true, (Owner::Unknown, true));
     let mut inspected_at = Instant::now();
     loop {
         let inspects = config.backup_interval.is_none() && inspected_at.elapsed() >= tick * INSPECTION_TICKS;
@@ -36,6 +36,7 @@ pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, on_change: impl Fn())
             inspected_at = Instant::now();
         }
         let is_confirmed = confirm(&shared, &backup, &mut claim, inspects).await.is_ok();
+        shared.is_store_checked.store(true, Ordering::Relaxed);
         if is_confirmed && (needs_probe || storage.store().outage().is_some()) {
             storage.probe(broker.node_id).await;
             needs_probe = false;
@@ -49,7 +50,7 @@ pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, on_change: impl Fn())
             }
             _ => {}
         }
-        let is_usable = (ownership.is_confirmed(), storage.store().is_writable());
+        let is_usable = (ownership.owner(), storage.store().is_writable());
         if std::mem::replace(&mut was_usable, is_usable) != is_usable {
             on_change();
         }
@@ -75,6 +76,8 @@ async fn confirm(shared: &Shared, backup: &Backup, claim: &mut Claim, inspects: 
     let ownership = &shared.ownership;
     claim.ensure(shared).await.inspect_err(|doubt| ownership.set_marker(Err(doubt.clone())))?;
     ownership.check_marker().await?;
+    let mut leases = shared.leases.lock().await;
+    leases.read(shared).await;
     let has_diverged = shared.broker.image().configs.store_owner().diverged.is_some();
     // After the first time, the backup's writer keeps checking.
     if (inspects || !ownership.has_own_history())
@@ -85,5 +88,7 @@ async fn confirm(shared: &Shared, backup: &Backup, claim: &mut Claim, inspects: 
         // A backup that cannot be read must not stop tiering.
         ownership.set_history(Ok(()));
     }
+    // A failed renewal leaves the lease as it is, and each step reads it.
+    let _ = leases.renew(shared).await;
     ownership.last_check()
 }

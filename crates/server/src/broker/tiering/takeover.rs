@@ -58,7 +58,7 @@ impl Takeover {
                 if Duration::from_millis((clock::now() - written_at).max(0) as u64)
                     < Timer::HeartbeatSilence.or(beat.silence_max())
                 {
-                    return Err(TierError::InUse(other.escape_debug().to_string()));
+                    return Err(TierError::InUse(format!("the related cluster {}", other.escape_debug())));
                 }
             }
         }

@@ -2,14 +2,12 @@
 
 use super::*;
 
-const EARLIER_LOG: &str = "the store has the offsets up to 5 of an earlier log";
+const CONFLICT: &str = "its log conflicts with the store's";
 
 /// Returns a stopped cluster whose log ends at offset 4. Its store has the offsets up to 5, which were written after
 /// this many further `restarts`.
 fn rolled_back(store: &Path, restarts: usize) -> Cluster {
-    let mut cluster = Cluster::with_tier(store, &[1]);
-    cluster.stop_all();
-    replace(&cluster.path(1, "properties"), "remote.backup.interval.ms=200\n", "");
+    let mut cluster = Cluster::without_backup(store, &[1]);
     let (data, saved) = (cluster.path(1, "data"), cluster.path(1, "saved"));
     copy(&data, &saved);
     for _ in 0..restarts {
@@ -25,37 +23,76 @@ fn rolled_back(store: &Path, restarts: usize) -> Cluster {
     cluster
 }
 
-#[test]
-fn leader_continues_after_the_tier_once_its_epoch_is_higher_and_accepts_reused_producer_ids() {
-    let store = tempfile::tempdir().unwrap();
-    let mut cluster = rolled_back(store.path(), 1);
-    // The leader epoch is below the store's, and then equal to it.
-    for _ in 0..2 {
-        cluster.start_degraded(EARLIER_LOG);
-        cluster.stop_all();
-    }
-    cluster.start_degraded("the offsets 3 to 5 are neither");
-    cluster.produce("orders", "x y");
-    cluster.rebuild("");
-    cluster.await_local_start(7);
-    assert_eq!(cluster.consume("orders"), format!("{ALL} 4:e 5:f 6:x 7:y"));
+/// Returns a running cluster in a conflict, which has accepted `x` at offset 4 while its store was away.
+fn diverged(disk: &Path) -> Cluster {
+    let [store, away] = ["store", "away"].map(|name| disk.join(name));
+    let mut cluster = rolled_back(&store, 0);
+    fs::rename(&store, &away).unwrap();
+    cluster.start_degraded("does not exist");
+    cluster.produce("orders", "x");
+    fs::rename(&away, &store).unwrap();
+    cluster.await_degraded(CONFLICT);
+    cluster
+}
+
+fn assert_rejects_writes(cluster: &Cluster) {
+    let words = "produce orders --value rejected -X retries=0 -X enable.idempotence=false";
+    remarks(&cluster.bootstrap(), words, 1, "conflicts with its tiered segments");
 }
 
 #[test]
-fn both_records_of_a_reused_offset_are_kept_and_reported_after_restarts_and_rebuilds() {
+fn older_copy_rejects_writes_until_it_continues_after_the_tier_with_reused_producer_ids() {
     let store = tempfile::tempdir().unwrap();
-    let mut cluster = rolled_back(store.path(), 0);
+    let mut cluster = rolled_back(store.path(), 1);
     let before = files(store.path());
-    cluster.start_degraded(EARLIER_LOG);
-    cluster.produce("orders", "x");
-    // The log ends below the tier at the first restart, and above it at the second.
-    for values in ["y z", "w"] {
-        cluster.stop_all();
-        cluster.start_degraded(EARLIER_LOG);
-        remarks(&cluster.bootstrap(), "tier rebuild --yes", 0, "the leader has other records there");
-        cluster.produce("orders", values);
-    }
-    assert_eq!(cluster.consume("orders"), format!("{ALL} 4:x 5:y 6:z 7:w"));
-    cluster.stop_all();
+    cluster.launch(&[1]);
+    cluster.await_brokers();
+    assert_rejects_writes(&cluster);
+    cluster.await_degraded(CONFLICT);
+    assert_eq!(cluster.consume("orders"), ALL);
+    remarks(&cluster.bootstrap(), "tier rebuild --yes", 1, "With `--keep tier`, it gives up no record");
+    remarks(&cluster.bootstrap(), "tier rebuild --keep tier", 2, "take the store over");
     assert!(files(store.path()) == before);
+    cluster.rebuild(" --keep tier");
+    cluster.produce("orders", "x y z");
+    cluster.await_local_start(8);
+    assert_eq!(cluster.consume("orders"), format!("{ALL} 4:e 5:f 6:x 7:y 8:z"));
+}
+
+#[test]
+fn conflict_outlasts_a_restart_without_the_store_and_the_log_can_be_kept() {
+    let disk = tempfile::tempdir().unwrap();
+    let [store, away] = ["store", "away"].map(|name| disk.path().join(name));
+    let mut cluster = diverged(disk.path());
+    until(|| cluster.logs().contains(CONFLICT));
+    cluster.stop_all();
+    fs::rename(&store, &away).unwrap();
+    cluster.start_degraded(CONFLICT);
+    assert_rejects_writes(&cluster);
+    fs::rename(&away, &store).unwrap();
+    cluster.await_degraded("another copy of this cluster has used it");
+    remarks(
+        &cluster.bootstrap(),
+        "tier rebuild --keep log --dry-run",
+        0,
+        "2 segments with the offsets 4 to 5",
+    );
+    cluster.rebuild(" --keep log");
+    cluster.produce("orders", "y");
+    cluster.await_local_start(5);
+    assert_eq!(cluster.consume("orders"), format!("{ALL} 4:x 5:y"));
+    assert_eq!(
+        files(&store).keys().filter(|it| it.extension().is_some_and(|it| it == "given-up")).count(),
+        2
+    );
+}
+
+#[test]
+fn records_that_the_tier_replaces_stay_in_files() {
+    let disk = tempfile::tempdir().unwrap();
+    let cluster = diverged(disk.path());
+    remarks(&cluster.bootstrap(), "tier rebuild --keep tier --dry-run", 0, "its own offsets 3 to 4");
+    cluster.rebuild(" --keep tier");
+    assert_eq!(cluster.consume("orders"), format!("{ALL} 4:e 5:f"));
+    assert!(cluster.run("scrub status").contains("00000000000000000004.4.0.damaged"));
 }

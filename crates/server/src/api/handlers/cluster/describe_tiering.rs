@@ -65,6 +65,7 @@ fn store(location: &str, tiering: &Tiering) -> TieringStore {
         damages: storage.store().damages().iter().map(|damage| Str::from(&**damage)).collect(),
         cache_used_bytes: cache.used_bytes as i64,
         cache_limit_bytes: cache.limit_bytes as i64,
+        is_split: tiering.is_store_split(),
     }
 }
 

@@ -6,15 +6,15 @@ use futures_util::stream::{self, StreamExt};
 use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::rebuild_tier::{
-    LOWER, PREVIEW, REGISTER, RebuildOutline, RebuildPartition, RebuildResult, RebuildTierRequest,
-    RebuildTierResponse,
+    KEEP_LOG, KEEP_TIER, LOWER, PREVIEW, REGISTER, RebuildConflict, RebuildOutline, RebuildPartition,
+    RebuildResult, RebuildTierRequest, RebuildTierResponse,
 };
 
 use crate::api::audit;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::partition::{LogWait, PartitionHandle, TopicRef};
-use crate::broker::tiering::{Rebuild, TierError, Tiering};
+use crate::broker::tiering::{Rebuild, Side, TierError, Tiering};
 
 const PARTITIONS_IN_FLIGHT_MAX: usize = 4;
 /// The most unusable manifests that a result names.
@@ -28,11 +28,11 @@ pub async fn handle(
     let failed = |error: ErrorCode| RebuildTierResponse { error_code: error.code(), ..Default::default() };
     let Some(tiering) = &broker.tiering else { return failed(ErrorCode::UnsupportedVersion) };
     let RebuildTierRequest { step, partitions } = request;
-    if ![PREVIEW, LOWER, REGISTER].contains(&step) {
+    if ![PREVIEW, LOWER, REGISTER, KEEP_LOG, KEEP_TIER].contains(&step) {
         return failed(ErrorCode::InvalidRequest);
     }
     let (mut wait, mut steps) = (LogWait::new(&broker.partitions), Vec::new());
-    for RebuildPartition { topic_id, partition_index, log_start_offset } in partitions {
+    for RebuildPartition { topic_id, partition_index, log_start_offset, conflict } in partitions {
         wait.ready(TopicRef::Id(topic_id), partition_index).await;
         let found = broker.partitions.by_id(topic_id, partition_index);
         let found = found.and_then(|it| {
@@ -42,7 +42,7 @@ pub async fn handle(
         steps.push(async move {
             let (handle, own) = (found?, tiering.clone());
             let (of, before) = (handle.clone(), handle.log_start_offset());
-            let outcome = tiering.run(async move { run(&own, &of, step, lowered).await }).await;
+            let outcome = tiering.run(async move { run(&own, &of, step, (lowered, conflict)).await }).await;
             let rebuild = outcome.map_err(|_| ErrorCode::BrokerNotAvailable)??;
             let (name, log_start) = (&handle.name, handle.log_start_offset());
             match rebuild.as_ref().map(|it| it.plan.added.len()) {
@@ -53,6 +53,13 @@ pub async fn handle(
                     audit::changed(
                         context,
                         format_args!("lowered the log start offset of {name} to {log_start}"),
+                    );
+                }
+                _ if step == KEEP_LOG || step == KEEP_TIER => {
+                    let kept = if step == KEEP_LOG { "log" } else { "tier" };
+                    audit::changed(
+                        context,
+                        format_args!("ended the conflict of {name} by keeping its {kept}"),
                     );
                 }
                 _ => {}
@@ -81,18 +88,22 @@ async fn run(
     tiering: &Arc<Tiering>,
     handle: &Arc<PartitionHandle>,
     step: i8,
-    lowered: Option<Offset>,
+    (lowered, conflict): (Option<Offset>, Option<RebuildConflict>),
 ) -> Result<Option<Rebuild>, TierError> {
     match (step, lowered) {
         (REGISTER, _) => tiering.rebuild(handle).await.map(Some),
         (LOWER, Some(offset)) => tiering.lower_log_start(handle, offset).await.map(|()| None),
+        (KEEP_LOG | KEEP_TIER, _) => {
+            let side = if step == KEEP_LOG { Side::Log } else { Side::Tier };
+            tiering.keep(handle, side, &conflict.ok_or(ErrorCode::InvalidRequest)?).await.map(|()| None)
+        }
         (LOWER, None) => Err(ErrorCode::InvalidRequest.into()),
         _ if handle.leadership().leads => tiering.plan_rebuild(handle, lowered).await.map(Some),
         _ => Ok(None),
     }
 }
 
-fn outline(Rebuild { plan, retained_offset, hole, unusable }: Rebuild) -> RebuildOutline {
+fn outline(Rebuild { plan, retained_offset, hole, unusable, conflict }: Rebuild) -> RebuildOutline {
     let hole = hole.unwrap_or(Offset::NONE..Offset::NONE);
     RebuildOutline {
         log_start_offset: plan.log.log_start.0,
@@ -104,5 +115,6 @@ fn outline(Rebuild { plan, retained_offset, hole, unusable }: Rebuild) -> Rebuil
         hole_start_offset: hole.start.0,
         hole_end_offset: hole.end.0,
         unusable: unusable.into_iter().take(UNUSABLE_MAX).map(Str::from).collect(),
+        conflict,
     }
 }

@@ -73,8 +73,12 @@ impl Partition {
         }
     }
 
-    /// Checks that a client may change the log. Errors: those of [`write_rejection`].
+    /// Checks that a client may change the log. Errors: those of [`write_rejection`], and KAFKA_STORAGE_ERROR in a
+    /// conflict with the tier.
     pub fn check_writable(&self) -> Result<(), ErrorCode> {
+        if self.is_in_conflict {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         self.read_only.map_or(Ok(()), |state| Err(write_rejection(state)))
     }
 
@@ -228,6 +232,10 @@ impl Partition {
     /// Appends an abort marker for each open transaction. After an error, some of them may have been appended.
     pub fn abort_open_transactions(&mut self, epoch: LeaderEpoch) -> Result<(), MirrorWriteError> {
         self.mirror_leader(epoch, MirrorState::Stopping)?;
+        self.append_abort_markers(epoch)
+    }
+
+    pub(super) fn append_abort_markers(&mut self, epoch: LeaderEpoch) -> Result<(), MirrorWriteError> {
         let now = clock::now();
         let staged = self.open_transactions().into_iter().try_for_each(|(id, _)| {
             let Some(producer) = self.log.producers().get(id) else { return Ok(()) };

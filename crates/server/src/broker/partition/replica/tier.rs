@@ -1,4 +1,5 @@
-//! The changes of a tiered log that only the tier can justify: continuing after it, and lowering the log start offset.
+//! The changes of a tiered log that only the tier can justify: continuing after it, stopping in a conflict with it, and
+//! lowering the log start offset.
 
 use std::sync::atomic::Ordering;
 
@@ -9,7 +10,19 @@ use ottla_replication::Registration;
 use ottla_runtime::clock;
 
 use super::{Partition, PartitionHandle, Role};
+use crate::broker::partition::append::{AppendOutcome, Completion};
 use crate::broker::partition::waiters::Change;
+
+const CONFLICT: &str = "The partition's log conflicts with its tiered segments. It accepts writes again once an operator has decided.";
+
+/// How a leader continues after the tier.
+pub struct Continuation {
+    pub start: LocalStart,
+    /// The first local offset that is not known to be in the store. The records from there on are kept aside.
+    pub untiered: Offset,
+    /// Whether the tier's open transactions have no coordinator, and are aborted.
+    pub aborts: bool,
+}
 
 impl PartitionHandle {
     /// Returns the epoch in which this replica leads as soon as its log has been compared with the tier.
@@ -24,28 +37,35 @@ impl PartitionHandle {
 }
 
 impl Partition {
-    /// As [`Self::apply`], but a new leader that may lack tiered records waits for [`Self::lead_after_tier`]. That is
-    /// one with an empty log, or one that an unclean election has chosen.
+    /// As [`Self::apply`], but a new leader that may lack tiered records waits for [`Self::lead_in`]. That is
+    /// one whose log [is suspect](Self::is_log_suspect), or has neither led nor replicated since it was opened.
     pub fn apply_or_await_tier(
         &mut self,
         registration: Registration,
         recovery: LeaderRecoveryState,
         now: Millis,
     ) {
-        let (log, epoch) = (&self.log, registration.leader_epoch);
+        let (log, handle, epoch) = (&self.log, &self.handle, registration.leader_epoch);
         if registration.leader.is_some() && registration.leader != self.context.node_id {
-            self.handle.has_followed.store(true, Ordering::Relaxed);
+            handle.has_followed.store(true, Ordering::Relaxed);
+        }
+        let leads = registration.leader == self.context.node_id;
+        if handle.leadership().epoch != epoch && log.is_copying() {
+            let configs = &self.context.image.load().configs;
+            let has_conflict = configs.has_tier_conflict(handle.topic_id, handle.name.partition);
+            self.is_in_conflict = leads && has_conflict;
+            // A follower stays in the ISR while it catches up with a leader that has kept the tier.
+            self.may_lack_tier |= has_conflict || leads && recovery == LeaderRecoveryState::Recovering;
         }
         let has_led = log.latest_epoch().is_some_and(|latest| latest.epoch >= epoch);
-        let is_suspect =
-            log.log_start_offset() == log.log_end_offset() || recovery == LeaderRecoveryState::Recovering;
-        let must_wait = registration.leader == self.context.node_id
+        let is_first = !self.replicated_in.is_some() && handle.epoch_start() == Offset::NONE;
+        let must_wait = leads
             && log.is_copying()
             && !log.is_offline()
             && self.read_only.is_none()
             && epoch > LeaderEpoch(0)
             && !has_led
-            && (is_suspect || self.awaited.is_some());
+            && (is_first || self.is_log_suspect() || self.awaited.is_some());
         if !must_wait {
             return self.apply(&registration, now);
         }
@@ -54,41 +74,102 @@ impl Partition {
         self.publish_replicas(&registration.replicas, &registration.isr);
     }
 
+    /// Returns whether the log is empty, has lost its end, has been in a conflict, or has been chosen uncleanly.
+    pub fn is_log_suspect(&self) -> bool {
+        self.log.log_start_offset() == self.log.log_end_offset()
+            || self.log.lost_end().is_some()
+            || self.may_lack_tier
+    }
+
     pub(super) fn set_awaited(&mut self, registration: Option<Registration>) {
         self.handle.awaits_tier.store(registration.is_some(), Ordering::Release);
         self.awaited = registration;
     }
 
-    /// Leads in `epoch`, from `start` on if that is given. The log must still end at `log_end`, and have no record of
-    /// that epoch.
+    /// Ends the wait of the leader of `epoch`, if there is one. Errors: NOT_LEADER_OR_FOLLOWER.
+    pub fn lead_in(&mut self, epoch: LeaderEpoch, is_in_conflict: bool) -> Result<(), ErrorCode> {
+        let awaited = self.awaited.clone().filter(|it| it.leader_epoch == epoch);
+        if awaited.is_none() && self.handle.leader_epoch() != epoch {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        (self.is_in_conflict, self.may_lack_tier) = (is_in_conflict, false);
+        awaited.iter().for_each(|registration| self.apply(registration, clock::steady()));
+        Ok(())
+    }
+
+    /// Replaces the local records of the leader of `epoch` by the tier. The log must still end at `log_end`, and have no
+    /// record of that epoch.
     ///
     /// Errors: NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
-    pub fn lead_after_tier(
+    pub fn continue_after_tier(
         &mut self,
-        epoch: LeaderEpoch,
-        log_end: Offset,
-        start: Option<LocalStart>,
+        (epoch, log_end): (LeaderEpoch, Offset),
+        Continuation { start, untiered, aborts }: Continuation,
     ) -> Result<(), ErrorCode> {
-        let awaited = self.awaited.clone().filter(|it| it.leader_epoch == epoch);
+        let is_awaited = self.handle.awaited_epoch() == Some(epoch);
         let is_unwritten = self.handle.leader_epoch() == epoch
             && self.handle.epoch_start() == log_end
             && self.staged.is_empty();
-        if self.log.log_end_offset() != log_end || awaited.is_none() && !is_unwritten {
+        if self.log.log_end_offset() != log_end || !self.log.is_tiered() || !is_awaited && !is_unwritten {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        if let Some(start) = start.filter(|_| self.log.is_tiered()) {
-            self.reject_waiting(ErrorCode::NotLeaderOrFollower);
-            self.log.restart_after_tier(&start, clock::now()).map_err(|error| error.error_code())?;
+        assert!(
+            start.epochs.iter().all(|it| it.epoch < epoch || it.start_offset >= start.offset),
+            "invariant: a leader continues only after the records of earlier epochs"
+        );
+        self.reject_waiting(ErrorCode::NotLeaderOrFollower);
+        let now = clock::now();
+        let restarted =
+            self.log.set_aside_from(untiered, now).and_then(|()| self.log.restart_after_tier(&start, now));
+        if !is_awaited && !self.log.is_offline() {
+            self.lead_from_end(epoch);
         }
-        match awaited {
-            Some(registration) => self.apply(&registration, clock::steady()),
-            None => {
-                self.log.become_leader(epoch);
-                self.handle.epoch_start.store(self.log.log_end_offset().0, Ordering::Release);
-                self.adopt_log_offsets();
-            }
+        restarted.map_err(|error| error.error_code())?;
+        self.lead_in(epoch, self.is_in_conflict)?;
+        match aborts {
+            true => self.append_abort_markers(epoch).map_err(|_| ErrorCode::KafkaStorageError),
+            false => Ok(()),
         }
+    }
+
+    /// Sets the records of a leader in a conflict aside from `offset` on. Its followers then do the same.
+    ///
+    /// Errors: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, KAFKA_STORAGE_ERROR.
+    pub fn give_up_from(&mut self, epoch: LeaderEpoch, offset: Offset) -> Result<(), ErrorCode> {
+        self.handle.check_leader_epoch(epoch)?;
+        if !self.is_in_conflict {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        self.check_all_in_sync()?;
+        self.reject_waiting(ErrorCode::NotLeaderOrFollower);
+        self.log.set_aside_from(offset, clock::now()).map_err(|error| error.error_code())?;
+        self.lead_from_end(epoch);
         Ok(())
+    }
+
+    /// Checks that the ISR has every replica. Another one would not see from its leader epochs, which repeat, that its
+    /// records are not the tier's. Errors: NOT_ENOUGH_REPLICAS.
+    pub fn check_all_in_sync(&self) -> Result<(), ErrorCode> {
+        let replicas = self.handle.replicas.load();
+        if replicas.in_sync.len() < replicas.all.len() { Err(ErrorCode::NotEnoughReplicas) } else { Ok(()) }
+    }
+
+    /// Fails an append to a partition that is in a conflict.
+    #[cold]
+    pub(super) fn reject_in_conflict(&self, completion: Completion) {
+        completion.fail(match self.role {
+            Role::Leads(_) => AppendOutcome {
+                message: Some(CONFLICT.into()),
+                ..AppendOutcome::failed(ErrorCode::KafkaStorageError)
+            },
+            Role::Follows => AppendOutcome::failed(self.not_leader_error()),
+        });
+    }
+
+    fn lead_from_end(&mut self, epoch: LeaderEpoch) {
+        self.log.become_leader(epoch);
+        self.handle.epoch_start.store(self.log.log_end_offset().0, Ordering::Release);
+        self.adopt_log_offsets();
     }
 
     /// Lowers the log start offset to records that are in the store.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ottla_backup::{Authorship, BackupKeys, ImageBackup, Object, Origin, Series, Version, authorship};
 use ottla_metadata::MetadataImage;
-use ottla_metadata::configs::ownership::{DIVERGED, Receipts, StoreOwner};
+use ottla_metadata::configs::ownership::{DIVERGED, StoreOwner};
 use ottla_model::{Offset, Uuid};
 use ottla_runtime::{clock, loops, random};
 use ottla_store::Store;
@@ -23,8 +23,6 @@ use crate::broker::tiering::shared::Shared;
 
 /// The number of images that a backup keeps. An earlier one can undo a slip that the newest has recorded.
 const IMAGES_KEPT: usize = 16;
-/// How long a broker waits for its own image to reach one that another broker has just written.
-const IMAGE_LAG_MAX: Duration = Duration::from_secs(1);
 /// How long an image waits for the controller to record its receipt.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -107,7 +105,9 @@ impl Images {
             return Ok(false);
         }
         let receipt = *state.receipt.get_or_insert_with(random::uuid);
-        record(shared, receipt).await;
+        // The loss of the quorum must not keep its last changes from the backup.
+        let offset = broker.image().provenance.offset;
+        let _ = timeout(RECEIPT_TIMEOUT, shared.record_receipt(receipt, offset)).await;
         let image = &*Arc::clone(&broker.image());
         let (backup, defaults) =
             encode(shared, image, Some(receipt).filter(|id| is_recorded(shared, image, *id)))?;
@@ -155,7 +155,7 @@ impl State {
             Authorship::KnownDiverged => Err(BackupError::Diverged(folder)),
             Authorship::Ahead | Authorship::Diverged => {
                 // The evidence fades as offsets grow and brokers restart. After a failure, the next call stores it.
-                let _ = shared.set_hidden_config(DIVERGED, newest.offset.to_string()).await;
+                let _ = shared.set_hidden_config(DIVERGED, Some(newest.offset.to_string())).await;
                 Err(BackupError::Diverged(folder))
             }
         }
@@ -175,15 +175,6 @@ fn encode(
     Ok((backup, defaults))
 }
 
-/// Tries to record a receipt in the metadata. The loss of the quorum must not keep its last changes from the backup.
-async fn record(shared: &Shared, receipt: Uuid) {
-    let (broker, image) = (shared.broker.node_id, Arc::clone(&shared.broker.image()));
-    if !is_recorded(shared, &image, receipt) {
-        let value = image.configs.receipts(broker).with(image.provenance.offset, receipt);
-        let _ = timeout(RECEIPT_TIMEOUT, shared.set_hidden_config(&Receipts::name(broker), value)).await;
-    }
-}
-
 fn is_recorded(shared: &Shared, image: &MetadataImage, receipt: Uuid) -> bool {
     image.configs.receipts(shared.broker.node_id).has(image.provenance.offset, receipt) == Some(true)
 }
@@ -198,11 +189,7 @@ async fn read_newest(
     for key in all.iter().rev() {
         let offset = Offset(BackupKeys::version(key).map_or(0, |Version(offset, _)| offset));
         let bytes = shared.storage.store().get(key, None).await?;
-        if shared.images.offset() < offset
-            && timeout(IMAGE_LAG_MAX, shared.images.wait_for(offset)).await.is_err()
-        {
-            shared.await_current_image().await?;
-        }
+        shared.await_image(offset).await?;
         let image = shared.broker.image().clone();
         let judged = loops::run_long_here(|| {
             let (backup, _) = Object::decode::<ImageBackup>(bytes)?;

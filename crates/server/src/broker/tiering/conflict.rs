@@ -1,0 +1,158 @@
+//! Shows an operator both sides of a conflict between a leader's log and the store's, and keeps the chosen one.
+//!
+//! Neither choice deletes records. Every step can be repeated, and the partition rejects writes until the last.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_model::{ErrorCode, LeaderEpoch};
+use ottla_protocol::api::rebuild_tier::RebuildConflict;
+use ottla_tier::{Owner, Recovery, Relation, RemoteSegment};
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use super::claim;
+use super::evidence::{self, Findings};
+use super::failures::PAUSE;
+use super::recovery::{continue_after, end_conflict, record_conflict};
+use super::shared::{Shared, TierError};
+use super::snapshot::Snapshot;
+use crate::broker::partition::PartitionHandle;
+
+/// How long a lease may take to expire, and the followers to truncate their logs.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The log that an operator keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    Log,
+    Tier,
+}
+
+pub struct Conflict {
+    pub outline: RebuildConflict,
+    epoch: LeaderEpoch,
+    snapshot: Snapshot,
+    /// The newest segment of the store's log.
+    last: Arc<RemoteSegment>,
+    /// The unlisted segments that are no part of the leader's log, oldest first.
+    foreign: Vec<Arc<RemoteSegment>>,
+}
+
+/// Returns the conflict of a leader, if it has one.
+pub async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<Option<Conflict>, TierError> {
+    let epoch = handle.check_leader_epoch(LeaderEpoch::NONE)?;
+    if handle.mirror().is_some_and(|it| it.state.is_read_only()) {
+        return Ok(None);
+    }
+    let began = Instant::now();
+    while matches!(shared.ownership.owner(), Owner::Pending | Owner::Vacant) && began.elapsed() < WAIT_MAX {
+        sleep(PAUSE).await;
+    }
+    let Findings { evidence, snapshot, listed, unlisted, failure } =
+        evidence::gather(shared, handle, epoch, true).await?;
+    if evidence.decide() != Recovery::Conflict {
+        return Ok(None);
+    }
+    let (leader, log) = (snapshot.leader_log(epoch), &snapshot.local.log);
+    let unlisted = unlisted.filter(|_| evidence.store != Relation::Agrees);
+    let is_prefix = unlisted.as_ref().is_some_and(|(last, batch)| leader.is_prefix_of(last, *batch));
+    let last = unlisted.map(|(last, _)| last).or(listed).filter(|_| evidence.store != Relation::Unknown);
+    let (Some(last), None) = (last, &failure) else { return Err(failure.unwrap_or(TierError::Uncompared)) };
+    let mut foreign = Vec::new();
+    for segment in evidence::unlisted(shared, handle, &snapshot, usize::MAX, false).await? {
+        if segment.end > log.log_end
+            || segment.end > log.log_start && {
+                let batch = evidence::compare_batch(shared, handle, &snapshot, epoch, &segment).await?;
+                leader.compare_unlisted(&segment, batch) != Relation::Agrees
+            }
+        {
+            foreign.push(segment);
+        }
+    }
+    foreign.sort_by_key(|it| (it.last_epoch(), it.end, it.id));
+    let replaced = snapshot.readable().into_iter().filter(|it| it.end > log.log_start && !log.includes(it));
+    let lost: Vec<_> = foreign.iter().cloned().chain(replaced).map(|it| it.start).collect();
+    let outline = RebuildConflict {
+        log_end_offset: log.log_end.0,
+        log_loss_offset: if is_prefix { log.log_end.0 } else { snapshot.tier.pending_offset().0 },
+        tier_end_offset: last.end.0,
+        tier_loss_offset: lost.iter().min().map_or(last.end, |first| *first).0,
+        tier_loss_segments: lost.len() as i32,
+        takes_store: evidence.owner == Owner::OlderCopy,
+    };
+    Ok(Some(Conflict { outline, epoch, snapshot, last, foreign }))
+}
+
+/// Ends the conflict that an operator has `seen`. The caller holds the replica's turn, and has prepared an adoption.
+pub async fn keep(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    side: Side,
+    seen: &RebuildConflict,
+) -> Result<(), TierError> {
+    let is_seen = |it: &Conflict| {
+        // The decision for another partition may have taken the store.
+        RebuildConflict { takes_store: seen.takes_store, ..it.outline } == *seen
+            && (seen.takes_store || !it.outline.takes_store)
+    };
+    let changed =
+        || TierError::Refused("its conflict has changed or ended; run the command again".to_owned());
+    let conflict = find(shared, handle).await?.filter(is_seen).ok_or_else(changed)?;
+    let epoch = conflict.epoch;
+    if conflict.outline.takes_store {
+        claim::adopt(shared).await?;
+    }
+    shared.ownership.confirm().await?;
+    handle.run(move |partition| partition.lead_in(epoch, true)).await?;
+    match side {
+        Side::Log => {
+            for segment in &conflict.foreign {
+                shared.storage.give_up(segment).await?;
+                warn!(partition = %handle.name, start = %segment.start, end = %segment.end, segment = %segment.id,
+                    "gave up a segment in the store on an operator's request");
+            }
+        }
+        Side::Tier => keep_tier(shared, handle, conflict).await?,
+    }
+    end_conflict(shared, handle, epoch).await
+}
+
+async fn keep_tier(shared: &Shared, handle: &PartitionHandle, conflict: Conflict) -> Result<(), TierError> {
+    let Conflict { outline, epoch, snapshot, last, .. } = conflict;
+    if last.last_epoch() >= epoch {
+        record_conflict(shared, handle, epoch, last.last_epoch()).await?;
+        return Err(TierError::Refused(format!(
+            "its leader epoch must first exceed {}; run the command again. If the controller is Apache Kafka or an \
+             earlier version, only restarts of the leader raise it",
+            last.last_epoch()
+        )));
+    }
+    let is_unlisted = shared.metadata.state(&last).is_none();
+    // A damaged segment must fail before the log is changed.
+    shared.storage.start_after(&last, snapshot.local.log.log_start).await?;
+    let refusal = |error| match error {
+        ErrorCode::NotEnoughReplicas => TierError::Refused("all its replicas must be in sync".to_owned()),
+        _ => error.into(),
+    };
+    if outline.log_loss_offset < outline.log_end_offset {
+        let offset = snapshot.tier.pending_offset();
+        handle.run(move |partition| partition.give_up_from(epoch, offset)).await.map_err(refusal)?;
+    }
+    // An earlier attempt may have truncated only the leader's log.
+    let began = Instant::now();
+    while !handle
+        .run(move |it| it.check_all_in_sync().map(|()| it.is_replicated(epoch)))
+        .await
+        .map_err(refusal)?
+    {
+        if began.elapsed() >= WAIT_MAX {
+            return Err(refusal(ErrorCode::NotEnoughReplicas));
+        }
+        sleep(PAUSE).await;
+    }
+    if is_unlisted {
+        shared.storage.expire_producers(&last).await?;
+    }
+    continue_after(shared, handle, &Snapshot::take(shared, handle).await?, (epoch, &last), is_unlisted).await
+}

@@ -1,0 +1,196 @@
+//! Gathers the [`Evidence`] for a leader from its log, the catalog and the store. It changes none of them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_model::{ErrorCode, LeaderEpoch};
+use ottla_record::BatchHeader;
+use ottla_store::StoreErrorKind;
+use ottla_tier::{Evidence, LastBatch, LogState, Owner, Relation, RemoteSegment, newest_unlisted};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::metadata_topic::MetadataError;
+use super::shared::{Shared, TierError, partition_id};
+use super::snapshot::Snapshot;
+use super::takeover;
+use crate::broker::partition::PartitionHandle;
+
+/// How long a leader that holds its requests waits for the catalog, and then for the store.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY: Duration = Duration::from_millis(20);
+/// The number of unlisted manifests that are read to find the newest segment.
+const NEWEST_MAX: usize = 8;
+/// The number of manifests that are searched for an offset. The segments of different leaders overlap.
+const CANDIDATES_MAX: usize = 4;
+
+pub struct Findings {
+    pub evidence: Evidence,
+    pub snapshot: Snapshot,
+    /// The segments that the relations of the catalog and of the store rest on.
+    pub listed: Option<Arc<RemoteSegment>>,
+    pub unlisted: Option<(Arc<RemoteSegment>, LastBatch)>,
+    /// Why a source could not be read.
+    pub failure: Option<TierError>,
+}
+
+/// Returns the findings of the leader of `epoch`. Without `reads_store`, an earlier listing counts as still valid.
+pub async fn gather(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    epoch: LeaderEpoch,
+    reads_store: bool,
+) -> Result<Findings, TierError> {
+    let patience = if handle.awaited_epoch().is_some() { SOURCE_TIMEOUT } else { Duration::ZERO };
+    let loaded = load_catalog(shared, handle, patience).await;
+    let snapshot = Snapshot::take(shared, handle).await?;
+    if snapshot.local.leader_epoch.or(handle.awaited_epoch()) != Some(epoch) {
+        return Err(ErrorCode::NotLeaderOrFollower.into());
+    }
+    let log = match snapshot.local.is_suspect {
+        true if snapshot.local.log.epochs.is_empty() && !handle.has_followed() => LogState::Lost,
+        true => LogState::Suspect,
+        false => LogState::Intact,
+    };
+    let (leader, has_conflict) = (snapshot.leader_log(epoch), snapshot.local.is_in_conflict);
+    let readable = own_segments(handle, &snapshot, snapshot.readable());
+    let (catalog, listed) = match leader.compare_listed(&readable, has_conflict) {
+        _ if loaded.is_err() => (Relation::Unknown, None),
+        (Relation::Empty, _) if !snapshot.listed.deleted_ends.is_empty() => (Relation::Agrees, None),
+        (relation, segment) => (relation, segment.cloned()),
+    };
+    let newest = || find_newest(shared, handle, &snapshot, (epoch, log));
+    let newest = match reads_store || has_conflict {
+        false => Ok(None),
+        true if patience.is_zero() => newest().await,
+        true => timeout(patience, newest()).await.unwrap_or(Err(TierError::Uncompared)),
+    };
+    let store = match &newest {
+        Ok(Some((segment, batch))) => leader.compare_unlisted(segment, *batch),
+        Ok(None) => Relation::Empty,
+        Err(_) => Relation::Unknown,
+    };
+    let evidence = Evidence { log, catalog, store, owner: shared.ownership.owner(), has_conflict };
+    let (unlisted, failure) = newest.map_or_else(|error| (None, Some(error)), |found| (found, None));
+    // Tiering needs no right to list.
+    let failure = failure.filter(|it| !matches!(it, TierError::Store(error) if error.kind == StoreErrorKind::Denied && error.action == "list"));
+    Ok(Findings { evidence, snapshot, listed, unlisted, failure: loaded.err().map(Into::into).or(failure) })
+}
+
+async fn load_catalog(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    patience: Duration,
+) -> Result<(), MetadataError> {
+    let began = Instant::now();
+    loop {
+        match shared.metadata.catch_up(partition_id(handle), Instant::now()).await {
+            Err(MetadataError::Missing) => return Ok(()),
+            Err(_) if began.elapsed() < patience => sleep(RETRY).await,
+            loaded => return loaded,
+        }
+    }
+}
+
+/// Returns the newest segment in the store, if the catalog does not list it.
+async fn find_newest(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    snapshot: &Snapshot,
+    (epoch, log): (LeaderEpoch, LogState),
+) -> Result<Option<(Arc<RemoteSegment>, LastBatch)>, TierError> {
+    while !shared.is_store_checked.load(Ordering::Relaxed) && shared.ownership.owner() == Owner::Unknown {
+        if handle.awaited_epoch().is_none() {
+            break;
+        }
+        sleep(RETRY).await;
+    }
+    if !shared.ownership.owner().has_own_logs() {
+        return Err(shared.ownership.last_check().err().map_or(TierError::Outage, Into::into));
+    }
+    // The semaphore is never closed.
+    let _permit = shared.comparisons.acquire().await;
+    let mut unlisted = unlisted(shared, handle, snapshot, NEWEST_MAX, log == LogState::Lost).await?;
+    if unlisted.iter().any(|it| it.last_epoch() >= epoch) {
+        // A successor of this leader lists a segment before it uploads it.
+        shared.metadata.catch_up(partition_id(handle), Instant::now()).await?;
+        unlisted.retain(|it| shared.metadata.state(it).is_none());
+    }
+    let Some(newest) = newest_unlisted(&snapshot.readable(), &unlisted, &snapshot.local.log) else {
+        // A mount that has vanished is empty too.
+        return Ok(shared.ownership.check_marker().await.map(|()| None)?);
+    };
+    Ok(Some((newest.clone(), compare_batch(shared, handle, snapshot, epoch, newest).await?)))
+}
+
+/// Returns up to `count_max` of the highest segments that only the store has. A restore leaves some segments of its
+/// source out on purpose, which count only `with_source`.
+pub async fn unlisted(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    snapshot: &Snapshot,
+    count_max: usize,
+    with_source: bool,
+) -> Result<Vec<Arc<RemoteSegment>>, TierError> {
+    let partition = (&*handle.name.topic, partition_id(handle));
+    let mut segments = shared.storage.inventory(partition, &snapshot.known(), count_max).await?.segments;
+    if !segments.is_empty()
+        && !with_source
+        && let Some(taken_over_at) = takeover::time(shared).await?
+    {
+        segments.retain(|it| it.copied_at > taken_over_at);
+    }
+    Ok(own_segments(handle, snapshot, segments))
+}
+
+/// Removes the segments of a log that a mirror has replaced. It may have stopped before they were deleted.
+fn own_segments(
+    handle: &PartitionHandle,
+    snapshot: &Snapshot,
+    mut segments: Vec<Arc<RemoteSegment>>,
+) -> Vec<Arc<RemoteSegment>> {
+    if handle.mirror().is_some() && !snapshot.local.log.epochs.is_empty() {
+        segments.retain(|it| it.last_epoch() >= snapshot.local.log.epochs[0].0);
+    }
+    segments
+}
+
+/// Compares the last batch whose offset both the log and the unlisted segments up to `segment` have.
+pub async fn compare_batch(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    snapshot: &Snapshot,
+    epoch: LeaderEpoch,
+    segment: &Arc<RemoteSegment>,
+) -> Result<LastBatch, TierError> {
+    let offset = snapshot.leader_log(epoch).last_shared_offset(segment);
+    if offset < snapshot.tier.pending_offset() {
+        return Ok(LastBatch::Same);
+    }
+    let mut holders = vec![segment.clone()];
+    if !segment.contains(offset) {
+        let partition = (&*handle.name.topic, partition_id(handle));
+        holders = shared
+            .storage
+            .inventory_up_to(partition, &snapshot.known(), CANDIDATES_MAX, offset)
+            .await?
+            .segments;
+    }
+    let holder = holders.iter().filter(|it| it.contains(offset)).max_by_key(|it| (it.last_epoch(), it.end));
+    let Some((holder, remote)) = holder.zip(handle.remote()) else { return Ok(LastBatch::Incomparable) };
+    let read = timeout(READ_TIMEOUT, remote.local_and_stored_header(&snapshot.tier, holder, offset)).await;
+    let headers =
+        read.map_err(|_| TierError::Uncompared)?.map_err(|error| TierError::Damaged(error.to_string()))?;
+    // Compaction and repair remove records from one replica's batch.
+    let is_complete = |it: &BatchHeader| it.record_count.checked_sub(1) == Some(it.last_offset_delta);
+    Ok(match headers {
+        Some((local, stored)) if is_complete(&local) && is_complete(&stored) && local.crc != stored.crc => {
+            LastBatch::Different
+        }
+        Some((local, stored)) if (local.base_offset, local.crc) == (stored.base_offset, stored.crc) => {
+            LastBatch::Same
+        }
+        _ => LastBatch::Incomparable,
+    })
+}

@@ -1,0 +1,243 @@
+//! Reads the [`Lease`] of each broker, and writes this broker's.
+//!
+//! A process takes its lease once the last one is released or has expired. It then records a receipt, and reads all
+//! leases again, so that of two copies of a cluster that start together at least one sees the other.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_backup::{Authorship, Heartbeat, Lease, Object};
+use ottla_metadata::MetadataImage;
+use ottla_metadata::configs::ownership::{DIVERGED, Receipts};
+use ottla_model::{NodeId, Offset};
+use ottla_runtime::clock;
+use ottla_store::Store;
+use ottla_tier::{Owner, Rival, Tenure};
+use ottla_timers::Timer;
+use tokio::time::{Instant, sleep};
+
+use super::failures::PAUSE;
+use super::ownership::{Doubt, LeaseFindings};
+use super::shared::{Shared, TierError};
+
+/// The renewals with later metadata that show a rival. A replaced process may have had one in flight.
+const ADVANCES_MIN: u32 = 2;
+
+#[derive(Default)]
+pub struct Leases {
+    sequence: i64,
+    watched: BTreeMap<NodeId, Watched>,
+    /// The other brokers whose leases need no further read while the metadata has these offsets.
+    settled: BTreeMap<NodeId, Expected>,
+    /// The brokers whose leases were another copy's at the last read.
+    rivals: Vec<NodeId>,
+}
+
+/// The offsets of a broker's last receipt for a lease, and of `remote.storage.owner.diverged`.
+type Expected = (Option<Offset>, Option<Offset>);
+
+/// The lease of another process.
+#[derive(Clone, Copy)]
+struct Watched {
+    lease: Lease,
+    read_at: Instant,
+    /// For how long reads have found it unchanged. An outage of the store does not count.
+    silence: Duration,
+    was_renewed: bool,
+    /// How often it has been renewed with later metadata.
+    advances: u32,
+}
+
+impl Watched {
+    fn has_expired(&self) -> bool {
+        self.silence >= Timer::HeartbeatSilence.or(Duration::MAX).min(self.lease.beat.silence_max())
+    }
+}
+
+impl Leases {
+    /// Reads the leases, and tells the ownership.
+    pub async fn read(&mut self, shared: &Shared) {
+        let findings = self.read_all(shared).await;
+        shared.ownership.set_leases(findings);
+    }
+
+    async fn read_all(&mut self, shared: &Shared) -> Result<LeaseFindings, Doubt> {
+        let (own, process) = (shared.broker.node_id, shared.ownership.process());
+        let mut findings = LeaseFindings { tenure: Tenure::Free, rival: Rival::None, elsewhere: None };
+        let others: Vec<_> =
+            shared.broker.image().cluster.brokers().map(|it| it.id).filter(|id| *id != own).collect();
+        self.rivals.clear();
+        for broker in [own].into_iter().chain(others) {
+            let expected = expected(&shared.broker.image(), broker);
+            if findings.tenure == Tenure::Held && self.settled.get(&broker) == Some(&expected) {
+                continue;
+            }
+            self.settled.remove(&broker);
+            let lease = shared.ownership.read_lease(broker).await?;
+            if let Some(lease) = lease.filter(|it| it.process == process) {
+                let id = Receipts::lease_id(process);
+                let is_recorded =
+                    shared.broker.image().configs.receipts(own).last_lease().is_some_and(|it| it.1 == id);
+                if is_recorded && lease.receipt.is_some_and(|it| it.1 == id) {
+                    findings.tenure = Tenure::Held;
+                }
+                continue;
+            }
+            let watched = lease.map(|lease| self.watch(broker, lease));
+            // This broker has read its own registration, and so all that its earlier processes have.
+            let is_current = broker == own || findings.rival != Rival::None;
+            if let Some(it) =
+                watched.filter(|it| !is_current && it.lease.offset > shared.broker.image().provenance.offset)
+            {
+                shared.await_image(it.lease.offset).await.map_err(Doubt::unknown)?;
+            }
+            match watched {
+                Some(it) if is_rivals(shared, broker, &it).await => {
+                    findings.rival = findings.rival.max(match (it.was_renewed, it.has_expired()) {
+                        (true, _) => Rival::Running,
+                        (false, true) => Rival::Stopped,
+                        (false, false) => Rival::Silent,
+                    });
+                    self.rivals.push(broker);
+                }
+                Some(it) if broker == own && !it.has_expired() && it.was_renewed => {
+                    return Err(Doubt::unknown("another process with this broker's id renews its lease"));
+                }
+                Some(it) if broker == own && !it.has_expired() => findings.tenure = Tenure::Expiring,
+                _ if broker == own => {}
+                // A broker writes its lease before it records the receipt.
+                _ if lease.map(|it| it.offset) < expected.0 => findings.elsewhere = Some(broker),
+                _ => _ = self.settled.insert(broker, expected),
+            }
+        }
+        Ok(findings)
+    }
+
+    fn watch(&mut self, broker: NodeId, lease: Lease) -> Watched {
+        let read_at = Instant::now();
+        let it = self.watched.entry(broker).or_insert(Watched {
+            lease,
+            read_at,
+            silence: Duration::ZERO,
+            was_renewed: false,
+            advances: 0,
+        });
+        let is_renewal = it.lease != lease && it.lease.process == lease.process;
+        it.silence = match it.lease == lease {
+            true => it.silence + (read_at - it.read_at).min(lease.beat.silence_max() / 2),
+            false => Duration::ZERO,
+        };
+        it.was_renewed |= is_renewal;
+        it.advances += u32::from(is_renewal && lease.offset > it.lease.offset);
+        (it.lease, it.read_at) = (lease, read_at);
+        *it
+    }
+
+    /// Takes or renews this broker's lease, if the last read allows that.
+    pub async fn renew(&mut self, shared: &Shared) -> Result<(), Doubt> {
+        let owner = shared.ownership.owner();
+        if !owner.writes_lease() {
+            return Ok(());
+        }
+        self.sequence += 1;
+        let (beat, offset) = (
+            Heartbeat { sequence: self.sequence, next_in: shared.store_tick() },
+            shared.broker.image().provenance.offset,
+        );
+        let written = write(shared, beat).await;
+        if owner != Owner::Vacant {
+            return written;
+        }
+        let taken = async {
+            written?;
+            let receipt = Receipts::lease_id(shared.ownership.process());
+            shared.record_receipt(receipt, offset).await.map_err(Doubt::unknown)?;
+            write(shared, beat).await
+        };
+        taken.await.inspect_err(|doubt| shared.ownership.set_leases(Err(doubt.clone())))?;
+        (self.settled, self.watched) = Default::default();
+        self.read(shared).await;
+        Ok(())
+    }
+
+    /// Waits until the leases show whether another copy of the cluster is running.
+    ///
+    /// Errors: [`TierError::InUse`] if it is.
+    pub async fn check_unused(&mut self, shared: &Shared) -> Result<(), TierError> {
+        loop {
+            if let Err(doubt @ Doubt::Unknown(_)) = self.read_all(shared).await {
+                return Err(doubt.into());
+            }
+            let rivals = self.rivals.iter().filter_map(|broker| self.watched.get(broker));
+            match rivals.filter(|it| !it.has_expired()).map(|it| it.was_renewed).max() {
+                Some(true) => return Err(TierError::InUse("another copy of this cluster".to_owned())),
+                Some(false) => sleep(PAUSE).await,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Releases the leases that keep the store from being confirmed, for an operator who adopts it. A running broker
+    /// with another copy of the store keeps its own.
+    pub async fn take_over(&mut self, shared: &Shared) -> Result<(), TierError> {
+        let image = shared.broker.image().clone();
+        for broker in image.cluster.brokers() {
+            let is_released = match shared.ownership.read_lease(broker.id).await {
+                Ok(lease) => broker.fenced && lease.map(|it| it.offset) < expected(&image, broker.id).0,
+                Err(Doubt::Wrong(_)) => true,
+                Err(doubt) => return Err(doubt.into()),
+            };
+            if is_released {
+                put(shared, broker.id, Lease::released(&image, broker.id)).await?;
+            }
+        }
+        self.check_unused(shared).await?;
+        for &broker in &self.rivals {
+            let lease = Lease::released(&shared.broker.image(), broker);
+            put(shared, broker, lease).await?;
+        }
+        self.watched.clear();
+        self.read(shared).await;
+        Ok(())
+    }
+}
+
+fn expected(image: &MetadataImage, broker: NodeId) -> Expected {
+    (
+        image.configs.receipts(broker).last_lease().map(|(offset, _)| offset),
+        image.configs.store_owner().diverged,
+    )
+}
+
+/// Returns whether another copy of the cluster has written a lease.
+async fn is_rivals(shared: &Shared, broker: NodeId, Watched { lease, advances, .. }: &Watched) -> bool {
+    let image = shared.broker.image().clone();
+    // An earlier process of this broker reads no further metadata, and knows no later producer ids.
+    let has_own_quorum = broker == shared.broker.node_id
+        && !lease.process.is_zero()
+        && (*advances >= ADVANCES_MIN || lease.next_producer_id > shared.ownership.start().1);
+    let authorship = match lease.authorship(broker, &image) {
+        Authorship::Own if has_own_quorum => Authorship::Diverged,
+        authorship => authorship,
+    };
+    if authorship == Authorship::Diverged {
+        // The evidence fades as offsets grow and brokers restart. After a failure, the next read stores it.
+        let first =
+            image.cluster.broker(broker).map_or(lease.offset, |it| lease.offset.min(Offset(it.epoch.0)));
+        let _ = shared.set_hidden_config(DIVERGED, Some(first.to_string())).await;
+    }
+    authorship != Authorship::Own
+}
+
+/// Writes this broker's lease. With [`Heartbeat::STOPPED`], its next process need not wait.
+pub async fn write(shared: &Shared, beat: Heartbeat) -> Result<(), Doubt> {
+    let broker = shared.broker.node_id;
+    let lease = Lease::new(&shared.broker.image(), broker, shared.ownership.process(), beat);
+    put(shared, broker, lease.ok_or_else(|| Doubt::unknown("another process has replaced this broker"))?)
+        .await
+}
+
+async fn put(shared: &Shared, broker: NodeId, lease: Lease) -> Result<(), Doubt> {
+    let key = shared.ownership.lease_key(broker)?;
+    shared.storage.store().put(&key, Object::of(&lease).encode(clock::now())).await.map_err(Doubt::unknown)
+}

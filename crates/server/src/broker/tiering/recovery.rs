@@ -1,0 +1,180 @@
+//! Carries out what [`Evidence::decide`](ottla_tier::Evidence::decide) says about the log of a new leader.
+//!
+//! A leader that has lost records, or has come back from an older copy, would otherwise reuse the offsets of tiered
+//! records. Such a replica [waits for this check](PartitionHandle::awaited_epoch). No leader copies before it has passed.
+
+use std::sync::Arc;
+
+use ottla_metadata::configs::ownership::conflict_name;
+use ottla_model::{ErrorCode, LeaderEpoch};
+use ottla_tier::{LogState, Recovery, Relation, RemoteSegment, Source};
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+use super::evidence::{Findings, gather};
+use super::shared::{Shared, TierError};
+use super::snapshot::Snapshot;
+use crate::broker::partition::{Continuation, PartitionHandle};
+
+/// The checks of one replica.
+#[derive(Default)]
+pub struct Checks {
+    /// Held during a check, and while an operator's decision is carried out.
+    pub turn: tokio::sync::Mutex<()>,
+    /// The leader epoch and the [term](super::ownership::Ownership::term) of the last check with all its evidence.
+    passed: Mutex<Option<(LeaderEpoch, u64)>>,
+}
+
+impl Checks {
+    /// Returns whether the leader may copy.
+    pub fn has_passed(&self, shared: &Shared, epoch: LeaderEpoch) -> bool {
+        shared.ownership.term().is_some_and(|term| *self.passed.lock() == Some((epoch, term)))
+    }
+
+    /// Checks a leader, unless it has passed.
+    pub async fn run(&self, shared: &Shared, handle: &PartitionHandle) -> Result<(), TierError> {
+        let _turn = self.turn.lock().await;
+        let (awaited, term) = (handle.awaited_epoch(), shared.ownership.term());
+        let epoch = awaited.unwrap_or(handle.leader_epoch());
+        if !epoch.is_some() || awaited.is_none() && self.has_passed(shared, epoch) {
+            return Ok(());
+        }
+        let has_evidence = if handle.mirror().is_some_and(|it| it.state.is_read_only()) {
+            // A mirror copies missing records again.
+            end_conflict(shared, handle, epoch).await.map(|()| true)?
+        } else {
+            let is_listed = term.is_some_and(|term| self.passed.lock().is_some_and(|it| it.1 == term));
+            let findings = gather(shared, handle, epoch, awaited.is_some() || !is_listed).await?;
+            carry_out(shared, handle, epoch, findings).await?
+        };
+        if has_evidence && let Some(term) = term {
+            *self.passed.lock() = Some((epoch, term));
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the leader serves its log, and no further evidence can change that.
+async fn carry_out(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    epoch: LeaderEpoch,
+    Findings { evidence, snapshot, listed, unlisted, failure }: Findings,
+) -> Result<bool, TierError> {
+    let unlisted = unlisted.map(|(segment, _)| segment);
+    match evidence.decide() {
+        Recovery::Serve => {}
+        Recovery::Wait if evidence.log == LogState::Lost && evidence.catalog == Relation::Empty => {
+            return Err(TierError::LostLog);
+        }
+        Recovery::Wait => return Err(TierError::Uncompared),
+        Recovery::Continue(source) => {
+            let last = if source == Source::Catalog { listed } else { unlisted };
+            let last = last.expect("invariant: a source that is ahead has a segment");
+            continue_after(shared, handle, &snapshot, (epoch, &last), false).await?;
+        }
+        Recovery::Conflict => {
+            lead(shared, handle, epoch, true).await?;
+            let stored = listed.iter().chain(&unlisted).map(|it| it.last_epoch()).max();
+            if let Some(stored) = stored.filter(|_| !is_recorded(shared, handle)) {
+                record_conflict(shared, handle, epoch, stored).await?;
+            }
+            return Err(TierError::Conflict {
+                topic: handle.name.topic.clone(),
+                index: handle.name.partition,
+            });
+        }
+    }
+    if evidence.has_conflict {
+        end_conflict(shared, handle, epoch).await?
+    } else {
+        lead(shared, handle, epoch, false).await?
+    }
+    match failure {
+        None => Ok(true),
+        // The broker reports that, and starts a round when it changes.
+        Some(TierError::Unconfirmed(_)) => Ok(false),
+        Some(error) => Err(error),
+    }
+}
+
+async fn lead(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    epoch: LeaderEpoch,
+    is_in_conflict: bool,
+) -> Result<(), TierError> {
+    handle.run(move |partition| partition.lead_in(epoch, is_in_conflict)).await?;
+    shared.partitions.wake_pending();
+    Ok(())
+}
+
+/// Replaces the local records of a leader that has not appended by the tier up to `last`.
+pub async fn continue_after(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    snapshot: &Snapshot,
+    (epoch, last): (LeaderEpoch, &Arc<RemoteSegment>),
+    aborts: bool,
+) -> Result<(), TierError> {
+    let log = &snapshot.local.log;
+    let start = shared.storage.start_after(last, log.log_start).await?;
+    if start.epochs.iter().any(|it| it.epoch >= epoch && it.start_offset < start.offset) {
+        return Err(TierError::Damaged(format!(
+            "the leader epochs of the segment {} do not ascend",
+            last.id
+        )));
+    }
+    let epochs: Vec<_> = start.epochs.iter().map(|it| (it.epoch, it.start_offset)).collect();
+    let (log_end, tier_end) = (log.log_end, last.end);
+    let untiered = snapshot.leader_log(epoch).divergence(&epochs, tier_end);
+    let continuation = Continuation { start, untiered, aborts };
+    handle.run(move |partition| partition.continue_after_tier((epoch, log_end), continuation)).await?;
+    shared.partitions.wake_pending();
+    warn!(partition = %handle.name, %log_end, %tier_end,
+        "the leader's log lacks records that are in the tier; continuing after the tier");
+    Ok(())
+}
+
+fn is_recorded(shared: &Shared, handle: &PartitionHandle) -> bool {
+    shared.broker.image().configs.has_tier_conflict(handle.topic_id, handle.name.partition)
+}
+
+/// Makes a conflict known to every later leader. The controller then begins a leader epoch above `stored`.
+pub async fn record_conflict(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    epoch: LeaderEpoch,
+    stored: LeaderEpoch,
+) -> Result<(), TierError> {
+    change_record(shared, handle, epoch, Some(stored.to_string())).await
+}
+
+/// Lets the leader accept writes again, if it is in a conflict.
+pub async fn end_conflict(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    epoch: LeaderEpoch,
+) -> Result<(), TierError> {
+    if is_recorded(shared, handle) {
+        change_record(shared, handle, epoch, None).await?;
+        info!(partition = %handle.name, "the conflict with the tier has ended");
+    }
+    lead(shared, handle, epoch, false).await
+}
+
+async fn change_record(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    epoch: LeaderEpoch,
+    value: Option<String>,
+) -> Result<(), TierError> {
+    // A leader that has been replaced finds the segments of its successor.
+    shared.await_committed().await?;
+    let (image, index) = (shared.broker.image().clone(), handle.name.partition);
+    let known = image.topics.by_id(handle.topic_id).and_then(|it| it.partitions.get(&index));
+    if known.is_none_or(|it| it.leader_epoch != epoch) {
+        return Err(ErrorCode::NotLeaderOrFollower.into());
+    }
+    shared.set_hidden_config(&conflict_name(handle.topic_id, index), value).await
+}
