@@ -259,6 +259,23 @@ impl Host {
         format(&self.disk, &self.config, options, replaced_directory_id(self.id, times));
     }
 
+    /// Returns a host that is down, with a snapshot of this one's disk, on another network.
+    pub(super) fn copy(&self, net: &Net, store: Arc<dyn Store>) -> Self {
+        let disk = self.disk.crash(CrashImage::ProcessKilled);
+        disk.heal();
+        Self {
+            disk,
+            config: self.config.clone(),
+            net: net.clone(),
+            store,
+            seeds: Random::new(self.id as u64),
+            up: None,
+            life: Arc::default(),
+            stopping: Arc::default(),
+            ..*self
+        }
+    }
+
     pub fn start(&mut self, now_ms: u64) {
         let mut driven = Driven::new(now_ms, self.sync_ms_max, self.seeds.number());
         driven.skew_ms = self.skew_ms;

@@ -205,6 +205,11 @@ impl<C: Checker> Session<C> {
         self.state().leaders.get(&partition).copied().unwrap_or_default()
     }
 
+    /// Forgets all leaders, because their epochs have gone back.
+    pub fn forget_leaders(&self) {
+        self.state().leaders.clear();
+    }
+
     pub fn topic_id(&self, topic: &str) -> Uuid {
         self.state().topic_ids.get(topic).copied().unwrap_or(Uuid::ZERO)
     }

@@ -7,7 +7,7 @@
 //! `rebuild` is the remedy for lost metadata. `tamper` has the planted bugs.
 //!
 //! Invariant: no offset that retention would keep becomes unrecoverable. Only a wipe of all replicas may cost records,
-//! and only those that were not tiered.
+//! those that were not tiered, and an operator's decision those of the other log.
 //!
 //! Each topic has one partition and loses records in one way, or not at all. Every broker rolls segments at its own
 //! pace, and the seed selects the slips and the brokers with `follower.fetch.last.tiered.offset.enable`.
@@ -71,7 +71,7 @@ pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<R
         store::inject_faults(&run.world.store, run.shared.clone(), run.world.random.number());
         run.start_tiering()?;
         run.inject_faults_and_slips(seconds * 1000, Slip::of_seed(seed))?;
-        run.heal_and_audit_tiering()
+        run.heal_and_audit_tiering(Slip::of_seed(seed))
     })
 }
 
@@ -91,6 +91,7 @@ impl Run<'_, Tiering> {
             session.spawn(operator::delete);
             session.spawn(operator::switch_tiering);
             session.spawn(rebuild::rebuild_during_faults);
+            session.spawn(slips::accept_losses);
             session.spawn(store::cause_outages);
         });
         self.wait(|_, state| {
@@ -98,7 +99,7 @@ impl Run<'_, Tiering> {
         })
     }
 
-    fn heal_and_audit_tiering(&mut self) -> Result<Report, String> {
+    fn heal_and_audit_tiering(&mut self, slips: &[Slip]) -> Result<Report, String> {
         self.heal();
         self.rebuild()?;
         let ends = TOPICS.map(|topic| (topic, self.shared.lock().history.committed_end(topic)));
@@ -110,13 +111,15 @@ impl Run<'_, Tiering> {
         })?;
         self.stop_clients()?;
         self.wait(|world, state| audit::unsettled(world, state))?;
+        if slips.contains(&Slip::OlderCopy) {
+            self.return_to_older_copy()?;
+        }
 
         self.complete(audit::read_replicas)?;
         self.wait(|_, state| state.history.unchecked_start())?;
         self.complete(audit::await_health)?;
 
         let mut counts = self.shared.lock().history.counts.clone();
-        counts.count(Event::LeftBehind, audit::left_behind(self.world, &self.shared.lock()));
         counts.count(Event::Crash, self.world.crashes);
         Ok(Report { trace: self.world.net.trace(), counts })
     }

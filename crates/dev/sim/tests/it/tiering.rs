@@ -89,12 +89,22 @@ fn tiered_records_survive_a_wipe_of_one_of_three_replicas() {
 
 #[test]
 fn tiered_records_survive_a_wipe_of_the_only_replica() {
-    run_until(&[Slip::Wipe(Replicas::Only)], SLIP_SECONDS, &[Event::WipedOnlyReplica]);
+    run_until(&[Slip::Wipe(Replicas::Only)], SLIP_SECONDS, &[Event::WipedOnlyReplica, Event::AcceptedLoss]);
 }
 
 #[test]
 fn tiered_records_survive_a_wipe_of_all_replicas() {
     run_until(&[Slip::Wipe(Replicas::All)], SLIP_SECONDS, &[Event::WipedAllReplicas]);
+}
+
+#[test]
+fn clone_changes_nothing_in_the_store() {
+    run_until(&[Slip::Clone], 2, &[Event::LiveClone]);
+}
+
+#[test]
+fn nodes_from_an_older_copy_reject_writes_until_an_operator_keeps_the_tier() {
+    run_until(&[Slip::OlderCopy], 2, &[Event::KeptTier]);
 }
 
 #[test]

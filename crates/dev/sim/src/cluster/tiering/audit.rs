@@ -13,7 +13,6 @@ use ottla_tier::{RemoteSegment, SegmentState};
 
 use super::consumer::fetch;
 use super::observer::is_tiered;
-use super::segments::Segment;
 use super::state::{Session, Tiering};
 use super::{RETENTION_BYTES, SEGMENT_BYTES, TOPICS};
 use crate::cluster::layout::BROKERS;
@@ -24,7 +23,7 @@ use crate::cluster::world::World;
 const POLL_MS_MAX: i64 = 100;
 const FETCH_BYTES: i32 = 1 << 20;
 /// The starts of the keys that belong to no segment.
-const OTHER_PREFIXES: [&str; 3] = ["_probe-", "_backup/", "_cluster-"];
+const OTHER_PREFIXES: [&str; 4] = ["_probe-", "_backup/", "_cluster-", "_lease-"];
 
 /// Describes work that the brokers have not finished, if there is any.
 pub fn unsettled(world: &World, state: &Tiering) -> Option<String> {
@@ -56,7 +55,10 @@ fn check_replica(handle: &PartitionHandle, state: &Tiering, is_tiered: bool) -> 
     let (start, stable, end) =
         (view.log_start_offset().0, view.last_stable_offset().0, view.log_end_offset().0);
     let is_expired = match topic {
-        SIZED_TOPIC => (end - start) * state.sized_batch_bytes >= RETENTION_BYTES + SEGMENT_BYTES,
+        SIZED_TOPIC => {
+            state.history.count_in(topic, start..end.max(start)) as i64 * state.sized_batch_bytes
+                >= RETENTION_BYTES + SEGMENT_BYTES
+        }
         TIMED_TOPIC => start < end,
         _ => false,
     };
@@ -87,32 +89,18 @@ fn check_garbage(world: &World, state: &Tiering, log_starts: &BTreeMap<&str, i64
             {
                 known.extend(&segment.keys);
             }
-            SegmentState::DeleteFinished => known.extend(left_behind_keys(state, segment)),
+            SegmentState::DeleteFinished => {}
             other => {
                 return Err(format!("the segment {id} of {topic} with {start}..{end} is still {other:?}"));
             }
         }
     }
     let is_of_segment = |key: &str| !OTHER_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
-    match world.store.keys().iter().find(|key| !known.contains(key) && is_of_segment(key)) {
+    let is_known = |key: &str| known.contains(&key.trim_end_matches(".given-up").to_owned());
+    match world.store.keys().iter().find(|key| !is_known(key) && is_of_segment(key)) {
         Some(key) => Err(format!("the store still has the object {key}")),
         None => Ok(()),
     }
-}
-
-/// Returns the keys of a deleted segment that no broker can know to delete. Its leader may have written them after
-/// their deletion, and has exited since.
-fn left_behind_keys<'a>(state: &Tiering, segment: &'a Segment) -> impl Iterator<Item = &'a String> {
-    let down_ms = state.down_ms.get(&segment.remote.broker.0);
-    segment.keys.iter().filter(move |key| {
-        state.deleted_keys.contains(*key) && state.written_ms.get(*key).is_some_and(|at| down_ms > Some(at))
-    })
-}
-
-/// Returns the number of objects that remain of deleted segments.
-pub fn left_behind(world: &World, state: &Tiering) -> usize {
-    let deleted = state.segments.all().filter(|segment| segment.state == SegmentState::DeleteFinished);
-    deleted.flat_map(|segment| &segment.keys).filter(|key| world.store.object(key).is_some()).count()
 }
 
 /// Fetches all records from every replica. Meanwhile `unsettled` names the obstacle.

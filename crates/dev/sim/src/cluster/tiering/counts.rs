@@ -30,8 +30,6 @@ pub enum Event {
     StoreFailure,
     StoreFailureAfterEffect,
     StoreOutage,
-    /// An object that a replaced leader wrote after its segment was deleted, and whose writer then exited.
-    LeftBehind,
     Crash,
     /// A partition of the metadata topic that lost all its records.
     LostAllMetadata,
@@ -49,6 +47,14 @@ pub enum Event {
     WipedOneReplica,
     WipedOnlyReplica,
     WipedAllReplicas,
+    /// The untiered offsets of a wiped partition, which the operator has given up.
+    AcceptedLoss,
+    /// A clone of nodes that kept running while they were copied.
+    LiveClone,
+    StoppedClone,
+    /// A conflict after the return from an older copy, which the operator has decided for the brokers' log.
+    KeptLog,
+    KeptTier,
 }
 
 impl Counted for Event {
@@ -71,7 +77,6 @@ impl Counted for Event {
             Self::StoreFailure => "failed calls to the store",
             Self::StoreFailureAfterEffect => "failed after their effect",
             Self::StoreOutage => "outages",
-            Self::LeftBehind => "objects left behind by replaced leaders",
             Self::Crash => "crashes",
             Self::LostAllMetadata => "metadata partitions emptied",
             Self::LostFirstMetadata => "without their first records",
@@ -83,6 +88,11 @@ impl Counted for Event {
             Self::WipedOneReplica => "partitions wiped on one replica",
             Self::WipedOnlyReplica => "wiped on their only replica",
             Self::WipedAllReplicas => "wiped on all replicas",
+            Self::AcceptedLoss => "lost ends accepted",
+            Self::LiveClone => "clones of running nodes",
+            Self::StoppedClone => "of stopped nodes",
+            Self::KeptLog => "conflicts decided for the log",
+            Self::KeptTier => "for the tier",
         }
     }
 }

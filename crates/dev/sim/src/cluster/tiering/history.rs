@@ -41,6 +41,8 @@ struct Log {
     wipes: usize,
     /// The end of the tier at the last wipe.
     kept_end: i64,
+    /// The offsets that the last wipe has cost, as far as a listing proves them.
+    lost: Range<i64>,
 }
 
 impl History {
@@ -84,7 +86,11 @@ impl History {
             let evidence = || format!("record {number} is at both offset {other} and offset {offset}");
             self.report_start(topic, other.min(offset) + 1, evidence);
         }
-        match self.logs.entry(topic).or_default().numbers.insert(offset, number) {
+        let log = self.logs.entry(topic).or_default();
+        if log.lost.contains(&offset) {
+            return Err(format!("the lost offset {offset} is used again"));
+        }
+        match log.numbers.insert(offset, number) {
             Some(known) if known != number => {
                 Err(format!("offset {offset} had record {known} and has {number}"))
             }
@@ -92,13 +98,21 @@ impl History {
         }
     }
 
-    /// Forgets the records from `kept_end` on, after all replicas were wiped. Their offsets may be used again.
-    pub fn lose_from(&mut self, topic: &'static str, kept_end: i64) {
+    /// Forgets the records from `kept_end` on, after all replicas were wiped. Unless their offsets `are_listed`, those
+    /// may be used again.
+    pub fn lose_from(&mut self, topic: &'static str, kept_end: i64, are_listed: bool) {
+        let lost = kept_end..if are_listed { self.committed_end(topic) } else { 0 };
+        self.take_from(topic, kept_end);
         let log = self.logs.entry(topic).or_default();
-        for number in log.numbers.split_off(&kept_end).into_values() {
-            self.records[number].offset = None;
-        }
-        (log.start, log.wipes, log.kept_end) = (log.start.min(kept_end), log.wipes + 1, kept_end);
+        (log.start, log.wipes, log.kept_end, log.lost) =
+            (log.start.min(kept_end), log.wipes + 1, kept_end, lost);
+    }
+
+    /// Forgets the records from `offset` on, and returns their numbers by offset.
+    pub fn take_from(&mut self, topic: &'static str, offset: i64) -> BTreeMap<i64, usize> {
+        let taken = self.logs.entry(topic).or_default().numbers.split_off(&offset);
+        taken.values().for_each(|number| self.records[*number].offset = None);
+        taken
     }
 
     /// Returns how often all replicas were wiped. A request that spans a wipe may name an offset that was lost.

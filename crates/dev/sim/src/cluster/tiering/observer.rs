@@ -37,9 +37,6 @@ fn check(world: &World, state: &mut Tiering) -> Result<(), String> {
     state.now_ms = world.now_ms;
     for host in &world.hosts {
         state.skew_ms_max = state.skew_ms_max.max(host.skew_ms);
-        if !host.is_up() {
-            state.down_ms.insert(host.id, world.now_ms);
-        }
     }
     let nodes: Vec<_> = world.hosts.iter().map(|host| host.node()).collect();
     for (host, node) in (1..=BROKERS).zip(&nodes) {

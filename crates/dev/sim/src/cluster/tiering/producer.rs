@@ -28,6 +28,45 @@ struct Batch {
     bytes: Bytes,
 }
 
+/// An idempotent producer whose batches have one record.
+#[derive(Clone, Copy, Debug)]
+pub struct Sequence {
+    id: (ProducerId, ProducerEpoch),
+    pub next: i32,
+}
+
+impl Sequence {
+    pub async fn new(session: &mut Session) -> Self {
+        Self { id: session.client.producer_id().await, next: 0 }
+    }
+
+    /// Returns another producer that has been given the same id.
+    pub fn rewound(self, next: i32) -> Self {
+        Self { next, ..self }
+    }
+
+    fn batch(&self, session: &mut Session, topic: &'static str) -> Batch {
+        let builder = BatchBuilder::new(Compression::NONE).producer(self.id.0, self.id.1, self.next);
+        fill_with(session, topic, builder, Some(Outcome::Committed), 1)
+    }
+
+    /// Sends a batch until it is acknowledged.
+    pub async fn send_one(&mut self, session: &mut Session, topic: &'static str) {
+        let batch = self.batch(session, topic);
+        while let Err(error) = send(session, &batch, None).await {
+            if !error.is_retriable() {
+                return session.fail(format!("{topic} rejects sequence {} with {}", self.next, error.name()));
+            }
+        }
+        self.next += 1;
+    }
+
+    pub async fn try_one(&self, session: &mut Session, topic: &'static str) -> Result<(), ErrorCode> {
+        let batch = self.batch(session, topic);
+        send(session, &batch, None).await
+    }
+}
+
 /// Sends idempotent batches, each until it is acknowledged. It continues with a new producer id if a wipe has left a
 /// gap in its sequence.
 pub async fn produce(mut session: Session, topic: &'static str) {
@@ -99,10 +138,20 @@ async fn transact(session: &mut Session) -> Result<(), ErrorCode> {
 fn fill(
     session: &mut Session,
     topic: &'static str,
-    mut builder: BatchBuilder,
+    builder: BatchBuilder,
     outcome: Option<Outcome>,
 ) -> Batch {
     let count = if topic == SIZED_TOPIC { 1 } else { session.pick(&[1, 1, 3]) };
+    fill_with(session, topic, builder, outcome, count)
+}
+
+fn fill_with(
+    session: &mut Session,
+    topic: &'static str,
+    mut builder: BatchBuilder,
+    outcome: Option<Outcome>,
+    count: usize,
+) -> Batch {
     let (mut state, now, mut end) = (session.state(), clock::now(), 0);
     for _ in 0..count {
         let number = state.history.add(topic, now.0, outcome);

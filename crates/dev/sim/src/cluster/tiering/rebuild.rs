@@ -2,7 +2,7 @@
 
 use ottla_model::ErrorCode;
 use ottla_protocol::api::rebuild_tier::{
-    PREVIEW, REGISTER, RebuildOutline, RebuildPartition, RebuildTierRequest,
+    PREVIEW, REGISTER, RebuildConflict, RebuildOutline, RebuildPartition, RebuildTierRequest,
 };
 
 use super::TOPICS;
@@ -21,7 +21,7 @@ pub async fn rebuild_during_faults(mut session: Session) {
     while session.pause_during_faults(BETWEEN_ATTEMPTS_MS_MAX).await {
         if session.state().segments.has_lost_records() {
             let topic = session.pick(&TOPICS);
-            let _ = request(&mut session, topic, REGISTER).await;
+            let _ = request(&mut session, topic, REGISTER, None).await;
         }
     }
 }
@@ -69,7 +69,7 @@ async fn rebuild_all(mut session: Session, topics: Vec<&'static str>, step: i8) 
 /// and no record shows that retention has deleted segments which were never copied.
 async fn rebuild_topic(session: &mut Session, topic: &'static str, step: i8) -> Result<(), ErrorCode> {
     loop {
-        let plan = request(session, topic, step).await?;
+        let plan = request(session, topic, step, None).await?;
         let revived_end =
             session.state().segments.revived().filter(|it| &*it.topic == topic).map(|it| it.end.0).max();
         let missing_end = plan.hole_end_offset.max(revived_end.unwrap_or(0));
@@ -81,13 +81,21 @@ async fn rebuild_topic(session: &mut Session, topic: &'static str, step: i8) -> 
     }
 }
 
-async fn request(session: &mut Session, topic: &'static str, step: i8) -> Result<RebuildOutline, ErrorCode> {
+/// Sends one step to the leader. The outline is empty for a step that has none.
+pub async fn request(
+    session: &mut Session,
+    topic: &'static str,
+    step: i8,
+    conflict: Option<RebuildConflict>,
+) -> Result<RebuildOutline, ErrorCode> {
     let host = Some(session.leader(partition(topic)).node).filter(|host| *host > 0);
     let host = host.ok_or(ErrorCode::LeaderNotAvailable)?;
-    let partitions = vec![RebuildPartition { topic_id: session.topic_id(topic), ..Default::default() }];
+    let partitions =
+        vec![RebuildPartition { topic_id: session.topic_id(topic), conflict, ..Default::default() }];
     let response = session.client.ask_private(host, &RebuildTierRequest { step, partitions }).await;
     let result = response.and_then(|mut it| it.partitions.pop()).ok_or(ErrorCode::NetworkException)?;
-    let plan = result.plan.ok_or(error_code(result.error_code))?;
-    session.note(format!("host {host} has run step {step} of the rebuild of {topic}: {plan:?}"));
+    session.note(format!("host {host} has run step {step} of the rebuild of {topic}: {result:?}"));
+    let plan = result.plan.or((step > REGISTER && result.error_code == 0).then(Default::default));
+    let plan = plan.ok_or(error_code(result.error_code))?;
     Ok(plan)
 }

@@ -1,15 +1,18 @@
-//! An operator's slips: mistakes with the metadata topic, the store or a log directory that must not cost tiered
-//! records.
+//! An operator's slips: mistakes with the metadata topic, the store, a log directory or a copy of the nodes
+//! that must not cost tiered records.
 //!
 //! A slip begins in a cluster whose replicas are all in sync, so that it is clear which records it may cost. The random
 //! faults resume before the cluster has recovered from it.
 
+mod clone;
 mod disks;
 mod metadata;
+mod older_copy;
 mod wipe;
 
 use ottla_commit_log::disk::CrashImage;
 
+pub use self::wipe::accept_losses;
 use super::state::{Placement, Tiering};
 use super::store::other_store;
 use crate::cluster::layout::BROKERS;
@@ -28,6 +31,10 @@ pub enum Slip {
     OtherStore,
     /// The directories of tiered partitions are removed from stopped hosts.
     Wipe(Replicas),
+    /// A copy of all nodes runs beside them with the same store, and deletes its topics.
+    Clone,
+    /// All nodes come back from an older copy. It happens once the clients have stopped.
+    OlderCopy,
 }
 
 /// The records that a partition loses.
@@ -65,11 +72,11 @@ impl Slip {
             &[Slip::LostMetadata(Records::All)],
             &[Slip::OtherStore],
             &[Slip::Wipe(Replicas::All)],
-            &[],
+            &[Slip::Clone],
             &[Slip::LostMetadata(Records::First)],
             &[Slip::Wipe(Replicas::Only)],
             &[Slip::LostMetadata(Records::Last)],
-            &[],
+            &[Slip::OlderCopy],
             &[Slip::Wipe(Replicas::OneOfThree)],
             &[Slip::Wipe(Replicas::All), Slip::OtherStore, Slip::LostMetadata(Records::All)],
         ];
@@ -88,6 +95,8 @@ impl Run<'_, Tiering> {
                 Slip::LostMetadata(records) => self.lose_metadata(records)?,
                 Slip::Wipe(replicas) => self.wipe(replicas)?,
                 Slip::OtherStore => self.use_other_store(share_ms)?,
+                Slip::Clone => self.run_clone()?,
+                Slip::OlderCopy => {}
             }
             self.shared.lock().placement = Placement::Moving;
             self.inject_tiering_faults(if slip == Slip::OtherStore { share_ms / 4 } else { share_ms })?;
@@ -117,6 +126,10 @@ impl Run<'_, Tiering> {
         }
         self.world.note(format!("host {id} has the cluster's store again"));
         Ok(())
+    }
+
+    fn all_hosts(&self) -> Vec<i32> {
+        self.world.hosts.iter().map(|host| host.id).collect()
     }
 
     fn any_broker(&mut self) -> i32 {

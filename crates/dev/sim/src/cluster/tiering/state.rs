@@ -1,6 +1,6 @@
 //! The state that the clients, the store's faults and the observer of tiered topics share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_model::Offset;
@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::history::History;
 use super::manifests::Manifests;
+use super::producer::Sequence;
 use super::segments::Segments;
 use crate::cluster::journal::Journal;
 use crate::cluster::session::{self, Checker, Partition, Phase};
@@ -33,8 +34,6 @@ pub struct Tiering {
     pub now_ms: u64,
     /// The most that any host's clock has been ahead.
     pub skew_ms_max: i64,
-    /// When each host was last seen down.
-    pub down_ms: BTreeMap<i32, u64>,
 
     /// The size of every batch in the topic with `retention.bytes`.
     pub sized_batch_bytes: i64,
@@ -51,12 +50,12 @@ pub struct Tiering {
 
     pub host_with_other_store: Option<i32>,
     pub is_store_down: bool,
+    /// A broker whose renewal takes longer than its lease would lose the store to the clone.
+    pub has_clone: bool,
     /// The number of writes and deletions of segments that the store has received.
     pub store_changes: usize,
-    /// When the last write of each key began.
-    pub written_ms: BTreeMap<String, u64>,
-    /// The keys for which a deletion has reached the store.
-    pub deleted_keys: BTreeSet<String>,
+    /// The last producer that a slip has run.
+    pub producer: Option<Sequence>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -24,9 +24,13 @@ pub fn inject_faults(store: &MemoryStore, shared: Shared<Tiering>, seed: u64) {
     store.set_faults(move |action, key| {
         let (mut random, mut state) = (lock(&random), shared.lock());
         let has_faults = state.phase == Phase::Faults;
-        let delay_ms_max = if has_faults && random.chance(15) { LONG_DELAY_MS_MAX } else { DELAY_MS_MAX };
+        let delay_ms_max = if has_faults && !state.has_clone && random.chance(15) {
+            LONG_DELAY_MS_MAX
+        } else {
+            DELAY_MS_MAX
+        };
         let delay = Duration::from_millis(random.below(delay_ms_max) as u64);
-        let outcome = if has_faults && (state.is_store_down || random.chance(15)) {
+        let outcome = if state.is_store_down || has_faults && random.chance(15) {
             state.history.count(Event::StoreFailure);
             Outcome::Fail
         } else if has_faults && random.chance(15) {
@@ -36,13 +40,6 @@ pub fn inject_faults(store: &MemoryStore, shared: Shared<Tiering>, seed: u64) {
             Outcome::Succeed
         };
         state.store_changes += usize::from(is_change(action) && !key.starts_with('_'));
-        let now_ms = state.now_ms;
-        match action {
-            _ if outcome == Outcome::Fail => {}
-            "write" => _ = state.written_ms.insert(key.to_owned(), now_ms),
-            "delete" => _ = state.deleted_keys.insert(key.to_owned()),
-            _ => {}
-        }
         Fault { delay, outcome }
     });
 }
