@@ -64,7 +64,7 @@ struct State {
     cursors: BTreeMap<i32, Arc<tokio::sync::Mutex<Cursor>>>,
     /// The partitions with records that were written when the topic had another number of partitions.
     misplaced: BTreeSet<PartitionId>,
-    /// This broker's unfinished copies that another broker has begun to delete.
+    /// This broker's unfinished copies whose deletion has begun.
     overtaken: Vec<Arc<RemoteSegment>>,
     creation_began: Option<Instant>,
 }
@@ -139,8 +139,8 @@ impl MetadataTopic {
         self.with_catalog(segment.partition, |catalog| catalog.state(segment))
     }
 
-    /// Returns this broker's copies that another one has deleted before they were finished. Their objects may still
-    /// exist, because a replaced leader can upload after the deletion. Its next process finds the same records.
+    /// Returns this broker's copies that were deleted before they were finished. Their objects may still exist,
+    /// because an upload can end after the deletion. The broker's next process finds the same records.
     pub fn take_overtaken(&self) -> Vec<Arc<RemoteSegment>> {
         std::mem::take(&mut self.state.lock().overtaken)
     }
@@ -324,7 +324,6 @@ impl MetadataTopic {
         for record in records {
             if let TierRecord::Update(update) = &record
                 && update.state == SegmentState::DeleteStarted
-                && update.broker != self.broker.node_id
             {
                 let unfinished = catalog.entry(record.partition(), update.id).filter(|it| {
                     it.state == SegmentState::CopyStarted && it.segment.broker == self.broker.node_id

@@ -64,8 +64,8 @@ impl Run<'_, Tiering> {
         self.complete(move |session| expect_rejection(session, producer))?;
         self.await_conflict()?;
         self.inject_tiering_faults(CONFLICT_MS)?;
-        self.complete(move |session| expect_rejection(session, producer))?;
         self.world.heal();
+        self.complete(move |session| expect_rejection(session, producer))?;
         self.wait(|world, _| {
             (!world.is_calm()).then(|| "replicas are not in sync in a conflict".to_owned())
         })?;
