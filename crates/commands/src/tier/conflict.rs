@@ -2,7 +2,7 @@
 
 use anyhow::{Error, anyhow};
 use ottla_admin::units::plural;
-use ottla_protocol::api::rebuild_tier::RebuildConflict;
+use ottla_protocol::api::rebuild_tier::{RebuildConflict, RebuildOutline};
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Side {
@@ -13,19 +13,19 @@ pub enum Side {
 }
 
 /// Returns both logs and both choices.
-pub fn describe(conflict: &RebuildConflict) -> Error {
+pub fn describe(conflict: &RebuildConflict, outline: &RebuildOutline) -> Error {
     anyhow!(
         "it accepts no writes, because its log ends at offset {} and another in the store at offset {}. With `--keep \
          log`, {}. With `--keep tier`, {}",
         conflict.log_end_offset,
         conflict.tier_end_offset,
-        outcome(conflict, Side::Log),
-        outcome(conflict, Side::Tier)
+        outcome(conflict, outline, Side::Log),
+        outcome(conflict, outline, Side::Tier)
     )
 }
 
-/// Returns what a choice gives up.
-pub fn outcome(conflict: &RebuildConflict, side: Side) -> String {
+/// Returns what a choice gives up. `outline` is the rebuild that follows if the tier is kept.
+pub fn outcome(conflict: &RebuildConflict, outline: &RebuildOutline, side: Side) -> String {
     let RebuildConflict {
         log_end_offset: log_end, tier_end_offset: tier_end, log_loss_offset: log_loss, ..
     } = *conflict;
@@ -42,11 +42,23 @@ pub fn outcome(conflict: &RebuildConflict, side: Side) -> String {
                     "its own offsets {log_loss} to {}, which stay in files on the brokers",
                     log_end - 1
                 ),
-                false => "no record".to_owned(),
+                false => "none of its own records".to_owned(),
             };
-            format!(
+            let mut text = format!(
                 "it gives up {lost}, aborts the store's open transactions, and continues at offset {tier_end}"
-            )
+            );
+            let RebuildOutline { log_start_offset: start, retained_offset: retained, .. } = *outline;
+            if outline.hole_start_offset >= 0 {
+                let (first, last) = (outline.hole_start_offset, outline.hole_end_offset - 1);
+                text += &format!(". The store lacks at least the offsets {first} to {last}");
+            }
+            if retained > start {
+                text += &format!(
+                    ". Retention will then delete the offsets {start} to {} and their objects, unless you raise it first",
+                    retained - 1
+                );
+            }
+            text
         }
     }
 }

@@ -54,6 +54,7 @@ struct Partition {
     topic_id: Uuid,
     leader: NodeId,
     followers: Vec<NodeId>,
+    is_in_sync: bool,
     /// The conflict that the last preview has shown.
     conflict: Option<RebuildConflict>,
 }
@@ -76,14 +77,22 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
     if let Some(side) = args.keep {
         plans = decide(client, plans, (side, args), &mut failures).await?;
     } else {
-        for Planned { partition: Partition { name, conflict, .. }, .. } in &plans {
-            failures.check(name, conflict.as_ref().map_or(Ok(()), |it| Err(conflict::describe(it))));
+        for Planned { partition: Partition { name, conflict, .. }, outline, .. } in &plans {
+            failures.check(name, conflict.as_ref().map_or(Ok(()), |it| Err(conflict::describe(it, outline))));
         }
     }
-    table(&plans).print_or(format, "no selected partition is tiered")?;
+    // The figures of a conflict hold only if its tier is kept.
+    let (undecided, plans): (Vec<_>, Vec<_>) =
+        plans.into_iter().partition(|it| it.outline.conflict.is_some());
+    let is_empty = if undecided.is_empty() {
+        "no selected partition is tiered"
+    } else {
+        "no other selected partition is tiered"
+    };
+    table(&plans).print_or(format, is_empty)?;
     plans.iter().for_each(|plan| remark(plan, args));
     let changes: Vec<_> = plans.iter().filter(|it| it.outline.segments > 0).collect();
-    if changes.is_empty() && plans.iter().any(|it| it.outline.conflict.is_none()) {
+    if changes.is_empty() && !plans.is_empty() {
         note!("there is no segment to list");
     } else if !changes.is_empty() && !args.dry_run {
         let names: Vec<_> = changes.iter().map(|it| it.partition.name.clone()).collect();
@@ -108,9 +117,7 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
         }
         note!("listed {} again", plural(listed as usize, "segment"));
     }
-    for Planned { partition, outline, .. } in
-        plans.iter().filter(|it| it.outline.hole_start_offset >= 0 && it.outline.conflict.is_none())
-    {
+    for Planned { partition, outline, .. } in plans.iter().filter(|it| it.outline.hole_start_offset >= 0) {
         let (first, end) = (outline.hole_start_offset, outline.hole_end_offset);
         let missing = anyhow!(
             "the store has no segment with the offsets {first} to {}. Put their objects back, or give up all earlier \
@@ -131,12 +138,20 @@ async fn decide(
     (side, args): (Side, &Args),
     failures: &mut Failures,
 ) -> Result<Vec<Planned>> {
-    let all = plans.iter().map(|it| &it.partition);
-    let conflicts: Vec<_> = all.filter_map(|it| Some((it, it.conflict.as_ref()?))).collect();
-    conflicts
-        .iter()
-        .for_each(|(partition, it)| warning!("{}: {}", partition.name, conflict::outcome(it, side)));
-    if conflicts.is_empty() {
+    let mut conflicts = Vec::new();
+    for Planned { partition, outline, .. } in &plans {
+        let Some(conflict) = &partition.conflict else { continue };
+        warning!("{}: {}", partition.name, conflict::outcome(conflict, outline, side));
+        if side == Side::Log || partition.is_in_sync {
+            conflicts.push((partition, conflict));
+        } else {
+            let obstacle = anyhow!(
+                "all its replicas must be in sync. Start their brokers, or remove them with `ottla reassign`"
+            );
+            failures.check(&partition.name, Err::<(), _>(obstacle));
+        }
+    }
+    if plans.iter().all(|it| it.partition.conflict.is_none()) {
         note!("no selected partition is in a conflict");
     }
     if conflicts.is_empty() || args.dry_run {
@@ -177,7 +192,14 @@ fn locate(metadata: &Metadata, name: &TopicPartition) -> Result<Partition> {
     let (known, leader) =
         known.and_then(|it| Some((it, it.leader?))).ok_or_else(|| anyhow!("it has no leader"))?;
     let followers = known.replicas.iter().copied().filter(|id| *id != leader).collect();
-    Ok(Partition { name: name.clone(), topic_id: topic.id, leader, followers, conflict: None })
+    Ok(Partition {
+        name: name.clone(),
+        topic_id: topic.id,
+        leader,
+        followers,
+        is_in_sync: known.isr.len() >= known.replicas.len(),
+        conflict: None,
+    })
 }
 
 /// Returns the plans of the tiered partitions.

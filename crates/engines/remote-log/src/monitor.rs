@@ -147,7 +147,10 @@ impl Monitor {
             Err((StoreErrorKind::Unavailable | StoreErrorKind::Denied, error)) => Some(error),
             Ok(_) | Err((StoreErrorKind::Missing | StoreErrorKind::Exists, _)) => None,
         };
-        if self.probe_prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+        // Tiering needs no right to list.
+        if action == "list" && key.contains(&Lease::root("")) {
+            return;
+        } else if self.probe_prefixes.iter().any(|prefix| key.starts_with(prefix)) {
             return state.record_probe(action, failure);
         } else if action == "read" {
             state.record_read(key, failure.is_some());

@@ -9,7 +9,7 @@ pub enum LogState {
     Intact,
     /// It is empty, has lost its end, or an unclean election has chosen it.
     Suspect,
-    /// It has no leader epoch, and has never followed a leader.
+    /// It has no leader epoch, and has just been created or is known to have had records.
     Lost,
 }
 
@@ -22,6 +22,8 @@ pub struct Evidence {
     /// The segments that only the store has.
     pub store: Relation,
     pub owner: Owner,
+    /// Whether another copy of the cluster has ever used the store. Its segments outlast an adoption.
+    pub has_diverged: bool,
     /// Whether a conflict has been found before, and has not ended.
     pub has_conflict: bool,
 }
@@ -48,7 +50,9 @@ impl Evidence {
     pub fn decide(&self) -> Recovery {
         use Relation::{Agrees, Ahead, Differs, Empty, Unknown};
         let store = if self.owner.has_own_logs() { self.store } else { Unknown };
-        match (self.catalog, store, self.owner) {
+        let owner =
+            if self.has_diverged && self.owner == Owner::Confirmed { Owner::OlderCopy } else { self.owner };
+        match (self.catalog, store, owner) {
             (Differs, ..) => Recovery::Conflict,
             (Unknown, ..) | (_, Unknown | Ahead | Differs, _) if self.has_conflict => Recovery::Conflict,
             // The catalog may explain the segments, and a running rival would make them another cluster's.

@@ -37,8 +37,8 @@ pub use releases::SharedReleases;
 #[cfg(test)]
 pub(crate) use replica::tests;
 pub use replica::{
-    Committer, Continuation, DirSync, IsrChangeSink, MirrorWriteError, Partition, PartitionHandle,
-    ReplicaContext, Shard, ShardState, write_rejection,
+    Committer, DirSync, IsrChangeSink, MirrorWriteError, Partition, PartitionHandle, ReplicaContext, Shard,
+    ShardState, write_rejection,
 };
 pub use settings::{Side, TopicSettings};
 pub use shard::Slot;

@@ -418,6 +418,7 @@ impl Reconciler {
         settings: &TopicSettings,
     ) -> Result<Arc<PartitionHandle>, StorageError> {
         let log_dirs = Arc::clone(&self.log_dirs);
+        let is_new = !self.loaded.contains_key(name);
         let (dir, log) = match self.loaded.remove(name) {
             Some((index, log)) => (&log_dirs.opened()[index], Ok(log)),
             None => {
@@ -449,6 +450,7 @@ impl Reconciler {
             let slot = state.add(|slot| {
                 let mut partition =
                     Partition::new(log, topic_id, is_internal, settings.rules, (owner, slot), dir, context);
+                partition.is_new = is_new;
                 partition.set_settings(settings, clock::steady());
                 partition
             });

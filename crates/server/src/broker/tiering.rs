@@ -12,6 +12,7 @@
 mod backup;
 mod claim;
 mod conflict;
+mod continuation;
 mod copier;
 mod deletion;
 mod evidence;
@@ -55,6 +56,7 @@ use self::backup::Backup;
 pub use self::backup::{BackupStatus, Part as BackupPart};
 pub use self::claim::Survey;
 pub use self::conflict::Side;
+use self::leases::SharedLeases;
 use self::orphans::Orphans;
 use self::ownership::Doubt;
 pub use self::rebuild::Rebuild;
@@ -92,6 +94,7 @@ impl StoreAccess {
 pub struct Tiering {
     shared: Arc<Shared>,
     backup: Arc<Backup>,
+    leases: Arc<SharedLeases>,
     replicas: Mutex<BTreeMap<PartitionId, Arc<TieredReplica>>>,
 }
 
@@ -111,6 +114,7 @@ impl Tiering {
         let shared = Shared::new(broker, partitions, network, auto_topics, (store, workers, metadata));
         Arc::new(Self {
             backup: Backup::new(shared.config.backup_interval),
+            leases: Arc::default(),
             shared,
             replicas: Mutex::default(),
         })
@@ -122,7 +126,12 @@ impl Tiering {
         self.shared.tasks.resume();
         let tiering = self.clone();
         let wake_all = move || tiering.replicas.lock().values().for_each(|replica| replica.wake.notify_one());
-        self.shared.tasks.spawn(store_watch::run(self.shared.clone(), self.backup.clone(), wake_all));
+        self.shared.tasks.spawn(store_watch::run(
+            self.shared.clone(),
+            self.backup.clone(),
+            self.leases.clone(),
+            wake_all,
+        ));
         self.shared.tasks.spawn(self.clone().clean_up());
         self.backup.start(&self.shared);
         TieringTasks(self.shared.clone(), self.backup.clone())
@@ -190,13 +199,13 @@ impl Tiering {
     /// Call it in [`Self::run`].
     pub async fn survey_store(&self) -> Result<Survey, TierError> {
         self.inspect_backup().await;
-        claim::check_adoption(&self.shared).await?;
+        claim::check_adoption(&self.shared, &self.leases).await?;
         claim::survey(&self.shared).await
     }
 
     /// Makes this broker's store the cluster's. Call it in [`Self::run`].
     pub async fn adopt_store(&self) -> Result<(), TierError> {
-        claim::adopt(&self.shared).await
+        claim::adopt(&self.shared, &self.leases).await
     }
 
     /// Finds out whose backup the store has before it is adopted, unless that is known. The ownership gets the outcome.
@@ -217,7 +226,9 @@ impl Tiering {
         let replica = replica.ok_or(ErrorCode::NotLeaderOrFollower)?;
         self.inspect_backup().await;
         let _turn = replica.checks.turn.lock().await;
-        conflict::keep(&self.shared, handle, side, seen).await.inspect(|()| replica.wake.notify_one())
+        conflict::keep((&self.shared, &self.leases), handle, side, seen)
+            .await
+            .inspect(|()| replica.wake.notify_one())
     }
 
     /// Plans the rebuild of a led partition's metadata, as if its log start offset were `lowered`. Call it in

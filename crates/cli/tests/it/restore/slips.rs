@@ -222,11 +222,14 @@ fn missing_mount_gets_no_file_and_a_moved_store_needs_no_command() {
     let disk = tempfile::tempdir().unwrap();
     let (mount, elsewhere) = (disk.path().join("mount"), disk.path().join("elsewhere"));
     let mut cluster = Cluster::with_tier(&mount.join("tier"), &[1]);
+    cluster.run(&format!("topics create unused -p 1 {TIERED}"));
+    assert_eq!(cluster.consume("unused"), "");
     cluster.stop_all();
     fs::rename(&mount, &elsewhere).unwrap();
     fs::create_dir(&mount).unwrap();
     cluster.start_degraded("does not exist");
     cluster.produce("orders", "e f");
+    cluster.produce("unused", "x");
     cluster.stop_all();
     fs::remove_dir(&mount).unwrap();
     replace(&cluster.path(1, "properties"), "/mount/", "/elsewhere/");

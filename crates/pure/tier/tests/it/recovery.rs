@@ -64,12 +64,13 @@ fn all_claims() -> impl Iterator<Item = Claims> {
 }
 
 fn all_evidence() -> impl Iterator<Item = Evidence> {
-    (0..5 * 5 * 8 * 3 * 2).map(|n| Evidence {
+    (0..5 * 5 * 8 * 3 * 2 * 2).map(|n| Evidence {
         catalog: RELATIONS[n % 5],
         store: RELATIONS[n / 5 % 5],
         owner: OWNERS[n / 25 % 8],
         log: [LogState::Intact, LogState::Suspect, LogState::Lost][n / 200 % 3],
-        has_conflict: n >= 600,
+        has_conflict: n / 600 % 2 == 1,
+        has_diverged: n >= 1200,
     })
 }
 
@@ -91,7 +92,8 @@ fn recovery_follows_its_table() {
     for it in all_evidence() {
         let is_own = [Owner::Confirmed, Owner::Vacant, Owner::Pending, Owner::OlderCopy].contains(&it.owner);
         let store = if is_own { it.store } else { Unknown };
-        table.check(&[&it.has_conflict, &it.catalog, &store, &it.owner, &it.log], it.decide());
+        let owner = if it.has_diverged && it.owner == Owner::Confirmed { Owner::OlderCopy } else { it.owner };
+        table.check(&[&it.has_conflict, &it.catalog, &store, &owner, &it.log], it.decide());
     }
     assert!(!table.is_used.contains(&false));
 }
@@ -113,7 +115,9 @@ fn unknown_evidence_neither_begins_nor_ends_a_conflict_and_an_outage_stops_no_in
             assert_eq!(decision, Recovery::Serve, "{it:?}");
         }
         match decision {
-            Recovery::Continue(Source::Store) => assert_eq!((it.store, it.owner), (Ahead, Owner::Confirmed)),
+            Recovery::Continue(Source::Store) => {
+                assert_eq!((it.store, it.owner, it.has_diverged), (Ahead, Owner::Confirmed, false))
+            }
             Recovery::Continue(Source::Catalog) => assert_eq!(it.catalog, Ahead),
             Recovery::Serve => assert!(is_store_unknown || [Empty, Agrees].contains(&it.store), "{it:?}"),
             Recovery::Wait | Recovery::Conflict => {}

@@ -30,7 +30,6 @@ use tracing::warn;
 
 pub use self::handle::PartitionHandle;
 pub use self::mirror::{MirrorWriteError, write_rejection};
-pub use self::tier::Continuation;
 use super::append::{Acks, AppendOutcome, Appended, Completion, Durability, StagedAppend};
 use super::follower_task::{HeldResult, QueuedTask, ShardResults};
 use super::leadership::{LeadershipState, ReplicaSets};
@@ -127,6 +126,8 @@ pub struct Partition {
     role: Role,
     /// The registration by which this replica leads once its log has been compared with the tier.
     awaited: Option<Registration>,
+    /// Whether this process has created the log, and no other broker has been the leader since.
+    pub is_new: bool,
     /// Whether an unclean election or a conflict makes that comparison necessary.
     may_lack_tier: bool,
     /// Whether the log conflicts with the store's. Only an operator's decision may then change it.
@@ -203,7 +204,6 @@ impl Partition {
             view: log.view(),
             sent_offsets: Mutex::default(),
             awaits_tier: AtomicBool::default(),
-            has_followed: AtomicBool::default(),
             tier: OnceLock::new(),
             checkpoint_turn: Mutex::default(),
         });
@@ -214,6 +214,7 @@ impl Partition {
             leader_acks: Acks::Leader,
             role: Role::Follows,
             awaited: None,
+            is_new: false,
             may_lack_tier: false,
             is_in_conflict: false,
             read_only: None,

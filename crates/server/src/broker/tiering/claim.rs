@@ -13,6 +13,7 @@ use ottla_store::{Store, StoreError};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
+use super::leases::SharedLeases;
 use super::ownership::Doubt;
 use super::shared::{Shared, TierError, partition_id};
 use super::takeover::{Takeover, successor};
@@ -106,34 +107,39 @@ impl Claim {
 }
 
 /// Makes this broker's store the cluster's whatever it contains, for an operator who has seen its [`survey`].
-pub async fn adopt(shared: &Shared) -> Result<(), TierError> {
+pub async fn adopt(shared: &Shared, leases: &SharedLeases) -> Result<(), TierError> {
     let known = shared.broker.image().configs.store_owner().marker;
     let id = known.unwrap_or_else(random::uuid);
-    write_marker(shared, id, &check_adoption(shared).await?).await?;
+    write_marker(shared, id, &check_adoption(shared, leases).await?).await?;
     if known.is_none() {
         shared.set_hidden_config(MARKER, Some(id.to_string())).await?;
     }
     info!(marker = %id, "adopted the object store on an operator's request");
     shared.ownership.check_marker().await?;
-    let mut leases = shared.leases.lock().await;
+    let mut leases = leases.lock().await;
     leases.take_over(shared).await?;
-    Ok(leases.renew(shared).await?)
+    leases.renew(shared).await?;
+    match shared.ownership.last_check() {
+        Err(doubt @ Doubt::Wrong(_)) => Err(doubt.into()),
+        _ => Ok(()),
+    }
 }
 
 /// Fails if an adoption would take the store from a running cluster, or if the backup shows that this cluster is an
 /// older copy.
-pub async fn check_adoption(shared: &Shared) -> Result<Takeover, TierError> {
+pub async fn check_adoption(shared: &Shared, leases: &SharedLeases) -> Result<Takeover, TierError> {
     shared.ownership.check_history()?;
     if shared.broker.image().configs.store_owner().marker.is_some() {
-        shared.leases.lock().await.check_unused(shared).await?;
+        leases.lock().await.check_unused(shared).await?;
     }
     Takeover::check(shared, successor(shared).await?).await
 }
 
 /// Looks up segments from all over the catalog. If that is empty, looks for the records that replicas no longer have.
 pub async fn survey(shared: &Shared) -> Result<Survey, TierError> {
-    let (mut survey, listed) = (Survey::default(), shared.metadata.sample(SAMPLES_MAX).await?);
-    for segment in &listed {
+    let (mut survey, listed) = (Survey::default(), shared.metadata.readable().await?);
+    // An outdated copy of the store lacks the newest.
+    for segment in listed.iter().rev().step_by(listed.len().div_ceil(SAMPLES_MAX).max(1)) {
         survey.found += usize::from(shared.storage.has(segment).await?);
         survey.checked += 1;
     }

@@ -5,16 +5,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_model::{ErrorCode, LeaderEpoch};
+use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::rebuild_tier::RebuildConflict;
 use ottla_tier::{Owner, Recovery, Relation, RemoteSegment};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::claim;
+use super::continuation::Continuation;
 use super::evidence::{self, Findings};
 use super::failures::PAUSE;
-use super::recovery::{continue_after, end_conflict, record_conflict};
+use super::leases::SharedLeases;
+use super::recovery::{end_conflict, record_conflict};
 use super::shared::{Shared, TierError};
 use super::snapshot::Snapshot;
 use crate::broker::partition::PartitionHandle;
@@ -32,7 +34,8 @@ pub enum Side {
 pub struct Conflict {
     pub outline: RebuildConflict,
     epoch: LeaderEpoch,
-    snapshot: Snapshot,
+    /// What [`Side::Tier`] leads to.
+    pub continuation: Continuation,
     /// The newest segment of the store's log.
     last: Arc<RemoteSegment>,
     /// The unlisted segments that are no part of the leader's log, oldest first.
@@ -73,20 +76,23 @@ pub async fn find(shared: &Shared, handle: &PartitionHandle) -> Result<Option<Co
     foreign.sort_by_key(|it| (it.last_epoch(), it.end, it.id));
     let replaced = snapshot.readable().into_iter().filter(|it| it.end > log.log_start && !log.includes(it));
     let lost: Vec<_> = foreign.iter().cloned().chain(replaced).map(|it| it.start).collect();
+    let continuation = Continuation::plan(shared, handle, &snapshot, epoch, &last).await?;
+    // Leader epochs that repeat do not show where the logs diverge.
+    let equal_end = if is_prefix { log.log_end } else { snapshot.tier.pending_offset() };
     let outline = RebuildConflict {
         log_end_offset: log.log_end.0,
-        log_loss_offset: if is_prefix { log.log_end.0 } else { snapshot.tier.pending_offset().0 },
+        log_loss_offset: equal_end.min(continuation.untiered).0,
         tier_end_offset: last.end.0,
         tier_loss_offset: lost.iter().min().map_or(last.end, |first| *first).0,
         tier_loss_segments: lost.len() as i32,
         takes_store: evidence.owner == Owner::OlderCopy,
     };
-    Ok(Some(Conflict { outline, epoch, snapshot, last, foreign }))
+    Ok(Some(Conflict { outline, epoch, continuation, last, foreign }))
 }
 
-/// Ends the conflict that an operator has `seen`. The caller holds the replica's turn, and has prepared an adoption.
+/// Ends the conflict that an operator has `seen`. The caller holds the replica's turn.
 pub async fn keep(
-    shared: &Shared,
+    (shared, leases): (&Shared, &SharedLeases),
     handle: &PartitionHandle,
     side: Side,
     seen: &RebuildConflict,
@@ -100,8 +106,11 @@ pub async fn keep(
         || TierError::Refused("its conflict has changed or ended; run the command again".to_owned());
     let conflict = find(shared, handle).await?.filter(is_seen).ok_or_else(changed)?;
     let epoch = conflict.epoch;
+    if side == Side::Tier {
+        check_tier_can_be_kept(shared, handle, &conflict).await?;
+    }
     if conflict.outline.takes_store {
-        claim::adopt(shared).await?;
+        claim::adopt(shared, leases).await?;
     }
     shared.ownership.confirm().await?;
     handle.run(move |partition| partition.lead_in(epoch, true)).await?;
@@ -118,25 +127,26 @@ pub async fn keep(
     end_conflict(shared, handle, epoch).await
 }
 
-async fn keep_tier(shared: &Shared, handle: &PartitionHandle, conflict: Conflict) -> Result<(), TierError> {
-    let Conflict { outline, epoch, snapshot, last, .. } = conflict;
-    if last.last_epoch() >= epoch {
-        record_conflict(shared, handle, epoch, last.last_epoch()).await?;
+async fn check_tier_can_be_kept(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    conflict: &Conflict,
+) -> Result<(), TierError> {
+    let stored = conflict.last.last_epoch();
+    if stored >= conflict.epoch {
+        record_conflict(shared, handle, conflict.epoch, stored).await?;
         return Err(TierError::Refused(format!(
-            "its leader epoch must first exceed {}; run the command again. If the controller is Apache Kafka or an \
-             earlier version, only restarts of the leader raise it",
-            last.last_epoch()
+            "its leader epoch must first exceed {stored}; run the command again. If the controller is Apache Kafka or \
+             an earlier version, only restarts of the leader raise it"
         )));
     }
-    let is_unlisted = shared.metadata.state(&last).is_none();
-    // A damaged segment must fail before the log is changed.
-    shared.storage.start_after(&last, snapshot.local.log.log_start).await?;
-    let refusal = |error| match error {
-        ErrorCode::NotEnoughReplicas => TierError::Refused("all its replicas must be in sync".to_owned()),
-        _ => error.into(),
-    };
+    handle.run(|partition| partition.check_all_in_sync()).await.map_err(refusal)
+}
+
+async fn keep_tier(shared: &Shared, handle: &PartitionHandle, conflict: Conflict) -> Result<(), TierError> {
+    let Conflict { outline, epoch, last, .. } = conflict;
     if outline.log_loss_offset < outline.log_end_offset {
-        let offset = snapshot.tier.pending_offset();
+        let offset = Offset(outline.log_loss_offset);
         handle.run(move |partition| partition.give_up_from(epoch, offset)).await.map_err(refusal)?;
     }
     // An earlier attempt may have truncated only the leader's log.
@@ -151,8 +161,20 @@ async fn keep_tier(shared: &Shared, handle: &PartitionHandle, conflict: Conflict
         }
         sleep(PAUSE).await;
     }
-    if is_unlisted {
+    if shared.metadata.state(&last).is_none() {
         shared.storage.expire_producers(&last).await?;
     }
-    continue_after(shared, handle, &Snapshot::take(shared, handle).await?, (epoch, &last), is_unlisted).await
+    let snapshot = Snapshot::take(shared, handle).await?;
+    let continuation = Continuation::plan(shared, handle, &snapshot, epoch, &last).await?;
+    continuation.carry_out(shared, handle, snapshot.local.log.log_end).await
+}
+
+fn refusal(error: ErrorCode) -> TierError {
+    match error {
+        ErrorCode::NotEnoughReplicas => TierError::Refused(
+            "all its replicas must be in sync. Start their brokers, or remove them with `ottla reassign`"
+                .to_owned(),
+        ),
+        _ => error.into(),
+    }
 }

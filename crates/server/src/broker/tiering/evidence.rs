@@ -49,7 +49,7 @@ pub async fn gather(
         return Err(ErrorCode::NotLeaderOrFollower.into());
     }
     let log = match snapshot.local.is_suspect {
-        true if snapshot.local.log.epochs.is_empty() && !handle.has_followed() => LogState::Lost,
+        true if snapshot.local.log.epochs.is_empty() && snapshot.local.may_be_lost => LogState::Lost,
         true => LogState::Suspect,
         false => LogState::Intact,
     };
@@ -64,18 +64,32 @@ pub async fn gather(
     let newest = match reads_store || has_conflict {
         false => Ok(None),
         true if patience.is_zero() => newest().await,
-        true => timeout(patience, newest()).await.unwrap_or(Err(TierError::Uncompared)),
+        true => tokio::select! {
+            biased;
+            found = newest() => found,
+            () = lose_patience(shared) => Err(TierError::Uncompared),
+        },
     };
     let store = match &newest {
         Ok(Some((segment, batch))) => leader.compare_unlisted(segment, *batch),
         Ok(None) => Relation::Empty,
         Err(_) => Relation::Unknown,
     };
-    let evidence = Evidence { log, catalog, store, owner: shared.ownership.owner(), has_conflict };
+    let has_diverged = shared.broker.image().configs.store_owner().diverged.is_some();
+    let evidence =
+        Evidence { log, catalog, store, owner: shared.ownership.owner(), has_diverged, has_conflict };
     let (unlisted, failure) = newest.map_or_else(|error| (None, Some(error)), |found| (found, None));
     // Tiering needs no right to list.
     let failure = failure.filter(|it| !matches!(it, TierError::Store(error) if error.kind == StoreErrorKind::Denied && error.action == "list"));
     Ok(Findings { evidence, snapshot, listed, unlisted, failure: loaded.err().map(Into::into).or(failure) })
+}
+
+/// Returns when a leader stops waiting for the store. One that is known to be old waits for as long as the store works.
+async fn lose_patience(shared: &Shared) {
+    sleep(SOURCE_TIMEOUT).await;
+    while shared.ownership.owner() == Owner::OlderCopy {
+        sleep(SOURCE_TIMEOUT).await;
+    }
 }
 
 async fn load_catalog(

@@ -3,7 +3,7 @@
 //! A process takes its lease once the last one is released or has expired. It then records a receipt, and reads all
 //! leases again, so that of two copies of a cluster that start together at least one sees the other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_backup::{Authorship, Heartbeat, Lease, Object};
@@ -11,8 +11,8 @@ use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::ownership::{DIVERGED, Receipts};
 use ottla_model::{NodeId, Offset};
 use ottla_runtime::clock;
-use ottla_store::Store;
-use ottla_tier::{Owner, Rival, Tenure};
+use ottla_store::{Store, StoreErrorKind};
+use ottla_tier::{ObjectKeys, Owner, Rival, SegmentObject, Tenure};
 use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
@@ -22,6 +22,8 @@ use super::shared::{Shared, TierError};
 
 /// The renewals with later metadata that show a rival. A replaced process may have had one in flight.
 const ADVANCES_MIN: u32 = 2;
+
+pub type SharedLeases = tokio::sync::Mutex<Leases>;
 
 #[derive(Default)]
 pub struct Leases {
@@ -64,9 +66,14 @@ impl Leases {
     async fn read_all(&mut self, shared: &Shared) -> Result<LeaseFindings, Doubt> {
         let (own, process) = (shared.broker.node_id, shared.ownership.process());
         let mut findings = LeaseFindings { tenure: Tenure::Free, rival: Rival::None, elsewhere: None };
-        let others: Vec<_> =
-            shared.broker.image().cluster.brokers().map(|it| it.id).filter(|id| *id != own).collect();
+        let mut others: BTreeSet<_> = shared.broker.image().cluster.brokers().map(|it| it.id).collect();
+        if !shared.ownership.is_confirmed() {
+            // Another copy of the cluster may have brokers that this one has never had.
+            others.extend(list(shared).await?);
+        }
+        others.remove(&own);
         self.rivals.clear();
+        let mut is_outdated = false;
         for broker in [own].into_iter().chain(others) {
             let expected = expected(&shared.broker.image(), broker);
             if findings.tenure == Tenure::Held && self.settled.get(&broker) == Some(&expected) {
@@ -104,11 +111,15 @@ impl Leases {
                     return Err(Doubt::unknown("another process with this broker's id renews its lease"));
                 }
                 Some(it) if broker == own && !it.has_expired() => findings.tenure = Tenure::Expiring,
-                _ if broker == own => {}
+                _ if shared.broker.image().cluster.broker(broker).is_none() => {}
+                _ if broker == own => is_outdated = lease.map(|it| it.offset) < expected.0,
                 // A broker writes its lease before it records the receipt.
                 _ if lease.map(|it| it.offset) < expected.0 => findings.elsewhere = Some(broker),
                 _ => _ = self.settled.insert(broker, expected),
             }
+        }
+        if is_outdated && findings.rival == Rival::None {
+            check_last_copy(shared).await?;
         }
         Ok(findings)
     }
@@ -180,26 +191,65 @@ impl Leases {
     /// Releases the leases that keep the store from being confirmed, for an operator who adopts it. A running broker
     /// with another copy of the store keeps its own.
     pub async fn take_over(&mut self, shared: &Shared) -> Result<(), TierError> {
-        let image = shared.broker.image().clone();
-        for broker in image.cluster.brokers() {
-            let is_released = match shared.ownership.read_lease(broker.id).await {
-                Ok(lease) => broker.fenced && lease.map(|it| it.offset) < expected(&image, broker.id).0,
-                Err(Doubt::Wrong(_)) => true,
-                Err(doubt) => return Err(doubt.into()),
-            };
-            if is_released {
-                put(shared, broker.id, Lease::released(&image, broker.id)).await?;
+        let release =
+            async |broker| put(shared, broker, Lease::released(&shared.broker.image(), broker)).await;
+        let mut brokers = BTreeSet::from_iter(list(shared).await?);
+        for &broker in &brokers {
+            if let Err(Doubt::Wrong(_)) = shared.ownership.read_lease(broker).await {
+                release(broker).await?;
             }
         }
         self.check_unused(shared).await?;
-        for &broker in &self.rivals {
-            let lease = Lease::released(&shared.broker.image(), broker);
-            put(shared, broker, lease).await?;
+        let image = shared.broker.image().clone();
+        if !self.rivals.is_empty() && image.configs.store_owner().diverged.is_none() {
+            // The leaders of other partitions must still know that unlisted segments may be a rival's.
+            shared.set_hidden_config(DIVERGED, Some(image.provenance.offset.to_string())).await?;
+        }
+        brokers.extend(image.cluster.brokers().map(|it| it.id));
+        for broker in brokers {
+            let is_fenced = image.cluster.broker(broker).is_some_and(|it| it.fenced);
+            let is_outdated =
+                shared.ownership.read_lease(broker).await?.map(|it| it.offset) < expected(&image, broker).0;
+            // A broker that is down may yet find that its lease is the rival's.
+            if self.rivals.contains(&broker)
+                || is_fenced && !self.rivals.is_empty()
+                || is_outdated && (is_fenced || broker == shared.broker.node_id)
+            {
+                release(broker).await?;
+            }
         }
         self.watched.clear();
         self.read(shared).await;
         Ok(())
     }
+}
+
+/// Returns the brokers that have a lease in the store, as far as this one may list.
+async fn list(shared: &Shared) -> Result<Vec<NodeId>, Doubt> {
+    let key = shared.ownership.lease_key(NodeId(0))?;
+    let prefix = &key[..key.len() - 1];
+    match shared.storage.store().list(prefix).await {
+        Ok(keys) => Ok(keys
+            .iter()
+            .filter_map(|(key, _)| key.strip_prefix(prefix)?.parse().ok().map(NodeId))
+            .collect()),
+        Err(error) if error.kind == StoreErrorKind::Denied => Ok(Vec::new()),
+        Err(error) => Err(Doubt::unknown(error)),
+    }
+}
+
+/// Checks that a broker whose last lease is in another copy of the store has left no segment there.
+async fn check_last_copy(shared: &Shared) -> Result<(), Doubt> {
+    let copies = shared.metadata.readable().await.map_err(Doubt::unknown)?;
+    let Some(last) = copies.iter().rfind(|it| it.broker == shared.broker.node_id) else { return Ok(()) };
+    if shared.storage.has(last).await.map_err(Doubt::unknown)? {
+        return Ok(());
+    }
+    Err(Doubt::Wrong(format!(
+        "it lacks this broker's last lease and its segment {}, so the broker has used another copy of the store. \
+         Correct the URL, or merge the two copies. To go without those records, run `ottla tier adopt`",
+        ObjectKeys::new(shared.storage.prefix(), last).of(SegmentObject::Manifest)
+    )))
 }
 
 fn expected(image: &MetadataImage, broker: NodeId) -> Expected {

@@ -150,22 +150,19 @@ impl MetadataTopic {
         self.state.lock().misplaced.contains(&partition)
     }
 
-    /// Reads all partitions, and returns up to `count` readable segments from all over the catalog.
-    pub async fn sample(&self, count: usize) -> Result<Vec<Arc<RemoteSegment>>, MetadataError> {
+    /// Reads all partitions, and returns their readable segments in the order in which they were copied.
+    pub async fn readable(&self) -> Result<Vec<Arc<RemoteSegment>>, MetadataError> {
         let (Some(topic), began) = (self.topic(), Instant::now()) else { return Ok(Vec::new()) };
         for index in topic.partitions.keys().copied().collect::<Vec<_>>() {
             self.read(&topic, index, Some(began), Offset::ZERO).await?;
         }
-        let readable = self.readable();
-        Ok(readable.iter().step_by(readable.len().div_ceil(count).max(1)).cloned().collect())
-    }
-
-    /// Returns the readable segments in the partitions that have been read.
-    pub fn readable(&self) -> Vec<Arc<RemoteSegment>> {
         let state = self.state.lock();
         let entries =
             state.catalogs.values().flat_map(|it| it.partitions().flat_map(|(id, _)| it.segments(id)));
-        entries.filter(|it| it.is_readable()).map(|it| it.segment.clone()).collect()
+        let mut readable: Vec<_> =
+            entries.filter(|it| it.is_readable()).map(|it| it.segment.clone()).collect();
+        readable.sort_by_key(|it| it.copied_at);
+        Ok(readable)
     }
 
     /// Makes the catalog include the records of `partition` that were committed at `since`.

@@ -268,7 +268,7 @@ impl State {
             ),
             Owner::OlderCopy => Doubt::Wrong(
                 "another copy of this cluster has used it since these nodes were copied. If this cluster is to own \
-                 the store from now on, run `ottla tier adopt`"
+                 the store from now on, decide its conflicts, or run `ottla tier adopt` if there are none"
                     .to_owned(),
             ),
             Owner::Split => Doubt::Wrong(format!(

@@ -7,13 +7,15 @@ use std::ops::Range;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::rebuild_tier::RebuildConflict;
-use ottla_tier::{LastBatch, RebuildPlan, SegmentState};
+use ottla_tier::{Facts, LastBatch, ObjectKeys, RebuildPlan, SegmentObject, SegmentState};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::conflict::{self, Conflict};
+use super::continuation::Continuation;
+use super::evidence;
 use super::shared::{Shared, TierError, partition_id};
 use super::snapshot::Snapshot;
-use super::{conflict, evidence};
 use crate::broker::partition::PartitionHandle;
 
 /// The most segments in a batch of records, each of which has about 150 bytes and its leader epochs.
@@ -29,7 +31,7 @@ pub struct Rebuild {
     pub hole: Option<Range<Offset>>,
     /// Why each of the other manifests cannot be used.
     pub unusable: Vec<String>,
-    /// The plan is empty until that has been decided.
+    /// With a conflict, the other fields say what follows if the tier is kept.
     pub conflict: Option<RebuildConflict>,
 }
 
@@ -46,8 +48,9 @@ pub async fn plan(
     shared.ownership.check_marker().await?;
     let mut inventory = shared.storage.inventory((&handle.name.topic, id), &listed, usize::MAX).await?;
     shared.ownership.check_marker().await?;
-    let conflict = conflict::find(shared, handle).await?.map(|it| it.outline);
-    inventory.segments.retain(|_| conflict.is_none());
+    if let Some(conflict) = conflict::find(shared, handle).await? {
+        return plan_after(shared, handle, conflict).await;
+    }
     let snapshot = Snapshot::take(shared, handle).await?;
     let log = &snapshot.local.log;
     if let Some(last) = inventory.segments.iter().filter(|it| log.includes(it)).max_by_key(|it| it.end) {
@@ -74,7 +77,33 @@ pub async fn plan(
     let retained = local.facts(&plan.log, &plan.tier).next_log_start();
     let (retained_offset, hole) =
         (retained.map_or(plan.log.log_start, |(offset, _)| offset), plan.tier.hole());
-    Ok(Rebuild { plan, retained_offset, hole, unusable: inventory.unusable, conflict })
+    Ok(Rebuild { plan, retained_offset, hole, unusable: inventory.unusable, conflict: None })
+}
+
+/// Returns the rebuild that follows if a conflict is decided for the tier.
+async fn plan_after(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    conflict: Conflict,
+) -> Result<Rebuild, TierError> {
+    let Snapshot { local, mut listed, .. } = Snapshot::take(shared, handle).await?;
+    let objects = shared.storage.objects(&handle.name.topic, partition_id(handle)).await?;
+    // The other copy of the cluster may have deleted segments that this one still lists.
+    listed.segments.retain(|it| {
+        let key = ObjectKeys::new(shared.storage.prefix(), &it.segment).of(SegmentObject::Manifest);
+        objects.binary_search_by(|(found, _)| found.cmp(&key)).is_ok()
+    });
+    let Continuation { log, unlisted, .. } = &conflict.continuation;
+    let mut plan = RebuildPlan::new(&listed.segments, unlisted, log);
+    plan.tier = plan.tier.after_deletions(&listed.deleted_ends, &plan.log);
+    let facts = Facts {
+        high_watermark: log.log_end,
+        local_expired: Offset::ZERO,
+        ..local.facts(&plan.log, &plan.tier)
+    };
+    let retained_offset = facts.next_log_start().map_or(log.log_start, |(offset, _)| offset);
+    let (hole, conflict) = (plan.tier.hole(), Some(conflict.outline));
+    Ok(Rebuild { plan, retained_offset, hole, unusable: Vec::new(), conflict })
 }
 
 /// Lowers the log start offset of a replica. The leader first verifies that the store has the records.
@@ -93,6 +122,9 @@ pub async fn lower(shared: &Shared, handle: &PartitionHandle, offset: Offset) ->
 /// Lists the segments of a plan on the leader. An interrupted call leaves a hole, and can be repeated.
 pub async fn register(shared: &Shared, handle: &PartitionHandle) -> Result<Rebuild, TierError> {
     let rebuild = plan(shared, handle, None).await?;
+    if rebuild.conflict.is_some() {
+        return Err(TierError::Conflict { topic: handle.name.topic.clone(), index: handle.name.partition });
+    }
     for segments in rebuild.plan.added.chunks(SEGMENTS_PER_BATCH) {
         shared.metadata.advance(segments, SegmentState::CopyStarted).await?;
         shared.metadata.advance(segments, SegmentState::CopyFinished).await?;

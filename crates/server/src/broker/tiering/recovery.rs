@@ -1,20 +1,18 @@
 //! Carries out what [`Evidence::decide`](ottla_tier::Evidence::decide) says about the log of a new leader.
 //!
 //! A leader that has lost records, or has come back from an older copy, would otherwise reuse the offsets of tiered
-//! records. Such a replica [waits for this check](PartitionHandle::awaited_epoch). No leader copies before it has passed.
-
-use std::sync::Arc;
+//! records. It [waits for this check](PartitionHandle::awaited_epoch). No leader copies before it has passed.
 
 use ottla_metadata::configs::ownership::conflict_name;
 use ottla_model::{ErrorCode, LeaderEpoch};
-use ottla_tier::{LogState, Recovery, Relation, RemoteSegment, Source};
+use ottla_tier::{LogState, Recovery, Relation, Source};
 use parking_lot::Mutex;
-use tracing::{info, warn};
+use tracing::info;
 
+use super::continuation::Continuation;
 use super::evidence::{Findings, gather};
 use super::shared::{Shared, TierError};
-use super::snapshot::Snapshot;
-use crate::broker::partition::{Continuation, PartitionHandle};
+use crate::broker::partition::PartitionHandle;
 
 /// The checks of one replica.
 #[derive(Default)]
@@ -71,7 +69,8 @@ async fn carry_out(
         Recovery::Continue(source) => {
             let last = if source == Source::Catalog { listed } else { unlisted };
             let last = last.expect("invariant: a source that is ahead has a segment");
-            continue_after(shared, handle, &snapshot, (epoch, &last), false).await?;
+            let continuation = Continuation::plan(shared, handle, &snapshot, epoch, &last).await?;
+            continuation.carry_out(shared, handle, snapshot.local.log.log_end).await?;
         }
         Recovery::Conflict => {
             lead(shared, handle, epoch, true).await?;
@@ -106,33 +105,6 @@ async fn lead(
 ) -> Result<(), TierError> {
     handle.run(move |partition| partition.lead_in(epoch, is_in_conflict)).await?;
     shared.partitions.wake_pending();
-    Ok(())
-}
-
-/// Replaces the local records of a leader that has not appended by the tier up to `last`.
-pub async fn continue_after(
-    shared: &Shared,
-    handle: &PartitionHandle,
-    snapshot: &Snapshot,
-    (epoch, last): (LeaderEpoch, &Arc<RemoteSegment>),
-    aborts: bool,
-) -> Result<(), TierError> {
-    let log = &snapshot.local.log;
-    let start = shared.storage.start_after(last, log.log_start).await?;
-    if start.epochs.iter().any(|it| it.epoch >= epoch && it.start_offset < start.offset) {
-        return Err(TierError::Damaged(format!(
-            "the leader epochs of the segment {} do not ascend",
-            last.id
-        )));
-    }
-    let epochs: Vec<_> = start.epochs.iter().map(|it| (it.epoch, it.start_offset)).collect();
-    let (log_end, tier_end) = (log.log_end, last.end);
-    let untiered = snapshot.leader_log(epoch).divergence(&epochs, tier_end);
-    let continuation = Continuation { start, untiered, aborts };
-    handle.run(move |partition| partition.continue_after_tier((epoch, log_end), continuation)).await?;
-    shared.partitions.wake_pending();
-    warn!(partition = %handle.name, %log_end, %tier_end,
-        "the leader's log lacks records that are in the tier; continuing after the tier");
     Ok(())
 }
 

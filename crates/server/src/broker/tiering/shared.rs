@@ -21,7 +21,6 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::leases::Leases;
 use super::metadata_topic::{MetadataError, MetadataTopic};
 use super::ownership::{Doubt, Ownership};
 use crate::broker::auto_topics::AutoTopics;
@@ -49,7 +48,6 @@ pub struct Shared {
     pub peers: Arc<PeerClient>,
     pub storage: Arc<RemoteStorage>,
     pub ownership: Ownership,
-    pub leases: tokio::sync::Mutex<Leases>,
     /// Whether the first check of the store has ended.
     pub is_store_checked: AtomicBool,
     pub metadata: MetadataTopic,
@@ -167,7 +165,6 @@ impl Shared {
         let shared = Self {
             ownership: Ownership::new(broker.clone(), storage.clone()),
             storage,
-            leases: Default::default(),
             is_store_checked: AtomicBool::default(),
             receipts: Default::default(),
             metadata: MetadataTopic::new(broker.clone(), partitions.clone(), peers.clone(), auto_topics),
@@ -206,8 +203,8 @@ impl Shared {
         self.broker.layers_of(&image).of_topic(&image.configs.topic(topic)).get(key)
     }
 
-    /// Sets or deletes one of the [configs that name the store's owner](ottla_metadata::configs::ownership). Returns when the
-    /// image has the outcome, also that of another broker's attempt.
+    /// Sets or deletes one of the [configs that name the store's owner](ottla_metadata::configs::ownership). Returns
+    /// when the image has the outcome, also that of another broker's attempt.
     pub async fn set_hidden_config(&self, name: &str, value: Option<String>) -> Result<(), TierError> {
         let operation = if value.is_some() { AlterOperation::Set } else { AlterOperation::Delete };
         let config = AlterableConfig {

@@ -25,6 +25,7 @@ pub struct Local {
     epoch_start: Offset,
     /// Whether a leader that has not begun to serve may lack records.
     pub is_suspect: bool,
+    pub may_be_lost: bool,
     pub is_in_conflict: bool,
     high_watermark: Offset,
     expired: Offset,
@@ -63,6 +64,7 @@ impl Local {
             leader_epoch,
             epoch_start: leader_epoch.map_or(log.log_end_offset(), |_| handle.epoch_start()),
             is_suspect: partition.is_log_suspect() && leader_epoch.is_none(),
+            may_be_lost: partition.may_be_lost(),
             is_in_conflict: partition.is_in_conflict,
             high_watermark: log.high_watermark(),
             expired: expired.map_err(|error| error.error_code())?,

@@ -13,6 +13,7 @@ use tracing::{error, info};
 use super::backup::Backup;
 use super::claim::Claim;
 use super::failures::PAUSE;
+use super::leases::SharedLeases;
 use super::ownership::Doubt;
 use super::shared::Shared;
 
@@ -22,8 +23,8 @@ const PROBE_PAUSE: Duration = Duration::from_secs(1);
 const INSPECTION_TICKS: u32 = 12;
 const LOG_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Checks the store periodically and after failed calls. Calls `on_change` when its owner or its availability has changed.
-pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, on_change: impl Fn()) {
+/// Checks the store periodically and after failed calls. Calls `on_change` for a new owner or availability.
+pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, leases: Arc<SharedLeases>, on_change: impl Fn()) {
     let Shared { storage, config, broker, ownership, .. } = &*shared;
     let tick = shared.store_tick();
     let mut pauses = Backoff::new(PAUSE.min(tick), tick).pauses();
@@ -35,7 +36,7 @@ pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, on_change: impl Fn())
         if inspects {
             inspected_at = Instant::now();
         }
-        let is_confirmed = confirm(&shared, &backup, &mut claim, inspects).await.is_ok();
+        let is_confirmed = confirm(&shared, (&backup, &leases), &mut claim, inspects).await.is_ok();
         shared.is_store_checked.store(true, Ordering::Relaxed);
         if is_confirmed && (needs_probe || storage.store().outage().is_some()) {
             storage.probe(broker.node_id).await;
@@ -72,11 +73,16 @@ pub async fn run(shared: Arc<Shared>, backup: Arc<Backup>, on_change: impl Fn())
     }
 }
 
-async fn confirm(shared: &Shared, backup: &Backup, claim: &mut Claim, inspects: bool) -> Result<(), Doubt> {
+async fn confirm(
+    shared: &Shared,
+    (backup, leases): (&Backup, &SharedLeases),
+    claim: &mut Claim,
+    inspects: bool,
+) -> Result<(), Doubt> {
     let ownership = &shared.ownership;
     claim.ensure(shared).await.inspect_err(|doubt| ownership.set_marker(Err(doubt.clone())))?;
     ownership.check_marker().await?;
-    let mut leases = shared.leases.lock().await;
+    let mut leases = leases.lock().await;
     leases.read(shared).await;
     let has_diverged = shared.broker.image().configs.store_owner().diverged.is_some();
     // After the first time, the backup's writer keeps checking.

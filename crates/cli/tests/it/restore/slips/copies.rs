@@ -76,3 +76,35 @@ fn local_retention_waits_while_one_broker_keeps_the_old_url_after_a_move() {
     until(|| cluster.partition("single")["local_start"] == 2);
     assert_eq!(cluster.consume("single"), "0:x 1:y 2:z");
 }
+
+#[test]
+fn outdated_copy_of_the_store_is_left_untouched() {
+    let (store, moved) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut cluster = Cluster::without_backup(store.path(), &[1]);
+    copy(store.path(), moved.path());
+    cluster.use_store(1, moved.path());
+    cluster.start();
+    cluster.produce("orders", "e");
+    cluster.await_local_start(4);
+    cluster.stop_all();
+    let before = files(store.path());
+    cluster.use_store(1, store.path());
+    cluster.start_degraded("the broker has used another copy of the store");
+    cluster.produce("orders", "f");
+    cluster.stop_all();
+    assert!(files(store.path()) == before);
+}
+
+#[test]
+fn clone_finds_the_lease_of_a_broker_that_it_has_never_had() {
+    let store = tempfile::tempdir().unwrap();
+    let mut original = Cluster::without_backup(store.path(), &[1]);
+    let mut clone = clone_of(&original, store.path());
+    let leases = || files(store.path()).into_iter().filter(|it| it.0.to_str().unwrap().contains("_lease-"));
+    let (path, earlier) = leases().next().unwrap();
+    original.start();
+    original.stop_all();
+    fs::rename(&path, path.with_extension("2")).unwrap();
+    fs::write(&path, earlier).unwrap();
+    clone.start_degraded("another copy of this cluster has used it");
+}

@@ -50,7 +50,12 @@ fn older_copy_rejects_writes_until_it_continues_after_the_tier_with_reused_produ
     assert_rejects_writes(&cluster);
     cluster.await_degraded(CONFLICT);
     assert_eq!(cluster.consume("orders"), ALL);
-    remarks(&cluster.bootstrap(), "tier rebuild --yes", 1, "With `--keep tier`, it gives up no record");
+    remarks(
+        &cluster.bootstrap(),
+        "tier rebuild --yes",
+        1,
+        "With `--keep tier`, it gives up none of its own records",
+    );
     remarks(&cluster.bootstrap(), "tier rebuild --keep tier", 2, "take the store over");
     assert!(files(store.path()) == before);
     cluster.rebuild(" --keep tier");
@@ -95,4 +100,34 @@ fn records_that_the_tier_replaces_stay_in_files() {
     cluster.rebuild(" --keep tier");
     assert_eq!(cluster.consume("orders"), format!("{ALL} 4:e 5:f"));
     assert!(cluster.run("scrub status").contains("00000000000000000004.4.0.damaged"));
+}
+
+#[test]
+fn preview_shows_local_records_that_the_store_has_deleted_and_what_retention_will_delete() {
+    let store = tempfile::tempdir().unwrap();
+    let mut cluster = rolled_back(store.path(), 0);
+    let is_local = |path: &PathBuf| path.to_str().unwrap().contains("00000000000000000003-");
+    files(store.path()).into_keys().filter(is_local).for_each(|it| fs::remove_file(it).unwrap());
+    cluster.start_degraded(CONFLICT);
+    cluster.run("topics set orders retention.bytes=150 --yes");
+    for remark in
+        ["its own offsets 3 to 3", "lacks at least the offsets 3 to 3", "will then delete the offsets 0 to"]
+    {
+        until(|| stderr(&run(&cluster.bootstrap(), "tier rebuild --dry-run")).contains(remark));
+    }
+}
+
+#[test]
+fn adoption_leaves_the_conflict_of_a_partition_that_has_not_been_compared() {
+    let store = tempfile::tempdir().unwrap();
+    let mut cluster = rolled_back(store.path(), 0);
+    let is_topic = |path: &PathBuf| path.file_name().unwrap().to_str().unwrap().starts_with("orders-");
+    let topic = fs::read_dir(store.path()).unwrap().map(|it| it.unwrap().path()).find(is_topic).unwrap();
+    fs::rename(&topic, cluster.path(1, "away")).unwrap();
+    cluster.start_degraded("another copy of this cluster has used it");
+    cluster.run("tier adopt 1 --accept-missing --yes");
+    cluster.stop_all();
+    fs::rename(cluster.path(1, "away"), &topic).unwrap();
+    // The leader epoch is now above the store's.
+    cluster.start_degraded(CONFLICT);
 }

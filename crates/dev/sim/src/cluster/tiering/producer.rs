@@ -11,7 +11,7 @@ use ottla_protocol::{Records, Str};
 use ottla_record::{BatchBuilder, Compression};
 use ottla_runtime::clock;
 
-use super::state::{Session, TRANSACTION_COORDINATOR, partition};
+use super::state::{Sequence, Session, TRANSACTION_COORDINATOR, partition};
 use crate::cluster::session::Phase;
 use crate::cluster::topics::{SIZED_TOPIC, TOPIC};
 use crate::cluster::transactions::Outcome;
@@ -26,13 +26,6 @@ struct Batch {
     topic: &'static str,
     numbers: Range<usize>,
     bytes: Bytes,
-}
-
-/// An idempotent producer whose batches have one record.
-#[derive(Clone, Copy, Debug)]
-pub struct Sequence {
-    id: (ProducerId, ProducerEpoch),
-    pub next: i32,
 }
 
 impl Sequence {

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_model::Offset;
+use ottla_model::{Offset, ProducerEpoch, ProducerId};
 use tokio::time::{Instant, sleep_until};
 
 use super::history::History;
 use super::manifests::Manifests;
-use super::producer::Sequence;
 use super::segments::Segments;
 use crate::cluster::journal::Journal;
 use crate::cluster::session::{self, Checker, Partition, Phase};
@@ -63,6 +62,13 @@ pub struct Replica {
     pub log_start: i64,
     pub local_start: i64,
     pub log_end: i64,
+}
+
+/// An idempotent producer whose batches have one record.
+#[derive(Clone, Copy, Debug)]
+pub struct Sequence {
+    pub id: (ProducerId, ProducerEpoch),
+    pub next: i32,
 }
 
 /// What the brokers may believe about the topic whose tiering is switched off and on.

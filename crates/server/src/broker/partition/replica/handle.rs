@@ -71,8 +71,6 @@ pub struct PartitionHandle {
     pub(in crate::broker::partition) sent_offsets: Mutex<Vec<(NodeId, Offset)>>,
     /// See [`Self::awaited_epoch`].
     pub(super) awaits_tier: AtomicBool,
-    /// See [`Self::has_followed`].
-    pub(super) has_followed: AtomicBool,
     /// Set once the partition has been tiered. See [`Self::attach_tier`].
     pub(in crate::broker::partition) tier: OnceLock<(Arc<RemoteLog>, Arc<Notify>)>,
 }

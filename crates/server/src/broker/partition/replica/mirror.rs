@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ottla_commit_log::producer_state::ProducerState;
 use ottla_commit_log::{AppendError, AppendOrigin, StorageError};
 use ottla_metadata::mirrors::{MirrorState, TopicMirror};
 use ottla_mirroring::search::Cut;
@@ -232,13 +233,20 @@ impl Partition {
     /// Appends an abort marker for each open transaction. After an error, some of them may have been appended.
     pub fn abort_open_transactions(&mut self, epoch: LeaderEpoch) -> Result<(), MirrorWriteError> {
         self.mirror_leader(epoch, MirrorState::Stopping)?;
-        self.append_abort_markers(epoch)
+        self.append_abort_markers(epoch, |_| true)
     }
 
-    pub(super) fn append_abort_markers(&mut self, epoch: LeaderEpoch) -> Result<(), MirrorWriteError> {
+    /// Aborts the open transactions of the producers that `is_selected`.
+    pub(super) fn append_abort_markers(
+        &mut self,
+        epoch: LeaderEpoch,
+        is_selected: impl Fn(&ProducerState) -> bool,
+    ) -> Result<(), MirrorWriteError> {
         let now = clock::now();
         let staged = self.open_transactions().into_iter().try_for_each(|(id, _)| {
-            let Some(producer) = self.log.producers().get(id) else { return Ok(()) };
+            let Some(producer) = self.log.producers().get(id).filter(|it| is_selected(it)) else {
+                return Ok(());
+            };
             // A replica rejects a marker whose epochs are older than the producer's last ones.
             let coordinator_epoch = producer.coordinator_epoch.max(0);
             let marker = EndTxnMarker { result: TransactionResult::Abort, coordinator_epoch };
@@ -248,7 +256,8 @@ impl Partition {
         });
         self.write_staged(clock::steady());
         staged?;
-        if self.open_transactions().is_empty() { Ok(()) } else { Err(MirrorWriteError::NotWritten) }
+        let is_open = |it: &ProducerState| it.current_txn_first_offset.is_some() && is_selected(it);
+        if self.log.active_producers().any(is_open) { Err(MirrorWriteError::NotWritten) } else { Ok(()) }
     }
 
     /// Returns whether this replica leads in `epoch`, and any replica in the ISR could take over with the same log.

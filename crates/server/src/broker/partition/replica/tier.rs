@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use ottla_commit_log::LocalStart;
+use ottla_commit_log::producer_state::ProducerState;
 use ottla_metadata::LeaderRecoveryState;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 use ottla_replication::Registration;
@@ -15,24 +16,10 @@ use crate::broker::partition::waiters::Change;
 
 const CONFLICT: &str = "The partition's log conflicts with its tiered segments. It accepts writes again once an operator has decided.";
 
-/// How a leader continues after the tier.
-pub struct Continuation {
-    pub start: LocalStart,
-    /// The first local offset that is not known to be in the store. The records from there on are kept aside.
-    pub untiered: Offset,
-    /// Whether the tier's open transactions have no coordinator, and are aborted.
-    pub aborts: bool,
-}
-
 impl PartitionHandle {
     /// Returns the epoch in which this replica leads as soon as its log has been compared with the tier.
     pub fn awaited_epoch(&self) -> Option<LeaderEpoch> {
         self.awaits_tier.load(Ordering::Acquire).then(|| self.leadership().epoch)
-    }
-
-    /// Returns whether another broker has been the leader since this replica was opened.
-    pub fn has_followed(&self) -> bool {
-        self.has_followed.load(Ordering::Relaxed)
     }
 }
 
@@ -47,7 +34,7 @@ impl Partition {
     ) {
         let (log, handle, epoch) = (&self.log, &self.handle, registration.leader_epoch);
         if registration.leader.is_some() && registration.leader != self.context.node_id {
-            handle.has_followed.store(true, Ordering::Relaxed);
+            self.is_new = false;
         }
         let leads = registration.leader == self.context.node_id;
         if handle.leadership().epoch != epoch && log.is_copying() {
@@ -81,12 +68,19 @@ impl Partition {
             || self.may_lack_tier
     }
 
+    /// Returns whether an empty log may have replaced one with records.
+    pub fn may_be_lost(&self) -> bool {
+        self.is_new || self.log.lost_end().is_some()
+    }
+
     pub(super) fn set_awaited(&mut self, registration: Option<Registration>) {
         self.handle.awaits_tier.store(registration.is_some(), Ordering::Release);
         self.awaited = registration;
     }
 
-    /// Ends the wait of the leader of `epoch`, if there is one. Errors: NOT_LEADER_OR_FOLLOWER.
+    /// Ends the wait of the leader of `epoch`, if there is one.
+    ///
+    /// Errors: NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
     pub fn lead_in(&mut self, epoch: LeaderEpoch, is_in_conflict: bool) -> Result<(), ErrorCode> {
         let awaited = self.awaited.clone().filter(|it| it.leader_epoch == epoch);
         if awaited.is_none() && self.handle.leader_epoch() != epoch {
@@ -94,17 +88,25 @@ impl Partition {
         }
         (self.is_in_conflict, self.may_lack_tier) = (is_in_conflict, false);
         awaited.iter().for_each(|registration| self.apply(registration, clock::steady()));
+        // No coordinator knows the transactions of another copy of the cluster. Their producers have been expired.
+        let is_expired = |it: &ProducerState| it.last_batch().is_none() && it.last_timestamp == Millis(0);
+        if self.log.is_tiered()
+            && self.log.active_producers().any(|it| is_expired(it) && it.current_txn_first_offset.is_some())
+        {
+            self.append_abort_markers(epoch, is_expired).map_err(|_| ErrorCode::KafkaStorageError)?;
+        }
         Ok(())
     }
 
-    /// Replaces the local records of the leader of `epoch` by the tier. The log must still end at `log_end`, and have no
-    /// record of that epoch.
+    /// Replaces the local records of the leader of `epoch` by the tier, and keeps those from `untiered` on aside. The
+    /// log must still end at `log_end`, and have no record of that epoch.
     ///
     /// Errors: NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
     pub fn continue_after_tier(
         &mut self,
         (epoch, log_end): (LeaderEpoch, Offset),
-        Continuation { start, untiered, aborts }: Continuation,
+        start: &LocalStart,
+        untiered: Offset,
     ) -> Result<(), ErrorCode> {
         let is_awaited = self.handle.awaited_epoch() == Some(epoch);
         let is_unwritten = self.handle.leader_epoch() == epoch
@@ -120,16 +122,12 @@ impl Partition {
         self.reject_waiting(ErrorCode::NotLeaderOrFollower);
         let now = clock::now();
         let restarted =
-            self.log.set_aside_from(untiered, now).and_then(|()| self.log.restart_after_tier(&start, now));
+            self.log.set_aside_from(untiered, now).and_then(|()| self.log.restart_after_tier(start, now));
         if !is_awaited && !self.log.is_offline() {
             self.lead_from_end(epoch);
         }
         restarted.map_err(|error| error.error_code())?;
-        self.lead_in(epoch, self.is_in_conflict)?;
-        match aborts {
-            true => self.append_abort_markers(epoch).map_err(|_| ErrorCode::KafkaStorageError),
-            false => Ok(()),
-        }
+        self.lead_in(epoch, self.is_in_conflict)
     }
 
     /// Sets the records of a leader in a conflict aside from `offset` on. Its followers then do the same.

@@ -11,8 +11,7 @@ use crate::cluster::host::Host;
 use crate::cluster::layout::BROKERS;
 use crate::cluster::run::Run;
 use crate::cluster::tiering::counts::Event;
-use crate::cluster::tiering::producer::Sequence;
-use crate::cluster::tiering::state::{Session, Tiering, partition};
+use crate::cluster::tiering::state::{Sequence, Session, Tiering, partition};
 use crate::cluster::tiering::{audit, rebuild};
 use crate::cluster::topics::{TIER_METADATA_PARTITIONS, TRIMMED_TOPIC as TOPIC};
 
