@@ -1,6 +1,7 @@
 //! `meta.properties`: which cluster, node and directory this is.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use ottla_model::{NodeId, Uuid, properties};
 
@@ -63,6 +64,13 @@ impl MetaProperties {
     /// Returns how many files the journal has at least, unless an earlier release has set the mark.
     pub(crate) fn journal_files(text: &str) -> Option<usize> {
         text.lines().find_map(|line| line.strip_prefix(JOURNAL_FILES)?.parse().ok())
+    }
+
+    /// Returns the positions of the digits of that number in a file.
+    pub(crate) fn journal_files_at(bytes: &[u8]) -> Option<Range<usize>> {
+        let key = JOURNAL_FILES.as_bytes();
+        let start = bytes.windows(key.len()).position(|it| it == key)? + key.len();
+        Some(start..start + bytes[start..].iter().take_while(|it| it.is_ascii_digit()).count())
     }
 
     pub(crate) fn with_journal_mark(text: &str, files: Option<usize>) -> String {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::checkpoint::{META_PROPERTIES, MetaProperties};
-use crate::disk::{Disk, write_file_atomically};
+use crate::disk::{Disk, OpenMode, read_file, write_file_atomically};
 use crate::error::{IoContext, StorageError};
 use crate::text_file::read_text;
 
@@ -24,13 +24,28 @@ pub(crate) fn is_marked(disk: &dyn Disk, dir: &Path) -> Result<bool, StorageErro
     Ok(read(disk, dir)?.is_some())
 }
 
-/// Sets the mark durably, with the number of files that replay must find. That is 0 while they are being deleted.
+/// Sets the mark durably, with the number of files that replay must find.
 pub(super) fn set(disk: &dyn Disk, dir: &Path, files: usize) -> Result<(), StorageError> {
     rewrite(disk, dir, |text| MetaProperties::with_journal_mark(text, Some(files)))?;
     match is_marked(disk, dir)? {
         true => Ok(()),
         false => Err(StorageError::corrupt(dir.join(META_PROPERTIES), "cannot replace its version")),
     }
+}
+
+/// Sets the number of files to 0 durably, before they are deleted. On a full disk it overwrites the digits in place.
+pub(super) fn expect_no_files(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+    match set(disk, dir, 0) {
+        Err(error) if error.is_full() => {}
+        outcome => return outcome,
+    }
+    let path = dir.join(META_PROPERTIES);
+    let overwrite = || {
+        let Some(digits) = MetaProperties::journal_files_at(&read_file(disk, &path)?) else { return Ok(()) };
+        let file = disk.open(&path, OpenMode::ReadWrite)?;
+        file.write_all_at(&vec![b'0'; digits.len()], digits.start as u64).and_then(|()| file.sync())
+    };
+    overwrite().during("write", || path.clone())
 }
 
 /// Restores the former version durably.

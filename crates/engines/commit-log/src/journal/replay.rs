@@ -117,7 +117,7 @@ pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOu
         claim::remove(disk, dir)?;
     }
     let outcome = survey.apply(dir, files, &shared.reserve, Writes::All)?;
-    unless_disk_full(mark::set(disk, dir, 0))?;
+    unless_disk_full(mark::expect_no_files(disk, dir))?;
     let retire = |path: &PathBuf| {
         if survey.lost.as_ref().is_some_and(|it| it.path == *path) { set_aside(path) } else { delete(path) }
     };

@@ -221,7 +221,7 @@ impl Journal {
         self.writer.lock().close();
         self.has_room.store(false, Ordering::Relaxed);
         let sealed = self.sync_sealed()?;
-        let closing = mark::set(&*self.disk, &self.dir, 0);
+        let closing = mark::expect_no_files(&*self.disk, &self.dir);
         let is_closing = closing.is_ok();
         unless_disk_full(closing)?;
         let free = self.writer.lock().free.clone();
@@ -235,7 +235,7 @@ impl Journal {
         }
         self.stats.files.store(0, Ordering::Relaxed);
         drop(free);
-        if is_closing { Ok(()) } else { unless_disk_full(mark::set(&*self.disk, &self.dir, 0)) }
+        if is_closing { Ok(()) } else { unless_disk_full(mark::expect_no_files(&*self.disk, &self.dir)) }
     }
 
     fn sync_dir(&self) -> Result<(), StorageError> {

@@ -144,6 +144,17 @@ fn full_disk_closes_the_journal_until_a_gibibyte_is_free() {
 }
 
 #[test]
+fn journal_that_closes_on_a_disk_which_stays_full_lacks_no_file_after_a_crash() {
+    let mut workload = Workload::after(&[Small(0), Commit]);
+    workload.dir.reserve_space().unwrap();
+    workload.disk.inject(SimFault::Full(0));
+    assert!(workload.run(&[Small(0)]).unwrap_err().is_full());
+    assert!(workload.run(&[Maintain(0)]).err().is_none_or(|error| error.is_full()));
+    assert_eq!((journal_files(&workload.disk), is_marked(&workload.disk)), (0, true));
+    workload.check(&workload.disk.crash(CrashImage::LoseUnsynced), "with space");
+}
+
+#[test]
 fn replay_on_a_full_disk_uses_the_reserve_or_keeps_the_journal() {
     for has_reserve in [true, false] {
         let workload = Workload::after(&[Small(0), Commit]);
