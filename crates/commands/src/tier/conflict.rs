@@ -39,7 +39,7 @@ pub fn outcome(conflict: &RebuildConflict, outline: &RebuildOutline, side: Side)
         Side::Tier => {
             let lost = match log_loss < log_end {
                 true => format!(
-                    "its own offsets {log_loss} to {}, which stay in files on the brokers",
+                    "its own offsets {log_loss} to {}, which stay in files on each broker only while a tenth of its disk is free",
                     log_end - 1
                 ),
                 false => "none of its own records".to_owned(),

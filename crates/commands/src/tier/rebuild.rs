@@ -74,6 +74,12 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
     let (client, mut failures) = (admin.client(), Failures::default());
     let partitions = select_partitions(admin, &args.topics, &mut failures).await?;
     let mut plans = preview(client, partitions, args, &mut failures).await;
+    for Planned { partition, outline, .. } in plans.iter().filter(|it| it.outline.conflict.is_some()) {
+        outline
+            .unusable
+            .iter()
+            .for_each(|it| warning!("{}: {it}. Neither choice brings them back", partition.name));
+    }
     if let Some(side) = args.keep {
         plans = decide(client, plans, (side, args), &mut failures).await?;
     } else {

@@ -158,16 +158,20 @@ mod tests {
     }
 
     #[test]
-    fn lease_is_another_copys_if_its_receipt_is_unknown_or_its_process_has_outlived_its_registration() {
+    fn lease_is_another_copys_if_its_receipt_is_unknown_or_it_lacks_a_registration() {
         let receipt = |id| {
             hidden(&Receipts::name(NodeId(1)), format!("20:{}", Receipts::lease_id(Uuid::from_u128(id))))
         };
+        let other =
+            |broker_epoch| RegisterBrokerRecord { broker_id: 2, broker_epoch, ..Default::default() }.into();
         let written = image(100, [process(700, 10), receipt(700)]);
         let lease = Lease::new(&written, NodeId(1), Uuid::from_u128(700), Heartbeat::STOPPED).unwrap();
         assert_eq!(Object::decode(Object::of(&lease).encode(Millis(5))).unwrap(), (lease, Millis(5)));
         for (offset, records, expected) in [
             (100, vec![process(700, 10), receipt(700)], Authorship::Own),
             (200, vec![process(701, 101), receipt(700)], Authorship::Own),
+            (200, vec![process(700, 10), receipt(700), other(101)], Authorship::Own),
+            (200, vec![process(700, 10), receipt(700), other(90)], Authorship::Diverged),
             (99, vec![process(700, 10), receipt(700)], Authorship::Diverged),
             (200, vec![process(701, 100), receipt(700)], Authorship::Diverged),
             (200, vec![process(702, 150), receipt(700), hidden(DIVERGED, 100)], Authorship::KnownDiverged),

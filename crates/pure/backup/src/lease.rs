@@ -5,7 +5,7 @@
 
 use bytes::BufMut;
 use ottla_metadata::MetadataImage;
-use ottla_model::{NodeId, Offset, Uuid};
+use ottla_model::{BrokerEpoch, NodeId, Offset, Uuid};
 use ottla_protocol::Decoder;
 
 use crate::authorship::Authorship;
@@ -25,6 +25,8 @@ pub struct Lease {
     /// The value of `remote.storage.owner.diverged` there.
     pub diverged: Option<Offset>,
     pub next_producer_id: i64,
+    /// The epoch and the incarnation id of the last registration of any broker there.
+    pub registration: (BrokerEpoch, Uuid),
     pub beat: Heartbeat,
 }
 
@@ -52,6 +54,7 @@ impl Lease {
             receipt: image.configs.receipts(broker).last_lease(),
             diverged: image.configs.store_owner().diverged,
             next_producer_id: image.producer_ids.next_producer_id,
+            registration: last_registration(image, Offset::MAX),
             beat: Heartbeat::STOPPED,
         }
     }
@@ -64,18 +67,22 @@ impl Lease {
         let lacks_receipt = |(offset, id)| image.configs.receipts(broker).has(offset, id) == Some(false);
         let was_found =
             is_replaced && diverged.is_some_and(|first| self.offset >= first) && self.diverged != diverged;
-        // A broker's epoch is the offset of its registration, and no earlier process writes once it has read that.
-        let is_too_late = is_replaced
-            && !self.process.is_zero()
-            && registered.is_some_and(|it| self.offset.0 >= it.epoch.0);
+        let known = last_registration(image, self.offset);
+        let lacks_registration = known.0 >= self.registration.0 && known != self.registration;
         if was_found || self.receipt.is_some_and(lacks_receipt) {
             Authorship::KnownDiverged
-        } else if is_too_late || self.offset > image.provenance.offset {
+        } else if lacks_registration || self.offset > image.provenance.offset {
             Authorship::Diverged
         } else {
             Authorship::Own
         }
     }
+}
+
+/// Returns the last of the registrations in `image` up to `offset`. A broker's epoch is the offset of its registration.
+fn last_registration(image: &MetadataImage, offset: Offset) -> (BrokerEpoch, Uuid) {
+    let registrations = image.cluster.brokers().filter(|it| it.epoch.0 <= offset.0);
+    registrations.map(|it| (it.epoch, it.incarnation)).max().unwrap_or((BrokerEpoch::NONE, Uuid::ZERO))
 }
 
 impl Content for Lease {
@@ -89,6 +96,8 @@ impl Content for Lease {
         out.put_slice(&receipt.0);
         out.put_i64(self.diverged.unwrap_or(Offset::NONE).0);
         out.put_i64(self.next_producer_id);
+        out.put_i64(self.registration.0.0);
+        out.put_slice(&self.registration.1.0);
         self.beat.write(out);
     }
 
@@ -99,6 +108,7 @@ impl Content for Lease {
             receipt: Some((Offset(d.i64()?), Uuid(d.array()?))).filter(|(_, id)| !id.is_zero()),
             diverged: Some(Offset(d.i64()?)).filter(|offset| *offset >= Offset::ZERO),
             next_producer_id: d.i64()?,
+            registration: (BrokerEpoch(d.i64()?), Uuid(d.array()?)),
             beat: Heartbeat::read(d)?,
         })
     }

@@ -14,7 +14,7 @@ pub enum Tenure {
     Unknown,
     /// It is missing, released or expired.
     Free,
-    /// Another process has written it, and may still be running.
+    /// Another process that has written it, or a broker that does not know this process, may still be running.
     Expiring,
     /// This process has written it, and the metadata records that.
     Held,

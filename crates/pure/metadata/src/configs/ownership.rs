@@ -30,6 +30,12 @@ pub fn conflict_name(topic_id: Uuid, partition: i32) -> String {
     format!("{CONFLICT}{topic_id}.{partition}")
 }
 
+/// Returns the name of the config that records an operator's last decision for a partition's tier, as `EPOCH:OFFSET`.
+/// Local records from that offset on are given up if they have an earlier leader epoch.
+pub fn given_up_name(topic_id: Uuid, partition: i32) -> String {
+    format!("{PREFIX}given.up.{topic_id}.{partition}")
+}
+
 /// Returns the topic id and the partition in a [`conflict_name`].
 pub fn parse_conflict_name(name: &str) -> Option<(Uuid, i32)> {
     let (topic_id, partition) = name.strip_prefix(CONFLICT)?.split_once('.')?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use ottla_model::{ConfigResourceType, NodeId, Uuid};
+use ottla_model::{ConfigResourceType, LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
 use crate::ReplayError;
@@ -75,6 +75,14 @@ impl ConfigsImage {
     pub fn has_tier_conflict(&self, topic_id: Uuid, partition: i32) -> bool {
         let name = configs::ownership::conflict_name(topic_id, partition);
         self.of(&ConfigResource::default_broker()).contains_key(name.as_str())
+    }
+
+    /// Returns the value of a partition's [`given_up_name`](configs::ownership::given_up_name).
+    pub fn given_up_for_tier(&self, topic_id: Uuid, partition: i32) -> Option<(LeaderEpoch, Offset)> {
+        let all = self.of(&ConfigResource::default_broker());
+        let value = all.get(configs::ownership::given_up_name(topic_id, partition).as_str())?;
+        let (epoch, offset) = value.split_once(':')?;
+        Some((LeaderEpoch(epoch.parse().ok()?), Offset(offset.parse().ok()?)))
     }
 
     /// Returns what a broker has recorded of its backed-up images and its leases.

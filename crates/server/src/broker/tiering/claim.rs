@@ -137,7 +137,8 @@ pub async fn check_adoption(shared: &Shared, leases: &SharedLeases) -> Result<Ta
 
 /// Looks up segments from all over the catalog. If that is empty, looks for the records that replicas no longer have.
 pub async fn survey(shared: &Shared) -> Result<Survey, TierError> {
-    let (mut survey, listed) = (Survey::default(), shared.metadata.readable().await?);
+    shared.metadata.read_all().await?;
+    let (mut survey, listed) = (Survey::default(), shared.metadata.readable());
     // An outdated copy of the store lacks the newest.
     for segment in listed.iter().rev().step_by(listed.len().div_ceil(SAMPLES_MAX).max(1)) {
         survey.found += usize::from(shared.storage.has(segment).await?);

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::configs::ownership::given_up_name;
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::rebuild_tier::RebuildConflict;
 use ottla_tier::{Owner, Recovery, Relation, RemoteSegment};
@@ -161,6 +162,8 @@ async fn keep_tier(shared: &Shared, handle: &PartitionHandle, conflict: Conflict
         }
         sleep(PAUSE).await;
     }
+    let name = given_up_name(handle.topic_id, handle.name.partition);
+    shared.set_hidden_config(&name, Some(format!("{epoch}:{}", outline.log_loss_offset))).await?;
     if shared.metadata.state(&last).is_none() {
         shared.storage.expire_producers(&last).await?;
     }

@@ -9,13 +9,14 @@ use std::time::Duration;
 use ottla_backup::{Authorship, Heartbeat, Lease, Object};
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::ownership::{DIVERGED, Receipts};
-use ottla_model::{NodeId, Offset};
+use ottla_model::{Millis, NodeId, Offset};
 use ottla_runtime::clock;
 use ottla_store::{Store, StoreErrorKind};
-use ottla_tier::{ObjectKeys, Owner, Rival, SegmentObject, Tenure};
+use ottla_tier::{ObjectKeys, Owner, RemoteSegment, Rival, SegmentObject, Tenure};
 use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 
+use super::deletion::is_topic_deleted;
 use super::failures::PAUSE;
 use super::ownership::{Doubt, LeaseFindings};
 use super::shared::{Shared, TierError};
@@ -33,6 +34,8 @@ pub struct Leases {
     settled: BTreeMap<NodeId, Expected>,
     /// The brokers whose leases were another copy's at the last read.
     rivals: Vec<NodeId>,
+    /// Those whose leases may yet turn out to be.
+    awaited: Vec<NodeId>,
 }
 
 /// The offsets of a broker's last receipt for a lease, and of `remote.storage.owner.diverged`.
@@ -72,7 +75,7 @@ impl Leases {
             others.extend(list(shared).await?);
         }
         others.remove(&own);
-        self.rivals.clear();
+        (self.rivals, self.awaited) = Default::default();
         let mut is_outdated = false;
         for broker in [own].into_iter().chain(others) {
             let expected = expected(&shared.broker.image(), broker);
@@ -107,10 +110,15 @@ impl Leases {
                     });
                     self.rivals.push(broker);
                 }
-                Some(it) if broker == own && !it.has_expired() && it.was_renewed => {
-                    return Err(Doubt::unknown("another process with this broker's id renews its lease"));
+                Some(it) if findings.tenure != Tenure::Held && may_be_rivals(shared, broker, &it) => {
+                    if it.was_renewed {
+                        return Err(Doubt::unknown(format!(
+                            "broker {broker} renews its lease with older metadata"
+                        )));
+                    }
+                    findings.tenure = Tenure::Expiring;
+                    self.awaited.push(broker);
                 }
-                Some(it) if broker == own && !it.has_expired() => findings.tenure = Tenure::Expiring,
                 _ if shared.broker.image().cluster.broker(broker).is_none() => {}
                 _ if broker == own => is_outdated = lease.map(|it| it.offset) < expected.0,
                 // A broker writes its lease before it records the receipt.
@@ -118,8 +126,11 @@ impl Leases {
                 _ => _ = self.settled.insert(broker, expected),
             }
         }
-        if is_outdated && findings.rival == Rival::None {
-            check_last_copy(shared).await?;
+        // A copy that was made while this broker ran has a lease that is not released.
+        let is_unreleased = self.watched.get(&own).is_some_and(|it| it.lease.beat != Heartbeat::STOPPED);
+        if (findings.rival, findings.tenure) == (Rival::None, Tenure::Free) && (is_outdated || is_unreleased)
+        {
+            check_last_copy(shared, is_outdated).await?;
         }
         Ok(findings)
     }
@@ -179,8 +190,10 @@ impl Leases {
             if let Err(doubt @ Doubt::Unknown(_)) = self.read_all(shared).await {
                 return Err(doubt.into());
             }
-            let rivals = self.rivals.iter().filter_map(|broker| self.watched.get(broker));
-            match rivals.filter(|it| !it.has_expired()).map(|it| it.was_renewed).max() {
+            let rivals = self.watched.iter().filter(|(broker, it)| {
+                self.rivals.contains(broker) && !it.has_expired() || self.awaited.contains(broker)
+            });
+            match rivals.map(|(_, it)| it.was_renewed).max() {
                 Some(true) => return Err(TierError::InUse("another copy of this cluster".to_owned())),
                 Some(false) => sleep(PAUSE).await,
                 None => return Ok(()),
@@ -208,12 +221,14 @@ impl Leases {
         brokers.extend(image.cluster.brokers().map(|it| it.id));
         for broker in brokers {
             let is_fenced = image.cluster.broker(broker).is_some_and(|it| it.fenced);
-            let is_outdated =
-                shared.ownership.read_lease(broker).await?.map(|it| it.offset) < expected(&image, broker).0;
+            let lease = shared.ownership.read_lease(broker).await?;
+            let is_outdated = lease.map(|it| it.offset) < expected(&image, broker).0;
+            let is_earlier = lease.is_none_or(|it| it.process != shared.ownership.process());
             // A broker that is down may yet find that its lease is the rival's.
             if self.rivals.contains(&broker)
                 || is_fenced && !self.rivals.is_empty()
-                || is_outdated && (is_fenced || broker == shared.broker.node_id)
+                || is_outdated && is_fenced
+                || broker == shared.broker.node_id && is_earlier
             {
                 release(broker).await?;
             }
@@ -238,15 +253,32 @@ async fn list(shared: &Shared) -> Result<Vec<NodeId>, Doubt> {
     }
 }
 
-/// Checks that a broker whose last lease is in another copy of the store has left no segment there.
-async fn check_last_copy(shared: &Shared) -> Result<(), Doubt> {
-    let copies = shared.metadata.readable().await.map_err(Doubt::unknown)?;
-    let Some(last) = copies.iter().rfind(|it| it.broker == shared.broker.node_id) else { return Ok(()) };
+/// Checks that the store has the last segment that this broker has copied since it wrote its lease there.
+async fn check_last_copy(shared: &Shared, is_outdated: bool) -> Result<(), Doubt> {
+    let (own, mut since) = (shared.broker.node_id, Millis::NONE);
+    if !is_outdated {
+        let lease = shared.storage.store().get(&shared.ownership.lease_key(own)?, None).await;
+        since = Object::decode::<Lease>(lease.map_err(Doubt::unknown)?).map_err(Doubt::unknown)?.1;
+    }
+    // After a kill, an offline partition of the catalog must not stop the tiering of all others.
+    shared
+        .metadata
+        .read_all()
+        .await
+        .or_else(|error| if is_outdated { Err(Doubt::unknown(error)) } else { Ok(()) })?;
+    let is_needed = |it: &RemoteSegment| {
+        let handle = shared.partitions.by_id(it.partition.topic_id, it.partition.index);
+        !is_topic_deleted(shared, it.partition)
+            && !handle.is_ok_and(|handle| handle.log_start_offset() >= it.end)
+    };
+    let copies = shared.metadata.readable();
+    let last = copies.iter().rfind(|it| it.broker == own && it.copied_at > since && is_needed(it));
+    let Some(last) = last else { return Ok(()) };
     if shared.storage.has(last).await.map_err(Doubt::unknown)? {
         return Ok(());
     }
     Err(Doubt::Wrong(format!(
-        "it lacks this broker's last lease and its segment {}, so the broker has used another copy of the store. \
+        "it lacks this broker's last segment {}, so the broker has used another copy of the store. \
          Correct the URL, or merge the two copies. To go without those records, run `ottla tier adopt`",
         ObjectKeys::new(shared.storage.prefix(), last).of(SegmentObject::Manifest)
     )))
@@ -257,6 +289,13 @@ fn expected(image: &MetadataImage, broker: NodeId) -> Expected {
         image.configs.receipts(broker).last_lease().map(|(offset, _)| offset),
         image.configs.store_owner().diverged,
     )
+}
+
+/// Returns whether the writer of a lease may be running without knowing of this process, as in another copy of the
+/// cluster.
+fn may_be_rivals(shared: &Shared, broker: NodeId, watched: &Watched) -> bool {
+    !watched.has_expired()
+        && (broker == shared.broker.node_id || watched.lease.offset.0 < shared.broker.epoch().0)
 }
 
 /// Returns whether another copy of the cluster has written a lease.

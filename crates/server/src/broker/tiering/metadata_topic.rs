@@ -150,19 +150,24 @@ impl MetadataTopic {
         self.state.lock().misplaced.contains(&partition)
     }
 
-    /// Reads all partitions, and returns their readable segments in the order in which they were copied.
-    pub async fn readable(&self) -> Result<Vec<Arc<RemoteSegment>>, MetadataError> {
-        let (Some(topic), began) = (self.topic(), Instant::now()) else { return Ok(Vec::new()) };
+    /// Reads all partitions that can be read, and returns the first failure.
+    pub async fn read_all(&self) -> Result<(), MetadataError> {
+        let (Some(topic), began, mut outcome) = (self.topic(), Instant::now(), Ok(())) else { return Ok(()) };
         for index in topic.partitions.keys().copied().collect::<Vec<_>>() {
-            self.read(&topic, index, Some(began), Offset::ZERO).await?;
+            outcome = outcome.and(self.read(&topic, index, Some(began), Offset::ZERO).await);
         }
+        outcome
+    }
+
+    /// Returns the readable segments in the partitions that have been read, in the order in which they were copied.
+    pub fn readable(&self) -> Vec<Arc<RemoteSegment>> {
         let state = self.state.lock();
         let entries =
             state.catalogs.values().flat_map(|it| it.partitions().flat_map(|(id, _)| it.segments(id)));
         let mut readable: Vec<_> =
             entries.filter(|it| it.is_readable()).map(|it| it.segment.clone()).collect();
         readable.sort_by_key(|it| it.copied_at);
-        Ok(readable)
+        readable
     }
 
     /// Makes the catalog include the records of `partition` that were committed at `since`.

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::rebuild_tier::RebuildConflict;
-use ottla_tier::{Facts, LastBatch, ObjectKeys, RebuildPlan, SegmentObject, SegmentState};
+use ottla_tier::{CatalogEntry, Facts, LastBatch, ObjectKeys, RebuildPlan, SegmentObject, SegmentState};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -89,10 +89,22 @@ async fn plan_after(
     let Snapshot { local, mut listed, .. } = Snapshot::take(shared, handle).await?;
     let objects = shared.storage.objects(&handle.name.topic, partition_id(handle)).await?;
     // The other copy of the cluster may have deleted segments that this one still lists.
-    listed.segments.retain(|it| {
+    let is_missing = |it: &mut CatalogEntry| {
         let key = ObjectKeys::new(shared.storage.prefix(), &it.segment).of(SegmentObject::Manifest);
-        objects.binary_search_by(|(found, _)| found.cmp(&key)).is_ok()
-    });
+        objects.binary_search_by(|(found, _)| found.cmp(&key)).is_err()
+    };
+    let missing = listed.segments.extract_if(.., is_missing);
+    let missing: Vec<_> =
+        missing.filter(|it| it.is_readable() && it.segment.end > local.log.log_start).collect();
+    let offsets =
+        missing.iter().map(|it| it.segment.start).min().zip(missing.iter().map(|it| it.segment.end).max());
+    let unusable = Vec::from_iter(offsets.map(|(start, end)| {
+        format!(
+            "the store no longer has {} of its listed segments, with offsets from {start} to {}",
+            missing.len(),
+            end + -1
+        )
+    }));
     let Continuation { log, unlisted, .. } = &conflict.continuation;
     let mut plan = RebuildPlan::new(&listed.segments, unlisted, log);
     plan.tier = plan.tier.after_deletions(&listed.deleted_ends, &plan.log);
@@ -103,7 +115,7 @@ async fn plan_after(
     };
     let retained_offset = facts.next_log_start().map_or(log.log_start, |(offset, _)| offset);
     let (hole, conflict) = (plan.tier.hole(), Some(conflict.outline));
-    Ok(Rebuild { plan, retained_offset, hole, unusable: Vec::new(), conflict })
+    Ok(Rebuild { plan, retained_offset, hole, unusable, conflict })
 }
 
 /// Lowers the log start offset of a replica. The leader first verifies that the store has the records.

@@ -78,17 +78,33 @@ fn local_retention_waits_while_one_broker_keeps_the_old_url_after_a_move() {
 }
 
 #[test]
-fn outdated_copy_of_the_store_is_left_untouched() {
+fn copy_of_the_store_from_a_stop_is_left_untouched_once_it_is_outdated() {
+    use_outdated_copy(false);
+}
+
+#[test]
+fn copy_of_the_store_from_a_run_is_left_untouched_once_it_is_outdated() {
+    use_outdated_copy(true);
+}
+
+fn use_outdated_copy(is_from_a_run: bool) {
     let (store, moved) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut cluster = Cluster::without_backup(store.path(), &[1]);
     copy(store.path(), moved.path());
     cluster.use_store(1, moved.path());
     cluster.start();
+    if is_from_a_run {
+        let is_lease = |path: &PathBuf| path.to_str().unwrap().contains("_lease-");
+        let (path, released) = files(store.path()).into_iter().find(|it| is_lease(&it.0)).unwrap();
+        let lease = || fs::read(moved.path().join(path.file_name().unwrap())).unwrap();
+        fs::write(&path, until_value(lease, |it| *it != released)).unwrap();
+    }
     cluster.produce("orders", "e");
     cluster.await_local_start(4);
     cluster.stop_all();
     let before = files(store.path());
     cluster.use_store(1, store.path());
+    let _timer = Timer::HeartbeatSilence.set_ms(100);
     cluster.start_degraded("the broker has used another copy of the store");
     cluster.produce("orders", "f");
     cluster.stop_all();

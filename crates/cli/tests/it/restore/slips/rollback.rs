@@ -93,13 +93,24 @@ fn conflict_outlasts_a_restart_without_the_store_and_the_log_can_be_kept() {
 }
 
 #[test]
-fn records_that_the_tier_replaces_stay_in_files() {
+fn records_that_the_tier_replaces_are_set_aside_also_by_a_replica_that_returns() {
     let disk = tempfile::tempdir().unwrap();
-    let cluster = diverged(disk.path());
+    let mut cluster = diverged(disk.path());
+    let (log, away) = (cluster.directory(1, "orders-0"), cluster.path(1, "away"));
+    copy(&log, &away);
     remarks(&cluster.bootstrap(), "tier rebuild --keep tier --dry-run", 0, "its own offsets 3 to 4");
     cluster.rebuild(" --keep tier");
     assert_eq!(cluster.consume("orders"), format!("{ALL} 4:e 5:f"));
-    assert!(cluster.run("scrub status").contains("00000000000000000004.4.0.damaged"));
+    // The files give way if this disk is nearly full.
+    assert!(cluster.logs().contains("00000000000000000004.4.0.damaged"));
+    // The replica returns as one that has missed the decision.
+    cluster.stop_all();
+    fs::remove_dir_all(&log).unwrap();
+    fs::rename(away, log).unwrap();
+    cluster.lose_listings();
+    cluster.start();
+    assert_eq!(cluster.consume("orders"), format!("{ALL} 4:e 5:f"));
+    assert!(cluster.logs().contains("setting aside the records that an operator has given up"));
 }
 
 #[test]

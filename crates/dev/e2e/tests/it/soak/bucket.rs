@@ -27,6 +27,8 @@ use crate::tiering::Bucket;
 
 /// A backup keeps 16 images, and a few objects of each broker. More would be a leak.
 const BACKUP_OBJECTS: RangeInclusive<usize> = 4..=40;
+/// One for each broker that has run.
+const LEASES: RangeInclusive<usize> = 1..=4;
 /// After repeated outages, remote replication pauses for up to 32 s, and then uploads the objects of a trial for 64 s.
 const STORE_TRIAL_MAX: Duration = Duration::from_secs(32 + 64);
 
@@ -41,7 +43,8 @@ pub fn check(store: &ObjectStore, sites: &[&Site]) -> Result<()> {
         found.retain(|key| !key.starts_with(lake::PREFIX));
         for tier in &mut tiers {
             needed.extend(tier.needed_keys(expired_ms)?);
-            for (name, expected) in [("_cluster-", 1..=1), ("_backup/", BACKUP_OBJECTS)] {
+            for (name, expected) in [("_cluster-", 1..=1), ("_lease-", LEASES), ("_backup/", BACKUP_OBJECTS)]
+            {
                 let (prefix, before) = (format!("{}{name}", tier.prefix), found.len());
                 found.retain(|key| !key.starts_with(&prefix));
                 let count = before - found.len();

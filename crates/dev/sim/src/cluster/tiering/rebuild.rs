@@ -2,7 +2,7 @@
 
 use ottla_model::ErrorCode;
 use ottla_protocol::api::rebuild_tier::{
-    PREVIEW, REGISTER, RebuildConflict, RebuildOutline, RebuildPartition, RebuildTierRequest,
+    KEEP_LOG, PREVIEW, REGISTER, RebuildConflict, RebuildOutline, RebuildPartition, RebuildTierRequest,
 };
 
 use super::TOPICS;
@@ -68,6 +68,13 @@ async fn rebuild_all(mut session: Session, topics: Vec<&'static str>, step: i8) 
 /// has a hole, or segments without objects. A rebuild reports only the former. A wipe loses the log start offset too,
 /// and no record shows that retention has deleted segments which were never copied.
 async fn rebuild_topic(session: &mut Session, topic: &'static str, step: i8) -> Result<(), ErrorCode> {
+    // An unfinished copy of the wiped log is another log's segment once the catalog has lost it.
+    if step == REGISTER
+        && session.state().history.wipes(topic) > 0
+        && let conflict @ Some(_) = request(session, topic, PREVIEW, None).await?.conflict
+    {
+        request(session, topic, KEEP_LOG, conflict).await?;
+    }
     loop {
         let plan = request(session, topic, step, None).await?;
         let revived_end =

@@ -9,6 +9,7 @@ use ottla_metadata::LeaderRecoveryState;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 use ottla_replication::Registration;
 use ottla_runtime::clock;
+use tracing::warn;
 
 use super::{Partition, PartitionHandle, Role};
 use crate::broker::partition::append::{AppendOutcome, Completion};
@@ -32,6 +33,9 @@ impl Partition {
         recovery: LeaderRecoveryState,
         now: Millis,
     ) {
+        if self.log.is_tiered() && !self.handle.leadership().epoch.is_some() {
+            self.set_aside_given_up();
+        }
         let (log, handle, epoch) = (&self.log, &self.handle, registration.leader_epoch);
         if registration.leader.is_some() && registration.leader != self.context.node_id {
             self.is_new = false;
@@ -59,6 +63,26 @@ impl Partition {
         self.set_awaited(Some(registration.clone()));
         self.follow(&registration);
         self.publish_replicas(&registration.replicas, &registration.isr);
+    }
+
+    /// Sets aside the records that an operator has given up while this replica was away. Its leader epochs would not
+    /// show that they differ from the tier's.
+    fn set_aside_given_up(&mut self) {
+        let (id, name) = (self.handle.topic_id, &self.handle.name);
+        let Some((epoch, offset)) = self.context.image.load().configs.given_up_for_tier(id, name.partition)
+        else {
+            return;
+        };
+        let offset = offset.max(self.log.local_start_offset());
+        if offset < self.log.log_end_offset()
+            && self.log.epochs().epoch_of(offset).is_none_or(|it| it < epoch)
+        {
+            warn!(partition = %name, %offset, "setting aside the records that an operator has given up for the tier's");
+            self.may_lack_tier = true;
+            if let Err(error) = self.log.set_aside_from(offset, clock::now()) {
+                warn!(partition = %name, %error, "cannot truncate the log");
+            }
+        }
     }
 
     /// Returns whether the log is empty, has lost its end, has been in a conflict, or has been chosen uncleanly.

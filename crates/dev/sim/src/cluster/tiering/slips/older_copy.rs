@@ -32,6 +32,11 @@ impl Run<'_, Tiering> {
         let positions: Vec<_> =
             (0..TIER_METADATA_PARTITIONS).map(|it| self.shared.lock().segments.position(it)).collect();
         let end = self.shared.lock().history.committed_end(TOPIC);
+        if is_live {
+            // Without a restart no producer id would repeat, and the leader could continue by itself.
+            let restarted = self.any_broker();
+            self.take_down(&[restarted], Exit::Shutdown)?;
+        }
         self.world.held_down.clear();
         let id = self.produce_batches(None)?;
         self.wait(|world, state| audit::unsettled(world, state))?;
