@@ -178,7 +178,8 @@ impl RemoteStorage {
     pub async fn has(&self, segment: &RemoteSegment) -> Result<bool, StoreError> {
         Ok(self.has_object(segment, SegmentObject::Manifest).await?
             && self.has_object(segment, SegmentObject::Indexes).await?
-            && self.has_object(segment, SegmentObject::Log).await?)
+            // A segment that is one gap has no first byte to read.
+            && (segment.size_bytes == 0 || self.has_object(segment, SegmentObject::Log).await?))
     }
 
     async fn has_object(&self, segment: &RemoteSegment, object: SegmentObject) -> Result<bool, StoreError> {

@@ -595,7 +595,16 @@ impl Reconciler {
                 self.moves.cancel(&handle.name);
                 logs.extend(take_log(handle));
             }
+            // A replica of a topic that still exists may be assigned again, and must not pass for a lost one then.
+            let may_return = |it: &Log| self.broker.image().topics.by_name(&it.partition().topic).is_some();
+            let may_return = logs.iter().any(may_return);
+            if may_return && self.log_dirs.has_failed(dir.id) {
+                continue;
+            }
             delete_logs(dir, logs);
+            if may_return && let Err(error) = dir.dir.checkpoint_checks() {
+                warn!(dir = %dir.dir.path().display(), %error, "cannot write a checkpoint");
+            }
         }
     }
 

@@ -108,7 +108,7 @@ impl Log {
     }
 
     /// Returns the stored offset below which the log has been cleaned.
-    pub(crate) fn cleaner_offset(&self) -> Offset {
+    pub fn cleaner_offset(&self) -> Offset {
         self.dir.cleaner_offset(self.partition()).unwrap_or(Offset::ZERO)
     }
 

@@ -155,7 +155,8 @@ impl Partition {
             Correction::Diverged(leader, log_start) => {
                 let local = self.log.view().end_offset_for_epoch(leader.epoch);
                 let local = local.map(|(epoch, end)| EpochEnd { epoch, end });
-                let offset = truncation_offset(leader, local, self.log.log_end_offset());
+                let offset =
+                    self.before_compaction(truncation_offset(leader, local, self.log.log_end_offset()));
                 self.set_aside_from(offset.max(log_start), now)?;
                 if offset <= log_start && log_start > Offset::ZERO {
                     // The log start offset may be inside a batch, which could not be appended to the remaining log.
@@ -165,6 +166,7 @@ impl Partition {
                 }
             }
             Correction::EndsAt(offset) => {
+                let offset = self.before_compaction(offset);
                 self.set_aside_from(offset, now)?;
                 self.truncate(offset, now)?;
             }
@@ -182,6 +184,18 @@ impl Partition {
             Correction::Tiered(_) => {}
         }
         Ok(self.follower_log())
+    }
+
+    /// Returns where to truncate a log that differs from the leader's from `offset` on. If the cleaner has passed that,
+    /// it may have removed earlier values in favour of the lost ones, so the whole log is fetched again. A replica that
+    /// may be elected keeps its log.
+    fn before_compaction(&self, offset: Offset) -> Offset {
+        let is_affected = offset < self.log.cleaner_offset().min(self.log.log_end_offset());
+        if is_affected && !self.is_in_sync() && !self.is_eligible {
+            offset.min(self.log.log_start_offset())
+        } else {
+            offset
+        }
     }
 
     /// Truncates the log at an unconfirmed gap, from which the follower has fetched. This waits for the leader's

@@ -72,9 +72,10 @@ async fn verified(
         Reason::TierDisabled(handle, _) if is_tier_disabled(shared, handle) => {}
         Reason::TierDisabled(..) => return Err(ErrorCode::NotLeaderOrFollower.into()),
         Reason::TopicDeleted(_) => segments.retain(|it| is_topic_deleted(shared, it.partition)),
-        Reason::Abandoned => {
-            segments.retain(|it| shared.metadata.state(it) != Some(SegmentState::CopyFinished))
-        }
+        Reason::Abandoned => segments.retain(|it| {
+            shared.metadata.state(it) != Some(SegmentState::CopyFinished)
+                && !shared.metadata.has_forgotten(it)
+        }),
     }
     Ok(segments)
 }

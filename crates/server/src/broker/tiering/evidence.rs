@@ -55,7 +55,10 @@ pub async fn gather(
     };
     let (leader, has_conflict) = (snapshot.leader_log(epoch), snapshot.local.is_in_conflict);
     let readable = own_segments(handle, &snapshot, snapshot.readable());
-    let (catalog, listed) = match leader.compare_listed(&readable, has_conflict) {
+    let known = leader.compare_listed(&readable, has_conflict);
+    // The listing below leaves out the segments that the catalog had when it could last be read.
+    let hides_segments = loaded.is_err() && matches!(known.0, Relation::Ahead | Relation::Differs);
+    let (catalog, listed) = match known {
         _ if loaded.is_err() => (Relation::Unknown, None),
         (Relation::Empty, _) if !snapshot.listed.deleted_ends.is_empty() => (Relation::Agrees, None),
         (relation, segment) => (relation, segment.cloned()),
@@ -75,6 +78,8 @@ pub async fn gather(
         Ok(None) => Relation::Empty,
         Err(_) => Relation::Unknown,
     };
+    let is_incomplete = hides_segments && matches!(store, Relation::Empty | Relation::Agrees);
+    let store = if is_incomplete { Relation::Unknown } else { store };
     let has_diverged = shared.broker.image().configs.store_owner().diverged.is_some();
     let evidence =
         Evidence { log, catalog, store, owner: shared.ownership.owner(), has_diverged, has_conflict };

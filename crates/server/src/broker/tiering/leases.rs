@@ -113,7 +113,8 @@ impl Leases {
                 Some(it) if findings.tenure != Tenure::Held && may_be_rivals(shared, broker, &it) => {
                     if it.was_renewed {
                         return Err(Doubt::unknown(format!(
-                            "broker {broker} renews its lease with older metadata"
+                            "broker {broker} renews its lease with older metadata. If it cannot reach the controllers, \
+                             restore its connection or stop it"
                         )));
                     }
                     findings.tenure = Tenure::Expiring;
@@ -253,7 +254,7 @@ async fn list(shared: &Shared) -> Result<Vec<NodeId>, Doubt> {
     }
 }
 
-/// Checks that the store has the last segment that this broker has copied since it wrote its lease there.
+/// Checks that the store has each partition's last segment that this broker has copied since it wrote its lease there.
 async fn check_last_copy(shared: &Shared, is_outdated: bool) -> Result<(), Doubt> {
     let (own, mut since) = (shared.broker.node_id, Millis::NONE);
     if !is_outdated {
@@ -272,16 +273,17 @@ async fn check_last_copy(shared: &Shared, is_outdated: bool) -> Result<(), Doubt
             && !handle.is_ok_and(|handle| handle.log_start_offset() >= it.end)
     };
     let copies = shared.metadata.readable();
-    let last = copies.iter().rfind(|it| it.broker == own && it.copied_at > since && is_needed(it));
-    let Some(last) = last else { return Ok(()) };
-    if shared.storage.has(last).await.map_err(Doubt::unknown)? {
-        return Ok(());
+    let recent = copies.iter().filter(|it| it.broker == own && it.copied_at > since && is_needed(it));
+    for last in recent.map(|it| (it.partition, it)).collect::<BTreeMap<_, _>>().into_values() {
+        if !shared.storage.has(last).await.map_err(Doubt::unknown)? {
+            return Err(Doubt::Wrong(format!(
+                "it lacks this broker's last segment {}, so the broker has used another copy of the store. \
+                 Correct the URL, or merge the two copies. To go without those records, run `ottla tier adopt`",
+                ObjectKeys::new(shared.storage.prefix(), last).of(SegmentObject::Manifest)
+            )));
+        }
     }
-    Err(Doubt::Wrong(format!(
-        "it lacks this broker's last segment {}, so the broker has used another copy of the store. \
-         Correct the URL, or merge the two copies. To go without those records, run `ottla tier adopt`",
-        ObjectKeys::new(shared.storage.prefix(), last).of(SegmentObject::Manifest)
-    )))
+    Ok(())
 }
 
 fn expected(image: &MetadataImage, broker: NodeId) -> Expected {

@@ -66,6 +66,8 @@ struct State {
     misplaced: BTreeSet<PartitionId>,
     /// This broker's unfinished copies whose deletion has begun.
     overtaken: Vec<Arc<RemoteSegment>>,
+    /// The ids of the unfinished copies in catalogs that have since lost records.
+    forgotten: BTreeSet<Uuid>,
     creation_began: Option<Instant>,
 }
 
@@ -145,6 +147,11 @@ impl MetadataTopic {
         std::mem::take(&mut self.state.lock().overtaken)
     }
 
+    /// Returns whether the catalog has lost the record of an unfinished copy. A rebuild may be about to list that copy.
+    pub fn has_forgotten(&self, segment: &RemoteSegment) -> bool {
+        self.state(segment).is_none() && self.state.lock().forgotten.contains(&segment.id)
+    }
+
     /// Returns whether records of `partition` were written when the topic had another number of partitions.
     pub fn is_misplaced(&self, partition: PartitionId) -> bool {
         self.state.lock().misplaced.contains(&partition)
@@ -222,7 +229,9 @@ impl MetadataTopic {
                     let error = ErrorCode::UnknownTopicOrPartition;
                     return Err(MetadataError::Failed { action: "read", index, error });
                 }
-                *state = State { shape: shape(topic), ..State::default() };
+                let State { catalogs, mut forgotten, .. } = std::mem::take(&mut *state);
+                forgotten.extend(catalogs.values().flat_map(unfinished_ids));
+                *state = State { shape: shape(topic), forgotten, ..State::default() };
             }
             state.cursors.entry(index).or_default().clone()
         };
@@ -318,7 +327,7 @@ impl MetadataTopic {
         records: Vec<TierRecord>,
         is_complete: bool,
     ) -> Result<(), ErrorCode> {
-        let State { shape: known, catalogs, misplaced, overtaken, .. } = &mut *self.state.lock();
+        let State { shape: known, catalogs, misplaced, overtaken, forgotten, .. } = &mut *self.state.lock();
         if *known != shape(topic) {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
@@ -331,13 +340,15 @@ impl MetadataTopic {
                     it.state == SegmentState::CopyStarted && it.segment.broker == self.broker.node_id
                 });
                 overtaken.extend(unfinished.map(|it| it.segment.clone()));
+                forgotten.remove(&update.id);
             }
             match metadata_partition(record.partition(), known.1) == index {
                 true => catalog.replay(record),
                 false => _ = misplaced.insert(record.partition()),
             }
         }
-        catalogs.extend(progress.loading.take_if(|_| is_complete).map(|loaded| (index, loaded)));
+        let replaced = progress.loading.take_if(|_| is_complete).and_then(|it| catalogs.insert(index, it));
+        forgotten.extend(replaced.iter().flat_map(unfinished_ids));
         Ok(())
     }
 
@@ -427,6 +438,11 @@ impl Progress {
 fn forget(progress: &mut Option<Progress>, index: i32) {
     warn!("partition {index} of {METADATA_TOPIC} has lost records; reading it again");
     *progress = None;
+}
+
+fn unfinished_ids(catalog: &Catalog) -> Vec<Uuid> {
+    let entries = catalog.partitions().flat_map(|(id, _)| catalog.segments(id));
+    entries.filter(|it| it.state == SegmentState::CopyStarted).map(|it| it.segment.id).collect()
 }
 
 fn shape(topic: &TopicImage) -> (Uuid, usize) {

@@ -7,7 +7,9 @@ use std::ops::Range;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::rebuild_tier::RebuildConflict;
-use ottla_tier::{CatalogEntry, Facts, LastBatch, ObjectKeys, RebuildPlan, SegmentObject, SegmentState};
+use ottla_tier::{
+    CatalogEntry, Facts, LastBatch, ObjectKeys, Owner, RebuildPlan, SegmentObject, SegmentState,
+};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -67,6 +69,11 @@ pub async fn plan(
         }
     }
     let Snapshot { mut local, listed, .. } = snapshot;
+    if shared.ownership.owner() == Owner::OlderCopy {
+        let missing =
+            remove_missing(shared, handle, &mut listed.segments.clone(), local.log.log_start).await?;
+        inventory.unusable.extend(missing.map(|it| format!("of {it}: the store no longer has them")));
+    }
     handle.check_leader_epoch(epoch)?;
     let mut plan = RebuildPlan::new(&listed.segments, &inventory.segments, &local.log);
     if let Some(offset) = lowered.map(|it| it.max(plan.lowest_start)).filter(|it| *it < local.log.log_start) {
@@ -87,24 +94,8 @@ async fn plan_after(
     conflict: Conflict,
 ) -> Result<Rebuild, TierError> {
     let Snapshot { local, mut listed, .. } = Snapshot::take(shared, handle).await?;
-    let objects = shared.storage.objects(&handle.name.topic, partition_id(handle)).await?;
-    // The other copy of the cluster may have deleted segments that this one still lists.
-    let is_missing = |it: &mut CatalogEntry| {
-        let key = ObjectKeys::new(shared.storage.prefix(), &it.segment).of(SegmentObject::Manifest);
-        objects.binary_search_by(|(found, _)| found.cmp(&key)).is_err()
-    };
-    let missing = listed.segments.extract_if(.., is_missing);
-    let missing: Vec<_> =
-        missing.filter(|it| it.is_readable() && it.segment.end > local.log.log_start).collect();
-    let offsets =
-        missing.iter().map(|it| it.segment.start).min().zip(missing.iter().map(|it| it.segment.end).max());
-    let unusable = Vec::from_iter(offsets.map(|(start, end)| {
-        format!(
-            "the store no longer has {} of its listed segments, with offsets from {start} to {}",
-            missing.len(),
-            end + -1
-        )
-    }));
+    let missing = remove_missing(shared, handle, &mut listed.segments, local.log.log_start).await?;
+    let unusable = Vec::from_iter(missing.map(|it| format!("the store no longer has {it}")));
     let Continuation { log, unlisted, .. } = &conflict.continuation;
     let mut plan = RebuildPlan::new(&listed.segments, unlisted, log);
     plan.tier = plan.tier.after_deletions(&listed.deleted_ends, &plan.log);
@@ -116,6 +107,27 @@ async fn plan_after(
     let retained_offset = facts.next_log_start().map_or(log.log_start, |(offset, _)| offset);
     let (hole, conflict) = (plan.tier.hole(), Some(conflict.outline));
     Ok(Rebuild { plan, retained_offset, hole, unusable, conflict })
+}
+
+/// Removes the `listed` segments that another copy of the cluster has deleted. Describes those that are still needed.
+async fn remove_missing(
+    shared: &Shared,
+    handle: &PartitionHandle,
+    listed: &mut Vec<CatalogEntry>,
+    log_start: Offset,
+) -> Result<Option<String>, TierError> {
+    let objects = shared.storage.objects(&handle.name.topic, partition_id(handle)).await?;
+    let is_missing = |it: &mut CatalogEntry| {
+        let key = ObjectKeys::new(shared.storage.prefix(), &it.segment).of(SegmentObject::Manifest);
+        objects.binary_search_by(|(found, _)| found.cmp(&key)).is_err()
+    };
+    let missing = listed.extract_if(.., is_missing);
+    let missing: Vec<_> = missing.filter(|it| it.is_readable() && it.segment.end > log_start).collect();
+    let offsets =
+        missing.iter().map(|it| it.segment.start).min().zip(missing.iter().map(|it| it.segment.end).max());
+    Ok(offsets.map(|(start, end)| {
+        format!("{} of its listed segments, with offsets from {start} to {}", missing.len(), end + -1)
+    }))
 }
 
 /// Lowers the log start offset of a replica. The leader first verifies that the store has the records.

@@ -96,7 +96,7 @@ async fn list_offset(session: &mut Session, topic: &'static str, timestamp: i64)
         Some(failed) => error_code(failed.error_code),
         None => ErrorCode::NetworkException,
     };
-    if !error.is_retriable() && !is_due_to_slip(session, (leader.node, topic), error) {
+    if !error.is_retriable() && !is_due_to_slip(session, (leader.node, topic), None, error) {
         // A broker that has lost an increase of its log start offset searches segments that may be deleted.
         let mut state = session.state();
         let evidence = || format!("a search on host {} fails with {}", leader.node, error.name());
@@ -137,7 +137,7 @@ pub async fn fetch(
             ErrorCode::CorruptMessage
         }),
         error if error.is_retriable() && error != ErrorCode::OffsetOutOfRange => Err(error),
-        error if is_due_to_slip(session, (host, topic), error) => Err(error),
+        error if is_due_to_slip(session, (host, topic), Some(from), error) => Err(error),
         // A fetch waits while the store fails, so any other error means that the record is gone.
         error => {
             let evidence =
@@ -148,8 +148,13 @@ pub async fn fetch(
     }
 }
 
-/// Returns whether a slip explains why a host cannot read records that still exist. The audit reads them later.
-fn is_due_to_slip(session: &Session, (host, topic): (i32, &str), error: ErrorCode) -> bool {
+/// Returns whether a slip explains why a host cannot read at `offset`, or search without one. The audit reads later.
+fn is_due_to_slip(
+    session: &Session,
+    (host, topic): (i32, &str),
+    offset: Option<i64>,
+    error: ErrorCode,
+) -> bool {
     let mut state = session.state();
     if error != ErrorCode::UnknownServerError {
         return false;
@@ -158,7 +163,7 @@ fn is_due_to_slip(session: &Session, (host, topic): (i32, &str), error: ErrorCod
     }
     state.segments.has_lost_records()
         || state.host_with_other_store == Some(host)
-        || state.history.wipes(topic) > 0
+        || offset.map_or(state.history.wipes(topic) > 0, |at| state.history.may_be_lost(topic, at..at + 1))
 }
 
 fn check(
@@ -168,13 +173,12 @@ fn check(
     data: PartitionData,
 ) -> Result<i64, String> {
     let bytes = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
-    // A fetch leaves out the empty batches for lost offsets.
-    let (mut expected, may_skip) = (from, session.state().history.wipes(topic) > 0);
+    let mut expected = from;
     for (index, batch) in Batches::new(bytes.clone()).map_while(Result::ok).enumerate() {
         let (base, end) = (batch.header.base_offset.0, batch.header.next_offset().0);
-        if (!(base..end).contains(&expected) || index > 0 && base != expected)
-            && !(may_skip && base > expected)
-        {
+        // A fetch leaves out the empty batches for lost offsets.
+        let may_skip = base > expected && session.state().history.may_be_lost(topic, expected..base);
+        if (!(base..end).contains(&expected) || index > 0 && base != expected) && !may_skip {
             return Err(format!("the batch {base}..{end} comes instead of offset {expected}"));
         }
         expected = end;

@@ -125,6 +125,11 @@ impl History {
         self.logs.get(topic).map_or(0, |log| log.kept_end)
     }
 
+    /// Returns whether a wipe may have cost all these offsets.
+    pub fn may_be_lost(&self, topic: &str, offsets: Range<i64>) -> bool {
+        self.wipes(topic) > 0 && offsets.start >= self.kept_end(topic) && self.count_in(topic, offsets) == 0
+    }
+
     /// Returns the number of records that are known to be at these offsets.
     pub fn count_in(&self, topic: &str, offsets: Range<i64>) -> usize {
         self.logs.get(topic).map_or(0, |log| log.numbers.range(offsets).count())

@@ -5,9 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_commit_log::{
-    Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget,
+    Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget, Tiering,
 };
+use ottla_metadata::configs::ownership::given_up_name;
+use ottla_metadata::{LeaderRecoveryState, MetadataDelta, Provenance};
 use ottla_model::{PartitionEpoch, TopicPartition};
+use ottla_protocol::records::metadata::ConfigRecord;
 use ottla_record::validate::{self, ValidBatch};
 use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch};
 use ottla_replication::EpochEnd;
@@ -286,6 +289,60 @@ async fn follower_truncated_inside_a_batch_restarts_with_that_batch() {
         partition.replicate(replicated([batch].into()), Millis(1)).map(|log| log.end)
     });
     assert_eq!(end.await.unwrap(), Offset(8));
+}
+
+/// Makes the partition follow broker 2 in `epoch`, outside the ISR, and appends eight records to an empty log.
+fn follow_eight(partition: &mut Partition, epoch: LeaderEpoch) {
+    let registration = Registration { leader_epoch: epoch, ..registration(NodeId(2)) };
+    partition.apply_or_await_tier(registration, LeaderRecoveryState::Recovered, Millis(1));
+    if epoch == LeaderEpoch(0) {
+        let batches = (0..8).map(|n| stamped(n, 0)).collect();
+        let replicated = Replicated { epoch, batches, high_watermark: Offset(8), log_start: Offset(0) };
+        partition.replicate(replicated, Millis(1)).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_fetches_the_whole_log_again_if_lost_records_may_have_replaced_earlier_values() {
+    for (cleaned_to, end) in [(4, 4), (5, 0)] {
+        let dir = log_dir(&SimDisk::new());
+        let log = dir.create_log(&name(), Uuid::ONE, LogConfig::default(), Millis(1)).unwrap();
+        let truncated = handle_of(log)
+            .await
+            .run(move |partition| {
+                follow_eight(partition, LeaderEpoch(0));
+                dir.set_cleaner_offset(&name(), Offset(cleaned_to)).unwrap();
+                let leader = EpochEnd { epoch: LeaderEpoch(0), end: Offset(4) };
+                Ok(partition
+                    .correct(LeaderEpoch(0), Correction::Diverged(leader, Offset(0)), Millis(1))
+                    .unwrap()
+                    .end)
+            })
+            .await;
+        assert_eq!(truncated, Ok(Offset(end)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stalled_replica_sets_aside_what_an_operator_has_given_up_for_the_tier() {
+    let config = LogConfig { tiering: Some(Tiering::ReadOnly), ..LogConfig::default() };
+    let log = log_dir(&SimDisk::new()).create_log(&name(), Uuid::ONE, config, Millis(1)).unwrap();
+    let end = handle_of(log)
+        .await
+        .run(|partition| {
+            follow_eight(partition, LeaderEpoch(0));
+            let (name, value) = (given_up_name(Uuid::ONE, 0).into(), Some("1:5".into()));
+            let before = MetadataImage::default();
+            let mut delta = MetadataDelta::new(&before);
+            delta
+                .replay(&ConfigRecord { resource_type: 4, resource_name: "".into(), name, value }.into())
+                .unwrap();
+            partition.context.image.store(Arc::new(delta.apply(Provenance::NONE)));
+            follow_eight(partition, LeaderEpoch(2));
+            Ok(partition.log.log_end_offset())
+        })
+        .await;
+    assert_eq!(end, Ok(Offset(5)));
 }
 
 /// Returns a log with one record per segment at the offsets 0, 2 and 3. A power failure has lost offset 1.

@@ -33,7 +33,7 @@ impl Partition {
         recovery: LeaderRecoveryState,
         now: Millis,
     ) {
-        if self.log.is_tiered() && !self.handle.leadership().epoch.is_some() {
+        if self.log.is_tiered() && self.handle.leadership().epoch != registration.leader_epoch {
             self.set_aside_given_up();
         }
         let (log, handle, epoch) = (&self.log, &self.handle, registration.leader_epoch);
@@ -65,8 +65,8 @@ impl Partition {
         self.publish_replicas(&registration.replicas, &registration.isr);
     }
 
-    /// Sets aside the records that an operator has given up while this replica was away. Its leader epochs would not
-    /// show that they differ from the tier's.
+    /// Sets aside the records that an operator has given up while this replica was down or stalled. Its leader
+    /// epochs would not show that they differ from the tier's.
     fn set_aside_given_up(&mut self) {
         let (id, name) = (self.handle.topic_id, &self.handle.name);
         let Some((epoch, offset)) = self.context.image.load().configs.given_up_for_tier(id, name.partition)
