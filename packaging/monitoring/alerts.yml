@@ -103,6 +103,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} gets the records of {{ $labels.topic }}-{{ $labels.partition }} late, because too many wait for separate times."
+      - alert: OttlaShareGroupFull
+        expr: avg_over_time(ottla_share_group_full[3m]) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} gets the records of {{ $labels.topic }}-{{ $labels.partition }} late, because too many have failed and wait for a retry."
       - alert: OttlaDeadLettersLost
         expr: increase(ottla_dead_letters_total{result!="written"}[1h]) > 0
         labels: {severity: warning}

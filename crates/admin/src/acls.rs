@@ -1,6 +1,7 @@
 //! The ACLs that producers and consumers need, and the decision that a cluster's ACLs yield for a request.
 
 use std::net::{IpAddr, Ipv6Addr};
+use std::time::Duration;
 
 use ottla_auth::acl::{AclIndex, Decision, GROUP_PREFIX, Policy, Requester, WILDCARD};
 use ottla_client::Admin;
@@ -8,6 +9,7 @@ use ottla_client::admin::{
     AclBinding, AclFilter, ConfigEntry, ConfigResourceType, Operation, PatternType, Resource, ResourceType,
 };
 use ottla_model::ErrorCode;
+use ottla_protocol::api::diagnose::DiagnoseRequest;
 
 use crate::Result;
 
@@ -207,6 +209,18 @@ fn decide(question: &Question, acls: &[AclBinding], configs: Option<&[ConfigEntr
         verdict.caveats.push(format!("the cluster's authorizer is {class}, which may decide differently"));
     }
     Ok(verdict)
+}
+
+/// Returns a warning if the denials of groups have no effect on a broker.
+pub async fn ineffective_group_denials(client: &ottla_client::Client) -> Option<String> {
+    let request = DiagnoseRequest { findings: true, ..Default::default() };
+    let brokers = Vec::from_iter(client.metadata().brokers.keys().copied());
+    let calls = brokers.iter().map(|id| crate::load::diagnose(client, *id, &request, Duration::from_secs(2)));
+    let responses = futures_util::future::join_all(Vec::from_iter(calls)).await.into_iter().flatten();
+    responses
+        .flat_map(|it| it.findings)
+        .find(|it| *it.kind == *"group_denials")
+        .map(|it| it.message.to_string())
 }
 
 #[cfg(test)]

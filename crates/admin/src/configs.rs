@@ -1,5 +1,6 @@
 //! Views and changes of the configs of topics, brokers, broker loggers, groups and client metrics subscriptions.
 
+mod brokers;
 mod plan;
 mod redact;
 mod risks;

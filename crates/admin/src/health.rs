@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{join_all, join4, join5};
+use futures_util::future::{join, join_all, join4, join5};
 use ottla_client::admin::ConfigResourceType;
 use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, CallOptions, Client, Error, Lane, Peers, Result, Target};
@@ -19,7 +19,7 @@ use ottla_protocol::api::describe_backup::DescribeBackupRequest;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
-use ottla_protocol::api::diagnose::DiagnoseRequest;
+use ottla_protocol::api::diagnose::{DiagnoseRequest, NodeFinding};
 use ottla_protocol::{PrivateKey, Request};
 
 use crate::certificates::ExpiringCertificate;
@@ -61,6 +61,8 @@ pub struct Health {
     pub certificates: Vec<ExpiringCertificate>,
     /// The scrub and the damage of the nodes that respond.
     pub scrub: Reports,
+    /// What the nodes have found themselves, without repetitions.
+    pub(crate) findings: Vec<NodeFinding>,
     /// Those of `offline` whose ISR and ELR are both empty.
     recovering: Vec<(TopicPartition, Vec<NodeId>)>,
     /// The brokers without tiered storage, each with a tiered topic of which it has a replica.
@@ -151,7 +153,13 @@ impl Health {
         let health = Self { is_metadata_old, ..Self::of(metadata.clone(), client.peers(), timeout) };
         let probe = Probe { client, timeout, health: Mutex::new(health) };
         let contacts: Vec<_> = metadata.brokers.keys().map(|id| probe.contact(*id)).collect();
-        let all = async { Ok(join_all(contacts).await) };
+        let all = async {
+            // A controller that has never reached a quorum knows no nodes.
+            if contacts.is_empty() {
+                probe.findings(Target::Any).await;
+            }
+            Ok(join_all(contacts).await)
+        };
         // A request that is still pending leaves the pessimistic initial state.
         let _ = client.within(timeout, "the health check", all).await;
         Ok(probe.health.into_inner().unwrap_or_else(PoisonError::into_inner))
@@ -189,6 +197,7 @@ impl Health {
             tiers: Tiers::default(),
             certificates: Vec::new(),
             scrub: Reports::new(peers),
+            findings: Vec::new(),
             recovering: Vec::new(),
             untiering: BTreeMap::new(),
             tiers_pending: 0,
@@ -277,6 +286,8 @@ impl Health {
         let waiting = self.scrub.describe(State::Waiting).into_iter().chain(self.scrub.describe_hidden());
         problems.extend(waiting.map(|line| (Status::Degraded, line)));
         problems.extend(self.tier_problems());
+        let found = self.findings.iter().filter(|it| it.is_problem);
+        problems.extend(found.map(|it| (Status::Degraded, it.message.to_string())));
         let expired = self.certificates.iter().filter(|certificate| certificate.has_expired);
         problems.extend(expired.map(|certificate| (Status::Degraded, certificate.to_string())));
         for (is_unknown, what) in [
@@ -414,7 +425,7 @@ impl Probe<'_> {
         };
         let certificates = async {
             if has_diagnose {
-                self.certificates(id).await;
+                join(self.certificates(id), self.findings(Target::Node(id))).await;
             }
         };
         let backup = async {
@@ -452,6 +463,16 @@ impl Probe<'_> {
             let mut health = self.health();
             health.tiers_pending -= 1;
             health.tiers.backups.extend((response.error_code == 0).then_some((node, response)));
+        }
+    }
+
+    async fn findings(&self, node: Target) {
+        let request = DiagnoseRequest { findings: true, ..Default::default() };
+        if let Ok(response) = self.client.call_private(node, request).await {
+            let findings = &mut self.health().findings;
+            findings.extend(response.findings);
+            findings.sort_by(|a, b| a.message.cmp(&b.message));
+            findings.dedup();
         }
     }
 

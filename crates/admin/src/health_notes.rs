@@ -36,6 +36,7 @@ const REPLICAS_PER_BROKER_MIN: usize = 3;
 pub async fn collect(admin: &Admin, health: &Health, timeout: Duration) -> Vec<String> {
     let expiring = health.certificates.iter().filter(|certificate| !certificate.has_expired);
     let mut notes: Vec<_> = expiring.map(|certificate| format!("{certificate}; replace it")).collect();
+    notes.extend(health.findings.iter().filter(|it| !it.is_problem).map(|it| it.message.to_string()));
     notes.extend(partial_backup(health));
     notes.extend(health.scrub.describe(State::Repairing));
     notes.extend(health.scrub.describe_overdue());

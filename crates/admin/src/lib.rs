@@ -8,6 +8,7 @@
 
 pub mod acls;
 pub mod balancer;
+pub mod cautions;
 pub mod certificates;
 pub mod configs;
 pub mod decode;

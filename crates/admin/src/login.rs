@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_auth::sasl::oauthbearer::unverified_expiry;
 use ottla_auth::{ScramMechanism, Secret};
 use ottla_client::config::{COMMON, OAuthToken};
 use ottla_client::{ClientConfig, Error};
@@ -19,8 +20,10 @@ use tracing::{debug, warn};
 pub const OAUTHBEARER: &str = "OAUTHBEARER";
 /// The SASL mechanisms with which a person can log in, the preferred one first.
 pub const MECHANISMS: [&str; 4] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", OAUTHBEARER];
-/// The most bytes of a user name, password or token.
-pub const CREDENTIAL_BYTES_MAX: usize = 16 << 10;
+/// The most bytes of a user name or password.
+const PASSWORD_BYTES_MAX: usize = 16 << 10;
+/// The most bytes of a token, which has room for all the groups that a listener accepts.
+pub const TOKEN_BYTES_MAX: usize = 120 << 10;
 const API_TIMEOUT: &str = "default.api.timeout.ms";
 /// The minimum interval between a service's warnings of one [`LoginFailure`].
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -32,6 +35,23 @@ pub enum Identity {
     Login(Vec<&'static str>),
     /// All users share one client, which has the service's client config.
     Shared,
+}
+
+/// The listeners at which callers log in, if that is not the one of the service's client for all.
+#[derive(Clone, Debug, Default)]
+pub struct Routes(Option<Vec<(&'static str, ClientConfig)>>);
+
+impl Routes {
+    /// Returns the routes with a client config for each mechanism. One may have several, which are tried in order.
+    pub fn new(routes: Vec<(&'static str, ClientConfig)>) -> Self {
+        Self(Some(routes))
+    }
+
+    /// Returns the client configs for a mechanism, in a service whose client has the config `service`.
+    pub fn of<'a>(&'a self, mechanism: &str, service: &'a ClientConfig) -> Vec<&'a ClientConfig> {
+        let Some(routes) = &self.0 else { return vec![service] };
+        routes.iter().filter(|(known, _)| *known == mechanism).map(|(_, config)| config).collect()
+    }
 }
 
 type Present = dyn Fn(IpAddr) -> Option<CallerAddressRequest> + Send + Sync;
@@ -100,14 +120,14 @@ pub enum LoginFailure {
 pub enum InvalidCredentials {
     /// With a blank name and password, a client would fall back to the JAAS file of this process.
     Incomplete,
-    /// A part has more than [`CREDENTIAL_BYTES_MAX`].
+    /// A name or password has more than 16 KiB, or a token more than [`TOKEN_BYTES_MAX`].
     TooLong,
 }
 
 impl Credentials {
     /// Returns the credentials for PLAIN and SCRAM.
     pub fn password(user: &str, password: &str) -> Result<Self, InvalidCredentials> {
-        check_part(user).and(check_part(password))?;
+        check_part(user, PASSWORD_BYTES_MAX).and(check_part(password, PASSWORD_BYTES_MAX))?;
         if user.trim().is_empty() || user.contains(char::is_control) {
             return Err(InvalidCredentials::Incomplete);
         }
@@ -116,13 +136,20 @@ impl Credentials {
 
     /// Returns the credentials for OAUTHBEARER.
     pub fn token(token: &str) -> Result<Self, InvalidCredentials> {
-        check_part(token)?;
+        check_part(token, TOKEN_BYTES_MAX)?;
         Ok(Self { user: token_subject(token), secret: Secret::from(token.trim()), is_token: true })
     }
 
     /// Returns the name for pages and logs.
     pub fn user(&self) -> &str {
         &self.user
+    }
+
+    /// Returns whether this is a token past its expiry. A broker admits one within the clock skew, but ends the session
+    /// at once, so that every request would time out.
+    pub fn has_expired(&self) -> bool {
+        let expiry = self.is_token.then(|| unverified_expiry(self.secret.expose())).flatten();
+        expiry.is_some_and(|expiry| expiry.0 <= crate::utc::Timestamp::now().0)
     }
 
     /// Returns whether `mechanism` takes credentials of this kind.
@@ -218,10 +245,10 @@ pub fn with_defaults(config: &ClientConfig, client_id: &str) -> ClientConfig {
     config
 }
 
-fn check_part(part: &str) -> Result<(), InvalidCredentials> {
+fn check_part(part: &str, bytes_max: usize) -> Result<(), InvalidCredentials> {
     match part.len() {
         0 => Err(InvalidCredentials::Incomplete),
-        1..=CREDENTIAL_BYTES_MAX => Ok(()),
+        bytes if bytes <= bytes_max => Ok(()),
         _ => Err(InvalidCredentials::TooLong),
     }
 }

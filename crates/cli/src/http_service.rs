@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_admin::login::{CallerAddresses, Identity, MECHANISMS};
+use ottla_admin::login::{CallerAddresses, Identity, MECHANISMS, Routes};
 use ottla_client::admin::AclFilter;
 use ottla_client::{Admin, ClientConfig, Error};
 use ottla_commands::exit::{Usage, usage};
 use ottla_http::HttpAddress;
 use ottla_model::ErrorCode;
-use ottla_server::services::{ClientAccess, ClusterWatch};
+use ottla_server::services::{ClientAccess, ClusterWatch, Logins};
 use ottla_tls::{ListenerUse, ServerTls, TlsSettings};
 use tracing::warn;
 
@@ -52,20 +52,30 @@ impl Certificate {
     }
 }
 
-/// Returns how the users of a node's service log in at a listener, or why they cannot use it.
-pub fn identity_at(access: &ClientAccess) -> Result<Identity, String> {
+/// Returns how and where the users of a node's service log in, or why they cannot use it. `access` is the way to its
+/// most protected listener.
+pub fn identity_at(access: &ClientAccess, logins: &Logins) -> Result<(Identity, Routes), String> {
     let listener = &access.endpoint.listener;
-    if access.requires_certificate {
-        return Err(format!("the listener {listener} requires a client certificate"));
+    if !access.requires_certificate && !access.endpoint.protocol.is_sasl() {
+        return Ok((Identity::Shared, Routes::default()));
     }
-    if !access.endpoint.protocol.is_sasl() {
-        return Ok(Identity::Shared);
+    let mut routes = Vec::new();
+    for mechanism in MECHANISMS {
+        for (_, at) in logins.listeners.iter().filter(|(offered, _)| offered == mechanism) {
+            routes.push((
+                mechanism,
+                ClientConfig::from_pairs(at.configs.clone()).map_err(|it| it.to_string())?,
+            ));
+        }
     }
-    let offered: Vec<_> =
-        MECHANISMS.into_iter().filter(|name| access.mechanisms.iter().any(|it| it == name)).collect();
-    match offered.is_empty() {
+    let mut offered = Vec::from_iter(routes.iter().map(|(mechanism, _)| *mechanism));
+    offered.dedup();
+    match offered.is_empty() && logins.refusal.is_none() {
+        true if access.requires_certificate => {
+            Err(format!("the listener {listener} requires a client certificate"))
+        }
         true => Err(format!("the listener {listener} enables none of {}", MECHANISMS.join(", "))),
-        false => Ok(Identity::Login(offered)),
+        false => Ok((Identity::Login(offered), Routes::new(routes))),
     }
 }
 

@@ -72,7 +72,17 @@ pub fn run(args: &Args) -> Result<()> {
             let listener = HttpListener::bind_with(&address.host, address.port, tls, limits).await?;
             let (client, identity, address) = (client.clone(), identity.clone(), listener.address().ip());
             let addresses = CallerAddresses::default();
-            anyhow::Ok((listener, AccessConfig { client, identity, address, allows_anonymous, addresses }))
+            anyhow::Ok((
+                listener,
+                AccessConfig {
+                    client,
+                    identity,
+                    routes: Default::default(),
+                    address,
+                    allows_anonymous,
+                    addresses,
+                },
+            ))
         };
         let (listener, access) = bind(&args.listen, schema_bytes_max, args.anonymous_writes).await?;
         let proxy = match &args.proxy {

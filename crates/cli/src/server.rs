@@ -258,7 +258,14 @@ async fn serve<Stop: Future<Output = &'static str>>(
     }
     let began = Instant::now();
     tokio::select! {
-        () = node.stop() => info!("stopped in {} ms", began.elapsed().as_millis()),
+        open_journals = node.stop() => match open_journals.first() {
+            None => info!("stopped in {} ms", began.elapsed().as_millis()),
+            Some(dir) => bail!(
+                "stopped, but the journal in {} is still open, so Apache Kafka would reject that directory. Remove the \
+                 cause in the log above, and start and stop the node again",
+                dir.display()
+            ),
+        },
         _ = received(&mut signals.interrupt) => bail!("SIGINT: stopped at once"),
     }
     Ok(())

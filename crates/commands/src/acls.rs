@@ -276,6 +276,14 @@ pub fn run(args: Args) -> Result<()> {
                     outcomes.add(&acl.to_string(), "added", outcome);
                 }
             }
+            let denies_group = |it: &AclBinding| {
+                it.permission_type == PermissionType::Deny && it.principal.starts_with(GROUP_PREFIX)
+            };
+            if bindings.iter().any(denies_group)
+                && let Some(warning) = acls::ineffective_group_denials(admin.client()).await
+            {
+                warning!("{warning}");
+            }
             outcomes.print(format)
         }
         Action::Remove { rules, consent } => remove(&admin, &rules, &consent, format).await,

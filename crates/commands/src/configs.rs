@@ -173,7 +173,7 @@ pub async fn alter(
         changes.for_each(|change| {
             print::labelled(if plan.risks.is_empty() { "note" } else { "warning" }, change)
         });
-        plan.risks.iter().chain(&caveats).for_each(|risk| warning!("{risk}"));
+        plan.risks.iter().chain(&plan.caveats).chain(&caveats).for_each(|risk| warning!("{risk}"));
         warn_of_misspelt(resource, set);
     };
     let altered = if !consent.is_open() || (delete.is_empty() && plan.risks.is_empty()) {

@@ -5,6 +5,7 @@ mod encode;
 mod envelope;
 mod input;
 mod invalid;
+mod oldest;
 mod receipts;
 mod schedule;
 mod source;
@@ -24,6 +25,7 @@ use ottla_model::Millis;
 
 use self::encode::Encoders;
 use self::input::{OwnedRecord, Text};
+use self::oldest::Oldest;
 use self::receipts::{Echo, Sent};
 use self::source::Source;
 use crate::connect::{self, Options};
@@ -107,6 +109,8 @@ pub struct Args {
     /// With --transactional-id, also commit when a transaction has been open for this long
     #[arg(long, value_name = "MS")]
     commit_ms: Option<u64>,
+    #[arg(skip)]
+    oldest: Arc<Oldest>,
 }
 
 impl Args {
@@ -132,10 +136,11 @@ impl Args {
 
     /// Applies the options to a record of the input.
     fn record<'a>(&'a self, own: &'a OwnedRecord, headers: &'a [Header<'a>]) -> Record<'a> {
+        let timestamp = self.deliver_at.or(own.timestamp).inspect(|time| self.oldest.add(*time));
         Record {
             topic: &self.topic,
             partition: self.partition.or(self.own_partition(own)),
-            timestamp: self.deliver_at.or(own.timestamp),
+            timestamp,
             key: own.key.as_deref().or(self.key.as_ref().map(String::as_bytes)),
             value: own.value.as_deref(),
             headers,
@@ -175,10 +180,14 @@ pub fn run(args: Args) -> Result<()> {
         }
         drop(admin);
         let source = Source::open(&args, encoders)?;
-        match is_transactional {
+        let sent = match is_transactional {
             true => transactional::send_all(&args, &config, source).await,
             false => send_all(&args, &config, source).await,
+        };
+        if sent.is_ok() {
+            args.oldest.warn_of_retention(&config, &args.topic).await;
         }
+        sent
     })
 }
 

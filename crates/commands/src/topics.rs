@@ -228,7 +228,7 @@ async fn create(
         let topic = NewTopic { name: name.clone(), ..like.clone() };
         let created = admin.create_topic(&topic).await;
         if created.is_ok() {
-            risks_of_new_topic(&topic).iter().for_each(|risk| warning!("{risk}"));
+            risks_of_new_topic(admin, &topic).await.iter().for_each(|risk| warning!("{risk}"));
         }
         match created {
             Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {

@@ -17,6 +17,8 @@ pub struct ConsoleConfig {
     pub cluster_name: Option<String>,
     /// The principal as which requests are sent.
     pub identity: Identity,
+    /// Where people log in.
+    pub routes: ottla_admin::login::Routes,
     /// The means by which the brokers learn the visitors' addresses.
     pub addresses: CallerAddresses,
     /// Whether the console may change the cluster and show records.
@@ -52,6 +54,7 @@ impl ConsoleConfig {
             client,
             cluster_name: None,
             identity,
+            routes: Default::default(),
             addresses: CallerAddresses::default(),
             mode,
             address,

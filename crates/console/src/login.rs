@@ -72,20 +72,28 @@ async fn open_session(visit: &Visit, mechanism: Option<&str>) -> Result<Secret, 
     };
     let credentials = credentials.map_err(|invalid| match invalid {
         InvalidCredentials::Incomplete => Failure::invalid("Enter a user name and a password, or a token."),
-        InvalidCredentials::TooLong => Failure::invalid("The credentials are longer than 16 KiB."),
+        InvalidCredentials::TooLong => Failure::invalid("A password may have 16 KiB, and a token 120 KiB."),
     })?;
+    if credentials.has_expired() {
+        return Err(Failure::new(StatusCode::FORBIDDEN, "Login failed", "The token has expired."));
+    }
     let (user, address) = (credentials.user(), visit.address);
     let _place = console.logins.acquire(address, user).await;
-    let verify = async {
-        let lifetime = console.config.limits.session_lifetime;
-        let config = credentials.client_config(&console.config.client, mechanism, lifetime)?;
-        let session =
-            Session::new(Some(user.to_owned()), &config, &console.config.addresses.origin(address))?;
-        session.admin.metadata().await.map(|_| session)
-    };
-    let session = verify
-        .await
-        .map_err(|error| describe(console.failed_logins.record(&credentials, address, &error)))?;
+    let mut verified = Err(LoginFailure::Rejected);
+    for route in console.config.routes.of(mechanism, &console.config.client) {
+        let verify = async {
+            let config =
+                credentials.client_config(route, mechanism, console.config.limits.session_lifetime)?;
+            let session =
+                Session::new(Some(user.to_owned()), &config, &console.config.addresses.origin(address))?;
+            session.admin.metadata().await.map(|_| session)
+        };
+        verified = verify.await.map_err(|error| console.failed_logins.record(&credentials, address, &error));
+        if !matches!(verified, Err(LoginFailure::Rejected)) {
+            break;
+        }
+    }
+    let session = verified.map_err(describe)?;
     let id = Cookies::new_id();
     console.sessions.end(&visit.token);
     console.sessions.add(&console.sessions.token(&id), session)?;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
 use foldhash::HashMap;
-use ottla_model::Millis;
+use ottla_model::{Millis, Monotonic};
 use ottla_zk_protocol::{
     ConnectRequest, ConnectResponse, Decode, DecodeError, Encode, PASSWORD_BYTES, write_frame,
 };
@@ -38,7 +38,7 @@ pub struct Client {
     /// The requests without a response, oldest first. The first one is a write.
     queue: VecDeque<Queued>,
     queued_bytes: usize,
-    opened_at: Millis,
+    opened_at: Monotonic,
     /// Whether a request has arrived since the last report to the leader.
     is_active: bool,
     pub received: u64,
@@ -57,7 +57,7 @@ enum Stage {
 }
 
 struct Queued {
-    arrived: Millis,
+    arrived: Monotonic,
     bytes: usize,
     /// The request, unless it is a write.
     read: Option<Box<[u8]>>,
@@ -141,7 +141,7 @@ pub struct Clients {
     pub database: Database,
     pub traffic: Traffic,
     /// When a request was last served without waiting for a write.
-    pub last_read_at: Millis,
+    pub last_read_at: Monotonic,
     connections: HashMap<u64, Client>,
     /// The connection of each session on this member.
     by_session: BTreeMap<i64, u64>,
@@ -158,7 +158,7 @@ impl Clients {
         Self {
             database,
             traffic: Traffic::default(),
-            last_read_at: Millis::NONE,
+            last_read_at: Monotonic::NONE,
             connections,
             by_session,
             unreported,
@@ -168,7 +168,7 @@ impl Clients {
     }
 
     /// Registers a connection and returns its id, which is never 0.
-    pub fn open(&mut self, now: Millis, address: SocketAddr) -> u64 {
+    pub fn open(&mut self, now: Monotonic, address: SocketAddr) -> u64 {
         let (outbox, queue) = Default::default();
         let client = Client {
             address,
@@ -224,7 +224,7 @@ impl Clients {
     }
 
     /// Enforces the limits on handshakes and unsent bytes. Returns the sessions that were active since the last call.
-    pub fn sweep(&mut self, now: Millis) -> Vec<i64> {
+    pub fn sweep(&mut self, now: Monotonic) -> Vec<i64> {
         let is_late =
             |client: &Client| client.session_id().is_none() && now - client.opened_at > HANDSHAKE_TIMEOUT_MS;
         self.close_where("the handshake timed out", is_late);
@@ -250,7 +250,7 @@ impl Clients {
     /// Handles a frame. Returns true if it has left a record for the log in `record`.
     pub fn receive(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         config: &EnsembleConfig,
         id: u64,
         frame: &[u8],
@@ -320,7 +320,7 @@ impl Clients {
     /// Applies a committed record, and sends its events and its response. Returns a session that it connected.
     pub fn apply(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         zxid: i64,
         time: Millis,
         record: &[u8],

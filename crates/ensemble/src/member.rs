@@ -8,13 +8,13 @@ use std::task::Waker;
 
 use bytes::Bytes;
 use ottla_commit_log::{SyncJob, SyncOutcome};
-use ottla_model::{LeaderEpoch, Millis, NodeId};
+use ottla_model::{LeaderEpoch, Monotonic, NodeId, Now};
 use ottla_quorum::batches::batch_lengths;
 use ottla_quorum::snapshot::SnapshotId;
 use ottla_quorum::snapshots::{SnapshotJob, SnapshotLimits, Snapshots};
 use ottla_quorum::{Driver, QuorumError};
 use ottla_raft::{Failure, Token};
-use ottla_runtime::{clock, random};
+use ottla_runtime::random;
 use ottla_transport::{Connection, FrameError};
 use ottla_zk_protocol::{DecodeError, Encode};
 use ottla_znodes::{Command, Database, Snapshot};
@@ -92,9 +92,9 @@ pub struct Member {
     snapshots: Snapshots,
     /// A snapshot that is due, until a task takes it.
     pub snapshot_job: Option<(SnapshotJob, Snapshot)>,
-    started_at: Millis,
-    next_sweep: Millis,
-    next_reap: Millis,
+    started_at: Monotonic,
+    next_sweep: Monotonic,
+    next_reap: Monotonic,
 }
 
 impl Member {
@@ -103,7 +103,7 @@ impl Member {
         config: Arc<EnsembleConfig>,
         opened: Opened,
         new_password: NewPassword,
-        now: Millis,
+        now: Now,
     ) -> Result<Self, Fault> {
         let after_bytes = config.snapshot_after_writes * WRITE_BYTES_MIN as i64;
         let limits =
@@ -119,8 +119,8 @@ impl Member {
             timers: SessionTimers::default(),
             snapshots: Snapshots::new(limits, opened.snapshot, now),
             snapshot_job: None,
-            started_at: now,
-            next_sweep: now,
+            started_at: now.steady,
+            next_sweep: now.steady,
             next_reap: now + config.reap_interval_ms,
             config,
         };
@@ -132,7 +132,7 @@ impl Member {
     /// Handles the frames that `connection` has received, and queues its output. `waker` is woken when there is more.
     pub fn exchange(
         &mut self,
-        now: Millis,
+        now: Now,
         endpoint: Endpoint,
         connection: &mut Connection,
         waker: &Waker,
@@ -151,7 +151,7 @@ impl Member {
     }
 
     /// Forgets a connection that has closed or could not be opened.
-    pub fn closed(&mut self, now: Millis, endpoint: Endpoint) -> Result<(), Fault> {
+    pub fn closed(&mut self, now: Now, endpoint: Endpoint) -> Result<(), Fault> {
         match endpoint {
             Endpoint::Client(id) => self.clients.remove(id),
             Endpoint::Inbound(_, token) => self.peers.remove_inbound(token),
@@ -187,20 +187,22 @@ impl Member {
         }
     }
 
-    fn receive(&mut self, now: Millis, endpoint: Endpoint, frame: &[u8]) -> Result<(), Fault> {
+    fn receive(&mut self, now: Now, endpoint: Endpoint, frame: &[u8]) -> Result<(), Fault> {
         match endpoint {
             Endpoint::Client(_) if self.term.is_none() => self.outbox(endpoint).close(),
             Endpoint::Client(id) => {
-                if self.clients.receive(now, &self.config, id, frame, &mut self.record) {
+                if self.clients.receive(now.steady, &self.config, id, frame, &mut self.record) {
                     self.propose();
                 }
             }
             Endpoint::Inbound(from, token) => match peer_protocol::read_message(from, frame) {
                 Ok(PeerMessage::Quorum(request)) => {
-                    self.peers.observe(now, from, &request);
+                    self.peers.observe(now.steady, from, &request);
                     self.driver.request(now, token, request)?;
                 }
-                Ok(PeerMessage::Sessions(ids)) => ids.into_iter().for_each(|id| self.timers.touch(now, id)),
+                Ok(PeerMessage::Sessions(ids)) => {
+                    ids.into_iter().for_each(|id| self.timers.touch(now.steady, id))
+                }
                 // A record that cannot be applied would stop every member, at every start.
                 Ok(PeerMessage::Forward { record, .. }) if peer_protocol::read_command(record).is_none() => {
                     self.reject_peer(endpoint, from, &"invalid record")
@@ -229,7 +231,7 @@ impl Member {
     }
 
     /// Closes a connection with an invalid frame length. A four-letter word looks like one, and gets its response.
-    fn reject_frame(&mut self, now: Millis, endpoint: Endpoint, error: FrameError) {
+    fn reject_frame(&mut self, now: Now, endpoint: Endpoint, error: FrameError) {
         let id = match endpoint {
             Endpoint::Client(id) => id,
             Endpoint::Inbound(member, _) | Endpoint::Outbound(member) => {
@@ -257,7 +259,7 @@ impl Member {
     }
 
     /// Returns the view for monitoring.
-    pub fn status(&mut self, now: Millis) -> Status<'_> {
+    pub fn status(&mut self, now: Now) -> Status<'_> {
         let mode = self.term.map(|term| match self.driver.raft().is_voter() {
             _ if self.config.members.is_empty() => "standalone",
             _ if term.leader == self.config.id => "leader",
@@ -269,7 +271,7 @@ impl Member {
             let others = replicas.iter().filter(|(key, _)| key.id != self.config.id);
             others.filter(|(_, at)| at.last_caught_up >= now + -self.config.sync_limit_ms).count()
         });
-        let (log_bytes, uptime_ms) = (self.driver.view().size_bytes(), now - self.started_at);
+        let (log_bytes, uptime_ms) = (self.driver.view().size_bytes(), now.steady - self.started_at);
         Status {
             config: &self.config,
             clients: &mut self.clients,
@@ -312,41 +314,41 @@ impl Member {
     }
 
     /// Appends all proposals, and returns the sync that makes them durable. Followers fetch them in the meantime.
-    pub fn begin_sync(&mut self, now: Millis) -> Result<Option<SyncJob>, Fault> {
+    pub fn begin_sync(&mut self, now: Now) -> Result<Option<SyncJob>, Fault> {
         let mut rest = &self.proposals[..];
         for length in batch_lengths(rest).expect("a record is smaller than a batch") {
             let values = rest.split_off(..length).expect("the lengths add up to the number of records");
             let records = values.iter().cloned().map(Entry).collect();
             // If this member has just lost its leadership, the term ends below and the clients are disconnected.
-            let _ = self.driver.append_with_timestamp(now, clock::now(), records, values)?;
+            let _ = self.driver.append(now, records, values)?;
         }
         self.proposals.clear();
         self.settle(now)?;
         Ok(self.driver.sync_job())
     }
 
-    pub fn complete_sync(&mut self, now: Millis, outcome: SyncOutcome) -> Result<(), Fault> {
+    pub fn complete_sync(&mut self, now: Now, outcome: SyncOutcome) -> Result<(), Fault> {
         self.driver.synced(now, outcome)?;
         self.settle(now)
     }
 
     /// Records the end of a snapshot job.
-    pub fn complete_snapshot(&mut self, now: Millis, id: Option<SnapshotId>) -> Result<(), Fault> {
+    pub fn complete_snapshot(&mut self, now: Now, id: Option<SnapshotId>) -> Result<(), Fault> {
         self.snapshots.written(id);
-        self.snapshots.schedule_clean(now);
+        self.snapshots.schedule_clean(now.steady);
         self.clean(now)?;
         self.driver.snapshots_changed(now)?;
         self.settle(now)
     }
 
     /// Deletes the snapshots and segments that are no longer needed. Returns whether there were any.
-    fn clean(&mut self, now: Millis) -> Result<bool, QuorumError> {
+    fn clean(&mut self, now: Now) -> Result<bool, QuorumError> {
         Ok(!self.has_lagging_member(now) && self.snapshots.clean(now, &mut self.driver)?)
     }
 
     /// Returns whether a member is catching up from before this leader's newest snapshot. It then neither writes nor
     /// deletes snapshots; otherwise sustained writes could remove each one before the other member has passed it.
-    fn has_lagging_member(&self, now: Millis) -> bool {
+    fn has_lagging_member(&self, now: Now) -> bool {
         let since = now + -self.config.init_limit_ms;
         self.driver.raft().leader() == Some(self.config.id)
             && self.snapshots.newest().is_some_and(|newest| self.peers.is_log_needed(newest.end, since))
@@ -354,14 +356,14 @@ impl Member {
     }
 
     /// Returns when [`Self::tick`] is due.
-    pub fn deadline(&self) -> Millis {
+    pub fn deadline(&self) -> Monotonic {
         self.driver.deadline().min(self.next_sweep)
     }
 
-    pub fn tick(&mut self, now: Millis) -> Result<(), Fault> {
+    pub fn tick(&mut self, now: Now) -> Result<(), Fault> {
         self.driver.tick(now)?;
         self.settle(now)?;
-        if now >= self.next_sweep {
+        if now.steady >= self.next_sweep {
             self.sweep(now);
             if self.clean(now)? {
                 self.driver.snapshots_changed(now)?;
@@ -371,13 +373,13 @@ impl Member {
     }
 
     /// Reports active sessions. A leader also expires sessions, containers and TTL nodes.
-    fn sweep(&mut self, now: Millis) {
+    fn sweep(&mut self, now: Now) {
         let interval_ms = (self.config.tick_ms / 4).clamp(5, 500);
         // After a pause of this process, the pings that keep the sessions alive have not been read yet.
-        let was_paused = now - self.next_sweep > interval_ms;
+        let was_paused = now.steady - self.next_sweep > interval_ms;
         self.next_sweep = now + interval_ms;
         self.peers.time_out(now + -self.config.sync_limit_ms.max(1500));
-        let active = self.clients.sweep(now);
+        let active = self.clients.sweep(now.steady);
         let Some(term) = self.term else { return };
         if term.leader != self.config.id {
             for ids in active.chunks(REPORTED_MAX) {
@@ -385,36 +387,39 @@ impl Member {
             }
             return;
         }
-        active.into_iter().for_each(|id| self.timers.touch(now, id));
+        active.into_iter().for_each(|id| self.timers.touch(now.steady, id));
         if !was_paused {
-            for session_id in self.timers.expired(now, interval_ms, self.clients.database.tree().sessions()) {
+            for session_id in
+                self.timers.expired(now.steady, interval_ms, self.clients.database.tree().sessions())
+            {
                 info!("expiring session {session_id:#x}");
                 let session =
                     self.clients.database.tree().attachment(session_id).expect("the session is open");
                 self.propose_own(&Command::ExpireSession { session });
             }
         }
-        if now >= self.next_reap {
+        if now.steady >= self.next_reap {
             self.next_reap = now + self.config.reap_interval_ms;
-            let reapable = self.clients.database.tree().reapable(clock::now().0).take(REAPED_MAX);
+            let reapable = self.clients.database.tree().reapable(now.wall.0).take(REAPED_MAX);
             for path in reapable.map(str::to_owned).collect::<Vec<_>>() {
+                info!(path, "deleting a znode, because its TTL has passed or it is an empty container");
                 self.propose_own(&Command::Reap { path: &path });
             }
         }
     }
 
     /// Stops serving. A leader hands over to a successor.
-    pub fn shut_down(&mut self, now: Millis) -> Result<(), Fault> {
+    pub fn shut_down(&mut self, now: Now) -> Result<(), Fault> {
         self.driver.shutdown(now)?;
         self.settle(now)
     }
 
     /// Carries out what the driver has produced: messages to send, and committed records to apply.
-    fn settle(&mut self, now: Millis) -> Result<(), Fault> {
+    fn settle(&mut self, now: Now) -> Result<(), Fault> {
         let mut requests = self.driver.take_requests();
         while !requests.is_empty() {
             for outgoing in requests {
-                if let Some(failure) = self.peers.send(now, &outgoing) {
+                if let Some(failure) = self.peers.send(now.steady, &outgoing) {
                     self.driver.answered(now, outgoing.id, Err(failure))?;
                 }
             }
@@ -431,20 +436,20 @@ impl Member {
         Ok(())
     }
 
-    fn apply_committed(&mut self, now: Millis) -> Result<(), Fault> {
+    fn apply_committed(&mut self, now: Now) -> Result<(), Fault> {
         let Some(delivery) = self.driver.deliver() else { return Ok(()) };
         if let Some(installed) = delivery.snapshot {
             // The skipped records may have had responses and events for these connections.
             self.clients.close_all("the server has installed a snapshot");
             self.clients.database = Database::new(self.config.database(), installed.records.finish()?);
-            self.snapshots.installed(installed.id, installed.timestamp);
+            self.snapshots.installed(now, installed.id, installed.timestamp);
             self.applied_epoch = installed.id.epoch;
         }
         for batch in &delivery.batches {
             for (zxid, record) in (batch.base.0..).zip(&batch.records) {
-                let applied = self.clients.apply(now, zxid, batch.timestamp, &record.0);
+                let applied = self.clients.apply(now.steady, zxid, batch.timestamp, &record.0);
                 if let Some(session_id) = applied.map_err(|source| Fault::Record { zxid, source })? {
-                    self.timers.touch(now, session_id);
+                    self.timers.touch(now.steady, session_id);
                 }
             }
             self.clients.database.advance(batch.end.0 - 1);

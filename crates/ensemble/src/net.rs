@@ -9,7 +9,7 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_model::{Millis, NodeId};
+use ottla_model::{Monotonic, NodeId, Now};
 use ottla_runtime::{clock, loops, watch};
 use ottla_tls::{ClientTls, ServerTls};
 use ottla_transport::{
@@ -48,7 +48,7 @@ const MEMBER_CONNECTIONS_MAX: (usize, usize) = (128, 32);
 pub struct Shared {
     pub config: Arc<EnsembleConfig>,
     /// The core, until it stops, and the time at which the timer task next runs.
-    core: Mutex<Option<(Member, Millis)>>,
+    core: Mutex<Option<(Member, Monotonic)>>,
     sync_needed: Notify,
     snapshot_due: Notify,
     deadline_moved: Notify,
@@ -108,15 +108,15 @@ impl Shared {
         fault: watch::Sender<Option<String>>,
     ) -> Arc<Self> {
         let (sync_needed, snapshot_due, deadline_moved) = Default::default();
-        let (core, pool) = (Mutex::new(Some((member, Millis::MAX))), BufferPool::new(POOL_BYTES));
+        let (core, pool) = (Mutex::new(Some((member, Monotonic::MAX))), BufferPool::new(POOL_BYTES));
         Arc::new(Self { config, core, sync_needed, snapshot_due, deadline_moved, fault, pool })
     }
 
     /// Calls the core, and wakes the tasks for which that has made work. Returns `None` once the core has stopped.
-    pub fn with<T>(&self, call: impl FnOnce(&mut Member, Millis) -> Result<T, Fault>) -> Option<T> {
+    pub fn with<T>(&self, call: impl FnOnce(&mut Member, Now) -> Result<T, Fault>) -> Option<T> {
         let mut core = self.core.lock();
         let (member, timer_at) = core.as_mut()?;
-        let result = call(member, clock::steady());
+        let result = call(member, clock::read());
         let deadline = member.deadline();
         for (is_due, task) in [
             (member.needs_sync(), &self.sync_needed),
@@ -159,12 +159,12 @@ impl Shared {
         let (begun, last_read_at) = self.with(|member, now| Ok((now, member.clients.last_read_at)))?;
         loops::await_sync_time().await;
         // Another thread costs two wake-ups, which pay off only if this one has reads to serve or the disk is slow.
-        let outcome = if *was_quick && begun - last_read_at > READS_PAUSED_MS {
+        let outcome = if *was_quick && begun.steady - last_read_at > READS_PAUSED_MS {
             job.run()
         } else {
             loops::run_long(move || job.run()).await.ok()?
         };
-        *was_quick = clock::steady() - begun <= QUICK_SYNC_MS;
+        *was_quick = clock::steady() - begun.steady <= QUICK_SYNC_MS;
         self.with(|member, now| member.complete_sync(now, outcome))
     }
 
@@ -261,7 +261,7 @@ impl Shared {
         let endpoint = self.with(|member, now| {
             Ok(match from {
                 Some(from) => Endpoint::Inbound(from, member.peers.accept(from)),
-                None => Endpoint::Client(member.clients.open(now, peer)),
+                None => Endpoint::Client(member.clients.open(now.steady, peer)),
             })
         });
         let Some(endpoint) = endpoint else { return };

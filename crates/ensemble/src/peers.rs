@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_model::{Millis, NodeId, Offset};
+use ottla_model::{Monotonic, NodeId, Offset};
 use ottla_quorum::Reply;
 use ottla_raft::{Failure, Outgoing, Request, RequestId, ResponseBody, Token};
 
@@ -17,7 +17,7 @@ use crate::peer_protocol;
 pub struct Link {
     pub outbox: Outbox,
     /// The request that awaits its response, and when it was sent.
-    in_flight: Option<(RequestId, Millis)>,
+    in_flight: Option<(RequestId, Monotonic)>,
     /// Whether the last fetch on this connection succeeded.
     pub is_fetching: bool,
 }
@@ -45,12 +45,12 @@ pub struct Peers {
     inbound: BTreeMap<Token, (NodeId, Outbox)>,
     accepted: u64,
     /// The offset from which each member needs this member's log, and the time of its request.
-    needs: BTreeMap<NodeId, (Offset, Millis)>,
+    needs: BTreeMap<NodeId, (Offset, Monotonic)>,
 }
 
 impl Peers {
     /// Records the offset at which the sender of a fetch continues.
-    pub fn observe(&mut self, now: Millis, from: NodeId, request: &Request) {
+    pub fn observe(&mut self, now: Monotonic, from: NodeId, request: &Request) {
         let position = match request {
             Request::Fetch(fetch) => fetch.position,
             Request::FetchSnapshot(fetch) => fetch.snapshot,
@@ -60,7 +60,7 @@ impl Peers {
     }
 
     /// Returns whether a member that has fetched at `since` or later needs the log below `offset`.
-    pub fn is_log_needed(&self, offset: Offset, since: Millis) -> bool {
+    pub fn is_log_needed(&self, offset: Offset, since: Monotonic) -> bool {
         self.needs.values().any(|(from, at)| *from < offset && *at >= since)
     }
 
@@ -69,7 +69,7 @@ impl Peers {
     }
 
     /// Queues a request. Returns its outcome if that is known at once.
-    pub fn send(&mut self, now: Millis, outgoing: &Outgoing) -> Option<Failure> {
+    pub fn send(&mut self, now: Monotonic, outgoing: &Outgoing) -> Option<Failure> {
         let link = self.link(outgoing.to.node.expect("an ensemble has no bootstrap servers"));
         if !peer_protocol::write_request(link.outbox.buffer(), &outgoing.request) {
             return Some(Failure::UnsupportedVersion);
@@ -79,7 +79,7 @@ impl Peers {
     }
 
     /// Closes the connections with a request that was sent before `deadline`.
-    pub fn time_out(&mut self, deadline: Millis) {
+    pub fn time_out(&mut self, deadline: Monotonic) {
         let is_late = |link: &&mut Link| link.in_flight.is_some_and(|(_, sent)| sent < deadline);
         self.links.values_mut().filter(is_late).for_each(|link| link.outbox.abort());
     }

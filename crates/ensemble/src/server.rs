@@ -109,10 +109,10 @@ impl Server {
         };
 
         let member = loops::run_long_here(|| {
-            let opened = storage::open(&config, &disk, clock::steady())?;
-            let mut member = Member::start(Arc::clone(&config), opened, new_password, clock::steady())?;
-            if let Some(job) = member.begin_sync(clock::steady())? {
-                member.complete_sync(clock::steady(), job.run())?;
+            let opened = storage::open(&config, &disk, clock::read())?;
+            let mut member = Member::start(Arc::clone(&config), opened, new_password, clock::read())?;
+            if let Some(job) = member.begin_sync(clock::read())? {
+                member.complete_sync(clock::read(), job.run())?;
             }
             Ok::<_, StartError>(member)
         })?;
@@ -174,7 +174,7 @@ impl Server {
         let _ = timeout(HANDOVER_TIMEOUT, handover).await;
         self.tasks.shutdown().await;
         if let Some(mut member) = self.shared.take()
-            && let Err(error) = loops::run_long_here(|| member.driver.close(clock::steady()))
+            && let Err(error) = loops::run_long_here(|| member.driver.close(clock::read()))
         {
             error!(%error, "cannot close the log");
         }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 
 /// The time of the last report for each session.
 #[derive(Default)]
-pub struct SessionTimers(BTreeMap<i64, Millis>);
+pub struct SessionTimers(BTreeMap<i64, Monotonic>);
 
 impl SessionTimers {
     /// Restarts the timer of a session. One that has no timer gets one at the next check.
-    pub fn touch(&mut self, now: Millis, session_id: i64) {
+    pub fn touch(&mut self, now: Monotonic, session_id: i64) {
         self.0.entry(session_id).and_modify(|at| *at = now);
     }
 
@@ -18,7 +18,7 @@ impl SessionTimers {
     /// report. Their timers restart, so that the expiry has time to commit.
     pub fn expired(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         grace_ms: i64,
         sessions: impl Iterator<Item = (i64, i32)>,
     ) -> Vec<i64> {
@@ -42,10 +42,10 @@ mod tests {
     fn session_expires_once_after_its_timeout_and_grace_without_a_touch() {
         let mut timers = SessionTimers::default();
         let check = |timers: &mut SessionTimers, now| {
-            timers.expired(Millis(now), 10, [(1, 100), (2, 100)].into_iter())
+            timers.expired(Monotonic(now), 10, [(1, 100), (2, 100)].into_iter())
         };
         assert_eq!(check(&mut timers, 5000), [0; 0]);
-        timers.touch(Millis(5050), 2);
+        timers.touch(Monotonic(5050), 2);
         assert_eq!(check(&mut timers, 5110), [0; 0]);
         assert_eq!(check(&mut timers, 5111), [1]);
         assert_eq!(check(&mut timers, 5161), [2]);

@@ -15,7 +15,7 @@ use ottla_commit_log::{
     Disk, DiskFile, FileCache, IoContext, LogConfig, LogContext, LogDir, OpenDirError, OpenMode,
     StorageError, TailBudget,
 };
-use ottla_model::{Millis, NodeId, Offset, Uuid};
+use ottla_model::{Millis, NodeId, Now, Offset, Uuid};
 use ottla_quorum::snapshot::{self, SnapshotHead, SnapshotId};
 use ottla_quorum::{Driver, DriverOptions, KRAFT_VERSIONS, LogRecord, QuorumError, open_log};
 use ottla_raft::{Endpoint, Identity, Part, RaftConfig, ReplicaKey, Voter};
@@ -113,7 +113,7 @@ pub struct Opened {
 }
 
 /// Locks and opens the directory, and imports ZooKeeper's files at the first start.
-pub fn open(config: &EnsembleConfig, disk: &Arc<dyn Disk>, now: Millis) -> Result<Opened, OpenError> {
+pub fn open(config: &EnsembleConfig, disk: &Arc<dyn Disk>, now: Now) -> Result<Opened, OpenError> {
     let files = FileCache::new(Arc::clone(disk), OPEN_FILES_MAX);
     let directory = LogDir::open(
         LogContext { files, tails: TailBudget::new(TAIL_BYTES as _) },
@@ -151,7 +151,7 @@ pub fn open(config: &EnsembleConfig, disk: &Arc<dyn Disk>, now: Millis) -> Resul
     let configured_voters = participants.chain((!is_observer).then_some(config.id)).map(voter).collect();
 
     let log_config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::metadata_log() };
-    let log = open_log(&directory, log_config, &raft, now)?;
+    let log = open_log(&directory, log_config, &raft, now.wall)?;
     import_once(config, &**disk, directory.path(), log.path(), now)?;
     let options = DriverOptions { config: raft, configured_voters, disk: Arc::clone(disk), log };
     let (driver, recovered) = Driver::<Entry>::open(options, now)?;
@@ -163,7 +163,7 @@ fn import_once(
     disk: &dyn Disk,
     directory: &Path,
     log: &Path,
-    now: Millis,
+    now: Now,
 ) -> Result<(), OpenError> {
     let mut files = BTreeMap::new();
     for parent in [&config.data_dir, &config.log_dir].map(|parent| parent.join(ZOOKEEPER_DIRECTORY)) {
@@ -199,7 +199,7 @@ fn import(
     disk: &dyn Disk,
     files: &BTreeMap<String, PathBuf>,
     log: &Path,
-    now: Millis,
+    now: Now,
 ) -> Result<(), OpenError> {
     let names: Vec<String> = files.keys().cloned().collect();
     let open = |name: &str| Ok(FileReader { file: disk.open(&files[name], OpenMode::Read)?, position: 0 });
@@ -214,8 +214,8 @@ fn import(
     let epoch = read_number(disk, &source.join("currentEpoch"))?.unwrap_or(0);
     let zxid = imported.tree.last_zxid();
     let id = SnapshotId::seed(seed_end(epoch, zxid));
-    let head = SnapshotHead { id, last_contained_log_timestamp: now, kraft_version: 0, voters: None };
-    snapshot::write(disk, log, head, now, imported.tree.snapshot().map(Bytes::from))
+    let head = SnapshotHead { id, last_contained_log_timestamp: now.wall, kraft_version: 0, voters: None };
+    snapshot::write(disk, log, head, now.wall, imported.tree.snapshot().map(Bytes::from))
         .map_err(QuorumError::from)?;
     let (znodes, sessions) = (imported.tree.counters().znodes, imported.tree.sessions().len());
     info!(directory = %source.display(), znodes, sessions, "imported ZooKeeper's files up to zxid {zxid:#x}");

@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_admin::login::{CallerAddresses, Identity, with_defaults};
+use ottla_admin::login::{CallerAddresses, Identity, Routes, with_defaults};
 use ottla_auth::acl::Operation;
 use ottla_client::ClientConfig;
 use ottla_http::origin::{header_text, is_cross_origin, is_forwarded, own_host};
@@ -36,6 +36,8 @@ pub struct AccessConfig {
     pub client: ClientConfig,
     /// Whether callers log in.
     pub identity: Identity,
+    /// Where they do.
+    pub routes: Routes,
     /// The address on which the service is served.
     pub address: IpAddr,
     /// Whether callers on other machines are trusted without a login.
@@ -99,7 +101,14 @@ impl Gate {
     /// Returns the gate of a service, whose name is for the log.
     pub fn new(config: AccessConfig, service: &'static str) -> Self {
         let client = with_defaults(&config.client, "ottla-http");
-        Self { logins: Logins::new(client.clone(), service), sessions: Sessions::new(client), config }
+        let mut routes = Vec::new();
+        if let Identity::Login(mechanisms) = &config.identity {
+            for &mechanism in mechanisms {
+                let configs = config.routes.of(mechanism, &config.client).into_iter();
+                routes.extend(configs.map(|it| Arc::new((mechanism, with_defaults(it, "ottla-http")))));
+            }
+        }
+        Self { logins: Logins::new(routes, service), sessions: Sessions::new(client), config }
     }
 
     /// Checks where a request comes from, and its credentials, unless they were accepted within `verified_for`.
@@ -116,9 +125,9 @@ impl Gate {
         }
         let is_nearby = is_local && host.is_some_and(|host| !is_forwarded(&host, headers));
         let trust = match &self.config.identity {
-            Identity::Login(mechanisms) => {
+            Identity::Login(_) => {
                 let header = header_text(headers, "authorization");
-                Trust::User(self.logins.verify(header, call.address, mechanisms, verified_for).await?)
+                Trust::User(self.logins.verify(header, call.address, verified_for).await?)
             }
             Identity::Shared if is_nearby || self.config.allows_anonymous => Trust::Trusted,
             Identity::Shared => Trust::Untrusted,

@@ -17,7 +17,7 @@ use ottla_commit_log::{
     Disk, FileCache, IoContext, LogConfig, LogContext, LogDir, OpenDirError, StorageError, TailBudget,
     Tiering,
 };
-use ottla_model::{BrokerEpoch, Millis, NodeId, Offset};
+use ottla_model::{BrokerEpoch, Millis, Monotonic, NodeId, Offset};
 use ottla_record::{Batch, StampedBatch};
 
 use crate::error::Error;
@@ -131,7 +131,7 @@ fn write_log(dir: &LogDir, plan: &PartitionPlan, now: Millis) -> Result<(), Erro
         None if plan.offsets.end > Offset::ZERO => log.truncate_fully_and_start_at(plan.offsets.end, now)?,
         None => {}
     }
-    log.delete_job(now).map_or(Ok(()), |job| job.run())?;
+    log.delete_job(Monotonic::MAX).map_or(Ok(()), |job| job.run())?;
     let parse = |bytes: &_| Batch::parse(bytes).expect("invariant: the plan has built the batch");
     for bytes in &plan.batches {
         let batch = parse(bytes);

@@ -16,6 +16,7 @@ pub mod lifecycle;
 pub mod log_dirs;
 pub mod markers;
 pub mod mirror;
+pub mod notices;
 pub mod partition;
 mod parts;
 pub mod peers;

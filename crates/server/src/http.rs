@@ -28,6 +28,7 @@ use tracing::info;
 
 use self::in_sync::InSync;
 pub use self::port::{ServicePort, ServicePorts};
+use crate::broker::notices::Subject::ListenerAtStart;
 use crate::config::{HTTP_LISTENER, HttpConfig};
 use crate::controller::QuorumStatus;
 use crate::metrics::{self, Scrape, Sources};
@@ -236,6 +237,9 @@ impl Routes {
             _ if !is_broker => return Ok(()),
             (_, None) => "the broker has been unregistered; restart it",
             (_, Some(known)) if known.fenced => "the broker is fenced",
+            _ if node.broker().context.notices.all().keys().any(|it| matches!(it, ListenerAtStart(_))) => {
+                "a listener is not open"
+            }
             _ if node.broker().session.has_expired(Instant::now()) => {
                 "the controller has accepted no heartbeat for broker.session.timeout.ms"
             }

@@ -118,6 +118,11 @@ impl Sources {
             return;
         }
         limits.add_broker(broker);
+        page.gauge(
+            "ottla_fast_failover_available",
+            "1 if a controller would detect this broker's exit at once.",
+        )
+        .value(broker.context.controller.is_watched());
         telemetry::write(page, limits, self.node.telemetry());
         let is_current = !broker.session.has_expired(tokio::time::Instant::now());
         partitions::write_log_dirs(page, broker);

@@ -14,6 +14,7 @@ mod config_publisher;
 mod first_contact;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +35,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-pub use self::check::{check_addresses, check_security, mutual_tls};
+pub use self::check::{check_addresses, check_security, check_voter_address, mutual_tls};
 use self::config_publisher::ConfigPublisher;
 use crate::api::{self, ListenerContext, RequestHook};
 use crate::authorizer::AclLoad;
@@ -298,6 +299,7 @@ impl RunningNode {
             ports: &service_ports,
             security: &security,
             cluster: &cluster,
+            notices: &node.broker().context.notices,
         };
         let services = RunningServices::start(&services, &host, &http_runtime);
         Ok(Self {
@@ -330,13 +332,13 @@ impl RunningNode {
     }
 
     /// Shuts down cleanly: moves leadership away, completes the requests in flight, closes the logs and marks them
-    /// clean.
-    pub fn stop(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    /// clean. Returns the log directories whose journals stay open.
+    pub fn stop(self) -> Pin<Box<dyn Future<Output = Vec<PathBuf>> + Send>> {
         // The body of an `async fn`, with all generic code that it reaches, is compiled in each crate that awaits it.
         Box::pin(self.shut_down())
     }
 
-    async fn shut_down(mut self) {
+    async fn shut_down(mut self) -> Vec<PathBuf> {
         self.status.enter(NodeState::ShuttingDown);
         self.http.iter().for_each(|http| http.enter(Phase::Stopping));
         self.service_ports.close().await;
@@ -356,15 +358,17 @@ impl RunningNode {
         }
         self.scrubs.stop().await;
         self.node.controller().stop().await;
-        if let Some(broker) = self.broker {
-            broker.close().await;
-        }
+        let open_journals = match self.broker {
+            Some(broker) => broker.close().await,
+            None => Vec::new(),
+        };
         if let Some(exporter) = &self.node.telemetry().exporter {
             exporter.stop().await;
         }
         if let Some(http) = self.http {
             http.close().await;
         }
+        open_journals
     }
 }
 

@@ -48,6 +48,21 @@ pub fn controller_endpoints(config: &ServerConfig, opened: &[(String, u16)]) -> 
     endpoints
 }
 
+/// Returns a message if the stored `voters` of a dynamic quorum have another address for this node than its configs.
+pub fn moved_voter(config: &ServerConfig, voters: &VoterSet) -> Option<String> {
+    let (id, own) = (config.node_id, controller_endpoints(config, &[]).into_iter().next()?);
+    let voter = voters.get(id).filter(|it| !it.key.directory.is_zero() && own.port != 0)?;
+    let stored = voter.endpoints.iter().find(|it| it.listener == own.listener).or(voter.endpoints.first())?;
+    ((&stored.host, stored.port) != (&own.host, own.port)).then(|| {
+        format!(
+            "the metadata log has voter {id} at {}:{}, but its configs say {}:{}. The voters dial the stored \
+             addresses, and only a quorum can change them. If a majority has moved, move them back and then one at a \
+             time, or run `ottla quorum recover` on one and add the others again",
+            stored.host, stored.port, own.host, own.port
+        )
+    })
+}
+
 /// Returns the voters of `controller.quorum.voters`.
 pub fn configured_voters(config: &ServerConfig) -> VoterSet {
     let listener = config.controller_listener_names.first().cloned().unwrap_or_default();

@@ -15,7 +15,7 @@ use arc_swap::ArcSwap;
 use ottla_auth::quota::{Quota, Rate, TokenBucket, Window};
 use ottla_metadata::configs::{BrokerKey, Layers};
 use ottla_metadata::{ClientQuotasImage, broker_key};
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 use ottla_protocol::Str;
 use ottla_runtime::clock;
 use tokio::sync::{Mutex, MutexGuard};
@@ -121,7 +121,7 @@ impl ClientQuotas {
         &self,
         kind: Kind,
         client: Client<'_>,
-        measure: impl FnOnce(&mut Rate, f64, Millis) -> T,
+        measure: impl FnOnce(&mut Rate, f64, Monotonic) -> T,
     ) -> Option<T> {
         let Quota { limit, user, client_id } = self.find(kind, client)?;
         let now = clock::steady();

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_login::SystemProperties;
+use ottla_login::{SystemProperties, TokenRules};
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::{BrokerTarget, ConfigMap, Layers};
 use ottla_rpc::RpcNetwork;
@@ -48,6 +48,7 @@ const OUTBOUND_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub struct Security {
     config: Arc<ServerConfig>,
     sources: Arc<Sources>,
+    machine: Arc<dyn Network>,
     /// The listeners that use TLS or SASL, by name.
     listeners: Mutex<BTreeMap<String, Arc<ListenerSecurity>>>,
     /// Set if an HTTP listener uses HTTPS. They share it.
@@ -68,6 +69,7 @@ impl Security {
         Arc::new(Self {
             config: Arc::clone(config),
             sources: Sources::new(config, system),
+            machine: Arc::clone(machine),
             listeners: Mutex::default(),
             https: OnceLock::new(),
             to_brokers: Outbound::new(Peer::Broker, &config.inter_broker_listener, machine),
@@ -156,6 +158,13 @@ impl Security {
             .into_iter()
             .filter_map(|(name, it)| Some((name, it.sasl.as_ref()?.has_usable_keys()?)))
             .collect()
+    }
+
+    /// Returns the listeners of the broker that take tokens, each with its rules.
+    pub fn token_rules(&self) -> Vec<(String, TokenRules)> {
+        let listeners = self.listeners.lock().clone().into_iter();
+        let listeners = listeners.filter(|(name, _)| !self.config.is_controller_listener(name));
+        listeners.filter_map(|(name, it)| Some((name, it.sasl.as_ref()?.token_rules()?))).collect()
     }
 
     /// Keeps the stores for a broker's connections to the controllers current, and with them their expiry, while those
@@ -316,20 +325,37 @@ impl Security {
                 // Setting the same path again reloads the store, so it is validated too.
                 Some(open) if names_store || before != configs => {
                     open.validate_login(&scope).map_err(|cause| format!("listener {name}: {cause}"))?;
-                    configs.and_then(|_| open.validate_stores(&scope)).map_err(|cause| {
+                    configs.clone().and_then(|_| open.validate_stores(&scope)).map_err(|cause| {
                         invalid_dynamic(&format!(
                             "Validation of dynamic config update of SSLFactory failed: {cause}"
                         ))
                     })?;
+                    // The other configs take effect at the next start, where a failure would close the listener.
+                    if before.ok().zip(configs.ok()).is_none_or(|(old, new)| old.with_stores_of(&new) != new)
+                    {
+                        self.try_opening(&endpoint, &next)?;
+                    }
                 }
-                None if is_added => {
-                    let loaded = configs
-                        .and_then(|configs| ListenerSecurity::load(&scope, configs, self.usage(&endpoint)));
-                    loaded.map_err(|cause| format!("listener {name}: {cause}"))?;
-                }
+                None if is_added => self.try_opening(&endpoint, &next)?,
                 _ => {}
             }
         }
         Ok(())
+    }
+
+    /// Does what [`Self::open`] does, and keeps nothing.
+    fn try_opening(&self, endpoint: &Endpoint, layers: &Layers) -> Result<(), String> {
+        let (name, usage) = (&endpoint.listener, self.usage(endpoint));
+        let scope = self.sources.scope(layers, name, endpoint.protocol);
+        let served = scope.configs().and_then(|configs| ListenerSecurity::load(&scope, configs, usage));
+        let reached = || match usage {
+            ListenerUse::InterBroker => Outbound::new(Peer::Broker, name, &self.machine).load(
+                endpoint.protocol,
+                layers,
+                &self.sources,
+            ),
+            ListenerUse::Clients => Ok(()),
+        };
+        served.and_then(|_| reached()).map_err(|cause| format!("listener {name}: {cause}"))
     }
 }

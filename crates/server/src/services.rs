@@ -16,10 +16,11 @@ use ottla_runtime::watch;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tracing::warn;
+use tracing::{info, warn};
 
-pub use self::access::{ClientAccess, ListenerChoice, NodeAccess, advertised_host};
+pub use self::access::{ClientAccess, ListenerChoice, Logins, NodeAccess, advertised_host};
 pub use self::cluster::ClusterWatch;
+use crate::broker::notices::{Notices, Subject};
 use crate::config::ServerConfig;
 use crate::http::{NodeHttp, ServicePorts};
 use crate::security::Security;
@@ -53,6 +54,8 @@ pub enum HttpPort {
 pub struct ServiceContext<'a> {
     /// The way to the cluster for the service's users. It has no credential of the node.
     pub client: ClientAccess,
+    /// Where those users log in.
+    pub logins: Logins,
     /// The way to the cluster with the inter-broker credentials, for the service's own work.
     pub node_client: NodeAccess,
     /// The dynamic configs, and whether this is the one broker for work that a cluster needs once.
@@ -76,9 +79,18 @@ pub(crate) struct Host<'a> {
     pub ports: &'a ServicePorts,
     pub security: &'a Security,
     pub cluster: &'a ClusterWatch,
+    pub notices: &'a Notices,
 }
 
 impl Host<'_> {
+    fn is_open(&self, port: HttpPort) -> bool {
+        match port {
+            HttpPort::Node => self.http.is_some(),
+            HttpPort::Registry => self.ports.registry.is_some(),
+            HttpPort::Proxy => self.ports.proxy.is_some(),
+        }
+    }
+
     /// Makes a port say that its service is off. It omits the reason, because its callers have not logged in.
     fn report_off(&self, port: HttpPort, name: &str) {
         let message = format!("The {name} is off. The node's log has the cause");
@@ -138,14 +150,31 @@ pub(crate) struct RunningServices {
 impl RunningServices {
     /// Starts the services on `runtime`, if the node is a broker.
     pub fn start(services: &[Service], host: &Host<'_>, runtime: &Handle) -> Self {
-        let &Host { config, bound, http, ports, security, cluster } = host;
+        let &Host { config, bound, http, ports, security, cluster, notices } = host;
         let ((is_stopping, stop), mut tasks) = (watch::channel(false), JoinSet::new());
         for Service { name, listener, port, start } in services.iter().filter(|_| config.roles.broker) {
             let (client, stop) = (ClientAccess::new(config, bound, listener), StopSignal(stop.clone()));
+            let logins = Logins::new(config, bound, listener, &security.token_rules());
+            if port.is_some_and(|port| host.is_open(port)) {
+                let chosen =
+                    logins.listeners.iter().map(|(it, at)| format!("{it} at {}", at.endpoint.listener));
+                if !logins.listeners.is_empty() {
+                    info!("the callers of the {name} log in with {}", Vec::from_iter(chosen).join(", "));
+                }
+                if let Some(cause) = &logins.refusal {
+                    let message = format!(
+                        "the HTTP services of broker {} refuse tokens, because {cause}",
+                        config.node_id
+                    );
+                    warn!("{message}");
+                    notices.set(Subject::Tokens, message);
+                }
+            }
             let started = client.and_then(|client| {
                 let node_client = NodeAccess::new(config, bound, security.to_brokers().security())?;
                 start(ServiceContext {
                     client,
+                    logins,
                     node_client,
                     cluster: cluster.clone(),
                     stop,

@@ -527,7 +527,7 @@ async fn run(
                 tokio::time::resume();
                 let _ = done.send(());
             }
-            Command::Stop => return node.stop().await,
+            Command::Stop => return drop(node.stop().await),
             Command::Kill => return,
         }
     }

@@ -8,7 +8,7 @@ use ottla_balancer::{
 };
 use ottla_client::Admin;
 use ottla_client::admin::ConfigResourceType;
-use ottla_model::{ErrorCode, Millis, NodeId, TopicPartition};
+use ottla_model::{ErrorCode, Monotonic, NodeId, TopicPartition};
 use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -92,7 +92,7 @@ impl<'a> Driver<'a> {
         if config.mode == Mode::Continuous {
             snapshot::add_offsets(self.admin, &mut taken.snapshot, TIMEOUT).await;
         }
-        let now = Millis((self.started.elapsed().div_duration_f64(second()) * 1000.0) as i64);
+        let now = Monotonic((self.started.elapsed().div_duration_f64(second()) * 1000.0) as i64);
         let (mut balancer, own_config) = (std::mem::take(&mut self.balancer), config.clone());
         // Planning a large cluster would block one of a broker's network threads.
         let step = tokio::task::spawn_blocking(move || {

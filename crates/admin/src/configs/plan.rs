@@ -1,19 +1,15 @@
 //! The values in effect before and after a config change, including those that a topic or a broker inherits.
 
 use std::fmt;
-use std::time::Duration;
 
-use futures_util::future::join_all;
-use ottla_client::admin::{ConfigEntry, ConfigResourceType as Kind, Resource};
-use ottla_client::{Admin, Peers};
+use ottla_client::Admin;
+use ottla_client::admin::{ConfigResourceType as Kind, Resource};
 use ottla_metadata::configs::{self as table, ConfigMap, Layers};
 
+use super::brokers;
 use super::risks::{MIN_ISR, Transition, Values, readable};
 use crate::selection;
 use crate::topics::{self, Detail, TopicView};
-
-/// A value that takes longer to look up is unknown.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a config change will do, which the caller can show before [`alter`](super::alter) makes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +18,8 @@ pub struct ConfigPlan {
     pub changes: Vec<ValueChange>,
     /// A sentence for each way in which the change can delete records or make writes fail.
     pub risks: Vec<String>,
+    /// A sentence for each other consequence that is easy to miss. They need no confirmation.
+    pub caveats: Vec<String>,
 }
 
 /// The value of a config before and after a change. `None` is unset, unreadable, or not the same on all brokers.
@@ -74,7 +72,8 @@ impl ConfigPlan {
                 new: new.or(common(|it| &it.new)),
             }
         });
-        Self { changes: changes.collect(), risks: change.risks(&transitions).await }
+        let caveats = transitions.first().into_iter().flat_map(Transition::caveats).collect();
+        Self { changes: changes.collect(), risks: change.risks(&transitions).await, caveats }
     }
 }
 
@@ -103,7 +102,7 @@ impl Change<'_> {
 
     /// Returns the transitions of any resource but a broker: one for each broker from which a topic will inherit.
     async fn of_resource(&self) -> Vec<Transition> {
-        let configs = self.describe(self.resource.clone()).await.unwrap_or_default();
+        let configs = brokers::describe(self.admin, self.resource.clone()).await.unwrap_or_default();
         let old: Values =
             configs.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?))).collect();
         let transition = |broker: Option<&Layers>| {
@@ -128,7 +127,8 @@ impl Change<'_> {
     /// Returns a transition for each broker that the change applies to.
     async fn of_brokers(&self) -> Vec<Transition> {
         let values = |layers: &Layers| -> Values {
-            let own = self.names().filter_map(|name| Some((name, layers.broker(name)?)));
+            let limits = ["group.share.redelivery.backoff.ms", "group.share.redelivery.backoff.max.ms"];
+            let own = self.names().chain(limits).filter_map(|name| Some((name, layers.broker(name)?)));
             let defaults = table::all_topic()
                 .filter_map(|it| Some((it.name, layers.topic(&ConfigMap::new(), it.name)?)));
             own.chain(defaults).map(|(name, value)| (name.to_owned(), value.to_string())).collect()
@@ -146,21 +146,12 @@ impl Change<'_> {
         if known.is_empty() { vec![unknown] } else { known }
     }
 
-    async fn describe(&self, resource: Resource) -> Option<Vec<ConfigEntry>> {
-        let described = self.admin.describe_configs(&resource);
-        self.admin.client().within(LOOKUP_TIMEOUT, "DescribeConfigs", described).await.ok()
-    }
-
     /// Returns the configs of the brokers that the change involves, as far as they can be read.
     async fn brokers(&self) -> Vec<Layers> {
-        let ids = match self.resource.kind == Kind::Broker && !self.resource.name.is_empty() {
-            true => vec![self.resource.name.clone()],
-            // A controller's own configs say nothing about the brokers' files.
-            false if self.admin.client().peers() == Peers::Controllers => Vec::new(),
-            false => self.admin.client().metadata().brokers.keys().map(ToString::to_string).collect(),
-        };
-        let calls = ids.into_iter().map(|name| self.describe(Resource { kind: Kind::Broker, name }));
-        join_all(calls).await.into_iter().flatten().map(layers).collect()
+        match self.resource.kind == Kind::Broker && !self.resource.name.is_empty() {
+            true => brokers::named(self.admin, vec![self.resource.name.clone()]).await,
+            false => brokers::all(self.admin).await,
+        }
     }
 
     async fn risks(&self, transitions: &[Transition]) -> Vec<String> {
@@ -190,21 +181,6 @@ impl Change<'_> {
         }
         all.into_iter().map(TopicView::from).collect()
     }
-}
-
-/// Rebuilds the layers of a broker's configs from their synonyms.
-fn layers(configs: Vec<ConfigEntry>) -> Layers {
-    let mut layers = Layers::default();
-    for (source, name, value) in configs.into_iter().flat_map(|config| config.synonyms) {
-        let layer = match source {
-            "DYNAMIC_BROKER_CONFIG" => &mut layers.dynamic_broker,
-            "DYNAMIC_DEFAULT_BROKER_CONFIG" => &mut layers.dynamic_default,
-            "STATIC_BROKER_CONFIG" => &mut layers.static_broker,
-            _ => continue,
-        };
-        layer.extend(value.map(|value| (name, value)));
-    }
-    layers
 }
 
 impl fmt::Display for ValueChange {

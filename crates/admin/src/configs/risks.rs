@@ -3,9 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_client::Admin;
 use ottla_client::admin::NewTopic;
 use ottla_metadata::configs::delivery::{DELAY_MS, MODE, Timing};
+use ottla_metadata::configs::{ConfigMap, Layers};
+use ottla_metadata::topic_key;
 
+use crate::cautions::NEEDS_OFFSET;
 use crate::topics::{PartitionView, TopicView};
 use crate::{tiering, units};
 
@@ -92,6 +96,23 @@ impl Transition {
             risks.extend(min_isr_risks(min as usize, topics));
         }
         risks
+    }
+
+    /// Describes what follows from a change besides its risks.
+    pub fn caveats(&self) -> impl Iterator<Item = String> {
+        let begins_to_wait = timing(&self.old) == Timing::Immediate && timing(&self.new) != Timing::Immediate;
+        let capped =
+            ["share.redelivery.backoff", "group.share.redelivery.backoff"].into_iter().find_map(|name| {
+                let (first, max) = (format!("{name}.ms"), format!("{name}.max.ms"));
+                let is_changed = self.changed.contains(&first) || self.changed.contains(&max);
+                let longest =
+                    limit(&self.new, &max).filter(|it| is_changed && limit(&self.new, &first) > Some(*it))?;
+                Some(format!(
+                    "{max} limits every pause to {}, also the first; raise it too",
+                    units::period(longest)
+                ))
+            });
+        begins_to_wait.then(|| NEEDS_OFFSET.to_owned()).into_iter().chain(capped)
     }
 
     /// Describes how a topic's change could deliver records early, or delete them before they are due.
@@ -186,8 +207,8 @@ fn exceeds_replicas(min: usize, topics: &str) -> String {
     )
 }
 
-/// Describes the configs of a new topic that are probably mistakes.
-pub fn risks_of_new_topic(topic: &NewTopic) -> Vec<String> {
+/// Describes the configs of a new topic that are probably mistakes, and what its consumers need.
+pub async fn risks_of_new_topic(admin: &Admin, topic: &NewTopic) -> Vec<String> {
     let (values, mut risks) = (Values::from_iter(topic.configs.clone()), Vec::new());
     for (name, _, consequence) in LIMITS.into_iter().filter(|(_, policy, _)| *policy == Some("delete")) {
         // Such a number has lost its unit.
@@ -197,8 +218,16 @@ pub fn risks_of_new_topic(topic: &NewTopic) -> Vec<String> {
             risks.push(format!("in {}, {}", topic.name, consequence.replace("{}", &amount(name, small))));
         }
     }
-    if deletes_waiting(&values) {
-        risks.push(format!("in {}, {NOT_DUE_DELETED}", topic.name));
+    if timing(&values) != Timing::Immediate {
+        let is_limited =
+            |broker: &Layers| broker.of_topic(&ConfigMap::new()).get(topic_key!("retention.bytes")) >= 0;
+        let inherits =
+            !values.contains_key(RETENTION_BYTES) && super::brokers::all(admin).await.iter().any(is_limited);
+        if inherits || deletes_waiting(&values) {
+            let source = if inherits { "the brokers' log." } else { "" };
+            risks.push(format!("in {}, {source}{NOT_DUE_DELETED}", topic.name));
+        }
+        risks.push(format!("in {}, {NEEDS_OFFSET}", topic.name));
     }
     let replicas =
         topic.assignments.first().map(|ids| ids.len() as i64).or(topic.replication_factor.map(i64::from));

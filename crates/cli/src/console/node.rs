@@ -7,7 +7,7 @@ use ottla_console::{ConsoleConfig, Mode};
 use ottla_http::Handler;
 use ottla_registry_client::RegistryClient;
 use ottla_server::config::ServerConfig;
-use ottla_server::services::{ClientAccess, HttpPort, ListenerChoice, Service, advertised_host};
+use ottla_server::services::{ClientAccess, HttpPort, ListenerChoice, Logins, Service, advertised_host};
 use tracing::info;
 
 use super::local_registry::LocalRegistry;
@@ -23,7 +23,7 @@ pub fn service(config: &ServerConfig, registry: NodeRegistry) -> Option<Service>
     let service = Service::new("console", move |context| {
         // The node has already warned if its optional HTTP port is in use.
         if let Some(http) = context.http {
-            let console = configure(context.config, mode, context.client, http.address())?;
+            let console = configure(context.config, mode, (context.client, &context.logins), http.address())?;
             let registry = registry.registry().cloned().map(LocalRegistry).map(RegistryClient::new);
             let addresses = caller_addresses(&context.cluster);
             let console = ConsoleConfig { is_https: http.is_https(), registry, addresses, ..console };
@@ -53,11 +53,11 @@ pub fn listener(config: &ServerConfig) -> ListenerChoice {
 pub fn configure(
     config: &ServerConfig,
     mode: Mode,
-    access: ClientAccess,
+    (access, logins): (ClientAccess, &Logins),
     http: SocketAddr,
 ) -> Result<ConsoleConfig, String> {
     let advise = |reason| format!("{reason}; set {LISTENER}, or run `ottla console` with credentials");
-    let identity = identity_at(&access).map_err(advise)?;
+    let (identity, routes) = identity_at(&access, logins).map_err(advise)?;
     let mut hosts = config.console.hosts.clone();
     hosts.extend(config.http.as_ref().and_then(|http| host_name(&http.address.host)));
     if !http.ip().is_loopback() {
@@ -70,5 +70,5 @@ pub fn configure(
     }
     let client = ClientConfig::from_pairs(access.configs).map_err(|error| error.to_string())?;
     let cluster_name = config.console.cluster_name.clone();
-    Ok(ConsoleConfig { identity, mode, hosts, cluster_name, ..ConsoleConfig::new(client, http.ip()) })
+    Ok(ConsoleConfig { identity, routes, mode, hosts, cluster_name, ..ConsoleConfig::new(client, http.ip()) })
 }

@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
-use ottla_admin::login::Identity;
+use ottla_admin::login::{Identity, MECHANISMS, Routes};
 use ottla_client::ClientConfig;
 use ottla_registry::{AccessConfig, Registry, SchemaTopic, TopicConfig};
 use ottla_schemas::store::Level;
 use ottla_server::config::ServerConfig;
 use ottla_server::http::ServicePort;
-use ottla_server::services::{HttpPort, Service, ServiceContext};
+use ottla_server::services::{ClientAccess, HttpPort, Service, ServiceContext};
 
 use super::announce;
 use crate::http_service::{caller_addresses, identity_at};
@@ -52,7 +52,8 @@ impl NodeRegistry {
         let proxy = Service::new("HTTP proxy", |context| {
             if let Some(port) = &context.ports.proxy {
                 let allows_anonymous = context.config.registry.allows_anonymous_proxy;
-                let access = access(&context, port, identity_at(&context.client)?, allows_anonymous)?;
+                let access =
+                    access(&context, port, identity_at(&context.client, &context.logins)?, allows_anonymous)?;
                 announce(super::Service::Proxy, port.url(), &access);
                 port.mount(ottla_registry::proxy(access));
             }
@@ -80,7 +81,12 @@ fn serve_registry(
     topic: &SchemaTopic,
 ) -> Result<Registry, String> {
     // Callers need no client of their own without a login, so certificates and Kerberos count as no logins.
-    let identity = identity_at(&context.client).unwrap_or(Identity::Shared);
+    let ClientAccess { requires_certificate, mechanisms, .. } = &context.client;
+    let identity =
+        match !requires_certificate && mechanisms.iter().any(|it| MECHANISMS.contains(&it.as_str())) {
+            true => identity_at(&context.client, &context.logins)?,
+            false => (Identity::Shared, Routes::default()),
+        };
     let access = access(context, port, identity, context.config.registry.allows_anonymous_writes)?;
     announce(super::Service::Registry, port.url(), &access);
     let registry = Registry::new(topic.clone(), access);
@@ -91,11 +97,11 @@ fn serve_registry(
 fn access(
     context: &ServiceContext<'_>,
     port: &ServicePort,
-    identity: Identity,
+    (identity, routes): (Identity, Routes),
     allows_anonymous: bool,
 ) -> Result<AccessConfig, String> {
     let client =
         ClientConfig::from_pairs(context.client.configs.clone()).map_err(|error| error.to_string())?;
     let (address, addresses) = (port.address().ip(), caller_addresses(&context.cluster));
-    Ok(AccessConfig { client, identity, address, allows_anonymous, addresses })
+    Ok(AccessConfig { client, identity, routes, address, allows_anonymous, addresses })
 }

@@ -34,6 +34,7 @@ pub fn run(source: Source, file: Option<&Path>, overrides: &[String]) -> Result<
     problems.extend(node::check_addresses(&config).into_iter().map(|problem| anyhow!(problem)));
     let of_directories = check_directories(source, file.is_some(), &config, &variables, &mut warnings);
     problems.extend(of_directories.into_iter().map(|problem| advice::add(problem, file, overrides)));
+    warnings.extend(node::check_voter_address(&RealDisk, &config));
 
     warnings.iter().for_each(|text| warning!("{text}"));
     problems.iter().for_each(exit::report);

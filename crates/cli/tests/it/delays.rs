@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use ottla_admin::utc::Timestamp;
 use ottla_client::blocking::block_on;
+use ottla_poll::until;
 use ottla_testing::TestBroker;
 use serde_json::{Value, json};
 
-use crate::commands::{broker, json, prints, remarks, with_notes};
+use crate::commands::{broker, command, json, prints, remarks, run, terminate, with_notes};
 use crate::stdout;
 
 pub const DELAYED: &str = "--config delivery.delay.ms=30m --config message.timestamp.type=LogAppendTime";
@@ -131,4 +132,33 @@ fn share_group_shows_its_waiting_records_and_pauses() {
         table.contains("NEXT DUE") && table.ends_with(": 5 min, 7 min 30 s, 11 min 15 s, 15 min\n"),
         "{table}"
     );
+}
+
+#[test]
+fn commands_warn_of_what_a_delay_or_a_pause_needs() {
+    let broker = block_on(TestBroker::builder().property("log.retention.bytes", 1 << 30).start());
+    let at = &broker.bootstrap_servers();
+    remarks(at, &format!("topics create a {DELAYED}"), 0, "auto.offset.reset=earliest or a committed offset");
+    remarks(at, &format!("topics create b {SCHEDULED}"), 0, "log.retention.bytes");
+    prints(at, "topics create c");
+    remarks(at, "configs set topic c delivery.mode=scheduled --yes", 0, "auto.offset.reset=earliest");
+    remarks(
+        at,
+        "configs set group g share.redelivery.backoff.ms=1h",
+        0,
+        "share.redelivery.backoff.max.ms limits",
+    );
+}
+
+#[test]
+fn partition_with_a_member_and_no_offset_is_marked() {
+    let broker = broker();
+    let at = &broker.bootstrap_servers();
+    prints(at, &format!("topics create t {DELAYED}"));
+    prints(at, "produce t --value v");
+    let member = command(at, "consume t --group g -X enable.auto.commit=false").spawn().unwrap();
+    until(|| stdout(&run(at, "groups describe g")).contains("in t-0, there is no committed offset"));
+    let note = json(at, "groups describe g")[0]["partitions"][0]["note"].take();
+    assert!(note.as_str().unwrap().contains("auto.offset.reset=earliest"), "{note}");
+    terminate(member);
 }

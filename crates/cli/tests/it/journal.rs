@@ -110,3 +110,14 @@ fn damaged_journal_stops_the_node_until_it_is_discarded() {
     expect(&home, &format!("{REPLAY} --discard"), 0, "discarded the journal");
     assert_eq!((meta(&home), records(&home)), (original, "a\n".to_owned()));
 }
+
+#[test]
+fn stop_that_leaves_the_journal_open_fails() {
+    let (home, _) = crashed();
+    let mut node = start(&home);
+    produce(node.address(), "produce t", "c\n");
+    node.wait_for("opened the journal");
+    fs::create_dir(home.data().join("meta.properties.tmp")).unwrap();
+    assert_eq!(node.stop(Signal::TERM).code(), Some(1), "{}", node.log);
+    assert!(node.log.contains("is still open"), "{}", node.log);
+}

@@ -5,8 +5,8 @@ use std::time::Duration;
 use ottla_admin::load::diagnose;
 use ottla_admin::utc::Timestamp;
 use ottla_client::blocking::{Producer, block_on};
-use ottla_client::{Admin, CallOptions, Client, ClientConfig, CoordinatorKey, Record, Target};
-use ottla_model::{Millis, NodeId};
+use ottla_client::{Admin, CallOptions, Client, ClientConfig, CoordinatorKey, GroupMetadata, Record, Target};
+use ottla_model::{Millis, NodeId, Offset, TopicPartition};
 use ottla_poll::{until, until_eq};
 use ottla_protocol::Str;
 use ottla_protocol::api::diagnose::{DiagnoseRequest, NextRecordQuery};
@@ -164,7 +164,26 @@ fn each_cause_is_reported_and_a_repeated_commit_is_no_progress() {
     let caught_up = check(&at, "", (Some(0), None), "t  ");
     assert_eq!((&caught_up["lag"], &caught_up["lag_seconds"]), (&json!(1), &json!(0)));
     member.commit(99);
-    assert_eq!(check(&at, "", (Some(0), None), "t  ")["lag_seconds"], 0);
+    assert_eq!(check(&at, "", (Some(0), None), "the committed offset is past the end")["lag_seconds"], 0);
+}
+
+#[test]
+fn offset_in_an_open_transaction_is_the_cause_and_deleted_records_are_named() {
+    let broker = block_on(configured(TestBroker::builder()).start());
+    let (at, config) = (broker.bootstrap_servers(), ClientConfig::new(&broker.bootstrap_servers()));
+    prints(&at, "topics create t -p 1");
+    write(&at, "t", &[5, 4, 3, 2]);
+    prints(&at, "groups reset g t --to-offset 1 --yes");
+    let producer = open_transaction(config.clone(), "old");
+    let offsets = [(TopicPartition::new("t", 0), Offset(2).into())].into();
+    producer.send_offsets_to_transaction(&offsets, &GroupMetadata::standalone("g")).unwrap();
+    Member::join(&config).sync();
+    block_on(broker.advance(Duration::from_secs(300)));
+    let waiting = check(&at, "", (Some(4), Some("open_transaction")), "t-0 waits for transaction old");
+    assert_eq!((&waiting["transactional_id"], &waiting["note"]), (&json!("old"), &Value::Null));
+
+    prints(&at, "records delete t --before 3 --yes");
+    assert!(prints(&at, "groups describe g").contains("in t-0, 2 records were deleted unread"));
 }
 
 #[test]
@@ -177,7 +196,7 @@ fn young_record_has_no_cause_and_a_deleted_one_is_not_served_from_the_cache() {
     prints(&at, "groups reset g t --to-earliest --yes");
     check(&at, "", (Some(3), Some("no_members")), "t-0 is 3 h");
     prints(&at, "records delete t --before 1 --yes");
-    assert_eq!(check(&at, "", (Some(1), None), "t  ")["committed_offset"], 0);
+    assert_eq!(check(&at, "", (Some(1), None), "1 record was deleted unread")["committed_offset"], 0);
 }
 
 #[test]

@@ -77,3 +77,35 @@ fn node_without_a_file_uses_port_9404_unless_the_listener_is_turned_off() {
     let node = home.start(&["--override", "http.listener="]);
     assert!(!node.log.contains("HTTP") && !node.log.contains("no metrics"), "{}", node.log);
 }
+
+#[test]
+fn deletion_by_retention_and_an_unknown_error_have_their_causes_in_the_log() {
+    let home = Home::new();
+    let configs = [
+        "log.retention.check.interval.ms=50",
+        "log.initial.task.delay.ms=0",
+        "group.initial.rebalance.delay.ms=0",
+    ];
+    let mut node = home.start(&configs.map(|it| ["--override", it]).concat());
+    let at = &node.address().to_owned();
+    crate::commands::prints(at, "topics create t");
+    let old = crate::commands::file("{\"value\": \"a\", \"timestamp\": 1000}\n");
+    let mut produce = crate::commands::with_notes(at, "produce t --json");
+    let output = produce.stdin(old.reopen().unwrap()).output().unwrap();
+    assert!(crate::stderr(&output).contains("but retention.ms of t is 7 d"), "{output:?}");
+    node.wait_for("deleted segments, because of retention.ms=604800000");
+    assert!(
+        node.log.lines().last().unwrap().ends_with("partition=t-0 offsets=0-0 segments=1"),
+        "{}",
+        node.log
+    );
+
+    crate::commands::prints(at, "groups reset other t --to-earliest --yes");
+    crate::commands::prints(at, "configs set topic __consumer_offsets max.message.bytes=150 --yes");
+    let member =
+        crate::commands::command(at, "consume t --group big -X group.protocol=classic").spawn().unwrap();
+    node.wait_for(
+        "\"big\", so its clients get UNKNOWN_SERVER_ERROR; raise max.message.bytes of __consumer_offsets",
+    );
+    crate::commands::terminate(member);
+}

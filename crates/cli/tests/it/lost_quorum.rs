@@ -80,3 +80,24 @@ fn brokers_log_leader_epochs_above_the_metadata_until_a_recovery_raises_them() {
     cluster.launch(&[1, 4, 5]);
     cluster.require_replication(7);
 }
+
+#[test]
+fn voters_at_new_addresses_are_named_by_the_log_the_check_and_health() {
+    let mut cluster =
+        Cluster::new("bootstrap.servers", &[(1, "controller"), (2, "controller"), (4, "broker")]);
+    let (old, [new]) = (cluster.nodes[0].controller.clone(), ottla_ports::free_ports().unwrap());
+    let voters =
+        format!("1@{old}:AAAAAAAAAAAAAAAAAAAAAg,2@{}:AAAAAAAAAAAAAAAAAAAAAw", cluster.nodes[1].controller);
+    let voters = voters.replace("AAAAAAAAAAAAAAAAAAAAA", "6XNTQ4fEQAaDabDiSpW6R");
+    let output = cluster.offline(1, &format!("format --cluster-id moved --initial-controllers {voters}"));
+    assert!(output.status.success(), "{output:?}");
+    cluster.configure(1, &format!("listeners=CONTROLLER://{new}\ncontroller.quorum.bootstrap.servers={new}"));
+    let both = format!("has voter 1 at {old}, but its configs say {new}");
+    cluster.shell(&format!("ottla server --check 1.properties 2>&1 | grep -q '{both}'"));
+    cluster.launch(&[1]);
+    cluster.await_log(1, &both);
+    cluster.await_log(1, "listening on");
+    cluster.shell(&format!(
+        "ottla cluster health --timeout 2s --bootstrap-controller {new} 2>&1 | grep -q '{both}'"
+    ));
+}

@@ -7,6 +7,7 @@ mod configs;
 mod console;
 mod corruption;
 mod damage;
+mod dead_letters;
 mod delays;
 mod dev;
 mod docs;

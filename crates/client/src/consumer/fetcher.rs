@@ -11,7 +11,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::api::fetch::{FetchPartition, FetchResponse, PartitionData};
 use ottla_protocol::api::fetch_references::ExtendedFetchRequest;
 use tokio::time::Instant;
@@ -381,7 +381,7 @@ impl Fetcher {
                     Ok(end) => {
                         core.positions.fetched(&partition, requested.run, end.unwrap_or(requested.offset))
                     }
-                    Err(_) => core.positions.failed(&partition, requested.run, Millis::MAX),
+                    Err(_) => core.positions.failed(&partition, requested.run, Monotonic::MAX),
                 }
                 let ConsumerConfig { read_committed, check_crcs, .. } = shared.config;
                 let aborted = read_committed.then(|| data.aborted_transactions.unwrap_or_default());

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_model::{ErrorCode, Millis, NodeId};
+use ottla_model::{ErrorCode, Monotonic, NodeId};
 use ottla_protocol::api::leave_group::LeaveGroupRequest;
 use tokio::sync::mpsc;
 
@@ -232,7 +232,7 @@ impl GroupTask {
     }
 
     async fn close(&mut self) {
-        let now: Millis = self.shared.now();
+        let now: Monotonic = self.shared.now();
         for action in self.membership.step(now, Event::Close) {
             if let Action::Leave(request) = action {
                 self.leave(request);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Offset, TopicPartition};
 use ottla_protocol::Str;
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::api::offset_commit::{
@@ -70,7 +70,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             }
             None => waiting = None,
         }
-        let retry_at = retry_at.unwrap_or(Millis::MAX);
+        let retry_at = retry_at.unwrap_or(Monotonic::MAX);
         let wait = Duration::from_millis((retry_at - shared.now()).clamp(10, 60_000) as u64);
         tokio::select! {
             () = shared.resolve.notified() => {}

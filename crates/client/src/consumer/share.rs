@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_model::{Millis, NodeId, Offset, TopicPartition};
+use ottla_model::{Monotonic, NodeId, Offset, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -298,7 +298,7 @@ impl ShareConsumer {
     }
 
     /// Sends the fetches that are due, with the acknowledgements. Returns when the next backoff ends.
-    fn fetch(&mut self) -> Millis {
+    fn fetch(&mut self) -> Monotonic {
         self.queue_acknowledgements();
         self.find_leaders();
         let (now, mut retry_at) = (self.shared.now(), None);
@@ -310,7 +310,7 @@ impl ShareConsumer {
                 sessions.fetch(now, &self.leaders)
             }
         });
-        retry_at.unwrap_or(Millis::MAX)
+        retry_at.unwrap_or(Monotonic::MAX)
     }
 
     /// Groups the assigned partitions by leader, if the metadata or the assignment has changed.

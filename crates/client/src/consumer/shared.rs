@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ottla_model::{ErrorCode, Millis, NodeId, Offset, TopicPartition, Uuid};
+use ottla_model::{ErrorCode, Millis, Monotonic, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::Str;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -63,7 +63,7 @@ impl Core {
     /// Buffers a non-retriable error. The application receives it in order, and the partition is not fetched until
     /// then.
     pub fn push_error(&mut self, partition: TopicPartition, run: u64, error: Error) {
-        self.positions.failed(&partition, run, Millis::MAX);
+        self.positions.failed(&partition, run, Monotonic::MAX);
         self.buffer.push(Fetched::failed(partition, run, error));
     }
 }
@@ -115,18 +115,18 @@ pub(super) struct PollClock {
 
 impl PollClock {
     /// `None` before the first poll.
-    pub fn last_poll(&self, now: Millis) -> Option<Millis> {
+    pub fn last_poll(&self, now: Monotonic) -> Option<Monotonic> {
         let listening = self.listening.load(Ordering::Acquire);
         if listening > 0 {
             // Time in a listener callback counts towards `max.poll.interval.ms`, however many polls it spans.
-            return Some(Millis(listening));
+            return Some(Monotonic(listening));
         }
         let polling_until = self.polling_until.load(Ordering::Acquire);
         if polling_until > 0 {
-            return Some(now.min(Millis(polling_until)));
+            return Some(now.min(Monotonic(polling_until)));
         }
         let last = self.last.load(Ordering::Acquire);
-        (last > 0).then_some(Millis(last))
+        (last > 0).then_some(Monotonic(last))
     }
 
     /// How many polls have begun.
@@ -234,12 +234,12 @@ impl Shared {
     }
 
     /// Returns the milliseconds since the consumer was created, starting at 1.
-    pub fn now(&self) -> Millis {
-        Millis(self.started.elapsed().as_millis() as i64 + 1)
+    pub fn now(&self) -> Monotonic {
+        Monotonic(self.started.elapsed().as_millis() as i64 + 1)
     }
 
     /// Returns the time from now until `deadline`, but at most an hour.
-    pub fn time_until(&self, deadline: Millis) -> Duration {
+    pub fn time_until(&self, deadline: Monotonic) -> Duration {
         Duration::from_millis((deadline - self.now()).clamp(0, 3_600_000) as u64)
     }
 

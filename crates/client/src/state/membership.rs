@@ -17,7 +17,7 @@ mod requests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_model::{ErrorCode, Millis, NodeId, TopicPartition};
+use ottla_model::{ErrorCode, Monotonic, NodeId, TopicPartition};
 use ottla_protocol::Str;
 use ottla_protocol::api::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
@@ -126,13 +126,13 @@ pub struct Membership {
     rejoin: bool,
     reason: Option<&'static str>,
     callbacks: u32,
-    last_poll: Millis,
+    last_poll: Monotonic,
     /// Whether the application has polled since the membership ended or was rejected.
     polled: bool,
-    retry_at: Millis,
-    next_heartbeat: Millis,
+    retry_at: Monotonic,
+    next_heartbeat: Monotonic,
     heartbeat_sent: bool,
-    last_response: Millis,
+    last_response: Monotonic,
 }
 
 impl Membership {
@@ -155,12 +155,12 @@ impl Membership {
             rejoin: false,
             reason: None,
             callbacks: 0,
-            last_poll: Millis(0),
+            last_poll: Monotonic(0),
             polled: false,
-            retry_at: Millis(0),
-            next_heartbeat: Millis(0),
+            retry_at: Monotonic(0),
+            next_heartbeat: Monotonic(0),
             heartbeat_sent: false,
-            last_response: Millis(0),
+            last_response: Monotonic(0),
         }
     }
 
@@ -184,13 +184,13 @@ impl Membership {
     }
 
     /// Records a poll, which lets a member that left or was rejected join again.
-    pub fn polled(&mut self, at: Millis) {
+    pub fn polled(&mut self, at: Monotonic) {
         self.polled_at(at);
         self.polled = true;
     }
 
     /// The application polled last at `at`.
-    pub fn polled_at(&mut self, at: Millis) {
+    pub fn polled_at(&mut self, at: Monotonic) {
         self.last_poll = self.last_poll.max(at);
     }
 
@@ -200,8 +200,8 @@ impl Membership {
     }
 
     /// Returns the time of the next timer.
-    pub fn next_deadline(&self) -> Millis {
-        let mut deadline = Millis::MAX;
+    pub fn next_deadline(&self) -> Monotonic {
+        let mut deadline = Monotonic::MAX;
         if self.state == State::Preparing && self.callbacks == 0 && !self.finding {
             deadline = deadline.min(self.retry_at);
         }
@@ -210,7 +210,7 @@ impl Membership {
         }
         if self.heartbeats() {
             deadline = deadline.min(match self.coordinator {
-                None if self.finding => Millis::MAX,
+                None if self.finding => Monotonic::MAX,
                 None => self.retry_at,
                 Some(_) if self.heartbeat_sent => {
                     self.last_response + i64::from(self.config.session_timeout_ms)
@@ -221,7 +221,7 @@ impl Membership {
         deadline
     }
 
-    pub fn step(&mut self, now: Millis, event: Event) -> Vec<Action> {
+    pub fn step(&mut self, now: Monotonic, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.state != State::Over {
             self.handle(now, event, &mut actions);
@@ -230,7 +230,7 @@ impl Membership {
         actions
     }
 
-    fn handle(&mut self, now: Millis, event: Event, actions: &mut Vec<Action>) {
+    fn handle(&mut self, now: Monotonic, event: Event, actions: &mut Vec<Action>) {
         match event {
             Event::Subscribe(topics) if topics.is_empty() => {
                 self.topics.clear();
@@ -297,7 +297,7 @@ impl Membership {
     }
 
     /// Takes every step that needs nothing from outside.
-    fn advance(&mut self, now: Millis, actions: &mut Vec<Action>) {
+    fn advance(&mut self, now: Monotonic, actions: &mut Vec<Action>) {
         self.mind_the_clock(now, actions);
         if self.callbacks == 0
             && let State::Completing { added, rejoin } = &mut self.state
@@ -333,7 +333,7 @@ impl Membership {
         }
     }
 
-    fn mind_the_clock(&mut self, now: Millis, actions: &mut Vec<Action>) {
+    fn mind_the_clock(&mut self, now: Monotonic, actions: &mut Vec<Action>) {
         if self.in_group() && now - self.last_poll >= i64::from(self.config.max_poll_interval_ms) {
             self.leave("the application has not polled for max.poll.interval.ms", actions);
             self.polled = false;
@@ -399,7 +399,7 @@ impl Membership {
 
     fn joined(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         response: Result<JoinGroupResponse, ErrorCode>,
         actions: &mut Vec<Action>,
     ) {
@@ -440,7 +440,7 @@ impl Membership {
         self.state = State::Leading(if response.skip_assignment { Vec::new() } else { members });
     }
 
-    fn see_topics(&mut self, now: Millis, mut topics: Topics, actions: &mut Vec<Action>) {
+    fn see_topics(&mut self, now: Monotonic, mut topics: Topics, actions: &mut Vec<Action>) {
         topics.retain(|topic, _| self.watched.contains(topic));
         // As in the Java client, a leader without a rack assigns with rack awareness but rebalances only when
         // partitions change.
@@ -475,7 +475,7 @@ impl Membership {
 
     fn synced(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         response: Result<SyncGroupResponse, ErrorCode>,
         actions: &mut Vec<Action>,
     ) {
@@ -504,7 +504,7 @@ impl Membership {
     }
 
     /// JoinGroup or SyncGroup failed.
-    fn attempt_failed(&mut self, now: Millis, error: ErrorCode, actions: &mut Vec<Action>) {
+    fn attempt_failed(&mut self, now: Monotonic, error: ErrorCode, actions: &mut Vec<Action>) {
         self.state = State::Unjoined;
         self.back_off(now);
         match error {
@@ -530,7 +530,7 @@ impl Membership {
     }
 
     /// Handles an error from the coordinator, whichever request it was for.
-    fn on_error(&mut self, now: Millis, error: ErrorCode, actions: &mut Vec<Action>) {
+    fn on_error(&mut self, now: Monotonic, error: ErrorCode, actions: &mut Vec<Action>) {
         match error {
             ErrorCode::None | ErrorCode::CoordinatorLoadInProgress => {}
             ErrorCode::RebalanceInProgress => self.want_rejoin("the group is rebalancing"),
@@ -587,7 +587,7 @@ impl Membership {
         self.reason.get_or_insert(reason);
     }
 
-    fn back_off(&mut self, now: Millis) {
+    fn back_off(&mut self, now: Monotonic) {
         self.retry_at = now + self.config.retry_backoff_ms;
     }
 

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_model::{ErrorCode, Millis, TopicPartition, Uuid};
+use ottla_model::{ErrorCode, Monotonic, TopicPartition, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatRequestTopicPartitions,
@@ -105,13 +105,13 @@ pub struct ModernMembership {
     /// The names of the topics in the target, as far as they are known.
     names: BTreeMap<Uuid, Arc<str>>,
     /// When missing names may be looked up, or `None` while a lookup is in flight.
-    resolve_at: Option<Millis>,
+    resolve_at: Option<Monotonic>,
     unsent: Unsent,
     is_in_flight: bool,
-    next_heartbeat: Millis,
+    next_heartbeat: Monotonic,
     /// The end of the backoff after an error.
-    retry_at: Millis,
-    last_poll: Millis,
+    retry_at: Monotonic,
+    last_poll: Monotonic,
     /// Whether the application has polled since the member timed out or was rejected.
     polled: bool,
     /// Whether the consumer was closed, or another process has its instance id.
@@ -134,12 +134,12 @@ impl ModernMembership {
             revoking: BTreeSet::new(),
             callbacks: 0,
             names: BTreeMap::new(),
-            resolve_at: Some(Millis(0)),
+            resolve_at: Some(Monotonic(0)),
             unsent: Unsent::ALL,
             is_in_flight: false,
-            next_heartbeat: Millis(0),
-            retry_at: Millis(0),
-            last_poll: Millis(0),
+            next_heartbeat: Monotonic(0),
+            retry_at: Monotonic(0),
+            last_poll: Monotonic(0),
             polled: false,
             is_over: false,
         }
@@ -156,13 +156,13 @@ impl ModernMembership {
     }
 
     /// Records a poll, which lets a member that timed out or was rejected join again.
-    pub fn polled(&mut self, at: Millis) {
+    pub fn polled(&mut self, at: Monotonic) {
         self.polled_at(at);
         self.polled = true;
     }
 
     /// Records the time of the application's last poll.
-    pub fn polled_at(&mut self, at: Millis) {
+    pub fn polled_at(&mut self, at: Monotonic) {
         self.last_poll = self.last_poll.max(at);
     }
 
@@ -172,16 +172,16 @@ impl ModernMembership {
     }
 
     /// Returns when the next [`Event::Tick`] is due.
-    pub fn next_deadline(&self) -> Millis {
+    pub fn next_deadline(&self) -> Monotonic {
         let resolve_at = self.resolve_at.filter(|_| self.callbacks == 0 && !self.unresolved().is_empty());
         [self.poll_deadline(), self.heartbeat_at(), resolve_at]
             .into_iter()
             .flatten()
             .min()
-            .unwrap_or(Millis::MAX)
+            .unwrap_or(Monotonic::MAX)
     }
 
-    pub fn step(&mut self, now: Millis, event: Event) -> Vec<Action> {
+    pub fn step(&mut self, now: Monotonic, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.is_over {
             return actions;
@@ -200,7 +200,7 @@ impl ModernMembership {
         actions
     }
 
-    fn handle(&mut self, now: Millis, event: Event, actions: &mut Vec<Action>) {
+    fn handle(&mut self, now: Monotonic, event: Event, actions: &mut Vec<Action>) {
         match event {
             Event::Subscribe(mut topics) => {
                 topics.sort();
@@ -256,12 +256,12 @@ impl ModernMembership {
         !self.topics.is_empty() || self.regex.as_ref().is_some_and(|regex| !regex.is_empty())
     }
 
-    fn poll_deadline(&self) -> Option<Millis> {
+    fn poll_deadline(&self) -> Option<Monotonic> {
         (self.epoch >= JOIN_EPOCH).then(|| self.last_poll + i64::from(self.config.max_poll_interval_ms))
     }
 
     /// Returns when the next heartbeat is due, or `None` if it waits for an event.
-    fn heartbeat_at(&self) -> Option<Millis> {
+    fn heartbeat_at(&self) -> Option<Monotonic> {
         let may_join = self.is_subscribed() && self.polled && self.callbacks == 0 && !self.is_over;
         if self.is_in_flight || (self.epoch < JOIN_EPOCH && !may_join) {
             return None;
@@ -270,7 +270,7 @@ impl ModernMembership {
         Some(if has_changes { self.retry_at } else { self.next_heartbeat.max(self.retry_at) })
     }
 
-    fn on_response(&mut self, now: Millis, response: ConsumerGroupHeartbeatResponse) {
+    fn on_response(&mut self, now: Monotonic, response: ConsumerGroupHeartbeatResponse) {
         if response.member_epoch <= JOIN_EPOCH {
             // A successful response always has an epoch. Retry as if the response had been lost.
             return self.back_off(now);
@@ -292,7 +292,7 @@ impl ModernMembership {
         self.is_target_new = true;
     }
 
-    fn on_error(&mut self, now: Millis, error: ErrorCode, actions: &mut Vec<Action>) {
+    fn on_error(&mut self, now: Monotonic, error: ErrorCode, actions: &mut Vec<Action>) {
         self.back_off(now);
         let is_member = self.epoch > JOIN_EPOCH;
         match error {
@@ -315,13 +315,13 @@ impl ModernMembership {
     }
 
     /// Delays the next heartbeat and makes it a full one, because the last may or may not have been processed.
-    fn back_off(&mut self, now: Millis) {
+    fn back_off(&mut self, now: Monotonic) {
         self.retry_at = now + self.config.retry_backoff_ms;
         self.unsent = Unsent::ALL;
     }
 
     /// Takes the next step from the owned partitions towards the target.
-    fn reconcile(&mut self, now: Millis, actions: &mut Vec<Action>) {
+    fn reconcile(&mut self, now: Monotonic, actions: &mut Vec<Action>) {
         let Some(target) = self.target.as_ref().filter(|_| self.callbacks == 0) else { return };
         self.revoking = self.owned.keys().filter(|id| !target.contains(id)).copied().collect();
         if !self.revoking.is_empty() {

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_model::{LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, NodeId, Offset, TopicPartition, Uuid};
 
 use super::reset_policy::{OffsetSpec, ResetPolicy};
 
@@ -87,12 +87,12 @@ struct Partition {
     leader: Option<Leader>,
     paused: bool,
     /// No request for it before this time.
-    retry_at: Millis,
+    retry_at: Monotonic,
     requested: bool,
     high_watermark: Option<Offset>,
     last_stable_offset: Option<Offset>,
     log_start_offset: Option<Offset>,
-    preferred: Option<(NodeId, Millis)>,
+    preferred: Option<(NodeId, Monotonic)>,
 }
 
 /// All partitions of a consumer; see the module.
@@ -239,14 +239,19 @@ impl Positions {
             self.runs = next_run;
             state.run = next_run;
             state.state = State::Validating;
-            (state.requested, state.retry_at) = (false, Millis(0));
+            (state.requested, state.retry_at) = (false, Monotonic(0));
             state.fetch = state.position.map_or(state.fetch, |position| position.offset);
         }
     }
 
     /// Returns the steps that are due at `now`, each only once until it completes or fails. Without a group there are
     /// no committed offsets to fetch.
-    pub fn due(&mut self, now: Millis, wall_clock: Millis, group: bool) -> Vec<(TopicPartition, u64, Due)> {
+    pub fn due(
+        &mut self,
+        now: Monotonic,
+        wall_clock: Millis,
+        group: bool,
+    ) -> Vec<(TopicPartition, u64, Due)> {
         let policy = self.policy;
         let mut due = Vec::new();
         for (partition, state) in &mut self.partitions {
@@ -272,7 +277,7 @@ impl Positions {
     }
 
     /// When requests that failed are due again, fetches among them, or a partition goes back to its leader.
-    pub fn next_retry(&self, now: Millis) -> Option<Millis> {
+    pub fn next_retry(&self, now: Monotonic) -> Option<Monotonic> {
         let waits = |state: &&Partition| match state.state {
             State::New | State::Failed(_) => !state.requested,
             State::Reset(_) | State::Validating => !state.requested && state.leader.is_some(),
@@ -297,7 +302,7 @@ impl Positions {
     }
 
     /// A request for the partition failed and may be tried again.
-    pub fn failed(&mut self, partition: &TopicPartition, run: u64, retry_at: Millis) {
+    pub fn failed(&mut self, partition: &TopicPartition, run: u64, retry_at: Monotonic) {
         if let Some(state) = self.current(partition, run) {
             state.requested = false;
             state.retry_at = retry_at;
@@ -306,7 +311,7 @@ impl Positions {
 
     /// Records that the partition's error was reported. Fetching restarts from the application's position at
     /// `retry_at`, because the data may have been corrupted in transit.
-    pub fn error_reported(&mut self, partition: &TopicPartition, run: u64, retry_at: Millis) {
+    pub fn error_reported(&mut self, partition: &TopicPartition, run: u64, retry_at: Monotonic) {
         let next_run = self.runs + 1;
         let Some(state) = self.current(partition, run) else { return };
         (state.run, state.requested, state.retry_at) = (next_run, false, retry_at);
@@ -394,7 +399,7 @@ impl Positions {
     }
 
     /// Where to fetch the partition from, if it can be fetched at all.
-    pub fn fetch_from(&self, partition: &TopicPartition, now: Millis) -> Option<FetchFrom> {
+    pub fn fetch_from(&self, partition: &TopicPartition, now: Monotonic) -> Option<FetchFrom> {
         let state = self.partitions.get(partition)?;
         if state.paused || state.state != State::Fetching || state.retry_at > now {
             return None;
@@ -427,7 +432,7 @@ impl Positions {
     }
 
     /// Fetches from a preferred read replica until `until` (KIP-392), or from the leader again if `None`.
-    pub fn prefer(&mut self, partition: &TopicPartition, replica: Option<(NodeId, Millis)>) {
+    pub fn prefer(&mut self, partition: &TopicPartition, replica: Option<(NodeId, Monotonic)>) {
         if let Some(state) = self.partitions.get_mut(partition) {
             state.preferred = replica;
         }
@@ -460,7 +465,7 @@ impl Partition {
             fetch: Offset::NONE,
             leader: None,
             paused: false,
-            retry_at: Millis(0),
+            retry_at: Monotonic(0),
             requested: false,
             high_watermark: None,
             last_stable_offset: None,
@@ -495,7 +500,7 @@ impl Partition {
     }
 
     fn reset(&mut self, policy: ResetPolicy, wall_clock: Millis, otherwise: PositionError) {
-        (self.requested, self.retry_at) = (false, Millis(0));
+        (self.requested, self.retry_at) = (false, Monotonic(0));
         self.state = match policy.spec(wall_clock) {
             Some(spec) => State::Reset(spec),
             None => State::Failed(otherwise),

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_admin::cautions;
 use ottla_admin::delivery::Deliveries;
 use ottla_admin::groups::{self, GroupView};
 use ottla_admin::pattern::Glob;
@@ -99,7 +100,8 @@ impl Described {
     async fn fetch(admin: &Admin, listed: &GroupListing) -> Result<(Self, Subject)> {
         let view = GroupView::fetch(admin, &listed.id, groups::type_of(listed)).await?;
         let rows = view.lag(admin).await?;
-        let (sample, subject) = (Sample::new(&rows), Subject::described(&view, &rows));
+        let cautions = cautions::fetch(admin, &view, &rows, partitions::timeout(admin)).await;
+        let (sample, subject) = (Sample::new(&rows, cautions), Subject::described(&view, &rows));
         let (unknown, members) = (groups::unknown_lags(&admin.client().metadata(), &rows), members(&view));
         let deliveries = Deliveries::of_group(admin.client(), &view, &rows, partitions::timeout(admin)).await;
         let (kind, times) = (listed.kind.clone(), GroupTimeLag::default());
@@ -139,7 +141,10 @@ impl Described {
         let pauses = deliveries
             .and_then(Deliveries::pauses)
             .map(|it| format!("back-off pauses between deliveries: {it}"));
-        let findings = findings.into_iter().map(|finding| finding.sentence);
+        let findings = findings
+            .into_iter()
+            .map(|finding| finding.sentence)
+            .chain(cautions::sentences(&self.sample.cautions));
         let mut sentences =
             findings.chain(deliveries.into_iter().flat_map(Deliveries::obstacles)).chain(pauses);
         sentences.try_for_each(|sentence| Ok(writeln!(out, "  {}", escape::line(&sentence))?))

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use ottla_admin::cautions::Caution;
 use ottla_admin::delivery::Deliveries;
 use ottla_admin::groups::PartitionLag;
 use ottla_admin::time_lag::{Cause, GroupTimeLag, PartitionTimeLag};
@@ -25,6 +26,8 @@ const FIELDS: &[&str] = &[
     "waiting",
     "next_due",
     "blocked",
+    "full",
+    "note",
     "member_id",
     "client_id",
     "host",
@@ -36,12 +39,12 @@ const FIELDS: &[&str] = &[
     "records_in_per_second",
     "records_out_per_second",
 ];
-const OFFSET_FIELDS: usize = 11;
+const OFFSET_FIELDS: usize = 13;
 const RATE_FIELDS: usize = 2;
 /// The fields that only a share group has.
-const OF_SHARE_GROUPS: &[&str] = &["waiting", "next_due", "blocked"];
+const OF_SHARE_GROUPS: &[&str] = &["waiting", "next_due", "blocked", "full"];
 /// The fields that a table leaves to the sentences below it.
-pub const ONLY_IN_JSON: &[&str] = &["transactional_id", "last_progress", "blocked"];
+pub const ONLY_IN_JSON: &[&str] = &["transactional_id", "last_progress", "blocked", "full", "note"];
 
 /// Returns the time for each step of finding the lag, after which it is shown as unknown.
 pub fn timeout(admin: &Admin) -> Duration {
@@ -60,6 +63,7 @@ pub enum Detail {
 pub struct Sample {
     taken: Instant,
     rows: BTreeMap<TopicPartition, Offsets>,
+    pub cautions: BTreeMap<TopicPartition, Caution>,
 }
 
 /// A group's offsets in one partition.
@@ -73,7 +77,7 @@ struct Offsets {
 }
 
 impl Sample {
-    pub fn new(rows: &[PartitionLag<'_>]) -> Self {
+    pub fn new(rows: &[PartitionLag<'_>], cautions: BTreeMap<TopicPartition, Caution>) -> Self {
         let offsets = |row: &PartitionLag<'_>| {
             let word = |field: fn(&GroupMember) -> &str| row.owner.map(field).into();
             let owner =
@@ -81,7 +85,7 @@ impl Sample {
             let committed = row.committed.as_ref().map(|committed| committed.offset.0);
             (row.partition.clone(), Offsets { committed, end: row.end, lag: row.lag(), owner })
         };
-        Self { taken: Instant::now(), rows: rows.iter().map(offsets).collect() }
+        Self { taken: Instant::now(), rows: rows.iter().map(offsets).collect(), cautions }
     }
 
     /// Returns the total lag; `None` if no partition has a known lag.
@@ -117,6 +121,8 @@ impl Sample {
                 waiting.map(|it| it.records).into(),
                 date(waiting.and_then(|it| it.next_due_ms)),
                 is_blocked.into(),
+                waiting.map(|it| it.is_full).into(),
+                self.cautions.get(partition).map(Caution::to_string).into(),
             ]);
             cells.extend(row.owner.clone());
             cells.extend([

@@ -168,7 +168,8 @@ pub async fn configure(visit: &Visit, shown: Resource, back: Url, page: impl Fn(
             check(configs::validate(admin, &resource, &set, &[]).await)?;
             let plan = ConfigPlan::new(admin, &resource, &set, &[]).await;
             let review = scoped(facts(Form::review(visit, "Change config", back.clone())), &plan);
-            return review.confirm_on(with_risks(page("Change a config"), &plan.risks), None);
+            return review
+                .confirm_on(with_risks(page("Change a config"), &[plan.risks, plan.caveats].concat()), None);
         }
         configs::alter(admin, &resource, &set, &[]).await?;
         // A broker may spell the value differently, so any other value than the old one counts.

@@ -80,7 +80,10 @@ pub async fn offsets(visit: &Visit) -> Outcome {
     let deliveries =
         Deliveries::of_group(visit.admin().client(), &view, &partitions, visit.detail_timeout()).await;
     let deliveries = deliveries.as_ref().filter(|it| it.may_wait());
-    let mut obstacles = deliveries.map(Deliveries::obstacles).unwrap_or_default().into_iter();
+    let cautions =
+        ottla_admin::cautions::fetch(visit.admin(), &view, &partitions, visit.detail_timeout()).await;
+    let obstacles = deliveries.map(Deliveries::obstacles).unwrap_or_default().into_iter();
+    let mut obstacles = obstacles.chain(ottla_admin::cautions::sentences(&cautions));
     let obstacles = obstacles.next().map(|first| Notice::new(Tone::Warn, first).lines(obstacles));
     let mut page = heading(&listed, &view, &times, "").with(Notes::of(obstacles.or(lag::notice(&times))));
     if let Some(pauses) = deliveries.and_then(Deliveries::pauses) {

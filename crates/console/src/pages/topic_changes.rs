@@ -58,14 +58,12 @@ pub async fn create(visit: &Visit) -> Outcome {
                 .iter()
                 .map(|(name, value)| vec![Cell::text(name), config_value(name, Some(value))]);
             let configs = Table::new("configs", "Configs", &[Text("Name"), Text("Value")], rows.collect());
+            let risks = configs::risks_of_new_topic(visit.admin(), &topic).await;
             return Form::review(visit, "Create topic", visit.url().with("csrf", ""))
                 .fact("Name", Cell::code(&topic.name))
                 .fact("Partitions", or_default(topic.partitions.map(i64::from)))
                 .fact("Replication factor", or_default(topic.replication_factor.map(i64::from)))
-                .confirm_on(
-                    with_risks(page(), &configs::risks_of_new_topic(&topic)),
-                    (!topic.configs.is_empty()).then_some(configs),
-                );
+                .confirm_on(with_risks(page(), &risks), (!topic.configs.is_empty()).then_some(configs));
         }
         visit.admin().create_topic(&topic).await?;
         settle(visit, || visit.admin().metadata(), |metadata| metadata.topic(&topic.name).is_some()).await;

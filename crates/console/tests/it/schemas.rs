@@ -37,6 +37,7 @@ async fn start() -> (World, RegistryClient, Browser) {
     let access = AccessConfig {
         client: config,
         identity: Identity::Shared,
+        routes: Default::default(),
         address,
         allows_anonymous: false,
         addresses: Default::default(),

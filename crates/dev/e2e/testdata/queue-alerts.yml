@@ -5,6 +5,7 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'ottla_share_group_blocked{group="g",topic="t",partition="0"}', values: 0x4 1x4 0 1x10}
+      - {series: 'ottla_share_group_full{group="g",topic="t",partition="1"}', values: 0x4 1x15}
       - {series: 'kafka_consumergroup_lag_sum{job="ottla",consumergroup="g",topic="t"}', values: 5000x20}
       - {series: 'kafka_consumergroup_lag_sum{job="ottla",consumergroup="g",topic="plain"}', values: 5000x20}
       - {series: 'ottla_delivery_pending_records{job="ottla",topic="t",partition="0"}', values: 5000x20}
@@ -22,6 +23,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: g, topic: t, partition: "0"}
             exp_annotations: {summary: "g gets the records of t-0 late, because too many wait for separate times."}
+      - eval_time: 13m
+        alertname: OttlaShareGroupFull
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: t, partition: "1"}
+            exp_annotations: {summary: "g gets the records of t-1 late, because too many have failed and wait for a retry."}
       - eval_time: 15m
         alertname: OttlaConsumerLag
         exp_alerts:

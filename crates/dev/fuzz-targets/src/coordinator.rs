@@ -11,7 +11,7 @@ use ottla_coordinator::group::GroupCoordinator;
 use ottla_coordinator::share::ShareCoordinator;
 use ottla_coordinator::transaction::TransactionCoordinator;
 use ottla_coordinator::{Event, Record, Replayed, StateMachine};
-use ottla_model::{Millis, Offset};
+use ottla_model::{Millis, Now, Offset};
 
 /// Shortly after the seeds were written.
 const LOADED: Millis = Millis(1_795_364_800_000);
@@ -55,9 +55,9 @@ fn replay<M: StateMachine<Config: Default>>(log: Vec<Record>) -> (M, Vec<Record>
 
 /// Starts the machine, lets time pass, and returns the records that it appends.
 fn run(mut machine: impl StateMachine) -> Vec<Record> {
-    let mut appends = machine.on_loaded(LOADED, &Arc::default()).appends;
+    let mut appends = machine.on_loaded(Now::at(LOADED.0), &Arc::default()).appends;
     for after_ms in TICKS_AFTER_MS {
-        appends.extend(machine.step(Millis(LOADED.0 + after_ms), Event::Tick).appends);
+        appends.extend(machine.step(Now::at(LOADED.0 + after_ms), Event::Tick).appends);
     }
     appends.into_iter().flat_map(|append| append.records).collect()
 }

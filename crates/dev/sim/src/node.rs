@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 
 use ottla_commit_log::disk::CrashImage;
 use ottla_commit_log::{FileCache, LogContext, SimDisk, TailBudget};
-use ottla_model::{Millis, NodeId, Uuid};
+use ottla_model::{Millis, NodeId, Now, Uuid};
 use ottla_rpc::RpcNetwork;
 use ottla_server::config::{Properties, ServerConfig};
 use ottla_server::controller::{Options, Stepped};
@@ -135,8 +135,8 @@ impl Node {
     }
 
     /// What this node's clock shows.
-    pub fn clock(&self, now: Millis) -> Millis {
-        now + self.skew_ms
+    pub fn clock(&self, now: Millis) -> Now {
+        Now::at(now.0 + self.skew_ms)
     }
 
     /// Puts a question into the node's inbox.

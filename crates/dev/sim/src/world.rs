@@ -8,7 +8,7 @@ use std::hash::{Hash, Hasher};
 
 use ottla_commit_log::SyncJob;
 use ottla_commit_log::disk::CrashImage;
-use ottla_model::Millis;
+use ottla_model::{Millis, Monotonic};
 use ottla_raft::{Content, Failure as NoAnswer, Outgoing, Request, RequestId, ResponseBody};
 use ottla_server::quorum::wire::Reply;
 
@@ -345,7 +345,7 @@ impl World {
         let now = self.now;
         let node = self.node(id);
         let clock = node.clock(now);
-        node.disk.set_clock_ms(clock.0);
+        node.disk.set_clock_ms(clock.wall.0);
         let process = node.process.as_mut().expect("only running nodes take steps");
         if let Err(fault) = process.pass(clock) {
             let is_broken = node.disk_is_broken;
@@ -372,7 +372,7 @@ impl World {
             self.answer(id, from, number, Some(answer));
         }
         let at = Millis((due.0.saturating_sub(skew)).max(now.0 + 1));
-        if due != Millis::MAX && at < self.node(id).tick_at {
+        if due != Monotonic::MAX && at < self.node(id).tick_at {
             self.node(id).tick_at = at;
             self.later(at - now, Happening::Tick { node: id, life });
         }

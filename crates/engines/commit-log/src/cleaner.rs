@@ -324,7 +324,7 @@ impl Log {
 
     /// A cleaning of what [`Self::cleanable`] found. One at a time per log.
     pub fn clean_job(&self, cleanable: Cleanable, limits: CleanerLimits, now: Millis) -> CleanJob {
-        let window_start = self.retry_window_start(now);
+        let window_start = self.retry_window_start();
         let last = |state: &crate::producer_state::ProducerState| LastOfProducer {
             last_data_offset: state.last_batch().map(|batch| Offset(batch.last_offset)),
             first_retriable: state.batches().first().map(|oldest| oldest.first_offset().max(window_start)),
@@ -346,7 +346,7 @@ impl Log {
     /// Replaces the source segments with the cleaned one. Returns false, changing nothing, if the log was truncated
     /// since the cleaning began, is no longer compacted, or lost some of the sources to retention (their records must
     /// not reappear). The caller then abandons the cleaning; groups that were swapped in earlier stay.
-    pub fn put_cleaned(&mut self, group: CleanedGroup, now: Millis) -> Result<bool, StorageError> {
+    pub fn put_cleaned(&mut self, group: CleanedGroup) -> Result<bool, StorageError> {
         let CleanedGroup { sources, cleaned, end, ends_with_gap, generation } = group;
         let is_there = |source| self.segments().iter().any(|segment| Arc::ptr_eq(segment, source));
         let left = sources.iter().filter(|source| is_there(source)).count();
@@ -361,7 +361,7 @@ impl Log {
             if ends_with_gap && self.cleaner_offset() < end {
                 self.checkpoint_checks().inspect_err(|_| _ = cleaned.remove_files())?;
             }
-            self.replace_segments(sources, vec![cleaned], now)?;
+            self.replace_segments(sources, vec![cleaned])?;
         } else {
             cleaned.remove_files()?;
         }

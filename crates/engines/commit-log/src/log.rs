@@ -45,7 +45,7 @@ use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use ottla_model::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
 use ottla_record::StampedBatch;
 use parking_lot::Mutex;
 
@@ -137,16 +137,13 @@ pub struct Log {
     names: NameChanges,
     /// Changes to the name of the log's directory within its log directory.
     own_name: NameChanges,
-    /// When the recovery point was last moved, for `flush.ms`.
-    last_checkpoint: Millis,
+    visits: maintenance::Visits,
     /// Incremented by each truncation, which invalidates the outcomes of earlier sync jobs.
     generation: u64,
-    /// Segments renamed to `.deleted`, each with the time at which it may be removed.
-    deleted: Vec<(Millis, Arc<Segment>)>,
+    /// Segments renamed to `.deleted`, each with the time at which it may be removed, once that is known.
+    deleted: Vec<(Option<Monotonic>, Arc<Segment>)>,
     /// When the last batch was staged, or else when the log was loaded.
     last_append: Millis,
-    /// When expired producers were last removed.
-    producers_checked_at: Millis,
     /// The position up to which the active segment's file is preallocated, or 0. Appends may pass it.
     allocated_to: u64,
 }
@@ -225,17 +222,12 @@ impl Log {
         }
         self.config = config;
         self.apply_tiering();
-        self.maintain_by(Millis(i64::MIN));
+        self.maintain_by(Monotonic(i64::MIN));
     }
 
     /// Returns the offset below which every batch is synced in its segment. See also [`Self::durable_offset`].
     pub fn synced_offset(&self) -> Offset {
         self.synced_offset
-    }
-
-    /// When the last batch was staged.
-    pub fn last_append(&self) -> Millis {
-        self.last_append
     }
 
     /// Sets the high watermark, clamped between the log start offset and the log end offset.

@@ -687,6 +687,11 @@ impl LogDir {
         self.unlock()
     }
 
+    /// Returns whether `meta.properties` has the mark of a journal, for which other programs reject the directory.
+    pub fn has_open_journal(&self) -> bool {
+        journal::is_marked(self.disk(), self.path()).unwrap_or(false)
+    }
+
     /// Lets the lock go without a marker: the next start recovers.
     pub fn unlock(&self) -> Result<(), StorageError> {
         self.shared.stop_journal();

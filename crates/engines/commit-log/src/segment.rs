@@ -45,7 +45,7 @@ pub struct Segment {
     /// When it was created, or at a restart: when its file was last written.
     pub(crate) created: Millis,
     /// When its first batch was appended, or else `created`.
-    first_append: AtomicI64,
+    pub(crate) first_append: AtomicI64,
     checks: Checks,
     ranges: Ranges,
     /// The offset after the last batch that a cleaning or a repair has written, or 0. A gap may follow it.

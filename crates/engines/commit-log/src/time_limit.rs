@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use ottla_model::{Millis, Offset};
+use ottla_model::{Millis, Offset, ProducerId};
 use ottla_record::BatchHeader;
 
 use crate::error::StorageError;
@@ -27,6 +27,8 @@ pub struct TimeLimit {
     /// The batch's largest timestamp.
     pub timestamp: Option<Millis>,
     time: Millis,
+    /// The producer and the end of the batch, if its transaction is not known to be committed.
+    undecided: Option<(ProducerId, Offset)>,
     /// See [`crate::LogStatus::changes`].
     changes: u64,
 }
@@ -48,10 +50,30 @@ impl LogView {
         for segment in segments[holder(&segments, from)..].iter().filter(|_| from < end) {
             if let Some(header) = self.or_offline(self.first_after(segment, from, time))? {
                 let (offset, timestamp) = (header.base_offset.max(from), Some(header.max_timestamp));
-                return Ok(TimeLimit { offset, timestamp, time, changes });
+                let undecided = header.is_transactional().then(|| (header.producer_id, header.next_offset()));
+                return Ok(TimeLimit { offset, timestamp, time, undecided, changes });
             }
         }
-        Ok(TimeLimit { offset: end, timestamp: None, time, changes })
+        Ok(TimeLimit { offset: end, timestamp: None, time, undecided: None, changes })
+    }
+
+    /// As [`Self::time_limit`], but passes the batches of aborted transactions. `earlier` must be a result of this.
+    pub fn committed_time_limit(
+        &self,
+        time: Millis,
+        mut earlier: Option<TimeLimit>,
+    ) -> Result<TimeLimit, StorageError> {
+        loop {
+            let found = self.time_limit(time, earlier)?;
+            let Some((producer, end)) = found.undecided.filter(|_| found.offset < self.last_stable_offset())
+            else {
+                return Ok(found);
+            };
+            if !self.aborted_transactions(found.offset, end)?.iter().any(|it| it.producer_id == producer) {
+                return Ok(TimeLimit { undecided: None, ..found });
+            }
+            earlier = Some(TimeLimit { offset: end, timestamp: None, undecided: None, ..found });
+        }
     }
 
     /// Returns the largest timestamp in the segments from the one with `offset` on.

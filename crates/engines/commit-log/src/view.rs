@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, Offset, TopicPartition};
 use ottla_record::{BatchHeader, HEADER_BYTES};
 use parking_lot::Mutex;
 
@@ -233,7 +233,7 @@ impl LogStatus {
 
     /// Returns whether the log may have state to expire, files to remove or a flush to do. Indexes that readers find
     /// damaged show in [`crate::LogDir::rebuilds_requested`] instead.
-    pub fn is_maintenance_due(&self, now: Millis) -> bool {
+    pub fn is_maintenance_due(&self, now: Monotonic) -> bool {
         now.0 >= self.maintenance_at.load(Ordering::Relaxed)
     }
 

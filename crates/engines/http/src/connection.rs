@@ -25,8 +25,6 @@ use crate::handler::{Handler, Peer, Request, Response, text};
 use crate::limits::Limits;
 use crate::write_timeout::{CloseWatch, WriteTimeout};
 
-/// The size of a request's line and headers. A larger head gets status 431.
-const HEAD_BYTES_MAX: usize = 32 << 10;
 /// The time for which a request that makes no progress gives way only to an address that has fewer connections.
 const REQUEST_PROTECTION: Duration = Duration::from_secs(3);
 /// The same for a response that is being streamed, such as a live tail.
@@ -86,7 +84,7 @@ impl Connections {
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(self.limits.head_timeout)
-            .max_buf_size(HEAD_BYTES_MAX)
+            .max_buf_size(self.limits.head_bytes_max)
             .serve_connection(TokioIo::new(stream), service);
         if let Err(error) = connection.await {
             debug!(peer = %client.peer.address, "closed an HTTP connection: {error}");

@@ -17,6 +17,8 @@ pub struct Limits {
     pub head_timeout: Duration,
     /// The time for a request's body, and the time for which a peer may accept no byte of a response.
     pub transfer_timeout: Duration,
+    /// The size of a request's line and headers. A larger head gets status 431.
+    pub head_bytes_max: usize,
     /// The size of one request's body.
     pub body_bytes_max: usize,
     /// The size of all large bodies that are being handled, and of those that are being received. Further ones wait.
@@ -32,6 +34,8 @@ impl Limits {
         let body_bytes_max = Self::default().body_bytes_max.max(text_bytes * 2);
         Self {
             head_timeout: Duration::from_secs(75),
+            // A bearer token can list hundreds of groups.
+            head_bytes_max: 128 << 10,
             body_bytes_max,
             bodies_bytes_max: body_bytes_max as u64 * 8,
             accepts_chunks: true,
@@ -46,6 +50,7 @@ impl Default for Limits {
             connections_max: 256,
             head_timeout: Duration::from_secs(10),
             transfer_timeout: Duration::from_secs(30),
+            head_bytes_max: 32 << 10,
             body_bytes_max: 4 << 20,
             bodies_bytes_max: 16 << 20,
             accepts_chunks: false,

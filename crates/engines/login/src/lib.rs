@@ -23,7 +23,7 @@ pub use kerberos::restart_if_kerberos_requires;
 pub use oauth::{OAuthToken, STRIMZI_CHECKS, TokenProvider};
 pub use ottla_auth::{CredentialStore, Identity, TokenOwner};
 pub use ottla_settings::SystemProperties;
-pub use server::{Phase, ServerExchange, ServerLogin};
+pub use server::{Phase, ServerExchange, ServerLogin, TokenRules};
 pub use step::{ClientStep, ServerStep};
 
 /// Returns unpredictable bytes, for salts and nonces.

@@ -12,6 +12,7 @@ use ottla_model::Millis;
 use ottla_transport::Blocking;
 use parking_lot::RwLock;
 
+pub use self::oauth::TokenRules;
 use crate::configs::{Configs, Lookup, Origin, elements, standard_class};
 use crate::jaas::{Jaas, PLAIN_MODULE, check_login_classes};
 use crate::mechanism::Mechanism;
@@ -127,6 +128,14 @@ impl ServerLogin {
     pub fn has_usable_keys(&self) -> Option<bool> {
         self.0.verifiers.iter().find_map(|(_, verifier)| match verifier {
             Verifier::OAuth(verifier) => verifier.has_usable_keys(),
+            _ => None,
+        })
+    }
+
+    /// Returns the rules for tokens, if the listener takes any.
+    pub fn token_rules(&self) -> Option<TokenRules> {
+        self.0.verifiers.iter().find_map(|(_, verifier)| match verifier {
+            Verifier::OAuth(verifier) => Some(verifier.rules()),
             _ => None,
         })
     }

@@ -15,7 +15,7 @@ use ottla_commit_log::disk::{read_file, write_file_atomically};
 use ottla_commit_log::{
     AppendError, Disk, IoContext, Log, LogView, ReadError, StorageError, SyncJob, SyncKind, SyncOutcome,
 };
-use ottla_model::{LeaderEpoch, Millis, Offset};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, Now, Offset};
 use ottla_protocol::EncodeError;
 use ottla_raft::{
     Actions, Append, Body, ControlRecord, Event, Fault, LogPosition, LogShape, Outgoing, QuorumState, Raft,
@@ -120,13 +120,13 @@ pub struct Driver<R: LogRecord> {
     is_damage_reported: bool,
     /// The last snapshot that was not sent because it is damaged.
     pub(crate) damaged_snapshot: Option<SnapshotId>,
-    next_space_check: Millis,
+    next_space_check: Monotonic,
     lineage: Lineage,
 }
 
 impl<R: LogRecord> Driver<R> {
     /// Reads `quorum-state`, the newest snapshot and the log after it. Writes nothing.
-    pub fn open(options: DriverOptions, now: Millis) -> Result<(Self, Recovered<R::Snapshot>), QuorumError> {
+    pub fn open(options: DriverOptions, now: Now) -> Result<(Self, Recovered<R::Snapshot>), QuorumError> {
         let DriverOptions { config, configured_voters, disk, mut log } = options;
         let directory = log.path().to_path_buf();
         snapshot::remove_leftovers(&*disk, &directory)?;
@@ -154,7 +154,7 @@ impl<R: LogRecord> Driver<R> {
         let ahead = newest.is_some_and(|id| id.replaces_log(log.log_start_offset(), end));
         if ahead {
             log_check::prepare_truncation(&*disk, &directory, start)?;
-            log.truncate_fully_and_start_at(start, now)?;
+            log.truncate_fully_and_start_at(start, now.wall)?;
         }
         if log.log_start_offset() > start {
             return Err(QuorumError::SnapshotMissing { start: log.log_start_offset() });
@@ -197,7 +197,7 @@ impl<R: LogRecord> Driver<R> {
             requests: Vec::new(),
             is_damage_reported: false,
             damaged_snapshot: None,
-            next_space_check: now,
+            next_space_check: now.steady,
         };
         Ok((driver, recovered))
     }
@@ -208,29 +208,29 @@ impl<R: LogRecord> Driver<R> {
     }
 
     /// Takes part in the quorum from now on; an only voter elects itself.
-    pub fn start(&mut self, now: Millis) -> Result<(), QuorumError> {
+    pub fn start(&mut self, now: Now) -> Result<(), QuorumError> {
         self.step(now, Event::Start)
     }
 
     /// When [`Self::tick`] is to be called next.
-    pub fn deadline(&self) -> Millis {
+    pub fn deadline(&self) -> Monotonic {
         self.raft.deadline()
     }
 
     /// Advances the timers.
-    pub fn tick(&mut self, now: Millis) -> Result<(), QuorumError> {
-        if self.is_disk_full() && now >= self.next_space_check {
+    pub fn tick(&mut self, now: Now) -> Result<(), QuorumError> {
+        if self.is_disk_full() && now.steady >= self.next_space_check {
             self.next_space_check = now + SPACE_CHECK_INTERVAL_MS;
             self.log.check_space()?;
         }
-        if now < self.raft.deadline() {
+        if now.steady < self.raft.deadline() {
             return Ok(());
         }
         self.step(now, Event::Tick)
     }
 
     /// Handles a request from another node or a tool. [`Self::take_replies`] returns the response, now or later.
-    pub fn request(&mut self, now: Millis, token: Token, request: Request) -> Result<(), QuorumError> {
+    pub fn request(&mut self, now: Now, token: Token, request: Request) -> Result<(), QuorumError> {
         self.step(now, Event::Request { token, request })
     }
 
@@ -253,26 +253,15 @@ impl<R: LogRecord> Driver<R> {
     /// [`Self::flush`].
     pub fn append(
         &mut self,
-        now: Millis,
-        records: Vec<R>,
-        values: &[Bytes],
-    ) -> Result<Result<Offset, NotLeader>, QuorumError> {
-        self.append_with_timestamp(now, now, records, values)
-    }
-
-    /// Like [`Self::append`], for a batch whose timestamp comes from another clock than the quorum's timeouts.
-    pub fn append_with_timestamp(
-        &mut self,
-        now: Millis,
-        timestamp: Millis,
+        now: Now,
         records: Vec<R>,
         values: &[Bytes],
     ) -> Result<Result<Offset, NotLeader>, QuorumError> {
         debug_assert_eq!(records.len(), values.len());
         let Actions { append, answers, requests, .. } =
-            self.raft.step(now, Event::Propose { records: values.len() as u32 });
+            self.raft.step(now.steady, Event::Propose { records: values.len() as u32 });
         let Some(append) = append.first() else { return Ok(Err(NotLeader)) };
-        let batch = batches::metadata_batch(append.base, append.epoch, timestamp, values);
+        let batch = batches::metadata_batch(append.base, append.epoch, now.wall, values);
         self.write(now, append, batch, records)?;
         for (token, response) in answers {
             let reply = self.fill(response)?;
@@ -283,12 +272,12 @@ impl<R: LogRecord> Driver<R> {
     }
 
     /// Raises kraft.version: from then on the voters are in the log.
-    pub fn set_kraft_version(&mut self, now: Millis, version: i16) -> Result<(), QuorumError> {
+    pub fn set_kraft_version(&mut self, now: Now, version: i16) -> Result<(), QuorumError> {
         self.step(now, Event::SetKRaftVersion(version))
     }
 
     /// Syncs the appended records on the calling thread. [`Self::deliver`] returns what that committed.
-    pub fn flush(&mut self, now: Millis) -> Result<(), QuorumError> {
+    pub fn flush(&mut self, now: Now) -> Result<(), QuorumError> {
         match self.sync_job() {
             Some(job) => self.synced(now, job.run()),
             None => Ok(()),
@@ -301,7 +290,7 @@ impl<R: LogRecord> Driver<R> {
         self.log.sync_job(SyncKind::Commit)
     }
 
-    pub fn synced(&mut self, now: Millis, outcome: SyncOutcome) -> Result<(), QuorumError> {
+    pub fn synced(&mut self, now: Now, outcome: SyncOutcome) -> Result<(), QuorumError> {
         self.log.complete_sync(outcome)?;
         self.step(now, Event::Flushed { end: self.log.synced_offset() })
     }
@@ -319,23 +308,23 @@ impl<R: LogRecord> Driver<R> {
     }
 
     /// Stops leading in this epoch; the node takes part in the next election.
-    pub fn resign(&mut self, now: Millis) -> Result<(), QuorumError> {
+    pub fn resign(&mut self, now: Now) -> Result<(), QuorumError> {
         self.step(now, Event::Resign)
     }
 
     /// Starts a graceful shutdown, in which a leader hands over. [`Raft::may_stop`] reports when it is complete.
-    pub fn shutdown(&mut self, now: Millis) -> Result<(), QuorumError> {
+    pub fn shutdown(&mut self, now: Now) -> Result<(), QuorumError> {
         self.step(now, Event::Shutdown)
     }
 
     /// Snapshots were written or removed, or the log's start moved.
-    pub fn snapshots_changed(&mut self, now: Millis) -> Result<(), QuorumError> {
+    pub fn snapshots_changed(&mut self, now: Now) -> Result<(), QuorumError> {
         let snapshots = prune_snapshots(&*self.disk, &self.log)?;
         self.step(now, Event::SnapshotsChanged { log_start: self.log.log_start_offset(), snapshots })
     }
 
     /// Stops leading and makes the log durable with its indexes, for a clean stop.
-    pub fn close(&mut self, now: Millis) -> Result<(), QuorumError> {
+    pub fn close(&mut self, now: Now) -> Result<(), QuorumError> {
         self.resign(now)?;
         // The next start takes the checkpoint's producer snapshot as proof that the batches before it were synced.
         self.sync(SyncKind::Commit)?;
@@ -360,8 +349,8 @@ impl<R: LogRecord> Driver<R> {
         &self.raft
     }
 
-    pub fn replicas(&self, now: Millis) -> Replicas {
-        self.raft.progress(now)
+    pub fn replicas(&self, now: Now) -> Replicas {
+        self.raft.progress(now.steady)
     }
 
     pub fn directory(&self) -> &Path {
@@ -380,20 +369,20 @@ impl<R: LogRecord> Driver<R> {
         &mut self.log
     }
 
-    fn step(&mut self, now: Millis, event: Event) -> Result<(), QuorumError> {
+    fn step(&mut self, now: Now, event: Event) -> Result<(), QuorumError> {
         self.step_with(now, event, Vec::new())
     }
 
     /// `arrived` holds the batches of the response in `event`.
     fn step_with(
         &mut self,
-        now: Millis,
+        now: Now,
         event: Event,
         mut arrived: Vec<FollowerBatch<R>>,
     ) -> Result<(), QuorumError> {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
-            let actions = self.raft.step(now, event);
+            let actions = self.raft.step(now.steady, event);
             let Actions { store, truncate, append, take, snapshot, high_watermark, answers, requests, fault } =
                 actions;
             if let Some(fault) = fault {
@@ -413,7 +402,7 @@ impl<R: LogRecord> Driver<R> {
                         self.log.become_leader(append.epoch);
                     }
                     let data: Vec<ControlData> = records.iter().cloned().map(ControlData::Quorum).collect();
-                    let batch = batches::control_batch(append.base, append.epoch, now, &data)?;
+                    let batch = batches::control_batch(append.base, append.epoch, now.wall, &data)?;
                     self.write(now, append, batch, Vec::new())?;
                 }
             }
@@ -442,19 +431,13 @@ impl<R: LogRecord> Driver<R> {
         Ok(write_file_atomically(&*self.disk, &path, text.as_bytes()).during("write", || path)?)
     }
 
-    fn write(
-        &mut self,
-        now: Millis,
-        append: &Append,
-        batch: Bytes,
-        records: Vec<R>,
-    ) -> Result<(), QuorumError> {
+    fn write(&mut self, now: Now, append: &Append, batch: Bytes, records: Vec<R>) -> Result<(), QuorumError> {
         let size_bytes = batch.len();
         let batch = Batch::parse(&batch).map_err(BatchDataError::from)?;
         let (base, epoch) = (batch.header.base_offset, append.epoch);
         let (end, timestamp) = (batch.header.last_offset() + 1, batch.header.max_timestamp);
         assert_eq!(base, append.base, "the log end offset must match the state machine's");
-        self.log.stage_verbatim(batch, now)?;
+        self.log.stage_verbatim(batch, now.wall)?;
         self.log.write_staged()?;
         self.undelivered.push_back(Committed { base, end, epoch, timestamp, records, size_bytes });
         Ok(())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_commit_log::{Disk, IoContext};
-use ottla_model::{LeaderEpoch, Millis, Offset};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, Now, Offset};
 use ottla_raft::VoterSet;
 
 use super::driver::{Driver, QuorumError};
@@ -29,10 +29,10 @@ pub struct SnapshotLimits {
 pub struct Snapshots {
     limits: SnapshotLimits,
     last: Option<SnapshotId>,
-    last_at: Millis,
+    last_at: Monotonic,
     bytes_since: u64,
     running: bool,
-    next_clean: Millis,
+    next_clean: Monotonic,
 }
 
 /// Everything a snapshot is made of. Blocks until the snapshot is on disk.
@@ -61,8 +61,8 @@ impl SnapshotJob {
 }
 
 impl Snapshots {
-    pub fn new(limits: SnapshotLimits, last: Option<(SnapshotId, Millis)>, now: Millis) -> Self {
-        let last_at = last.map_or(now, |(_, timestamp)| timestamp);
+    pub fn new(limits: SnapshotLimits, last: Option<(SnapshotId, Millis)>, now: Now) -> Self {
+        let last_at = last.map_or(now.steady, |(_, timestamp)| now.timer_start(timestamp));
         Self {
             limits,
             last: last.map(|(id, _)| id),
@@ -86,14 +86,14 @@ impl Snapshots {
     /// A snapshot of everything below `end`, if it is time for one. `timestamp` is that of the last record.
     pub fn due(
         &mut self,
-        now: Millis,
+        now: Now,
         driver: &Driver<impl LogRecord>,
         end: Offset,
         epoch: LeaderEpoch,
         timestamp: Millis,
     ) -> Option<SnapshotJob> {
         let by_bytes = self.bytes_since as i64 >= self.limits.after_bytes;
-        let by_time = self.limits.after_ms > 0 && now - self.last_at >= self.limits.after_ms;
+        let by_time = self.limits.after_ms > 0 && now.steady - self.last_at >= self.limits.after_ms;
         let by_damage = self.last.is_some() && self.last == driver.damaged_snapshot;
         let id = SnapshotId { end, epoch };
         if self.running
@@ -105,7 +105,7 @@ impl Snapshots {
         }
         self.running = true;
         self.bytes_since = 0;
-        self.last_at = now;
+        self.last_at = now.steady;
         let (voters, kraft_version) = driver.raft().history().at(end);
         Some(SnapshotJob {
             id,
@@ -124,26 +124,26 @@ impl Snapshots {
     }
 
     /// A snapshot was fetched from the leader.
-    pub fn installed(&mut self, id: SnapshotId, timestamp: Millis) {
+    pub fn installed(&mut self, now: Now, id: SnapshotId, timestamp: Millis) {
         self.last = Some(id);
-        self.last_at = timestamp;
+        self.last_at = now.timer_start(timestamp);
         self.bytes_since = 0;
     }
 
     /// Brings the next check for old snapshots forward to `at`.
-    pub fn schedule_clean(&mut self, at: Millis) {
+    pub fn schedule_clean(&mut self, at: Monotonic) {
         self.next_clean = self.next_clean.min(at);
     }
 
     /// Returns when [`Self::clean`] next has work.
-    pub fn next_clean(&self) -> Millis {
+    pub fn next_clean(&self) -> Monotonic {
         self.next_clean
     }
 
     /// Deletes the oldest snapshots, and the log up to the next one, while the size or age limit is exceeded. Returns
     /// whether it deleted anything.
-    pub fn clean(&mut self, now: Millis, driver: &mut Driver<impl LogRecord>) -> Result<bool, QuorumError> {
-        if now < self.next_clean {
+    pub fn clean(&mut self, now: Now, driver: &mut Driver<impl LogRecord>) -> Result<bool, QuorumError> {
+        if now.steady < self.next_clean {
             return Ok(false);
         }
         self.next_clean = now + CLEAN_INTERVAL_MS;
@@ -158,7 +158,9 @@ impl Snapshots {
             }
             // An unreadable snapshot can be deleted, because a newer one exists.
             let too_old = match snapshot::read_timestamp(&*disk, &directory.join(oldest.file_name())) {
-                Ok(timestamp) => self.limits.retention_ms >= 0 && now - timestamp > self.limits.retention_ms,
+                Ok(timestamp) => {
+                    self.limits.retention_ms >= 0 && now.wall - timestamp > self.limits.retention_ms
+                }
                 Err(error) => {
                     tracing::warn!(%error, "removing an old snapshot that cannot be read");
                     true
@@ -168,13 +170,18 @@ impl Snapshots {
             if !too_much && !too_old {
                 break;
             }
+            let rule = if too_much { "bytes" } else { "ms" };
+            tracing::info!(
+                file = oldest.file_name(),
+                "deleting a snapshot, because of metadata.max.retention.{rule}"
+            );
             // A snapshot must cover the log start offset, so advance that offset before deleting the older snapshot.
             driver.log_mut().increment_log_start(next.end);
-            driver.log_mut().apply_retention(now)?;
+            driver.log_mut().apply_retention(now.wall)?;
             snapshot::remove(&*disk, &directory, oldest)?;
             ids.remove(0);
         }
-        if let Some(job) = driver.log_mut().delete_job(now) {
+        if let Some(job) = driver.log_mut().delete_job(now.steady) {
             job.run()?;
         }
         Ok(ids.len() < before)

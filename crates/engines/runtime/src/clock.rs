@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ottla_model::Millis;
+use ottla_model::{Millis, Monotonic, Now};
 use rustix::time::{ClockId, clock_gettime};
 
 /// A replacement for the system clock.
@@ -13,8 +13,8 @@ pub trait Clock: Send + Sync {
     fn now(&self) -> Millis;
 
     /// Returns the monotonic time. See [`steady`].
-    fn steady(&self) -> Millis {
-        self.now()
+    fn steady(&self) -> Monotonic {
+        Monotonic(self.now().0)
     }
 
     /// Returns the simulated latency of a file sync that starts now, in addition to the time that the disk takes.
@@ -38,15 +38,20 @@ pub fn now() -> Millis {
 /// Returns the monotonic time: the wall-clock time of the first call plus the time elapsed since then.
 ///
 /// It does not jump when the system clock is set, which must not expire sessions or start elections.
-pub fn steady() -> Millis {
+pub fn steady() -> Monotonic {
     static BEGAN: LazyLock<(Instant, Duration)> = LazyLock::new(|| (Instant::now(), since_epoch()));
     THREAD_CLOCK.with_borrow(|clock| match clock {
         Some(clock) => clock.steady(),
         None => {
             let (began, at) = *BEGAN;
-            Millis((at + began.elapsed()).as_millis() as i64)
+            Monotonic((at + began.elapsed()).as_millis() as i64)
         }
     })
+}
+
+/// Reads both clocks.
+pub fn read() -> Now {
+    Now { wall: now(), steady: steady() }
 }
 
 /// Returns the CPU time that the calling thread has used. It is always zero with a replaced clock.

@@ -1,9 +1,11 @@
 //! A limit on how often a message is logged, for failures that are retried or that clients repeat.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::panic::Location;
 use std::time::Duration;
 
-use ottla_model::Millis;
+use ottla_model::{ErrorCode, Monotonic};
 use parking_lot::Mutex;
 
 use crate::clock;
@@ -13,7 +15,7 @@ use crate::clock;
 pub struct LogLimit<K = ()> {
     interval_ms: i64,
     keys_max: usize,
-    logged: Mutex<BTreeMap<K, Millis>>,
+    logged: Mutex<BTreeMap<K, Monotonic>>,
 }
 
 impl<K: Ord> LogLimit<K> {
@@ -44,10 +46,31 @@ impl<K: Ord> LogLimit<K> {
     }
 }
 
+/// Logs why a request fails with UNKNOWN_SERVER_ERROR, which tells its sender nothing, and returns that code. Each
+/// caller logs once in 10 s.
+#[cold]
+#[track_caller]
+pub fn unknown_error(cause: impl Display) -> ErrorCode {
+    static LIMIT: LogLimit<&Location<'_>> = LogLimit::new(Duration::from_secs(10));
+    match LIMIT.is_due(Location::caller()) {
+        true => tracing::warn!("a request fails with UNKNOWN_SERVER_ERROR: {cause}"),
+        false => tracing::debug!("a request fails with UNKNOWN_SERVER_ERROR: {cause}"),
+    }
+    ErrorCode::UnknownServerError
+}
+
+/// Returns `code`, after [`unknown_error`] if it is UNKNOWN_SERVER_ERROR.
+#[track_caller]
+pub fn explained(code: ErrorCode, cause: impl Display) -> ErrorCode {
+    if code == ErrorCode::UnknownServerError { unknown_error(cause) } else { code }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicI64, Ordering};
+
+    use ottla_model::Millis;
 
     use super::*;
 

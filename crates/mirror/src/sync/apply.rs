@@ -220,14 +220,20 @@ impl<N: Node> Applier<'_, N> {
                 None => step,
             });
         }
-        let (copied, mut marks) = (edit_topics(self.admin, copies).await, Vec::new());
+        let (copied, mut marks, mut timings) =
+            (edit_topics(self.admin, copies).await, Vec::new(), Vec::new());
         for (topic, change) in &changes {
             if matches!(copied.get(*topic), Some(Err(it)) if it.code() == Some(ErrorCode::PolicyViolation)) {
-                marks.push(TopicEdit::new(topic, 0, change.if_rejected.clone().into_iter().collect()));
+                // The policy may reject the timing too.
+                let (mark, timing) =
+                    change.if_rejected.clone().into_iter().partition(|(name, _)| name == UNKNOWN_CONFIGS);
+                marks.push(TopicEdit::new(topic, 0, mark));
+                timings.push(TopicEdit::new(topic, 0, timing));
             }
         }
-        let (marked, stepped) = (edit_topics(self.admin, marks).await, edit_topics(self.admin, steps).await);
-        for (topic, result) in copied.iter().chain(&marked).chain(&stepped) {
+        let (marked, timed) = (edit_topics(self.admin, marks).await, edit_topics(self.admin, timings).await);
+        let stepped = edit_topics(self.admin, steps).await;
+        for (topic, result) in copied.iter().chain(&marked).chain(&timed).chain(&stepped) {
             if let Some(error) = result.as_ref().err().filter(|_| self.is_current(topic)) {
                 self.findings.failed(format_args!("change the configs of topic {topic}"), error);
             }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use ottla_model::{Millis, NodeId, TopicPartition};
+use ottla_model::{Monotonic, NodeId, TopicPartition};
 
 use crate::action::Action;
 use crate::config::{BalancerConfig, Mode};
@@ -42,7 +42,7 @@ pub struct Round {
 #[derive(Debug)]
 struct Agenda {
     plan: Plan,
-    made: Millis,
+    made: Monotonic,
     /// The configs, brokers and replicas for which the rest is valid.
     fingerprint: u64,
 }
@@ -57,23 +57,23 @@ pub struct Balancer {
     /// The reassignments of other instances, with their targets.
     adopted: BTreeMap<PartitionId, Vec<NodeId>>,
     /// When an election was last requested for each partition that still needs one.
-    elections: BTreeMap<PartitionId, Millis>,
+    elections: BTreeMap<PartitionId, Monotonic>,
     /// The fewest bytes left so far of each move in progress, and when they last fell.
-    lows: BTreeMap<TopicPartition, (u64, Millis)>,
-    last_round: Option<Millis>,
+    lows: BTreeMap<TopicPartition, (u64, Monotonic)>,
+    last_round: Option<Monotonic>,
     /// The last failure of the last round.
     error: Option<String>,
 }
 
 impl Balancer {
     /// Decides a round. `now` is any monotonic clock.
-    pub fn step(&mut self, now: Millis, config: &BalancerConfig, snapshot: &Snapshot) -> Round {
+    pub fn step(&mut self, now: Monotonic, config: &BalancerConfig, snapshot: &Snapshot) -> Round {
         self.round(now, config, snapshot, Launch::Moves)
     }
 
     /// Reports an action of the last round that failed. The partitions that it concerns pause, so that others proceed,
     /// and the status names the error.
-    pub fn failed(&mut self, now: Millis, action: &Action, error: &str) {
+    pub fn failed(&mut self, now: Monotonic, action: &Action, error: &str) {
         self.memory.fail(now, self.last_round.unwrap_or(now), action, error);
         self.error = Some(error.to_owned());
     }
@@ -83,7 +83,13 @@ impl Balancer {
         self.memory.started.is_empty() && self.adopted.is_empty() && self.throttles.is_settled()
     }
 
-    fn round(&mut self, now: Millis, config: &BalancerConfig, snapshot: &Snapshot, launch: Launch) -> Round {
+    fn round(
+        &mut self,
+        now: Monotonic,
+        config: &BalancerConfig,
+        snapshot: &Snapshot,
+        launch: Launch,
+    ) -> Round {
         self.throttles.configure(config.throttle_bytes_per_second);
         let mut history = self.memory.observe(now, config, snapshot);
         self.adopt(config, snapshot);
@@ -175,7 +181,7 @@ impl Balancer {
     /// Returns the moves to start, and why the first of the others must wait.
     fn choose_moves(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         config: &BalancerConfig,
         snapshot: &Snapshot,
         own: &BTreeSet<PartitionId>,
@@ -246,7 +252,7 @@ impl Balancer {
     /// Returns the partitions whose preferred leader is in sync and does not lead.
     fn elect(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         config: &BalancerConfig,
         snapshot: &Snapshot,
         history: &History,
@@ -337,8 +343,8 @@ pub fn is_idle<'a>(config: &BalancerConfig, rates: impl IntoIterator<Item = &'a 
 pub fn status(config: &BalancerConfig, snapshot: &Snapshot) -> Status {
     let mut balancer = Balancer::default();
     // One snapshot cannot outwait a doubt about a partition's replicas.
-    balancer.memory.observe(Millis(0), &BalancerConfig::default(), snapshot);
-    balancer.round(Millis(SETTLE_MS), config, snapshot, Launch::Nothing).status
+    balancer.memory.observe(Monotonic(0), &BalancerConfig::default(), snapshot);
+    balancer.round(Monotonic(SETTLE_MS), config, snapshot, Launch::Nothing).status
 }
 
 /// Cancels a move whose new replica is on a broker that is fenced or retiring, unless the partition relies on the new
@@ -387,8 +393,8 @@ fn progress_of(
 
 /// Records the progress of the moves. Returns whether one of them has not come closer for [`STALL_MS`].
 fn has_stalled(
-    lows: &mut BTreeMap<TopicPartition, (u64, Millis)>,
-    now: Millis,
+    lows: &mut BTreeMap<TopicPartition, (u64, Monotonic)>,
+    now: Monotonic,
     moves: &[MoveProgress],
 ) -> bool {
     let low = |it: &MoveProgress| {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_model::{Millis, NodeId};
+use ottla_model::{Monotonic, NodeId};
 
 use crate::action::Action;
 use crate::config::{BalancerConfig, Mode};
@@ -27,13 +27,13 @@ const PAUSE_MAX_MS: i64 = 300_000;
 pub struct Started {
     pub planned: Move,
     /// When it was requested, or last seen in progress.
-    seen: Millis,
+    seen: Monotonic,
 }
 
 /// A partition whose request failed.
 #[derive(Debug)]
 pub struct Pause {
-    until: Millis,
+    until: Monotonic,
     pause_ms: i64,
     pub error: String,
 }
@@ -42,19 +42,19 @@ pub struct Pause {
 pub struct Memory {
     pub started: BTreeMap<PartitionId, Started>,
     pub pauses: BTreeMap<PartitionId, Pause>,
-    fenced_since: BTreeMap<NodeId, Millis>,
+    fenced_since: BTreeMap<NodeId, Monotonic>,
     /// When each partition was last seen moving, with its replicas then.
-    moved: BTreeMap<PartitionId, (Millis, Vec<NodeId>)>,
+    moved: BTreeMap<PartitionId, (Monotonic, Vec<NodeId>)>,
     /// Since when a partition has had more replicas than the others of its topic.
-    oversized_since: BTreeMap<PartitionId, Millis>,
+    oversized_since: BTreeMap<PartitionId, Monotonic>,
     /// The replicas that are leaving a directory, when they were last seen, and their bytes.
-    leaving: BTreeMap<(NodeId, usize, PartitionId), (Millis, u64)>,
+    leaving: BTreeMap<(NodeId, usize, PartitionId), (Monotonic, u64)>,
     meter: Meter,
 }
 
 impl Memory {
     /// Learns from a snapshot, and returns what the planner must know.
-    pub fn observe(&mut self, now: Millis, config: &BalancerConfig, snapshot: &Snapshot) -> History {
+    pub fn observe(&mut self, now: Monotonic, config: &BalancerConfig, snapshot: &Snapshot) -> History {
         self.started.retain(|id, started| {
             let Some(partition) = snapshot.partition(*id) else { return false };
             if is_in_progress(&started.planned, partition) {
@@ -100,7 +100,7 @@ impl Memory {
     }
 
     /// Returns the brokers to replace: none while more than a third are fenced.
-    fn dead(&mut self, now: Millis, config: &BalancerConfig, snapshot: &Snapshot) -> BTreeSet<NodeId> {
+    fn dead(&mut self, now: Monotonic, config: &BalancerConfig, snapshot: &Snapshot) -> BTreeSet<NodeId> {
         let fenced = fenced_with_replicas(snapshot);
         let since = |id: &NodeId| (*id, self.fenced_since.get(id).copied().unwrap_or(now));
         self.fenced_since = fenced.difference(&config.maintenance_brokers).map(since).collect();
@@ -113,7 +113,7 @@ impl Memory {
 
     /// Returns the partitions whose metadata may be from the middle of a reassignment that has ended. A move that is
     /// planned from such replicas would change the replication factor.
-    fn doubtful(&mut self, now: Millis, snapshot: &Snapshot) -> BTreeSet<PartitionId> {
+    fn doubtful(&mut self, now: Monotonic, snapshot: &Snapshot) -> BTreeSet<PartitionId> {
         let mut oversized = BTreeMap::new();
         for (topic_id, topic) in &snapshot.topics {
             let fewest = topic.partitions.values().map(|it| it.replicas.len()).min().unwrap_or(0);
@@ -132,12 +132,12 @@ impl Memory {
         all.filter(|(_, at)| now - **at < SETTLE_MS).map(|(id, _)| *id).collect()
     }
 
-    pub fn paused(&self, now: Millis) -> impl Iterator<Item = (&PartitionId, &Pause)> {
+    pub fn paused(&self, now: Monotonic) -> impl Iterator<Item = (&PartitionId, &Pause)> {
         self.pauses.iter().filter(move |(_, pause)| now < pause.until)
     }
 
     /// Records that a move is being requested.
-    pub fn start(&mut self, now: Millis, planned: &Move, snapshot: &Snapshot, history: &mut History) {
+    pub fn start(&mut self, now: Monotonic, planned: &Move, snapshot: &Snapshot, history: &mut History) {
         let id = planned.id();
         if planned.copies() {
             self.moved.insert(id, (now, Vec::new()));
@@ -152,7 +152,7 @@ impl Memory {
     }
 
     /// Pauses the partitions whose moves were requested at `requested` and cannot have started because of `failed`.
-    pub fn fail(&mut self, now: Millis, requested: Millis, failed: &Action, error: &str) {
+    pub fn fail(&mut self, now: Monotonic, requested: Monotonic, failed: &Action, error: &str) {
         for (id, started) in self.started.iter().filter(|(_, started)| started.seen == requested) {
             let request = Action::starting(&started.planned);
             if request == *failed || request.depends_on(failed) {

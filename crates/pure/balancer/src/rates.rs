@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 
 use crate::snapshot::{PartitionId, Snapshot};
 
@@ -14,15 +14,15 @@ const SAMPLE_MS: i64 = 2 * 60_000;
 /// The end offsets of the last 15 minutes.
 #[derive(Debug, Default)]
 pub struct Meter {
-    since: Option<Millis>,
-    samples: BTreeMap<PartitionId, VecDeque<(Millis, i64)>>,
+    since: Option<Monotonic>,
+    samples: BTreeMap<PartitionId, VecDeque<(Monotonic, i64)>>,
     /// The last known bytes per second. A partition whose offsets are missing for a round keeps its rate.
     rates: BTreeMap<PartitionId, u64>,
 }
 
 impl Meter {
     /// Takes a sample, and returns the bytes per second of the partitions that grow.
-    pub fn observe(&mut self, now: Millis, snapshot: &Snapshot) -> BTreeMap<PartitionId, u64> {
+    pub fn observe(&mut self, now: Monotonic, snapshot: &Snapshot) -> BTreeMap<PartitionId, u64> {
         self.samples.retain(|id, _| snapshot.partition(*id).is_some());
         self.rates.retain(|id, _| self.samples.contains_key(id));
         for (id, _, partition) in snapshot.partitions() {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_model::{Millis, NodeId, Uuid};
+use ottla_model::{Monotonic, NodeId, Uuid};
 
 use crate::action::Action;
 use crate::snapshot::{Partition, PartitionId, Rate, Rates, ReplicaList, Snapshot, ThrottledReplicas, Topic};
@@ -72,7 +72,7 @@ struct Claim {
     /// The partition's entries from before its move, which are another tool's.
     kept: Entries,
     /// When the first removal was requested.
-    released: Option<Millis>,
+    released: Option<Monotonic>,
     /// Whether a snapshot has shown that they are removed.
     is_gone: bool,
 }
@@ -92,8 +92,8 @@ pub struct Throttles {
     foreign_rates: BTreeMap<NodeId, BTreeSet<Rate>>,
     /// The partitions whose entries were there before this instance set a rate.
     foreign_entries: BTreeMap<PartitionId, Entries>,
-    unused_entries: BTreeMap<PartitionId, Millis>,
-    unused_rates: BTreeMap<NodeId, Millis>,
+    unused_entries: BTreeMap<PartitionId, Monotonic>,
+    unused_rates: BTreeMap<NodeId, Monotonic>,
 }
 
 impl Throttles {
@@ -137,7 +137,7 @@ impl Throttles {
     }
 
     /// Returns the requests that make the marks match `demand`.
-    pub fn reconcile(&mut self, now: Millis, snapshot: &Snapshot, demand: &Demand) -> Changes {
+    pub fn reconcile(&mut self, now: Monotonic, snapshot: &Snapshot, demand: &Demand) -> Changes {
         let mut changes = Changes::default();
         let mut own_brokers: BTreeSet<NodeId> = demand.own.values().flatten().flatten().copied().collect();
         own_brokers.extend(&demand.dir_brokers);
@@ -180,7 +180,7 @@ impl Throttles {
     /// that are due for removal, and the brokers of those that must wait.
     fn survey_entries(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         snapshot: &Snapshot,
         demand: &Demand,
     ) -> (BTreeMap<PartitionId, Entries>, BTreeSet<NodeId>) {
@@ -271,7 +271,7 @@ impl Throttles {
     /// Adds and removes entries. Returns whether it removes any.
     fn write_lists(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         snapshot: &Snapshot,
         demand: &Demand,
         mut removals: BTreeMap<PartitionId, Entries>,
@@ -351,7 +351,7 @@ impl Throttles {
     /// Removes the marks of the brokers that no throttled move involves. Returns whether any remain to be removed.
     fn remove_rates(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         snapshot: &Snapshot,
         in_use: &BTreeSet<NodeId>,
         listed: &BTreeSet<NodeId>,

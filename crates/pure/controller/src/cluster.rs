@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use ottla_metadata::features::{KRAFT_VERSION, METADATA_VERSION};
-use ottla_model::{BrokerEpoch, ErrorCode, Millis, NodeId, Offset, Uuid};
+use ottla_model::{BrokerEpoch, ErrorCode, Monotonic, NodeId, Offset, Uuid};
 use ottla_protocol::api::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::api::broker_registration::{
     BrokerRegistrationRequest, BrokerRegistrationResponse, Feature, Listener,
@@ -37,7 +37,7 @@ impl ClusterControl<'_> {
     /// Registers a broker or a new incarnation of one. `next_offset` becomes its epoch.
     pub fn register(
         &self,
-        now: Millis,
+        now: Monotonic,
         request: &BrokerRegistrationRequest,
         kraft_version: i16,
         next_offset: Offset,

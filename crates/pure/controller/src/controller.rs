@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_metadata::features::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use ottla_metadata::{AclsImage, ConfigResource, MetadataDelta, MetadataImage, Provenance, ReplayError};
-use ottla_model::{BrokerEpoch, ErrorCode, Millis, NodeId, Offset};
+use ottla_model::{BrokerEpoch, ErrorCode, Millis, Monotonic, NodeId, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use ottla_protocol::api::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
@@ -106,7 +106,7 @@ pub struct Controller {
 impl Controller {
     /// A controller that has just been elected. Every unfenced broker gets a fresh session.
     pub fn new(
-        now: Millis,
+        now: Monotonic,
         config: ControllerConfig,
         image: MetadataImage,
         next_offset: Offset,
@@ -181,7 +181,7 @@ impl Controller {
     /// Applies records that were appended at `base`. An error means that the log is inconsistent, and is fatal.
     pub fn replay(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         base: Offset,
         records: &[MetadataRecord],
     ) -> Result<(), ReplayError> {
@@ -222,7 +222,7 @@ impl Controller {
         self.next_offset = self.next_offset.max(next_offset);
     }
 
-    fn follow(&mut self, now: Millis, offset: Offset, record: &MetadataRecord) {
+    fn follow(&mut self, now: Monotonic, offset: Offset, record: &MetadataRecord) {
         match record {
             MetadataRecord::RegisterBroker(record) => {
                 let id = NodeId(record.broker_id);
@@ -422,7 +422,7 @@ impl Controller {
     /// Registers a broker. `kraft_version` is the quorum's current level, which the broker must support.
     pub fn register_broker(
         &self,
-        now: Millis,
+        now: Monotonic,
         request: &BrokerRegistrationRequest,
         kraft_version: i16,
     ) -> Outcome<BrokerRegistrationResponse> {
@@ -437,7 +437,7 @@ impl Controller {
 
     pub fn heartbeat(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         request: &BrokerHeartbeatRequest,
     ) -> Outcome<BrokerHeartbeatResponse> {
         let id = NodeId(request.broker_id);
@@ -464,7 +464,7 @@ impl Controller {
     }
 
     /// Stores where a broker's logs end. Ignores the partitions that have a leader or another leader epoch.
-    pub fn report_logs(&mut self, now: Millis, request: &ReportLogsRequest) -> ReportLogsResponse {
+    pub fn report_logs(&mut self, now: Monotonic, request: &ReportLogsRequest) -> ReportLogsResponse {
         if let Err(rejection) = self.cluster().check_epoch(NodeId(request.broker_id), request.broker_epoch) {
             return ReportLogsResponse { error_code: rejection.code.code(), ..Default::default() };
         }
@@ -475,7 +475,7 @@ impl Controller {
     }
 
     /// Records that the heartbeat connection of the broker with this epoch has closed.
-    pub fn lost(&mut self, now: Millis, id: NodeId, epoch: BrokerEpoch) {
+    pub fn lost(&mut self, now: Monotonic, id: NodeId, epoch: BrokerEpoch) {
         if self.image.cluster.broker(id).is_some_and(|broker| broker.epoch == epoch) {
             self.heartbeats.lost(now, id);
         }
@@ -515,7 +515,7 @@ impl Controller {
     /// Fences one broker whose session has expired, or returns no records if there is none. Call it when
     /// [`Self::next_session_end`] has passed, and again after each fencing, because the next one must see the new
     /// leaders.
-    pub fn fence_stale_broker(&self, now: Millis) -> Vec<MetadataRecord> {
+    pub fn fence_stale_broker(&self, now: Monotonic) -> Vec<MetadataRecord> {
         let Some(id) = self.heartbeats.stale(now, self.own_broker()) else { return Vec::new() };
         tracing::warn!(broker = id.0, "fencing broker: its session expired without a heartbeat");
         self.cluster().fence(id)
@@ -545,7 +545,7 @@ impl Controller {
     }
 
     /// Returns when the next broker will be fenced unless it sends a heartbeat.
-    pub fn next_session_end(&self) -> Option<Millis> {
+    pub fn next_session_end(&self) -> Option<Monotonic> {
         self.heartbeats.next_end(self.own_broker())
     }
 
@@ -576,13 +576,13 @@ impl Controller {
 
     /// Elects the best reported logs of partitions without ISR and ELR, at most [`ELECTIONS_PER_ROUND`] at a time. The
     /// caller must append the records.
-    pub fn elect_best_logs(&mut self, now: Millis) -> Vec<MetadataRecord> {
+    pub fn elect_best_logs(&mut self, now: Monotonic) -> Vec<MetadataRecord> {
         let state = State { image: &self.image, config: &self.config, reports: &self.reports };
         self.recovery.elect(now, state, ELECTIONS_PER_ROUND)
     }
 
     /// Returns when [`Self::elect_best_logs`] next has work.
-    pub fn next_best_log_check(&self) -> Millis {
+    pub fn next_best_log_check(&self) -> Monotonic {
         self.recovery.deadline()
     }
 

@@ -13,7 +13,7 @@
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
 
-use ottla_model::{BrokerEpoch, Millis, NodeId};
+use ottla_model::{BrokerEpoch, Monotonic, NodeId};
 
 /// The grace period on a network without delay.
 const GRACE_MS: i64 = 100;
@@ -79,10 +79,10 @@ enum Phase {
     /// The first probe only measures the round trip, because an exiting process may close its port last.
     Measuring {
         ticket: ProbeTicket,
-        since: Millis,
+        since: Monotonic,
     },
     Waiting {
-        since: Millis,
+        since: Monotonic,
         grace_ms: i64,
     },
     Confirming(ProbeTicket),
@@ -92,7 +92,7 @@ enum Phase {
 
 impl ExitDetector {
     /// Records an event. Returns the watch of a broker if the event completes the evidence of its exit.
-    pub fn observe(&mut self, now: Millis, event: WatchEvent) -> Option<Watch> {
+    pub fn observe(&mut self, now: Monotonic, event: WatchEvent) -> Option<Watch> {
         match event {
             WatchEvent::Requested(watch) => {
                 // A broker that knows this node by two addresses has two connections.
@@ -118,7 +118,7 @@ impl ExitDetector {
         }
     }
 
-    fn probed(&mut self, now: Millis, ended: ProbeTicket, outcome: ProbeOutcome) -> Option<Watch> {
+    fn probed(&mut self, now: Monotonic, ended: ProbeTicket, outcome: ProbeOutcome) -> Option<Watch> {
         for (watch, phase) in self.brokers.values_mut() {
             match *phase {
                 Phase::Measuring { ticket, since } if ticket == ended => {
@@ -145,7 +145,7 @@ impl ExitDetector {
 
     /// Returns the probes that the active controller must start now. Only a broker for which `is_unfenced` holds is
     /// probed, because the address of another may have a new owner.
-    pub fn take_probes(&mut self, now: Millis, is_unfenced: impl Fn(&Watch) -> bool) -> Vec<ProbeTicket> {
+    pub fn take_probes(&mut self, now: Monotonic, is_unfenced: impl Fn(&Watch) -> bool) -> Vec<ProbeTicket> {
         let mut probes = Vec::new();
         for (watch, phase) in self.brokers.values_mut() {
             let mut probe = || {
@@ -168,12 +168,12 @@ impl ExitDetector {
     }
 
     /// Returns when the next grace period ends, and [`Self::take_probes`] is due without an event.
-    pub fn deadline(&self) -> Millis {
+    pub fn deadline(&self) -> Monotonic {
         let ends = self.brokers.values().filter_map(|(_, phase)| match *phase {
             Phase::Waiting { since, grace_ms } => Some(since + grace_ms),
             _ => None,
         });
-        ends.min().unwrap_or(Millis::MAX)
+        ends.min().unwrap_or(Monotonic::MAX)
     }
 
     /// Forgets a broker that was unregistered.
@@ -194,7 +194,7 @@ mod tests {
 
     fn after(events: &[WatchEvent]) -> ExitDetector {
         let mut detector = ExitDetector::default();
-        events.iter().for_each(|event| assert_eq!(detector.observe(Millis(0), *event), None));
+        events.iter().for_each(|event| assert_eq!(detector.observe(Monotonic(0), *event), None));
         detector
     }
 
@@ -203,14 +203,14 @@ mod tests {
     }
 
     fn probe(detector: &mut ExitDetector, now: i64) -> Option<ProbeTicket> {
-        detector.take_probes(Millis(now), |_| true).pop()
+        detector.take_probes(Monotonic(now), |_| true).pop()
     }
 
     /// Returns a detector whose grace period began at 0.
     fn waiting(round_trip_ms: i64) -> ExitDetector {
         let mut detector = closed();
         let ticket = probe(&mut detector, 0).unwrap();
-        assert_eq!(detector.observe(Millis(round_trip_ms), Probed(ticket, Refused)), None);
+        assert_eq!(detector.observe(Monotonic(round_trip_ms), Probed(ticket, Refused)), None);
         detector
     }
 
@@ -218,23 +218,23 @@ mod tests {
     fn broker_has_exited_only_if_its_port_refuses_after_the_grace_period() {
         for (outcome, exited) in [(Refused, Some(watch(1))), (Accepted, None), (Unknown, None)] {
             let mut detector = waiting(0);
-            assert_eq!((probe(&mut detector, 99), detector.deadline()), (None, Millis(100)));
+            assert_eq!((probe(&mut detector, 99), detector.deadline()), (None, Monotonic(100)));
             let ticket = probe(&mut detector, 100).unwrap();
             assert_eq!(ticket.address, watch(1).address);
-            assert_eq!(detector.observe(Millis(100), Probed(ticket, outcome)), exited);
-            assert_eq!((probe(&mut detector, 200), detector.deadline()), (None, Millis::MAX));
+            assert_eq!(detector.observe(Monotonic(100), Probed(ticket, outcome)), exited);
+            assert_eq!((probe(&mut detector, 200), detector.deadline()), (None, Monotonic::MAX));
         }
     }
 
     #[test]
     fn grace_period_grows_with_the_round_trip() {
-        assert_eq!(waiting(40).deadline(), Millis(500));
+        assert_eq!(waiting(40).deadline(), Monotonic(500));
     }
 
     #[test]
     fn grace_period_starts_again_after_a_pause_of_the_controller() {
         let mut detector = waiting(0);
-        assert_eq!((probe(&mut detector, 700), detector.deadline()), (None, Millis(800)));
+        assert_eq!((probe(&mut detector, 700), detector.deadline()), (None, Monotonic(800)));
     }
 
     #[test]
@@ -246,15 +246,15 @@ mod tests {
 
     #[test]
     fn fenced_broker_is_not_probed() {
-        assert_eq!(closed().take_probes(Millis(0), |_| false), []);
+        assert_eq!(closed().take_probes(Monotonic(0), |_| false), []);
     }
 
     #[test]
     fn reconnection_cancels_the_check_even_during_the_last_probe() {
         let mut detector = waiting(0);
         let ticket = probe(&mut detector, 100).unwrap();
-        detector.observe(Millis(100), Requested(watch(2)));
-        assert_eq!(detector.observe(Millis(101), Probed(ticket, Refused)), None);
+        detector.observe(Monotonic(100), Requested(watch(2)));
+        assert_eq!(detector.observe(Monotonic(101), Probed(ticket, Refused)), None);
     }
 
     #[test]
@@ -276,8 +276,8 @@ mod tests {
         let earlier = probe(&mut detector, 100).unwrap();
         detector.activate();
         let ticket = probe(&mut detector, 500).unwrap();
-        assert_eq!(detector.observe(Millis(500), Probed(earlier, Refused)), None);
-        assert_eq!(detector.observe(Millis(501), Probed(ticket, Refused)), None);
-        assert_eq!(detector.deadline(), Millis(610));
+        assert_eq!(detector.observe(Monotonic(500), Probed(earlier, Refused)), None);
+        assert_eq!(detector.observe(Monotonic(501), Probed(ticket, Refused)), None);
+        assert_eq!(detector.deadline(), Monotonic(610));
     }
 }

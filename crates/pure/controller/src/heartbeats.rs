@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_model::{Millis, NodeId, Offset};
+use ottla_model::{Monotonic, NodeId, Offset};
 
 /// A broker whose connection closes has the session timeout divided by this to send another heartbeat. The kernel
 /// closes a killed broker's connections at once, and a live broker reconnects with its next heartbeat; Kafka's defaults
@@ -19,11 +19,11 @@ const STANDSTILL_PART: i64 = 8;
 #[derive(Clone, Debug)]
 struct Session {
     fenced: bool,
-    last_contact: Millis,
+    last_contact: Monotonic,
     /// The longest recent interval between heartbeats while unfenced. The longest is used because some arrive early.
     interval_ms: i64,
     /// When its connection closed, if it has sent no heartbeat since.
-    lost: Option<Millis>,
+    lost: Option<Monotonic>,
     /// Whether this controller has received a heartbeat in this session.
     has_heartbeat: bool,
     metadata_offset: Offset,
@@ -33,7 +33,7 @@ struct Session {
 
 impl Session {
     /// Returns the last moment of the session, unless another heartbeat arrives.
-    fn end(&self, timeout_ms: i64) -> Millis {
+    fn end(&self, timeout_ms: i64) -> Monotonic {
         let silent = self.last_contact + timeout_ms;
         let overdue = self.last_contact + self.interval_ms * 3 / 2;
         self.lost.map_or(silent, |lost| silent.min(overdue.max(lost + timeout_ms / LOST_SESSION_PART)))
@@ -76,7 +76,7 @@ impl Heartbeats {
     }
 
     /// Starts a session, replacing the one of an earlier incarnation.
-    pub fn register(&mut self, now: Millis, id: NodeId, fenced: bool) {
+    pub fn register(&mut self, now: Monotonic, id: NodeId, fenced: bool) {
         let session = Session {
             fenced,
             last_contact: now,
@@ -93,7 +93,7 @@ impl Heartbeats {
         self.brokers.remove(&id);
     }
 
-    pub fn touch(&mut self, now: Millis, id: NodeId, fenced: bool, metadata_offset: Offset) {
+    pub fn touch(&mut self, now: Monotonic, id: NodeId, fenced: bool, metadata_offset: Offset) {
         let Some(session) = self.brokers.get_mut(&id) else { return };
         // A fenced broker may have been loading its logs or been disconnected, so its interval is not measured.
         if !session.fenced {
@@ -110,7 +110,7 @@ impl Heartbeats {
     }
 
     /// Records that the broker's heartbeat connection has closed.
-    pub fn lost(&mut self, now: Millis, id: NodeId) {
+    pub fn lost(&mut self, now: Monotonic, id: NodeId) {
         if let Some(session) = self.brokers.get_mut(&id) {
             session.lost.get_or_insert(now);
         }
@@ -143,7 +143,7 @@ impl Heartbeats {
         }
     }
 
-    pub fn has_valid_session(&self, now: Millis, id: NodeId) -> bool {
+    pub fn has_valid_session(&self, now: Monotonic, id: NodeId) -> bool {
         self.brokers
             .get(&id)
             .is_some_and(|session| !session.fenced && now <= session.end(self.session_timeout_ms))
@@ -151,18 +151,18 @@ impl Heartbeats {
 
     /// The unfenced broker whose session is the first to end, and when. Not `own`, the one in this process: it cannot
     /// have died, its thread was only late.
-    fn first_to_end(&self, own: Option<NodeId>) -> Option<(NodeId, Millis)> {
+    fn first_to_end(&self, own: Option<NodeId>) -> Option<(NodeId, Monotonic)> {
         let others = self.brokers.iter().filter(|(id, session)| !session.fenced && Some(**id) != own);
         others.map(|(&id, session)| (id, session.end(self.session_timeout_ms))).min_by_key(|&(_, end)| end)
     }
 
     /// The broker other than `own` whose session has been over for longest.
-    pub fn stale(&self, now: Millis, own: Option<NodeId>) -> Option<NodeId> {
+    pub fn stale(&self, now: Monotonic, own: Option<NodeId>) -> Option<NodeId> {
         self.first_to_end(own).filter(|&(_, end)| end < now).map(|(id, _)| id)
     }
 
     /// Returns when the next session of a broker other than `own` expires, unless a heartbeat arrives first.
-    pub fn next_end(&self, own: Option<NodeId>) -> Option<Millis> {
+    pub fn next_end(&self, own: Option<NodeId>) -> Option<Monotonic> {
         self.first_to_end(own).map(|(_, end)| end + 1)
     }
 
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn a_broker_is_unfenced_once_it_has_read_its_registration() {
         let mut heartbeats = Heartbeats::new(9000, 2000);
-        heartbeats.register(Millis(0), ID, true);
+        heartbeats.register(Monotonic(0), ID, true);
         let next = |reported| heartbeats.next_state(ID, reported, Offset(14), || false).1;
         assert_eq!(next(reported(false, false, 13)), BrokerState::Fenced);
         assert_eq!(next(reported(true, false, 14)), BrokerState::Fenced);
@@ -243,8 +243,8 @@ mod tests {
     fn controlled_shutdown_waits_for_leaders_to_move_and_brokers_to_see_it() {
         let mut heartbeats = Heartbeats::new(9000, 2000);
         for id in [1, 2] {
-            heartbeats.register(Millis(0), NodeId(id), false);
-            heartbeats.touch(Millis(0), NodeId(id), false, Offset(20));
+            heartbeats.register(Monotonic(0), NodeId(id), false);
+            heartbeats.touch(Monotonic(0), NodeId(id), false, Offset(20));
         }
         let stop = reported(false, true, 20);
         assert_eq!(
@@ -254,7 +254,7 @@ mod tests {
         heartbeats.start_controlled_shutdown(ID, Offset(30));
         heartbeats.start_controlled_shutdown(ID, Offset(90));
         assert_eq!(heartbeats.next_state(ID, stop, Offset(5), || false).1, BrokerState::ControlledShutdown);
-        heartbeats.touch(Millis(1), NodeId(2), false, Offset(30));
+        heartbeats.touch(Monotonic(1), NodeId(2), false, Offset(30));
         assert_eq!(heartbeats.next_state(ID, stop, Offset(5), || true).1, BrokerState::ControlledShutdown);
         assert_eq!(heartbeats.next_state(ID, stop, Offset(5), || false).1, BrokerState::ShutdownNow);
     }
@@ -262,45 +262,45 @@ mod tests {
     #[test]
     fn sessions_end_without_heartbeats() {
         let mut heartbeats = Heartbeats::new(9000, 2000);
-        heartbeats.register(Millis(0), ID, false);
-        heartbeats.register(Millis(50), NodeId(2), true);
-        assert_eq!(heartbeats.stale(Millis(9000), OWN), None);
-        assert_eq!((heartbeats.next_end(OWN), heartbeats.next_end(Some(ID))), (Some(Millis(9001)), None));
-        assert_eq!(heartbeats.stale(Millis(9001), OWN), Some(ID));
+        heartbeats.register(Monotonic(0), ID, false);
+        heartbeats.register(Monotonic(50), NodeId(2), true);
+        assert_eq!(heartbeats.stale(Monotonic(9000), OWN), None);
+        assert_eq!((heartbeats.next_end(OWN), heartbeats.next_end(Some(ID))), (Some(Monotonic(9001)), None));
+        assert_eq!(heartbeats.stale(Monotonic(9001), OWN), Some(ID));
         heartbeats.set_fenced(ID, true);
-        assert_eq!(heartbeats.stale(Millis(9001), OWN), None);
-        assert!(!heartbeats.has_valid_session(Millis(1), ID));
+        assert_eq!(heartbeats.stale(Monotonic(9001), OWN), None);
+        assert!(!heartbeats.has_valid_session(Monotonic(1), ID));
     }
 
     /// As when a virtual machine is moved.
     #[test]
     fn a_long_pause_of_the_controller_extends_sessions() {
         let mut heartbeats = Heartbeats::new(9000, 2000);
-        heartbeats.register(Millis(0), ID, false);
+        heartbeats.register(Monotonic(0), ID, false);
         heartbeats.was_paused(1000);
-        assert_eq!(heartbeats.next_end(OWN), Some(Millis(9001)));
+        assert_eq!(heartbeats.next_end(OWN), Some(Monotonic(9001)));
         heartbeats.was_paused(20_000);
-        assert_eq!(heartbeats.next_end(OWN), Some(Millis(29_001)));
+        assert_eq!(heartbeats.next_end(OWN), Some(Monotonic(29_001)));
     }
 
     #[test]
     fn a_lost_connection_leaves_a_third_of_the_session() {
         let mut heartbeats = Heartbeats::new(9000, 2000);
-        heartbeats.register(Millis(0), ID, false);
-        heartbeats.lost(Millis(500), ID);
-        heartbeats.lost(Millis(900), ID);
+        heartbeats.register(Monotonic(0), ID, false);
+        heartbeats.lost(Monotonic(500), ID);
+        heartbeats.lost(Monotonic(900), ID);
         assert_eq!(
-            (heartbeats.stale(Millis(3500), OWN), heartbeats.next_end(OWN)),
-            (None, Some(Millis(3501)))
+            (heartbeats.stale(Monotonic(3500), OWN), heartbeats.next_end(OWN)),
+            (None, Some(Monotonic(3501)))
         );
-        assert!(heartbeats.has_valid_session(Millis(3500), ID));
-        assert_eq!(heartbeats.stale(Millis(3501), OWN), Some(ID));
-        heartbeats.touch(Millis(3400), ID, false, Offset(1));
-        assert_eq!(heartbeats.next_end(OWN), Some(Millis(12_401)), "it is back");
-        heartbeats.lost(Millis(12_000), ID);
-        assert_eq!(heartbeats.next_end(OWN), Some(Millis(12_401)), "silence ends it no later");
-        heartbeats.register(Millis(12_100), ID, false);
-        assert_eq!(heartbeats.next_end(OWN), Some(Millis(21_101)), "another incarnation");
+        assert!(heartbeats.has_valid_session(Monotonic(3500), ID));
+        assert_eq!(heartbeats.stale(Monotonic(3501), OWN), Some(ID));
+        heartbeats.touch(Monotonic(3400), ID, false, Offset(1));
+        assert_eq!(heartbeats.next_end(OWN), Some(Monotonic(12_401)), "it is back");
+        heartbeats.lost(Monotonic(12_000), ID);
+        assert_eq!(heartbeats.next_end(OWN), Some(Monotonic(12_401)), "silence ends it no later");
+        heartbeats.register(Monotonic(12_100), ID, false);
+        assert_eq!(heartbeats.next_end(OWN), Some(Monotonic(21_101)), "another incarnation");
     }
 
     /// With `broker.heartbeat.interval.ms` above a third of the session the next heartbeat comes later than that, and a
@@ -308,31 +308,31 @@ mod tests {
     #[test]
     fn a_broker_whose_heartbeats_are_rare_has_until_the_next_is_overdue() {
         let mut heartbeats = Heartbeats::new(9000, 2000);
-        heartbeats.register(Millis(0), ID, false);
+        heartbeats.register(Monotonic(0), ID, false);
         for at in [4000, 8000, 8100] {
-            heartbeats.touch(Millis(at), ID, false, Offset(1));
+            heartbeats.touch(Monotonic(at), ID, false, Offset(1));
         }
-        heartbeats.lost(Millis(8100), ID);
-        assert_eq!(heartbeats.stale(Millis(12_100), OWN), None, "one came early, this one in time");
-        assert_eq!(heartbeats.next_end(OWN), Some(Millis(8100 + 5250 + 1)));
+        heartbeats.lost(Monotonic(8100), ID);
+        assert_eq!(heartbeats.stale(Monotonic(12_100), OWN), None, "one came early, this one in time");
+        assert_eq!(heartbeats.next_end(OWN), Some(Monotonic(8100 + 5250 + 1)));
     }
 
     /// The first heartbeat of a new controller's term comes at any time, and two of them say how rare they are.
     #[test]
     fn a_new_controller_takes_brokers_heartbeats_to_be_as_rare_as_its_own() {
         let mut heartbeats = Heartbeats::new(9000, 4000);
-        heartbeats.register(Millis(0), ID, false);
-        heartbeats.touch(Millis(50), ID, false, Offset(1));
-        heartbeats.lost(Millis(60), ID);
-        assert_eq!(heartbeats.stale(Millis(4050), OWN), None);
+        heartbeats.register(Monotonic(0), ID, false);
+        heartbeats.touch(Monotonic(50), ID, false, Offset(1));
+        heartbeats.lost(Monotonic(60), ID);
+        assert_eq!(heartbeats.stale(Monotonic(4050), OWN), None);
     }
 
     #[test]
     fn a_broker_that_loaded_its_logs_for_long_is_missed_as_soon_as_any() {
         let mut heartbeats = Heartbeats::new(9000, 2000);
-        heartbeats.register(Millis(0), ID, true);
-        heartbeats.touch(Millis(60_000), ID, false, Offset(1));
-        heartbeats.lost(Millis(60_100), ID);
-        assert_eq!(heartbeats.next_end(OWN), Some(Millis(63_101)));
+        heartbeats.register(Monotonic(0), ID, true);
+        heartbeats.touch(Monotonic(60_000), ID, false, Offset(1));
+        heartbeats.lost(Monotonic(60_100), ID);
+        assert_eq!(heartbeats.next_end(OWN), Some(Monotonic(63_101)));
     }
 }

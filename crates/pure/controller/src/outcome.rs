@@ -37,7 +37,11 @@ pub struct Rejection {
 
 impl Rejection {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: Some(message.into()) }
+        let message = message.into();
+        if code == ErrorCode::UnknownServerError {
+            tracing::warn!("a request fails with UNKNOWN_SERVER_ERROR: {message}");
+        }
+        Self { code, message: Some(message) }
     }
 
     /// Creates an error with a code and no message.

@@ -449,7 +449,10 @@ impl ChangeBatch {
         record: Option<MetadataRecord>,
     ) -> Result<Arc<PartitionRegistration>, ErrorCode> {
         let Some(MetadataRecord::PartitionChange(change)) = record else { return Ok(Arc::clone(before)) };
-        let after = Arc::new(before.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?);
+        let after = Arc::new(before.merge(&change).map_err(|error| {
+            tracing::error!(%error, "cannot apply the change of a partition");
+            ErrorCode::UnknownServerError
+        })?);
         self.changed.insert((change.topic_id, change.partition_id), Arc::clone(&after));
         self.records.push(change.into());
         Ok(after)

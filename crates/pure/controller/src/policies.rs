@@ -6,8 +6,9 @@
 use std::cell::{LazyCell, RefCell};
 use std::collections::BTreeSet;
 
+use ottla_metadata::configs::delivery::Timing;
 use ottla_metadata::configs::{ConfigDef, ConfigMap};
-use ottla_metadata::mirrors::{KEEPING, MirrorState, TopicMirror};
+use ottla_metadata::mirrors::{KEEPING, MirrorState, TopicMirror, UNKNOWN_CONFIGS};
 use ottla_metadata::topic_policies::{self, Budget, POLICIES_MAX, Subject, TopicPolicies, resolve};
 use ottla_metadata::{ConfigResource, MetadataImage, broker_key};
 use ottla_model::ErrorCode;
@@ -96,8 +97,13 @@ impl PolicyControl<'_> {
         // A stopping mirror sets the configs that keep the topic's records. A policy must not block a failover.
         let is_stopping =
             sets_state && TopicMirror::of(before).is_some_and(|it| it.state == MirrorState::Stopping);
+        // So does one whose retention a policy has rejected, in order to follow the source's delay.
+        let follows_timing = after.contains_key(UNKNOWN_CONFIGS)
+            && TopicMirror::of(before).is_some_and(|it| it.state.is_read_only())
+            && Timing::of(after) != Timing::Immediate;
         let keeps_records = |name: &str| {
-            is_stopping && after.get(name).is_some_and(|value| KEEPING.contains(&(name, &**value)))
+            (is_stopping || follows_timing)
+                && after.get(name).is_some_and(|value| KEEPING.contains(&(name, &**value)))
         };
         let is_governed = |name: &str| !topic_policies::is_exempt_config(name) && !keeps_records(name);
         if !before

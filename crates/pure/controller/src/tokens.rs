@@ -182,7 +182,10 @@ impl<'a> TokenControl<'a> {
     pub fn sweep(&self) -> Vec<MetadataRecord> {
         let tokens = self.state.image.delegation_tokens.iter();
         let expired = tokens.filter(|(_, token)| self.check_alive(token).is_err());
-        expired.take(TOKENS_PER_SWEEP).map(|(id, _)| removal(id)).collect()
+        let ids = expired.take(TOKENS_PER_SWEEP).map(|(id, _)| id);
+        let ids =
+            ids.inspect(|id| tracing::info!(%id, "deleting a delegation token, because it has expired"));
+        ids.map(removal).collect()
     }
 
     fn secret(&self) -> Result<&'a Secret, ErrorCode> {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::{MetadataChanges, broker_key};
-use ottla_model::{Millis, NodeId};
+use ottla_model::{Monotonic, NodeId};
 use ottla_protocol::records::metadata::MetadataRecord;
 
 use crate::State;
@@ -18,16 +18,16 @@ use crate::partition_change::{Awaited, Election, PartitionChange, doubted};
 pub(crate) struct UncleanRecovery {
     timeout_ms: i64,
     /// When each partition began to wait.
-    waiting: BTreeMap<PartitionKey, Millis>,
+    waiting: BTreeMap<PartitionKey, Monotonic>,
     /// Since when each broker that can lead has been unfenced.
-    active: BTreeMap<NodeId, Millis>,
+    active: BTreeMap<NodeId, Monotonic>,
     /// When an election may become possible for a partition.
-    checks: BTreeSet<(Millis, PartitionKey)>,
+    checks: BTreeSet<(Monotonic, PartitionKey)>,
 }
 
 impl UncleanRecovery {
     /// Returns the state of a controller that has just been elected.
-    pub fn new(now: Millis, state: State<'_>) -> Self {
+    pub fn new(now: Monotonic, state: State<'_>) -> Self {
         let mut recovery = Self {
             timeout_ms: state.layers().get(broker_key!("unclean.recovery.timeout.ms")),
             active: state.brokers().filter(|it| it.is_active()).map(|it| (it.id, now)).collect(),
@@ -40,7 +40,7 @@ impl UncleanRecovery {
     }
 
     /// Follows the `changes` that led to `state`.
-    pub fn update(&mut self, now: Millis, state: State<'_>, changes: &MetadataChanges) {
+    pub fn update(&mut self, now: Monotonic, state: State<'_>, changes: &MetadataChanges) {
         self.track(now, state, changed_partitions(changes));
         for &id in &changes.brokers {
             match state.is_active(id) {
@@ -53,7 +53,7 @@ impl UncleanRecovery {
         }
     }
 
-    fn track(&mut self, now: Millis, state: State<'_>, keys: impl Iterator<Item = PartitionKey>) {
+    fn track(&mut self, now: Monotonic, state: State<'_>, keys: impl Iterator<Item = PartitionKey>) {
         let mut added = 0_usize;
         for key in keys {
             let partition = state.image.topics.partition(key.0, key.1);
@@ -77,14 +77,14 @@ impl UncleanRecovery {
     }
 
     /// Makes [`Self::elect`] check a partition, if it is waiting.
-    pub fn check(&mut self, now: Millis, key: PartitionKey) {
+    pub fn check(&mut self, now: Monotonic, key: PartitionKey) {
         if self.waiting.contains_key(&key) {
             self.checks.insert((now, key));
         }
     }
 
     /// Returns the next elections, at most `limit`. The caller replays them before it calls again.
-    pub fn elect(&mut self, now: Millis, state: State<'_>, limit: usize) -> Vec<MetadataRecord> {
+    pub fn elect(&mut self, now: Monotonic, state: State<'_>, limit: usize) -> Vec<MetadataRecord> {
         let (mut records, mut checked) = (Vec::new(), BTreeSet::new());
         while records.len() < limit
             && self.deadline() <= now
@@ -97,11 +97,11 @@ impl UncleanRecovery {
         records
     }
 
-    fn elect_one(&mut self, now: Millis, state: State<'_>, key: PartitionKey) -> Option<MetadataRecord> {
+    fn elect_one(&mut self, now: Monotonic, state: State<'_>, key: PartitionKey) -> Option<MetadataRecord> {
         let since = *self.waiting.get(&key)?;
         let topic = state.topic_by_id(key.0)?;
         let partition = topic.partitions.get(&key.1)?;
-        let timeout = Millis(since.0.saturating_add(self.timeout_ms));
+        let timeout = Monotonic(since.0.saturating_add(self.timeout_ms));
         let unfenced = doubted(partition)
             .or(partition.last_known_elr.first().copied())
             .and_then(|id| self.active.get(&id));
@@ -124,7 +124,7 @@ impl UncleanRecovery {
     }
 
     /// Returns when [`Self::elect`] next has a partition to check.
-    pub fn deadline(&self) -> Millis {
-        self.checks.first().map_or(Millis::MAX, |(at, _)| *at)
+    pub fn deadline(&self) -> Monotonic {
+        self.checks.first().map_or(Monotonic::MAX, |(at, _)| *at)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_metadata::{MetadataChanges, MetadataImage};
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerEpoch, ProducerId, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Now, Offset, ProducerEpoch, ProducerId, Uuid};
 use ottla_protocol::{AnyMessage, DecodeError, Str};
 
 use crate::batch_limit::BatchLimit;
@@ -68,22 +68,22 @@ pub trait StateMachine: Send + Sized + 'static {
     fn set_batch_limit(&mut self, _limit: BatchLimit) {}
 
     /// Starts the machine after the whole log was replayed and committed. `image` is the current cluster metadata.
-    fn on_loaded(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions<Self::Response>;
+    fn on_loaded(&mut self, now: Now, image: &Arc<MetadataImage>) -> Actions<Self::Response>;
 
     /// Reacts to new cluster metadata.
-    fn on_image(&mut self, now: Millis, update: &ImageUpdate<'_>) -> Actions<Self::Response>;
+    fn on_image(&mut self, now: Now, update: &ImageUpdate<'_>) -> Actions<Self::Response>;
 
     /// Returns whether the step for `event` may take milliseconds. The runtime then keeps it from delaying the other
     /// connections of its thread.
-    fn may_take_long(&self, _now: Millis, _event: &Event<Self::Request>) -> bool {
+    fn may_take_long(&self, _now: Now, _event: &Event<Self::Request>) -> bool {
         false
     }
 
     /// Handles one event.
-    fn step(&mut self, now: Millis, event: Event<Self::Request>) -> Actions<Self::Response>;
+    fn step(&mut self, now: Now, event: Event<Self::Request>) -> Actions<Self::Response>;
 
     /// Returns when [`Event::Tick`] is due, unless another event arrives first.
-    fn next_deadline(&self) -> Option<Millis>;
+    fn next_deadline(&self) -> Option<Monotonic>;
 }
 
 /// A new metadata image, and how it differs from the previous one.

@@ -7,7 +7,7 @@ mod wide;
 use std::ops::Range;
 use std::slice;
 
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Monotonic, Now, Offset};
 
 pub use self::waiting::{Pauses, Waiting};
 use crate::acknowledgement::{AcknowledgeError, AcknowledgeType, Acknowledgements};
@@ -42,11 +42,12 @@ pub struct SharePartition {
     /// The end of the window at the last [`Self::maintain`].
     covered_end: Offset,
     /// When the next write starts, if the stored state is out of date.
-    write_due: Option<Millis>,
+    write_due: Option<Monotonic>,
     is_writing: bool,
     is_dead_lettering: bool,
-    /// The wall clock minus the monotonic clock, as of [`Self::end_waits`].
-    wall_ahead_ms: i64,
+    /// The clocks as of [`Self::end_waits`].
+    clocks: Now,
+    deleted_failures: i64,
 }
 
 /// What a member requests in a ShareFetch.
@@ -153,7 +154,8 @@ impl SharePartition {
             write_due: None,
             is_writing: false,
             is_dead_lettering: false,
-            wall_ahead_ms: 0,
+            clocks: Now::default(),
+            deleted_failures: 0,
         }
     }
 
@@ -181,13 +183,13 @@ impl SharePartition {
     }
 
     /// Returns when [`Self::expire_locks`], [`Self::end_waits`] or [`Self::take_write`] will next have work.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub fn next_deadline(&self) -> Option<Monotonic> {
         let write = self.write_due.filter(|_| !self.is_writing);
         [self.window.summary().lock_deadline, self.next_wait_end(), write].into_iter().flatten().min()
     }
 
     /// Notes that the stored state is out of date, and moves the start offset if possible.
-    fn changed(&mut self, write_due: Millis) {
+    fn changed(&mut self, write_due: Monotonic) {
         self.write_due = Some(self.write_due.map_or(write_due, |due| due.min(write_due)));
         self.window.advance();
     }
@@ -212,7 +214,7 @@ impl SharePartition {
     /// meanwhile. A request for no records only notes the former.
     pub fn acquire(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         request: &Acquisition,
         read: &Read,
         config: &DeliveryConfig,
@@ -236,7 +238,7 @@ impl SharePartition {
     /// Locks the available and new records in the ascending ranges of `selected`.
     fn lock(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         request: &Acquisition,
         read: &Read,
         selected: &[Range<Offset>],
@@ -298,17 +300,25 @@ impl SharePartition {
     }
 
     /// Archives the available and waiting records below the log start offset. Acquired ones can still be acknowledged.
-    pub fn skip_deleted(&mut self, now: Millis, log_start: Offset) {
+    pub fn skip_deleted(&mut self, now: Monotonic, log_start: Offset) {
         self.skip(now, slice::from_ref(&(self.window.start()..log_start)));
     }
 
+    /// Returns the number of records with a failed delivery that have been archived since the last call, because the
+    /// log no longer has them.
+    pub fn take_deleted_failures(&mut self) -> i64 {
+        std::mem::take(&mut self.deleted_failures)
+    }
+
     /// Archives the offsets in ascending `ranges` that are available, wait or were never delivered.
-    fn skip(&mut self, now: Millis, ranges: &[Range<Offset>]) {
+    fn skip(&mut self, now: Monotonic, ranges: &[Range<Offset>]) {
         let Some(last) = ranges.last().filter(|last| !last.is_empty()) else { return };
         self.window.extend(last.end, RecordState::default());
         let mut is_changed = false;
-        self.window.edit(ranges.iter().map(|range| (range.clone(), ())), |_, state, ()| {
+        self.window.edit(ranges.iter().map(|range| (range.clone(), ())), |offsets, state, ()| {
             if state.status.is_pending() {
+                self.deleted_failures +=
+                    if state.delivery_count > 0 { offsets.end - offsets.start } else { 0 };
                 state.change(Status::Skipped);
                 is_changed = true;
             }
@@ -329,7 +339,7 @@ impl SharePartition {
     /// Errors: INVALID_RECORD_STATE, INVALID_REQUEST.
     pub fn acknowledge(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         member: &str,
         acknowledgements: &Acknowledgements,
         config: &DeliveryConfig,
@@ -398,7 +408,7 @@ impl SharePartition {
     }
 
     /// Releases the records of a member whose session has ended. Its pending acknowledgements are still written.
-    pub fn release_member(&mut self, now: Millis, member: &str, config: &DeliveryConfig) {
+    pub fn release_member(&mut self, now: Monotonic, member: &str, config: &DeliveryConfig) {
         self.window.edit_all(|state| {
             if let Status::Acquired { member: owner, deadline } = &mut state.status
                 && **owner == *member
@@ -414,13 +424,13 @@ impl SharePartition {
     }
 
     /// Releases the records whose locks have expired. That takes effect at once, and is not undone if its write fails.
-    pub fn expire_locks(&mut self, now: Millis, config: &DeliveryConfig) {
+    pub fn expire_locks(&mut self, now: Monotonic, config: &DeliveryConfig) {
         if self.release_expired(now, config) {
             self.changed(now);
         }
     }
 
-    fn release_expired(&mut self, now: Millis, config: &DeliveryConfig) -> bool {
+    fn release_expired(&mut self, now: Monotonic, config: &DeliveryConfig) -> bool {
         let is_expired = |state: &RecordState| state.lock_deadline().is_some_and(|deadline| deadline <= now);
         let any = self.window.summary().lock_deadline.is_some_and(|deadline| deadline <= now);
         if any {
@@ -440,7 +450,7 @@ impl SharePartition {
     ///
     /// As in Apache Kafka, the start offset does not anticipate the write's own acknowledgements. A write that is
     /// reported as failed may still have been stored, and the stored start offset never moves back.
-    pub fn take_write(&mut self, now: Millis) -> Option<StateWrite> {
+    pub fn take_write(&mut self, now: Monotonic) -> Option<StateWrite> {
         self.write_due.take_if(|due| *due <= now && !self.is_writing)?;
         (self.is_writing, self.written_start) = (true, self.window.start());
         let (mut batches, mut complete) = (Vec::<StateBatch>::new(), 0);
@@ -489,7 +499,7 @@ impl SharePartition {
 
     /// Rolls back the acknowledgements of the write in flight. Their records stay with their members until the locks
     /// expire, which may have happened already. The write's other changes are written again.
-    pub fn write_failed(&mut self, now: Millis, config: &DeliveryConfig) {
+    pub fn write_failed(&mut self, now: Monotonic, config: &DeliveryConfig) {
         self.complete_write(|state| (state.storage, state.acknowledged) = (Storage::Unwritten, None));
         self.release_expired(now, config);
         self.changed(now + WRITE_DELAY_MS);
@@ -525,7 +535,7 @@ impl SharePartition {
     }
 
     /// Archives the result of [`Self::take_dead_letters`].
-    pub fn dead_letters_written(&mut self, now: Millis, letters: &[DeadLetters]) {
+    pub fn dead_letters_written(&mut self, now: Monotonic, letters: &[DeadLetters]) {
         self.is_dead_lettering = false;
         let ranges = letters.iter().map(|letters| (letters.offsets.clone(), ()));
         self.window.edit(ranges, |_, state, ()| state.change(Status::Archived));

@@ -7,7 +7,7 @@ use std::cell::OnceCell;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_model::{Millis, Offset};
+use ottla_model::{Millis, Monotonic, Offset};
 
 use crate::config::DeliveryConfig;
 use crate::stored::StoredStatus;
@@ -41,8 +41,8 @@ pub(crate) struct Summary {
     /// The complete spans that follow another.
     pub mergeable: usize,
     pub first_available: Option<Offset>,
-    pub lock_deadline: Option<Millis>,
-    pause_end: Option<Millis>,
+    pub lock_deadline: Option<Monotonic>,
+    pause_end: Option<Monotonic>,
     due: Option<Millis>,
 }
 
@@ -71,7 +71,7 @@ pub(crate) enum Status {
     Waiting(Wait),
     Acquired {
         member: MemberId,
-        deadline: Millis,
+        deadline: Monotonic,
     },
     Acknowledged,
     /// The record must be written to the dead-letter topic.
@@ -85,7 +85,7 @@ pub(crate) enum Status {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
     /// The pause after a failed delivery, on the monotonic clock.
-    Backoff { until: Millis },
+    Backoff { until: Monotonic },
     /// The delivery time, on the wall clock.
     Schedule { due: Millis },
 }
@@ -115,7 +115,7 @@ impl Status {
     }
 
     /// Returns the status of a record whose `delivery_count`th delivery has failed at `now`.
-    pub fn released(now: Millis, delivery_count: i16, config: &DeliveryConfig) -> Self {
+    pub fn released(now: Monotonic, delivery_count: i16, config: &DeliveryConfig) -> Self {
         match delivery_count < config.delivery_count_max {
             true => Self::paused(now, delivery_count, config),
             false => Self::given_up(Cause::DeliveryLimit, config),
@@ -123,7 +123,7 @@ impl Status {
     }
 
     /// Returns the status of a record whose pause after its `delivery_count`th delivery began at `since`.
-    pub fn paused(since: Millis, delivery_count: i16, config: &DeliveryConfig) -> Self {
+    pub fn paused(since: Monotonic, delivery_count: i16, config: &DeliveryConfig) -> Self {
         match config.backoff.is_on() {
             true => Self::Waiting(Wait::Backoff { until: since + config.backoff.pause_ms(delivery_count) }),
             false => Self::Available,
@@ -142,7 +142,7 @@ impl Status {
 
 impl RecordState {
     /// Returns the deadline of the record's lock, unless an acknowledgement is being written.
-    pub fn lock_deadline(&self) -> Option<Millis> {
+    pub fn lock_deadline(&self) -> Option<Monotonic> {
         match self.status {
             Status::Acquired { deadline, .. } if self.acknowledged.is_none() => Some(deadline),
             _ => None,
@@ -181,8 +181,9 @@ impl Span {
 
 impl Summary {
     fn of(spans: &[Span]) -> Self {
-        let lower =
-            |known: &mut Option<Millis>, time: Millis| *known = Some(known.map_or(time, |it| it.min(time)));
+        let lower = |known: &mut Option<Monotonic>, time: Monotonic| {
+            *known = Some(known.map_or(time, |it| it.min(time)))
+        };
         let mergeable =
             spans.windows(2).filter(|pair| pair.iter().all(|it| it.state.status.is_complete())).count();
         let mut sum = Self { mergeable, ..Self::default() };
@@ -199,7 +200,7 @@ impl Summary {
                 }
                 (Status::Waiting(Wait::Schedule { due }), _) => {
                     sum.scheduled_records += span.len();
-                    lower(&mut sum.due, *due);
+                    sum.due = Some(sum.due.map_or(*due, |known| known.min(*due)));
                 }
                 (_, Some(deadline)) => lower(&mut sum.lock_deadline, deadline),
                 (_, None) => {}

@@ -14,7 +14,7 @@ pub enum Cause {
     NoMembers,
     /// The group is assigning its partitions.
     Rebalancing,
-    /// The next record is at or after the last stable offset.
+    /// The next record is at or after the last stable offset, or an open transaction has the group's offset.
     OpenTransaction,
     /// The committed offset has not changed for the threshold.
     Stuck,

@@ -156,9 +156,21 @@ pub fn if_rejected(
     let mark = DELETING.iter().any(|name| edits.contains_key(*name)).then_some(REJECTED);
     let entries = Vec::from_iter(unknown_entries(local).filter(|it| *it != REJECTED).chain(mark));
     let value = (!entries.is_empty()).then(|| entries.join(","));
-    BTreeMap::from_iter(
-        (local.get(UNKNOWN_CONFIGS) != value.as_ref()).then(|| (UNKNOWN_CONFIGS.to_owned(), value)),
-    )
+    let marked = (local.get(UNKNOWN_CONFIGS) != value.as_ref()).then(|| (UNKNOWN_CONFIGS.to_owned(), value));
+    marked.into_iter().chain(timing_edits(edits)).collect()
+}
+
+/// Returns those of `edits` that decide when records are delivered. A rule that would delete records before they are
+/// due gets the value that keeps them.
+fn timing_edits(edits: &BTreeMap<String, Option<String>>) -> BTreeMap<String, Option<String>> {
+    let of = |name: &str| Some((name.to_owned(), edits.get(name)?.clone()));
+    let mut timing = BTreeMap::from_iter(["delivery.delay.ms", "delivery.mode"].into_iter().filter_map(of));
+    if timing.values().any(Option::is_some) {
+        timing.extend(of("message.timestamp.type"));
+        let keeping = KEEPING.into_iter().filter(|(name, _)| edits.contains_key(*name));
+        timing.extend(keeping.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))));
+    }
+    timing
 }
 
 /// Returns the edits with which a topic leaves none of its records to the destination's defaults, or to values that

@@ -13,6 +13,7 @@ mod offset;
 pub mod properties;
 pub mod random;
 pub mod text;
+mod time;
 mod uuid;
 
 pub use address::Address;
@@ -20,5 +21,6 @@ pub use backoff::{Backoff, Pauses};
 pub use config_resource::ConfigResourceType;
 pub use error_code::ErrorCode;
 pub use ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, ProducerEpoch, ProducerId, TopicPartition};
-pub use offset::{Millis, Offset};
+pub use offset::Offset;
+pub use time::{Millis, Monotonic, Now};
 pub use uuid::{ParseUuidError, Uuid};

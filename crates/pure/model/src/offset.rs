@@ -1,4 +1,4 @@
-//! Positions in a log and points in time.
+//! Positions in a log.
 
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
@@ -49,36 +49,5 @@ impl fmt::Debug for Offset {
 impl fmt::Display for Offset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
-    }
-}
-
-/// Milliseconds since the Unix epoch; -1 means "no timestamp". State machines receive the current time
-/// in this type.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Millis(pub i64);
-
-impl Millis {
-    pub const NONE: Self = Self(-1);
-    pub const MAX: Self = Self(i64::MAX);
-}
-
-impl Add<i64> for Millis {
-    type Output = Self;
-    /// Saturates: configured durations go up to `i64::MAX`.
-    fn add(self, delta_ms: i64) -> Self {
-        Self(self.0.saturating_add(delta_ms))
-    }
-}
-
-impl Sub for Millis {
-    type Output = i64;
-    fn sub(self, other: Self) -> i64 {
-        self.0.saturating_sub(other.0)
-    }
-}
-
-impl fmt::Debug for Millis {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}ms", self.0)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_model::{Millis, NodeId, Offset, Uuid};
+use ottla_model::{Monotonic, NodeId, Offset, Uuid};
 
 use crate::{AnswerWhen, Fetch, ReplicaKey, Token, Voter, VoterSet};
 
@@ -17,19 +17,19 @@ const OBSERVERS_MAX: usize = 10_000;
 pub struct Progress {
     /// The offset of its last valid fetch, or -1. A voter has synced everything below. It can decrease.
     pub end_offset: Offset,
-    /// When it last fetched; [`Millis::NONE`] if not in this epoch.
-    pub last_fetch: Millis,
+    /// When it last fetched; [`Monotonic::NONE`] if not in this epoch.
+    pub last_fetch: Monotonic,
     /// The leader's log end at `last_fetch`; [`Offset::MAX`] before the first.
     pub leaders_end: Offset,
-    /// When it last had everything the leader had; [`Millis::NONE`] if not in this epoch.
-    pub last_caught_up: Millis,
+    /// When it last had everything the leader had; [`Monotonic::NONE`] if not in this epoch.
+    pub last_caught_up: Monotonic,
 }
 
 const NEVER: Progress = Progress {
     end_offset: Offset::NONE,
-    last_fetch: Millis::NONE,
+    last_fetch: Monotonic::NONE,
     leaders_end: Offset::MAX,
-    last_caught_up: Millis::NONE,
+    last_caught_up: Monotonic::NONE,
 };
 
 /// A fetch that waits for something to fetch.
@@ -37,7 +37,7 @@ const NEVER: Progress = Progress {
 pub(crate) struct Parked {
     pub token: Token,
     pub fetch: Fetch,
-    pub until: Millis,
+    pub until: Monotonic,
 }
 
 /// A voter change in progress.
@@ -46,7 +46,7 @@ pub(crate) struct VoterChange {
     /// The pending request for the change.
     pub token: Token,
     pub stage: ChangeStage,
-    pub until: Millis,
+    pub until: Monotonic,
 }
 
 #[derive(Debug)]
@@ -75,11 +75,11 @@ pub(crate) struct Leader {
     /// Voters that have fetched since [`Self::check_quorum_at`] was last moved.
     heard: BTreeSet<NodeId>,
     /// When the leader resigns unless enough voters have fetched.
-    pub check_quorum_at: Millis,
+    pub check_quorum_at: Monotonic,
     /// The voters that must still be sent BeginQuorumEpoch.
     pub unnotified: BTreeSet<NodeId>,
     /// When to check for voters that do not fetch, and notify them again.
-    pub notify_at: Millis,
+    pub notify_at: Monotonic,
     /// The voter change in progress. Another is rejected until it ends.
     pub change: Option<VoterChange>,
     /// What voters say of themselves while kraft.version is 0.
@@ -89,7 +89,7 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
-    pub fn new(now: Millis, epoch_start: Offset, check_quorum_at: Millis, voters: &VoterSet) -> Self {
+    pub fn new(now: Monotonic, epoch_start: Offset, check_quorum_at: Monotonic, voters: &VoterSet) -> Self {
         let mut leader = Self {
             epoch_start,
             high_watermark: None,
@@ -128,7 +128,7 @@ impl Leader {
     }
 
     /// Records that `replica` has everything below `end`, of a log that ends at `log_end`.
-    pub fn progressed(&mut self, now: Millis, replica: ReplicaKey, end: Offset, log_end: Offset) {
+    pub fn progressed(&mut self, now: Monotonic, replica: ReplicaKey, end: Offset, log_end: Offset) {
         let progress = match self.voters.get_mut(&replica.id) {
             Some((directory, progress)) if directory.is_zero() || *directory == replica.directory => progress,
             _ => {
@@ -146,7 +146,7 @@ impl Leader {
         (progress.end_offset, progress.last_fetch, progress.leaders_end) = (end, now, log_end);
     }
 
-    fn make_room(&mut self, now: Millis, newcomer: ReplicaKey) {
+    fn make_room(&mut self, now: Monotonic, newcomer: ReplicaKey) {
         self.observers.retain(|_, progress| now - progress.last_fetch < OBSERVER_FORGOTTEN_AFTER_MS);
         if self.observers.len() >= OBSERVERS_MAX && !self.observers.contains_key(&newcomer) {
             let stalest =
@@ -168,7 +168,7 @@ impl Leader {
     }
 
     /// The other voters that have not fetched since `since`.
-    pub fn silent_voters(&self, me: NodeId, since: Millis) -> impl Iterator<Item = NodeId> {
+    pub fn silent_voters(&self, me: NodeId, since: Monotonic) -> impl Iterator<Item = NodeId> {
         self.voters
             .iter()
             .filter(move |(id, (_, progress))| **id != me && progress.last_fetch <= since)
@@ -200,7 +200,7 @@ impl Leader {
         self.voters.iter().map(|(&id, &(directory, progress))| (ReplicaKey::new(id, directory), progress))
     }
 
-    pub fn observers(&self, now: Millis) -> impl Iterator<Item = (ReplicaKey, Progress)> {
+    pub fn observers(&self, now: Monotonic) -> impl Iterator<Item = (ReplicaKey, Progress)> {
         self.observers
             .iter()
             .filter(move |(_, progress)| now - progress.last_fetch < OBSERVER_FORGOTTEN_AFTER_MS)
@@ -236,44 +236,44 @@ mod tests {
 
     #[test]
     fn the_high_watermark_is_a_majoritys_and_of_the_own_epoch() {
-        let mut leader = Leader::new(Millis(0), Offset(10), Millis(0), &voters(&[1, 2, 3]));
-        leader.progressed(Millis(0), key(1), Offset(14), Offset(14));
+        let mut leader = Leader::new(Monotonic(0), Offset(10), Monotonic(0), &voters(&[1, 2, 3]));
+        leader.progressed(Monotonic(0), key(1), Offset(14), Offset(14));
         assert_eq!(leader.advance(), None);
-        leader.progressed(Millis(0), key(2), Offset(10), Offset(14));
+        leader.progressed(Monotonic(0), key(2), Offset(10), Offset(14));
         assert_eq!(leader.advance(), None, "nothing of the own epoch is on a majority");
-        leader.progressed(Millis(0), key(2), Offset(12), Offset(14));
+        leader.progressed(Monotonic(0), key(2), Offset(12), Offset(14));
         assert_eq!(leader.advance(), Some(Offset(12)));
-        leader.progressed(Millis(0), key(3), Offset(11), Offset(14));
+        leader.progressed(Monotonic(0), key(3), Offset(11), Offset(14));
         assert_eq!(leader.advance(), None);
-        leader.progressed(Millis(0), key(2), Offset(11), Offset(14));
+        leader.progressed(Monotonic(0), key(2), Offset(11), Offset(14));
         assert_eq!(leader.advance(), None, "never decreases");
-        leader.progressed(Millis(0), key(4), Offset(14), Offset(14));
+        leader.progressed(Monotonic(0), key(4), Offset(14), Offset(14));
         assert_eq!(leader.advance(), None, "observers do not count");
     }
 
     #[test]
     fn a_replica_of_a_log_that_always_grows_is_caught_up() {
-        let mut leader = Leader::new(Millis(0), Offset(0), Millis(0), &voters(&[1]));
+        let mut leader = Leader::new(Monotonic(0), Offset(0), Monotonic(0), &voters(&[1]));
         let mut caught_up = |now, end, log_end| {
-            leader.progressed(Millis(now), key(2), Offset(end), Offset(log_end));
+            leader.progressed(Monotonic(now), key(2), Offset(end), Offset(log_end));
             leader.observer(key(2)).unwrap().last_caught_up
         };
-        assert_eq!(caught_up(5, 0, 10), Millis::NONE);
-        assert_eq!(caught_up(6, 9, 20), Millis::NONE);
-        assert_eq!(caught_up(7, 20, 30), Millis(6));
-        assert_eq!(caught_up(8, 29, 30), Millis(6));
-        assert_eq!(caught_up(9, 30, 30), Millis(9));
+        assert_eq!(caught_up(5, 0, 10), Monotonic::NONE);
+        assert_eq!(caught_up(6, 9, 20), Monotonic::NONE);
+        assert_eq!(caught_up(7, 20, 30), Monotonic(6));
+        assert_eq!(caught_up(8, 29, 30), Monotonic(6));
+        assert_eq!(caught_up(9, 30, 30), Monotonic(9));
     }
 
     #[test]
     fn replicas_keep_their_progress_when_they_change_sides() {
-        let mut leader = Leader::new(Millis(0), Offset(0), Millis(0), &voters(&[1]));
-        leader.progressed(Millis(5), key(2), Offset(7), Offset(7));
+        let mut leader = Leader::new(Monotonic(0), Offset(0), Monotonic(0), &voters(&[1]));
+        leader.progressed(Monotonic(5), key(2), Offset(7), Offset(7));
         leader.set_voters(&voters(&[1, 2]));
         assert_eq!(leader.voters().nth(1).unwrap().1.end_offset, Offset(7));
-        assert_eq!(leader.observers(Millis(6)).count(), 0);
+        assert_eq!(leader.observers(Monotonic(6)).count(), 0);
         leader.set_voters(&voters(&[1]));
-        assert_eq!(leader.observers(Millis(6)).next().unwrap().0, key(2));
-        assert_eq!(leader.observers(Millis(5 + OBSERVER_FORGOTTEN_AFTER_MS)).count(), 0);
+        assert_eq!(leader.observers(Monotonic(6)).next().unwrap().0, key(2));
+        assert_eq!(leader.observers(Monotonic(5 + OBSERVER_FORGOTTEN_AFTER_MS)).count(), 0);
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_model::random::Random;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 
 use crate::config::PlantedBug;
 use crate::leader::Leader;
@@ -39,14 +39,14 @@ pub enum Role {
 #[derive(Debug)]
 enum State {
     Unattached {
-        election_at: Millis,
+        election_at: Monotonic,
     },
     Prospective {
-        election_at: Millis,
+        election_at: Monotonic,
         ballots: Ballots,
     },
     Candidate {
-        election_at: Millis,
+        election_at: Monotonic,
         ballots: Ballots,
     },
     /// Waits until its victory is stored.
@@ -56,7 +56,7 @@ enum State {
     Leader(Box<Leader>),
     Follower(Follower),
     Resigned {
-        election_at: Millis,
+        election_at: Monotonic,
         unnotified: BTreeSet<NodeId>,
         successors: Vec<ReplicaKey>,
     },
@@ -114,8 +114,8 @@ pub struct Raft {
     held_responses: Vec<(Token, Response)>,
     /// The same for requests.
     held_requests: Vec<Outgoing>,
-    /// The earliest timer, or [`Millis::MAX`]. Each step computes it again.
-    deadline: Millis,
+    /// The earliest timer, or [`Monotonic::MAX`]. Each step computes it again.
+    deadline: Monotonic,
     /// Why the machine has stopped. Every later step returns only this.
     fault: Option<Fault>,
     /// The actions of the current step.
@@ -145,7 +145,7 @@ impl Raft {
             voted: stored.voted,
             leader: stored.leader,
             leader_endpoints: Arc::new([]),
-            state: State::Unattached { election_at: Millis::MAX },
+            state: State::Unattached { election_at: Monotonic::MAX },
             high_watermark: None,
             has_caught_up: false,
             installing: false,
@@ -159,15 +159,15 @@ impl Raft {
             storing: 0,
             held_responses: Vec::new(),
             held_requests: Vec::new(),
-            deadline: Millis::MAX,
+            deadline: Monotonic::MAX,
             fault: None,
             out: Actions::default(),
             config,
         })
     }
 
-    pub fn step(&mut self, now: Millis, event: Event) -> Actions {
-        self.deadline = Millis::MAX;
+    pub fn step(&mut self, now: Monotonic, event: Event) -> Actions {
+        self.deadline = Monotonic::MAX;
         if self.fault.is_some() {
             return self.finish();
         }
@@ -285,8 +285,8 @@ impl Raft {
         (!self.voters().contains(self.me()) && !self.config.auto_join).then_some(voter.key)
     }
 
-    /// When [`Event::Tick`] is due; [`Millis::MAX`]: never.
-    pub fn deadline(&self) -> Millis {
+    /// When [`Event::Tick`] is due; [`Monotonic::MAX`]: never.
+    pub fn deadline(&self) -> Monotonic {
         self.deadline
     }
 
@@ -308,7 +308,7 @@ impl Raft {
 
     /// Voters and observers with their progress, for DescribeQuorum; empty unless leader. The leader itself is
     /// as far as its log, synced or not, and is always caught up.
-    pub fn progress(&self, now: Millis) -> Replicas {
+    pub fn progress(&self, now: Monotonic) -> Replicas {
         let State::Leader(leader) = &self.state else { return Replicas::default() };
         let me = self.me();
         let voters = leader.voters().map(|(key, progress)| {
@@ -335,7 +335,7 @@ impl Raft {
         Voter { key, endpoints, kraft_version }
     }
 
-    fn start(&mut self, now: Millis) {
+    fn start(&mut self, now: Monotonic) {
         assert_eq!(self.storing, 0, "the Start event was delivered twice");
         let election_at = self.election_time(now);
         let log_epoch = self.log.end.epoch;
@@ -377,7 +377,7 @@ impl Raft {
         QuorumState { epoch: self.epoch, leader: self.leader, voted }
     }
 
-    fn election_time(&mut self, now: Millis) -> Millis {
+    fn election_time(&mut self, now: Monotonic) -> Monotonic {
         let timeout = self.config.election_timeout_ms;
         now + timeout + self.random.below(timeout as u64) as i64
     }
@@ -402,7 +402,7 @@ impl Raft {
     }
 
     /// In this epoch or a new one; `leader` is one that cannot be reached.
-    fn detach(&mut self, now: Millis, epoch: LeaderEpoch, leader: Option<NodeId>) {
+    fn detach(&mut self, now: Monotonic, epoch: LeaderEpoch, leader: Option<NodeId>) {
         let election_at = match &self.state {
             State::Unattached { election_at }
             | State::Candidate { election_at, .. }
@@ -418,7 +418,7 @@ impl Raft {
         self.enter(State::Unattached { election_at });
     }
 
-    fn follow(&mut self, now: Millis, epoch: LeaderEpoch, leader: NodeId, endpoints: Arc<[Endpoint]>) {
+    fn follow(&mut self, now: Monotonic, epoch: LeaderEpoch, leader: NodeId, endpoints: Arc<[Endpoint]>) {
         if epoch > self.epoch {
             self.enter_epoch(epoch);
         }
@@ -436,7 +436,7 @@ impl Raft {
 
     /// Records the leader that another node reports. Returns false if this contradicts the epoch's known leader, or if
     /// the epoch is implausible.
-    fn adopt(&mut self, now: Millis, heard: &Leadership) -> bool {
+    fn adopt(&mut self, now: Monotonic, heard: &Leadership) -> bool {
         let Leadership { epoch, leader, .. } = *heard;
         if epoch < self.epoch {
             return true;
@@ -483,7 +483,7 @@ impl Raft {
         self.out.answers.push((token, response));
     }
 
-    fn requested(&mut self, now: Millis, token: Token, request: Request) {
+    fn requested(&mut self, now: Monotonic, token: Token, request: Request) {
         match request {
             Request::Vote(vote) => self.on_vote_request(now, token, vote),
             Request::BeginQuorumEpoch(begin) => self.on_begin_quorum_epoch(now, token, begin),
@@ -501,7 +501,7 @@ impl Raft {
     }
 
     /// Handles the parts common to all responses, then dispatches on the request's purpose.
-    fn on_response(&mut self, now: Millis, id: RequestId, result: Result<Response, Failure>) {
+    fn on_response(&mut self, now: Monotonic, id: RequestId, result: Result<Response, Failure>) {
         let Some((to, purpose)) = self.peers.complete(id) else { return };
         let is_fetch = self.fetch == Some(id);
         if is_fetch {
@@ -592,7 +592,7 @@ impl Raft {
         }
     }
 
-    fn unsupported(&mut self, now: Millis, purpose: Purpose) {
+    fn unsupported(&mut self, now: Monotonic, purpose: Purpose) {
         match purpose {
             // A peer that does not support pre-votes is sent a real vote request right away (KIP-996).
             Purpose::Vote { kind: crate::Ballot::PreVote, epoch, .. } if epoch == self.epoch => {
@@ -607,7 +607,7 @@ impl Raft {
         }
     }
 
-    fn unreachable(&mut self, now: Millis, purpose: Purpose) {
+    fn unreachable(&mut self, now: Monotonic, purpose: Purpose) {
         if let Purpose::Versions { voter } = purpose {
             self.versions_known(now, voter, ErrorCode::BrokerNotAvailable, None);
         }
@@ -616,7 +616,7 @@ impl Raft {
         }
     }
 
-    fn flushed_to(&mut self, now: Millis, end: Offset) {
+    fn flushed_to(&mut self, now: Monotonic, end: Offset) {
         assert!(
             end <= self.log.end.offset,
             "flushed offset {end} is past the log end offset {}",
@@ -634,14 +634,14 @@ impl Raft {
         }
     }
 
-    fn propose(&mut self, now: Millis, records: u32) {
+    fn propose(&mut self, now: Monotonic, records: u32) {
         if self.is_leader() {
             self.append(now, Body::Proposed { records });
         }
     }
 
     /// Appends as leader; returns the offset of the batch's last record.
-    fn append(&mut self, now: Millis, body: Body) -> Offset {
+    fn append(&mut self, now: Monotonic, body: Body) -> Offset {
         let check_quorum_at = self.check_quorum_time(now);
         let State::Leader(leader) = &mut self.state else { unreachable!("only a leader can append") };
         let base = self.log.end.offset;
@@ -665,7 +665,7 @@ impl Raft {
     }
 
     /// Moves the high watermark of a leader, and what waits for it.
-    fn advance(&mut self, now: Millis) {
+    fn advance(&mut self, now: Monotonic) {
         let State::Leader(leader) = &mut self.state else { return };
         let Some(moved) = leader.advance() else { return };
         self.has_caught_up = true;
@@ -686,7 +686,7 @@ impl Raft {
     }
 
     /// Does what is due, until nothing is.
-    fn poll(&mut self, now: Millis) {
+    fn poll(&mut self, now: Monotonic) {
         while self.fault.is_none() {
             let before = (self.role(), self.epoch);
             self.give_up_waiting(now);
@@ -706,7 +706,7 @@ impl Raft {
     }
 
     /// About to stop, waits for a successor no longer than for an election.
-    fn give_up_waiting(&mut self, now: Millis) {
+    fn give_up_waiting(&mut self, now: Monotonic) {
         if let State::Unattached { election_at } | State::Resigned { election_at, .. } = self.state
             && self.stopping
             && self.is_due(now, election_at)
@@ -716,7 +716,7 @@ impl Raft {
     }
 
     /// Whether `at` has come; if not, the machine wants to be woken then.
-    fn is_due(&mut self, now: Millis, at: Millis) -> bool {
+    fn is_due(&mut self, now: Monotonic, at: Monotonic) -> bool {
         if now < at {
             self.deadline = self.deadline.min(at);
         }
@@ -726,7 +726,7 @@ impl Raft {
     /// Sends if the destination is free; if it is paused, wakes up when the pause is over.
     fn send(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         to: Destination,
         purpose: Purpose,
         request: impl FnOnce(&Self) -> Request,

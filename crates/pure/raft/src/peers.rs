@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_model::{LeaderEpoch, Millis, NodeId};
+use ottla_model::{LeaderEpoch, Monotonic, NodeId};
 
 use crate::{Ballot, Destination, LogPosition, RequestId};
 
@@ -68,18 +68,18 @@ impl Purpose {
 pub(crate) struct Peers {
     last_id: u64,
     under_way: BTreeMap<RequestId, (Destination, Purpose)>,
-    pauses: BTreeMap<Destination, Millis>,
+    pauses: BTreeMap<Destination, Monotonic>,
 }
 
 /// Why nothing can be sent now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotReady {
     Busy,
-    Paused { until: Millis },
+    Paused { until: Monotonic },
 }
 
 impl Peers {
-    pub fn ready(&self, now: Millis, to: &Destination) -> Result<(), NotReady> {
+    pub fn ready(&self, now: Monotonic, to: &Destination) -> Result<(), NotReady> {
         if self.under_way.values().any(|(known, _)| known == to) {
             return Err(NotReady::Busy);
         }
@@ -102,7 +102,7 @@ impl Peers {
         self.under_way.remove(&id)
     }
 
-    pub fn pause(&mut self, to: Destination, until: Millis) {
+    pub fn pause(&mut self, to: Destination, until: Monotonic) {
         self.pauses.insert(to, until);
     }
 

@@ -3,7 +3,7 @@
 //! This module owns the fetch position and the truncation state. The caller passes the log's offsets and applies the
 //! returned steps to the log.
 
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, Offset};
 
 /// One partition that this broker follows, as its fetcher keeps it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct FollowerState {
     /// Fetches are sent, and responses accepted, only in [`Phase::Fetching`].
     phase: Phase,
     /// The earliest time of the next fetch.
-    delayed_until: Millis,
+    delayed_until: Monotonic,
     /// The number of consecutive failures without progress.
     failures: u32,
 }
@@ -82,7 +82,7 @@ impl FollowerState {
             offset: log_end,
             last_epoch,
             phase: Phase::Fetching,
-            delayed_until: Millis(0),
+            delayed_until: Monotonic(0),
             failures: 0,
         }
     }
@@ -106,12 +106,12 @@ impl FollowerState {
     }
 
     /// When it may be fetched next.
-    pub fn delayed_until(&self) -> Millis {
+    pub fn delayed_until(&self) -> Monotonic {
         self.delayed_until
     }
 
     /// Whether it belongs into a fetch that is made now.
-    pub fn is_ready(&self, now: Millis) -> bool {
+    pub fn is_ready(&self, now: Monotonic) -> bool {
         self.phase == Phase::Fetching && self.delayed_until <= now
     }
 
@@ -120,7 +120,7 @@ impl FollowerState {
         &mut self,
         (epoch, offset): (LeaderEpoch, Offset),
         answer: FetchOutcome,
-        now: Millis,
+        now: Monotonic,
         backoff_ms: i64,
     ) -> Option<Step> {
         if epoch != self.leader_epoch || offset != self.offset || self.phase != Phase::Fetching {
@@ -173,7 +173,7 @@ impl FollowerState {
 
     /// Delays the next fetch with exponential back-off, up to `backoff_ms`. The first delays are short because a new
     /// leader often learns of its election just after its followers do.
-    pub fn fail(&mut self, now: Millis, backoff_ms: i64) {
+    pub fn fail(&mut self, now: Monotonic, backoff_ms: i64) {
         self.hold(now + (BACKOFF_MS_MIN << self.failures.min(20)).min(backoff_ms));
         self.failures = self.failures.saturating_add(1);
     }
@@ -184,7 +184,7 @@ impl FollowerState {
     }
 
     /// Not fetched before `until`.
-    pub fn hold(&mut self, until: Millis) {
+    pub fn hold(&mut self, until: Monotonic) {
         self.delayed_until = until;
         if self.phase == Phase::OutOfRange {
             self.phase = Phase::Fetching;

@@ -3,7 +3,7 @@
 //! This module also owns the pending ISR change. It is driven by registrations, appends, follower fetches, the
 //! controller's responses and the clock, and returns what changed. It has no access to the log.
 
-use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
+use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, PartitionEpoch};
 
 use crate::{LogOffsets, Registration};
 
@@ -60,9 +60,9 @@ pub struct FollowerProgress {
     pub log_end: Offset,
     /// The last time at which it had all of the leader's records. It leaves the ISR if it is behind and this is older
     /// than `replica.lag.time.max.ms`. [`Leader::sessions_fetched`] can move it back.
-    pub last_caught_up: Millis,
+    pub last_caught_up: Monotonic,
     /// The time of its last fetch that reported this partition, or 0 before the first.
-    last_fetch: Millis,
+    last_fetch: Monotonic,
     /// The leader's log end at that fetch. A later fetch that reaches it was caught up at `last_fetch`.
     leader_end_at_last_fetch: Offset,
     /// Whether it may join the ISR. Fencing or removal from the ISR clears this until its next fetch.
@@ -128,7 +128,7 @@ impl Leader {
         registration: &Registration,
         log: LogOffsets,
         config: LeaderConfig,
-        now: Millis,
+        now: Monotonic,
     ) -> (Self, LeaderActions) {
         assert_eq!(registration.leader, node, "a node that is not the registered leader started to lead");
         let mut leader = Self {
@@ -152,7 +152,7 @@ impl Leader {
     }
 
     /// Applies a newer registration of the same leader epoch, which resolves any pending ISR change.
-    pub fn update(&mut self, registration: &Registration, now: Millis) -> LeaderActions {
+    pub fn update(&mut self, registration: &Registration, now: Monotonic) -> LeaderActions {
         assert!(
             registration.leader_epoch == self.leader_epoch,
             "registration of leader epoch {} applied to the leader of epoch {}",
@@ -170,12 +170,12 @@ impl Leader {
 
     /// Applies a changed config. A lower `min.insync.replicas` may commit records that were waiting for another
     /// replica.
-    pub fn set_config(&mut self, config: LeaderConfig, now: Millis) -> LeaderActions {
+    pub fn set_config(&mut self, config: LeaderConfig, now: Monotonic) -> LeaderActions {
         self.config = config;
         self.moved(now)
     }
 
-    fn set_replicas(&mut self, replicas: &[NodeId], now: Millis) {
+    fn set_replicas(&mut self, replicas: &[NodeId], now: Monotonic) {
         self.followers.retain(|follower| replicas.contains(&follower.replica));
         for &replica in replicas {
             if replica != self.node && self.follower(replica).is_none() {
@@ -186,8 +186,8 @@ impl Leader {
                     log_start: Offset::NONE,
                     log_end: Offset::NONE,
                     // A follower in the ISR gets the full lag time for its first fetch.
-                    last_caught_up: if in_sync { now } else { Millis(0) },
-                    last_fetch: Millis(0),
+                    last_caught_up: if in_sync { now } else { Monotonic(0) },
+                    last_fetch: Monotonic(0),
                     leader_end_at_last_fetch: Offset::NONE,
                     eligible: in_sync,
                 });
@@ -205,7 +205,7 @@ impl Leader {
     }
 
     /// The log has grown to `log_end`.
-    pub fn appended(&mut self, log_end: Offset, now: Millis) -> Option<Offset> {
+    pub fn appended(&mut self, log_end: Offset, now: Monotonic) -> Option<Offset> {
         assert!(
             log_end >= self.log_end,
             "leader's log end offset went back from {} to {log_end}",
@@ -215,7 +215,7 @@ impl Leader {
             // An in-sync follower does not report an idle partition, so assume that it was caught up until now.
             // `sessions_fetched` corrects this if its session had stopped fetching.
             if follower.log_end == self.log_end
-                && follower.last_fetch > Millis(0)
+                && follower.last_fetch > Monotonic(0)
                 && self.isr.contains(&follower.replica)
             {
                 follower.last_caught_up = now;
@@ -227,7 +227,7 @@ impl Leader {
     }
 
     /// Everything below `synced` is on the disk.
-    pub fn synced(&mut self, synced: Offset, now: Millis) -> LeaderActions {
+    pub fn synced(&mut self, synced: Offset, now: Monotonic) -> LeaderActions {
         assert!(synced >= self.synced, "leader's synced offset went back from {} to {synced}", self.synced);
         self.synced = synced;
         self.moved(now)
@@ -246,7 +246,7 @@ impl Leader {
 
     /// Adopts the offsets of a log that has been truncated or restarted, as by a mirror or after a tier. A follower
     /// that had more records has an unknown position until it has truncated them too.
-    pub fn truncated(&mut self, log: LogOffsets, now: Millis) -> LeaderActions {
+    pub fn truncated(&mut self, log: LogOffsets, now: Monotonic) -> LeaderActions {
         for follower in &mut self.followers {
             if follower.log_end > log.end {
                 follower.log_end = Offset::NONE;
@@ -276,7 +276,7 @@ impl Leader {
         &mut self,
         fetch: FollowerFetch,
         eligible: bool,
-        now: Millis,
+        now: Monotonic,
     ) -> Result<LeaderActions, FetchRejected> {
         let log_end = self.log_end;
         let follower = self
@@ -307,7 +307,7 @@ impl Leader {
 
     /// Records that a follower had all records that were available to it at `time`. With remote replication those end
     /// before the log does; see [`Releases::fetched`](crate::Releases::fetched).
-    pub fn caught_up(&mut self, replica: NodeId, time: Millis) {
+    pub fn caught_up(&mut self, replica: NodeId, time: Monotonic) {
         if let Some(follower) = self.followers.iter_mut().find(|follower| follower.replica == replica) {
             follower.last_caught_up = follower.last_caught_up.max(time);
         }
@@ -318,7 +318,7 @@ impl Leader {
     pub fn recheck_eligibility(
         &mut self,
         eligible: impl Fn(NodeId, BrokerEpoch) -> bool,
-        now: Millis,
+        now: Monotonic,
     ) -> LeaderActions {
         for follower in &mut self.followers {
             follower.eligible &= eligible(follower.replica, follower.broker_epoch);
@@ -345,9 +345,9 @@ impl Leader {
     ///
     /// `last_fetch` returns the time of the latest fetch of a follower's sessions while they included this partition,
     /// whether or not the request named it. It is called only for followers that are behind the log end.
-    pub fn sessions_fetched(&mut self, last_fetch: impl Fn(NodeId) -> Option<Millis>) {
+    pub fn sessions_fetched(&mut self, last_fetch: impl Fn(NodeId) -> Option<Monotonic>) {
         for follower in &mut self.followers {
-            if follower.log_end != self.log_end && follower.last_fetch > Millis(0) {
+            if follower.log_end != self.log_end && follower.last_fetch > Monotonic(0) {
                 let in_session = last_fetch(follower.replica).unwrap_or(follower.last_fetch);
                 follower.last_caught_up = follower.last_caught_up.min(follower.last_fetch.max(in_session));
             }
@@ -356,7 +356,7 @@ impl Leader {
 
     /// Requests removing followers that have lagged for too long from the ISR. Call it at intervals of half of
     /// `replica.lag.time.max.ms`.
-    pub fn shrink(&mut self, now: Millis) -> Option<AlterIsr> {
+    pub fn shrink(&mut self, now: Monotonic) -> Option<AlterIsr> {
         if self.pending.is_some() {
             return None;
         }
@@ -373,7 +373,7 @@ impl Leader {
     }
 
     /// Handles the controller's response to the [`AlterIsr`] request `sent`.
-    pub fn on_response(&mut self, sent: &AlterIsr, response: AlterOutcome, now: Millis) -> LeaderActions {
+    pub fn on_response(&mut self, sent: &AlterIsr, response: AlterOutcome, now: Monotonic) -> LeaderActions {
         if self.pending.is_none()
             || sent.leader_epoch != self.leader_epoch
             || sent.partition_epoch != self.partition_epoch
@@ -429,13 +429,13 @@ impl Leader {
         })
     }
 
-    fn moved(&mut self, now: Millis) -> LeaderActions {
+    fn moved(&mut self, now: Monotonic) -> LeaderActions {
         LeaderActions { high_watermark: self.advance(now), ..LeaderActions::default() }
     }
 
     /// Advances the high watermark to the lowest log end of the replicas that are, may be, or are about to be in the
     /// ISR.
-    fn advance(&mut self, now: Millis) -> Option<Offset> {
+    fn advance(&mut self, now: Monotonic) -> Option<Offset> {
         // With too few replicas in the ISR, later records are not safe, whichever replicas have them (KIP-966).
         if !self.has_enough_replicas() {
             return None;
@@ -476,7 +476,7 @@ impl Leader {
         );
     }
 
-    fn is_caught_up(&self, follower: &FollowerProgress, now: Millis) -> bool {
+    fn is_caught_up(&self, follower: &FollowerProgress, now: Monotonic) -> bool {
         follower.log_end == self.log_end || now - follower.last_caught_up <= self.config.lag_ms_max
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use ottla_model::{Millis, Offset};
+use ottla_model::{Monotonic, Offset};
 
 /// Tickets in the order of the offsets that they wait for. Kept by the partition's owner.
 #[derive(Debug)]
@@ -13,7 +13,7 @@ pub struct Purgatory<T> {
 #[derive(Debug)]
 struct Waiting<T> {
     last_offset: Offset,
-    deadline: Millis,
+    deadline: Monotonic,
     ticket: T,
 }
 
@@ -25,7 +25,7 @@ impl<T> Default for Purgatory<T> {
 
 impl<T> Purgatory<T> {
     /// Holds `ticket` until `last_offset` is below the high watermark, or `deadline` is past.
-    pub fn push(&mut self, last_offset: Offset, deadline: Millis, ticket: T) {
+    pub fn push(&mut self, last_offset: Offset, deadline: Monotonic, ticket: T) {
         // Appends arrive in order. Only a producer's retry of an older batch belongs earlier in the queue.
         let later = self.waiting.iter().rev().take_while(|known| known.last_offset > last_offset).count();
         self.waiting.insert(self.waiting.len() - later, Waiting { last_offset, deadline, ticket });
@@ -37,7 +37,7 @@ impl<T> Purgatory<T> {
     }
 
     /// Takes every ticket whose time is over.
-    pub fn take_expired(&mut self, now: Millis) -> Vec<T> {
+    pub fn take_expired(&mut self, now: Monotonic) -> Vec<T> {
         let mut expired = Vec::new();
         let mut left = VecDeque::with_capacity(self.waiting.len());
         for waiting in self.waiting.drain(..) {
@@ -56,7 +56,7 @@ impl<T> Purgatory<T> {
     }
 
     /// Returns the earliest deadline, or `None` if there are no tickets.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub fn next_deadline(&self) -> Option<Monotonic> {
         self.waiting.iter().map(|waiting| waiting.deadline).min()
     }
 

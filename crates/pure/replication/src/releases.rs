@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{LeaderEpoch, Monotonic, NodeId, Offset};
 
 use crate::Extent;
 
@@ -101,7 +101,7 @@ pub struct Releases {
 struct Run<R> {
     offsets: Range<Offset>,
     /// The wall-clock time of the claim, which is no later than that of the run's object.
-    time: Millis,
+    time: Monotonic,
     route: R,
 }
 
@@ -110,9 +110,9 @@ struct Run<R> {
 struct Follower {
     replica: NodeId,
     /// A value of `released`, and the monotonic time at which it was current. It stays until the follower reaches it.
-    target: (Offset, Millis),
+    target: (Offset, Monotonic),
     /// The latest result of [`Releases::fetched`].
-    reported: Option<Millis>,
+    reported: Option<Monotonic>,
     /// The end of the extents that it has been sent.
     referenced: Offset,
 }
@@ -146,7 +146,7 @@ impl Releases {
     }
 
     /// Claims the unclaimed offsets below `end`, of which there must be some, and returns them.
-    pub fn claim(&mut self, end: Offset, now: Millis) -> Range<Offset> {
+    pub fn claim(&mut self, end: Offset, now: Monotonic) -> Range<Offset> {
         let offsets = self.unclaimed()..end;
         assert!(offsets.start < end, "claim up to {end} is not past the claimed offset {}", offsets.start);
         self.claimed.push_back(Run { offsets: offsets.clone(), time: now, route: None });
@@ -177,7 +177,7 @@ impl Releases {
     }
 
     /// Forgets the runs that were claimed before the wall-clock `time`, because their objects are about to be deleted.
-    pub fn forget_before(&mut self, time: Millis) {
+    pub fn forget_before(&mut self, time: Monotonic) {
         while self.runs.pop_front_if(|run| run.time < time).is_some() {}
     }
 
@@ -210,7 +210,7 @@ impl Releases {
     ///
     /// Such a follower is always one upload behind the log end, and one download behind `released`. Neither the log end
     /// nor the value at its previous fetch can therefore tell whether it keeps up.
-    pub fn fetched(&mut self, replica: NodeId, offset: Offset, now: Millis) -> Option<Millis> {
+    pub fn fetched(&mut self, replica: NodeId, offset: Offset, now: Monotonic) -> Option<Monotonic> {
         let target = (self.released, now);
         let known = self.followers.iter().position(|follower| follower.replica == replica);
         let index = known.unwrap_or_else(|| {
@@ -249,7 +249,7 @@ mod tests {
     use super::DirectCause::{CatchUp, SmallObject, StoreUnavailable};
     use super::*;
     use crate::{FollowerFetch, Leader, LeaderConfig, LogOffsets, ObjectName, Registration};
-    use ottla_model::{BrokerEpoch, PartitionEpoch};
+    use ottla_model::{BrokerEpoch, Millis, PartitionEpoch};
 
     const FOLLOWER: NodeId = NodeId(2);
 
@@ -259,7 +259,7 @@ mod tests {
 
     /// Claims and uploads the offsets below `end`.
     fn upload(releases: &mut Releases, end: i64, now: i64) -> Extent {
-        let extent = extent(releases.claim(Offset(end), Millis(now)));
+        let extent = extent(releases.claim(Offset(end), Monotonic(now)));
         releases.resolve(extent.offsets.start, Route::Object(extent.clone()));
         extent
     }
@@ -276,7 +276,8 @@ mod tests {
     #[test]
     fn runs_are_released_in_order_when_uploads_finish_out_of_order() {
         let mut releases = Releases::new(LeaderEpoch(1), Offset(10));
-        let [first, second, third] = [20, 30, 40].map(|end| extent(releases.claim(Offset(end), Millis(0))));
+        let [first, second, third] =
+            [20, 30, 40].map(|end| extent(releases.claim(Offset(end), Monotonic(0))));
         assert!(!releases.resolve(Offset(30), Route::Object(third.clone())));
         assert!(!releases.resolve(Offset(20), Route::Object(second.clone())));
         assert_eq!([10, 25].map(|offset| releases.offer(Offset(offset), 9)), [Offer::Held, Offer::Held]);
@@ -291,7 +292,7 @@ mod tests {
         let mut releases = Releases::new(LeaderEpoch(1), Offset(10));
         let first = upload(&mut releases, 20, 0);
         for (end, cause) in [(25, SmallObject), (30, SmallObject), (40, StoreUnavailable)] {
-            let base = releases.claim(Offset(end), Millis(0)).start;
+            let base = releases.claim(Offset(end), Monotonic(0)).start;
             assert!(releases.resolve(base, Route::Direct(cause)));
         }
         upload(&mut releases, 50, 0);
@@ -316,7 +317,7 @@ mod tests {
         assert_eq!(releases.offer(Offset(0), 9), records(10, CatchUp));
         releases.forget_below(Offset(25), 0);
         assert_eq!(releases.offer(Offset(0), 9), records(20, CatchUp));
-        releases.forget_before(Millis(41));
+        releases.forget_before(Monotonic(41));
         assert_eq!(releases.offer(Offset(35), 9), records(40, CatchUp));
     }
 
@@ -324,7 +325,7 @@ mod tests {
     fn repeated_extents_are_counted_once_per_follower() {
         let mut releases = Releases::new(LeaderEpoch(1), Offset(0));
         let extents = [10, 20].map(|end| upload(&mut releases, end, 0));
-        releases.fetched(FOLLOWER, Offset(0), Millis(0));
+        releases.fetched(FOLLOWER, Offset(0), Monotonic(0));
         assert!(releases.is_accepted_by(&[FOLLOWER]) && !releases.is_accepted_by(&[NodeId(3)]));
         assert_eq!([1, 2, 2].map(|count| releases.referenced(FOLLOWER, &extents[..count])), [100, 100, 0]);
         releases.declined(FOLLOWER);
@@ -345,10 +346,10 @@ mod tests {
         let log =
             LogOffsets { start: Offset(0), high_watermark: Offset(0), end: Offset(3), synced: Offset(0) };
         let config = LeaderConfig { min_insync_replicas: 1, lag_ms_max: 2000, durable: false };
-        let (mut leader, _) = Leader::new(NodeId(1), &registration, log, config, Millis(0));
+        let (mut leader, _) = Leader::new(NodeId(1), &registration, log, config, Monotonic(0));
         let mut releases = Releases::new(epoch, Offset(0));
         (4..600).any(|end| {
-            let (now, offset) = (Millis(100 * (end - 3)), Offset(position(end).max(0)));
+            let (now, offset) = (Monotonic(100 * (end - 3)), Offset(position(end).max(0)));
             leader.appended(Offset(end), now);
             upload(&mut releases, end - 3, 0);
             let fetch = FollowerFetch {

@@ -5,11 +5,12 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_admin::login::{CREDENTIAL_BYTES_MAX, Credentials, FailureLog, LoginFailure};
+use ottla_admin::login::{Credentials, FailureLog, InvalidCredentials, LoginFailure};
 use ottla_client::{Client, ClientConfig, Error};
 use ottla_http::{FairQueue, LoginQueue, Party};
 use parking_lot::Mutex;
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 use super::table::{self, Entry};
 use crate::error::{ApiError, UNAUTHENTICATED, UNAVAILABLE};
 
-/// The time for which credentials count as verified. A changed password or an expired token works for this long.
+/// The time for which credentials count as verified. A changed password works for this long.
 pub const VERIFIED_FOR: Duration = Duration::from_secs(30);
 /// The same for a registry that cannot read its topic. It then changes nothing, and the brokers may verify no login.
 pub const VERIFIED_IN_OUTAGE_FOR: Duration = Duration::from_secs(3600);
@@ -30,20 +31,24 @@ const LOGINS_MAX: usize = 8;
 
 pub type HeaderDigest = [u8; 32];
 
+/// A mechanism, and the client config for a listener that offers it.
+pub type Route = Arc<(&'static str, ClientConfig)>;
+
 pub struct Logins {
-    client: ClientConfig,
-    /// The mechanism that has accepted each header, and when it last did.
-    verified: Mutex<HashMap<HeaderDigest, Entry<&'static str>>>,
+    /// In the order in which they are tried.
+    routes: Vec<Route>,
+    /// The route that has accepted each header, and when it last did.
+    verified: Mutex<HashMap<HeaderDigest, Entry<Route>>>,
     /// Known credentials have their own places, so that wrong ones cannot delay them.
     first_logins: LoginQueue,
     repeated_logins: FairQueue,
     failures: FailureLog,
 }
 
-/// Credentials, with the mechanism that has accepted them.
+/// Credentials, with the route that has accepted them.
 pub struct Login {
     digest: HeaderDigest,
-    mechanism: &'static str,
+    route: Route,
     credentials: Credentials,
 }
 
@@ -63,30 +68,32 @@ impl Login {
         self.digest
     }
 
-    /// Returns a service's client config with these credentials.
-    pub fn client_config(&self, service: &ClientConfig) -> Result<ClientConfig, Error> {
-        self.credentials.client_config(service, self.mechanism, Self::LIFETIME * 2)
+    /// Returns the config of a client with these credentials.
+    pub fn client_config(&self) -> Result<ClientConfig, Error> {
+        client_config(&self.credentials, &self.route)
     }
+}
 
-    fn parse(header: &str) -> Option<Self> {
-        let (scheme, encoded) = header.split_once(' ').filter(|_| header.len() <= CREDENTIAL_BYTES_MAX)?;
-        let credentials = if scheme.eq_ignore_ascii_case("bearer") {
-            Credentials::token(encoded)
-        } else {
-            let decoded =
-                STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
-            let (user, password) = str::from_utf8(&decoded).ok()?.split_once(':')?;
-            Credentials::password(user, password)
-        };
-        Some(Self { digest: Sha256::digest(header).into(), mechanism: "", credentials: credentials.ok()? })
+fn client_config(credentials: &Credentials, route: &Route) -> Result<ClientConfig, Error> {
+    credentials.client_config(&route.1, route.0, Login::LIFETIME * 2)
+}
+
+fn parse(header: &str) -> Result<Credentials, InvalidCredentials> {
+    let (scheme, encoded) = header.split_once(' ').ok_or(InvalidCredentials::Incomplete)?;
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return Credentials::token(encoded);
     }
+    let decoded = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"));
+    let parts = decoded.as_deref().and_then(|it| str::from_utf8(it).ok()?.split_once(':'));
+    parts
+        .map_or(Err(InvalidCredentials::Incomplete), |(user, password)| Credentials::password(user, password))
 }
 
 impl Logins {
     /// Returns the logins of a service, whose name is for the log.
-    pub fn new(client: ClientConfig, service: &'static str) -> Self {
+    pub fn new(routes: Vec<Route>, service: &'static str) -> Self {
         Self {
-            client,
+            routes,
             verified: Mutex::default(),
             first_logins: LoginQueue::new(LOGINS_MAX),
             repeated_logins: FairQueue::new(LOGINS_MAX),
@@ -94,54 +101,56 @@ impl Logins {
         }
     }
 
-    /// Verifies an `Authorization` header. A password is tried with each of the `offered` mechanisms that takes one.
+    /// Verifies an `Authorization` header. The credentials are tried with each route that takes their kind.
     pub async fn verify(
         &self,
         header: &str,
         address: IpAddr,
-        offered: &[&'static str],
         verified_for: Duration,
     ) -> Result<Login, ApiError> {
-        let missing =
-            || ApiError::new(UNAUTHENTICATED, "Log in with your Kafka credentials, by HTTP Basic or Bearer");
-        let mut login = Login::parse(header).ok_or_else(missing)?;
-        let remembered = |digest| self.verified.lock().get(&digest).map(|it| (it.value, it.at));
-        let is_fresh = |(_, at): &(&str, Instant)| at.elapsed() < verified_for;
-        let known = remembered(login.digest);
-        let _place = match known {
-            None => (Some(self.first_logins.acquire(address, login.user()).await), None),
-            Some(known) if is_fresh(&known) => return Ok(Login { mechanism: known.0, ..login }),
-            Some(_) => (None, Some(self.repeated_logins.acquire(&login.party()).await)),
-        };
-        if let Some((mechanism, _)) = remembered(login.digest).filter(is_fresh) {
-            return Ok(Login { mechanism, ..login });
+        let credentials = parse(header).map_err(|invalid| {
+            let message = match invalid {
+                InvalidCredentials::Incomplete => {
+                    "Log in with your Kafka credentials, by HTTP Basic or Bearer"
+                }
+                InvalidCredentials::TooLong => "A password may have 16 KiB, and a token 120 KiB",
+            };
+            ApiError::new(UNAUTHENTICATED, message)
+        })?;
+        if credentials.has_expired() && verified_for <= VERIFIED_FOR {
+            return Err(ApiError::new(UNAUTHENTICATED, "The token has expired"));
         }
-        let mut mechanisms: Vec<_> =
-            offered.iter().copied().filter(|it| login.credentials.suits(it)).collect();
-        mechanisms.sort_by_key(|it| Some(*it) != known.map(|(mechanism, _)| mechanism));
+        let (digest, party) = (Sha256::digest(header).into(), Party::User(credentials.user().into()));
+        let remembered = || self.verified.lock().get(&digest).map(|it| (it.value.clone(), it.at));
+        let is_fresh = |(_, at): &(Route, Instant)| at.elapsed() < verified_for;
+        let known = remembered();
+        let _place = match &known {
+            None => (Some(self.first_logins.acquire(address, credentials.user()).await), None),
+            Some(known) if is_fresh(known) => (None, None),
+            Some(_) => (None, Some(self.repeated_logins.acquire(&party).await)),
+        };
+        if let Some((route, _)) = remembered().filter(is_fresh) {
+            return Ok(Login { digest, route, credentials });
+        }
+        let mut routes = Vec::from_iter(self.routes.iter().filter(|it| credentials.suits(it.0)));
+        routes.sort_by_key(|it| !known.as_ref().is_some_and(|(route, _)| Arc::ptr_eq(route, it)));
         let mut last_error = None;
-        for mechanism in mechanisms {
-            login.mechanism = mechanism;
-            match self.log_in(&login).await {
-                Ok(()) => return Ok(self.remember(login)),
+        for route in routes {
+            match log_in(&credentials, route).await {
+                Ok(()) => return Ok(self.remember(Login { digest, route: route.clone(), credentials })),
                 Err(error) => last_error = Some(error),
             }
             if last_error.as_ref().is_some_and(|error| !error.is_authentication()) {
                 break;
             }
         }
-        let failure = last_error.map(|error| self.failures.record(&login.credentials, address, &error));
+        let failure = last_error.map(|error| self.failures.record(&credentials, address, &error));
         if failure.is_some_and(|failure| failure != LoginFailure::Rejected) {
             let message = "The cluster does not verify logins now. The server's log has the cause";
             return Err(ApiError::new(UNAVAILABLE, message));
         }
-        self.verified.lock().remove(&login.digest);
+        self.verified.lock().remove(&digest);
         Err(ApiError::new(UNAUTHENTICATED, "The login failed. Check the credentials"))
-    }
-
-    async fn log_in(&self, login: &Login) -> Result<(), Error> {
-        let client = Client::new(&login.client_config(&self.client)?.for_caller(None))?;
-        client.updated_metadata().await.map(drop)
     }
 
     fn remember(&self, login: Login) -> Login {
@@ -149,8 +158,13 @@ impl Logins {
         if verified.len() >= VERIFIED_MAX {
             verified.retain(|_, entry| entry.at.elapsed() < VERIFIED_FOR);
         }
-        let entry = Entry { value: login.mechanism, owner: login.party(), at: Instant::now() };
+        let entry = Entry { value: login.route.clone(), owner: login.party(), at: Instant::now() };
         table::insert(&mut verified, VERIFIED_MAX, login.digest, entry);
         login
     }
+}
+
+async fn log_in(credentials: &Credentials, route: &Route) -> Result<(), Error> {
+    let client = Client::new(&client_config(credentials, route)?.for_caller(None))?;
+    client.updated_metadata().await.map(drop)
 }

@@ -53,7 +53,7 @@ impl Sessions {
             entry.at = now;
             return Ok(entry.value.clone());
         }
-        let config = login.map_or_else(|| Ok(self.client.clone()), |it| it.client_config(&self.client))?;
+        let config = login.map_or_else(|| Ok(self.client.clone()), Login::client_config)?;
         let client = Client::new(&origin.client_config(&config))?;
         let producers = Producers::new(client.clone(), self.idle_producers.clone());
         let session = Arc::new(Session { client, producers, started: now });

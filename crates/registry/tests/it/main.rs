@@ -102,6 +102,7 @@ fn local(client: ClientConfig) -> AccessConfig {
     AccessConfig {
         client,
         identity: Identity::Shared,
+        routes: Default::default(),
         address: Ipv4Addr::LOCALHOST.into(),
         allows_anonymous: false,
         addresses: Default::default(),

@@ -2,7 +2,7 @@
 //!
 //! Every query reads the current ACLs. Nothing is cached per connection or per fetch session.
 
-use ottla_auth::acl::{CLUSTER_NAME, Operation, Requester, ResourceType};
+use ottla_auth::acl::{CLUSTER_NAME, Decision, Operation, Requester, ResourceType};
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
 
@@ -67,6 +67,14 @@ impl<'a> Access<'a> {
         self.allows(operation, resource_type, name).then_some(()).ok_or(resource_type.denied())
     }
 
+    /// Returns whether an ACL denies the operation, which is more than a missing grant.
+    pub fn is_denied(self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        self.authorizer.is_some_and(|it| {
+            let (index, requester) = (it.index(), self.requester());
+            matches!(index.decide(&requester, operation, resource_type, name), Decision::Acl(acl) if !acl.allows())
+        })
+    }
+
     pub fn allows_topic(self, operation: Operation, name: &str) -> bool {
         self.allows(operation, ResourceType::Topic, name)
     }
@@ -85,10 +93,14 @@ impl<'a> Access<'a> {
 
     /// Returns whether the sender is another broker's [`PeerClient`](crate::broker::peers::PeerClient) for `purpose`.
     pub fn is_broker_client(self, purpose: &str) -> bool {
+        self.names_broker_client(purpose) && self.quiet().allows_cluster(Operation::ClusterAction)
+    }
+
+    /// Returns whether the client id says so, which proves nothing.
+    pub fn names_broker_client(self, purpose: &str) -> bool {
         let named =
             self.context.client_id.as_deref().and_then(|id| id.strip_prefix("broker-")?.split_once('-'));
         named.is_some_and(|(_, named)| named == purpose)
-            && self.quiet().allows_cluster(Operation::ClusterAction)
     }
 
     /// Checks an operation on a topic that a request identifies by id.

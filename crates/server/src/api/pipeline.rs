@@ -23,6 +23,7 @@ use ottla_model::ErrorCode;
 use ottla_protocol::api::envelope::{EnvelopeRequest, EnvelopeResponse};
 use ottla_protocol::api::produce::ProduceRequest;
 use ottla_protocol::{ApiKey, Decoder, Listener, Message};
+use ottla_runtime::log_limit::unknown_error;
 use tokio::sync::Notify;
 
 use super::access::{Access, Acl};
@@ -318,7 +319,7 @@ async fn handle_enclosed(
     let response = run_all_stages(listener, context, body).await.map_err(|rejected| match rejected {
         Rejected::Undecodable(_) | Rejected::NotServed { .. } => ErrorCode::UnsupportedVersion,
         Rejected::OverLimit(_) => ErrorCode::InvalidRequest,
-        _ => ErrorCode::UnknownServerError,
+        other => unknown_error(format_args!("cannot handle a forwarded request: {other}")),
     })?;
     let response = response.into_bytes();
     // A controller that loses its leadership fails its pending requests. The broker then retries with the next one.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_metadata::broker_key;
 use ottla_metadata::configs::BrokerKey;
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Monotonic};
 use ottla_protocol::Str;
 use ottla_protocol::api::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
@@ -114,14 +114,14 @@ impl AutoTopics {
 
 /// The message of each topic's last failed creation, and the time at which it expires.
 #[derive(Default)]
-struct RecentErrors(BTreeMap<Str, (Str, Millis)>);
+struct RecentErrors(BTreeMap<Str, (Str, Monotonic)>);
 
 impl RecentErrors {
-    fn get(&self, topic: &str, now: Millis) -> Option<&Str> {
+    fn get(&self, topic: &str, now: Monotonic) -> Option<&Str> {
         self.0.get(topic).filter(|(_, expiry)| now < *expiry).map(|(message, _)| message)
     }
 
-    fn insert_failures(&mut self, topics: &[Str], outcome: &Outcome, expiry: Millis) {
+    fn insert_failures(&mut self, topics: &[Str], outcome: &Outcome, expiry: Monotonic) {
         match outcome {
             Err(error) => topics
                 .iter()
@@ -137,7 +137,7 @@ impl RecentErrors {
         }
     }
 
-    fn insert(&mut self, topic: Str, message: Str, expiry: Millis) {
+    fn insert(&mut self, topic: Str, message: Str, expiry: Monotonic) {
         self.0.insert(topic, (message, expiry));
         if self.0.len() > ERRORS_MAX
             && let Some(first) =
@@ -251,9 +251,9 @@ mod tests {
     fn error_is_forgotten_when_it_expires_or_when_it_is_the_first_to_expire_in_a_full_cache() {
         let mut errors = RecentErrors::default();
         for at in 0..=ERRORS_MAX as i64 {
-            errors.insert(at.to_string().into(), "failed".into(), Millis(10 + at));
+            errors.insert(at.to_string().into(), "failed".into(), Monotonic(10 + at));
         }
-        let is_known = |name, now| errors.get(name, Millis(now)).is_some();
+        let is_known = |name, now| errors.get(name, Monotonic(now)).is_some();
         assert_eq!([is_known("0", 0), is_known("1", 10), is_known("1", 11)], [false, true, false]);
     }
 

@@ -8,6 +8,7 @@ use ottla_metadata::configs::Layers;
 use ottla_model::{BrokerEpoch, NodeId};
 use ottla_runtime::threads::Threads;
 
+use super::notices::Notices;
 use crate::authorizer::Authorizer;
 use crate::authorizer::commit_budget::CommitBudget;
 use crate::config::ServerConfig;
@@ -30,6 +31,7 @@ pub struct BrokerContext {
     /// `None` on a node without an HTTP listener.
     pub counters: Option<Arc<Counters>>,
     pub load: Arc<Load>,
+    pub notices: Notices,
     /// Limits the offset commits in the audit log, which needs no authorizer.
     pub(crate) audited_commits: CommitBudget,
     pub(crate) quotas: ClientQuotas,
@@ -52,6 +54,7 @@ impl BrokerContext {
             cluster_id: cluster_id.into(),
             network_threads: NetworkThreads::new(threads, &config.resources.budgets()),
             audited_commits: CommitBudget::default(),
+            notices: Notices::default(),
             quotas: ClientQuotas::new(&config.layers()),
             counters: config.http.is_some().then(|| Arc::new(Counters::new(&load))),
             load,

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use ottla_commit_log::AppendOrigin;
-use ottla_model::{ErrorCode, Millis, ProducerEpoch, ProducerId};
+use ottla_model::{ErrorCode, Monotonic, ProducerEpoch, ProducerId};
 use ottla_protocol::api::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
     WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
@@ -15,6 +15,7 @@ use ottla_protocol::api::write_txn_markers::{
 use ottla_record::control::{EndTxnMarker, TransactionResult};
 use ottla_record::{Batch, ValidBatch};
 use ottla_runtime::clock;
+use ottla_runtime::log_limit::unknown_error;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -93,7 +94,7 @@ fn result_of(marker: &WritableTxnMarker) -> TransactionResult {
 /// Errors: UNKNOWN_SERVER_ERROR without a producer id or epoch, INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED.
 fn batch_of(marker: &WritableTxnMarker) -> Result<Batch, ErrorCode> {
     if marker.producer_id == -1 || marker.producer_epoch == -1 {
-        return Err(ErrorCode::UnknownServerError);
+        return Err(unknown_error("a transaction marker has no producer id or epoch"));
     } else if marker.producer_epoch < -1 {
         return Err(ErrorCode::InvalidProducerEpoch);
     } else if marker.coordinator_epoch < -1 {
@@ -142,7 +143,7 @@ impl Writer<'_> {
             AppendOrigin::Marker { bumped_epoch: marker.transaction_version >= EPOCH_PER_TRANSACTION };
         let completion = Completion::Coordinator { epoch, origin, on_complete };
         // No deadline, because the group coordinator must learn of a marker that is committed late.
-        self.shards.insert(handle.append(batch, Acks::All, Millis::MAX, completion));
+        self.shards.insert(handle.append(batch, Acks::All, Monotonic::MAX, completion));
         Ok(written)
     }
 }

@@ -92,6 +92,11 @@ impl PeerClient {
         if broker == self.node_id {
             return Ok(local(request).await);
         }
+        self.call_remote(broker, request).await
+    }
+
+    /// As [`Self::call`], through a connection also if `broker` is this one.
+    pub async fn call_remote<R: Request>(&self, broker: NodeId, request: R) -> RequestOutcome<R> {
         self.remote.connections.call(broker, &AnyMessage::new(request)).await.map(typed)
     }
 

@@ -11,6 +11,7 @@ use ottla_protocol::api::produce::{
     TopicProduceResponse,
 };
 use ottla_record::{Batch, validate};
+use ottla_runtime::log_limit::unknown_error;
 use ottla_runtime::{clock, loops};
 
 use super::partition::Partitions;
@@ -43,12 +44,7 @@ impl Destination {
         partitions: &Partitions,
         batch: Bytes,
     ) -> Result<Offset, ErrorCode> {
-        let partition_data =
-            vec![PartitionProduceData { index: self.index, records: Some(Records::Bytes(batch.clone())) }];
-        let topic_data =
-            vec![TopicProduceData { name: (&*self.topic).into(), topic_id: self.topic_id, partition_data }];
-        let request =
-            ProduceRequest { transactional_id: None, acks: -1, timeout_ms: WRITE_TIMEOUT_MS, topic_data };
+        let request = self.request(batch.clone());
         let local = |_| async move {
             let (error, offset) =
                 self.append(partitions, batch).await.unwrap_or_else(|it| (it, Offset::NONE));
@@ -60,12 +56,29 @@ impl Destination {
             let topic = TopicProduceResponse { partition_responses: vec![partition], ..Default::default() };
             ProduceResponse { responses: vec![topic], ..Default::default() }
         };
-        let response =
-            client.call(self.leader, request, local).await.map_err(|_| ErrorCode::NetworkException)?;
+        Self::outcome(client.call(self.leader, request, local).await)
+    }
+
+    /// As [`Self::produce`], but through a connection even to this broker, so that the ACLs of its principal apply.
+    pub async fn produce_as_client(&self, client: &PeerClient, batch: Bytes) -> Result<Offset, ErrorCode> {
+        Self::outcome(client.call_remote(self.leader, self.request(batch)).await)
+    }
+
+    fn request(&self, batch: Bytes) -> ProduceRequest {
+        let partition_data =
+            vec![PartitionProduceData { index: self.index, records: Some(Records::Bytes(batch)) }];
+        let topic_data =
+            vec![TopicProduceData { name: (&*self.topic).into(), topic_id: self.topic_id, partition_data }];
+        ProduceRequest { transactional_id: None, acks: -1, timeout_ms: WRITE_TIMEOUT_MS, topic_data }
+    }
+
+    fn outcome(response: Result<ProduceResponse, ErrorCode>) -> Result<Offset, ErrorCode> {
+        let response = response.map_err(|_| ErrorCode::NetworkException)?;
         let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
-        partition.map_or(Err(ErrorCode::UnknownServerError), |it| {
-            checked(it.error_code).map(|()| Offset(it.base_offset))
-        })
+        partition.map_or_else(
+            || Err(unknown_error("the leader returned no result for a partition")),
+            |it| checked(it.error_code).map(|()| Offset(it.base_offset)),
+        )
     }
 
     async fn append(&self, partitions: &Partitions, batch: Bytes) -> Result<(ErrorCode, Offset), ErrorCode> {

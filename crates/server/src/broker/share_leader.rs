@@ -36,7 +36,7 @@ use super::leadership::{LeadershipListener, ReplicaRole};
 use super::partition::{PartitionHandle, Partitions};
 use super::share_state::ShareState;
 use dead_letters::DeadLetterWriter;
-pub use dead_letters::takes_dead_letters;
+pub use dead_letters::{DEAD_LETTERS_REFUSED, takes_dead_letters};
 use group::Group;
 pub use group::PartitionKey;
 use led_partition::Services;

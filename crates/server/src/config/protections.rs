@@ -54,14 +54,17 @@ pub(super) const RESTRICTIONS: &[&str] = &[
 pub(super) const ALLOW_LISTS: [&str; 2] = ["allowlist.pattern", "allowed.paths"];
 
 /// The names that other distributions, images and clients have for a protection, each before Kafka's.
-pub(super) const ALIASES: [(&str, &str); 14] = [
+pub(super) const ALIASES: [(&str, &str); 17] = [
     ("authorizer", "authorizer.class.name"),
     ("authorizer.class", "authorizer.class.name"),
     ("client.auth", "ssl.client.auth"),
+    ("confluent.metadata.server.sasl.oauthbearer.groups.claim.name", "sasl.oauthbearer.groups.claim.name"),
+    ("confluent.oauth.groups.claim.name", "sasl.oauthbearer.groups.claim.name"),
     ("data.dir", "log.dirs"),
     ("data.dirs", "log.dirs"),
     ("logs.dir", "log.dirs"),
     ("metadata.dir", "metadata.log.dir"),
+    ("oidc.group.claim.path", "sasl.oauthbearer.groups.claim.name"),
     ("principal.builder.class.name", "principal.builder.class"),
     ("sasl.oauthbearer.groups.claim", "sasl.oauthbearer.groups.claim.name"),
     ("ssl.ca.location", "ssl.truststore.location"),

@@ -57,6 +57,7 @@ pub struct ControllerClient(Arc<Inner>);
 struct Inner {
     node_id: NodeId,
     local: ControllerHandle,
+    watching: Arc<Mutex<Vec<NodeAddress>>>,
     network: Arc<RpcNetwork>,
     client_id: String,
     request_timeout: Duration,
@@ -86,6 +87,7 @@ macro_rules! requests {
 impl ControllerClient {
     pub fn new(config: &ServerConfig, local: ControllerHandle, network: Arc<RpcNetwork>) -> Self {
         Self(Arc::new(Inner {
+            watching: Arc::default(),
             node_id: config.node_id,
             local,
             network,
@@ -131,7 +133,16 @@ impl ControllerClient {
     /// Keeps a broker's watch connections to all controllers open, until the future is dropped.
     pub async fn keep_watched(self, request: WatchBrokerRequest) {
         let (network, quorum) = (Arc::clone(&self.0.network), self.0.local.leader().clone());
-        Watches { network, quorum, request }.keep().await;
+        Watches { network, quorum, request, accepting: Arc::clone(&self.0.watching) }.keep().await;
+    }
+
+    /// Returns whether the active controller would detect this broker's exit, or a successor if that is this node.
+    pub fn is_watched(&self) -> bool {
+        let (known, watching) = (self.0.local.leader().borrow().clone(), self.0.watching.lock());
+        match known.leader == Some(self.0.node_id) {
+            true => !watching.is_empty(),
+            false => known.address.is_some_and(|leader| watching.contains(&leader)),
+        }
     }
 
     /// Makes one attempt to send a report, which the caller repeats in any case. Sends nothing to a controller without

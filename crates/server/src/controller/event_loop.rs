@@ -18,7 +18,7 @@ use ottla_controller::{ControllerConfig, ExitDetector, ProbeTicket};
 use ottla_metadata::ReplayError;
 use ottla_metadata::features::MetadataVersion;
 use ottla_metadata::joining::Obstacle;
-use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, NodeId, Now, Offset};
 use ottla_protocol::EncodeError;
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_raft::{Endpoint, Outgoing, ReplicaKey, Role, Token};
@@ -102,7 +102,7 @@ pub(super) struct ControllerThread {
     /// False on an observer, whose log does not need to be durable.
     pub is_controller: bool,
     /// Set while only no-op records are unsynced: their start and end offsets, and when the sync is due.
-    pub deferred_sync: Option<(Offset, Offset, Millis)>,
+    pub deferred_sync: Option<(Offset, Offset, Monotonic)>,
     pub listener: String,
     /// Notified when this node has given up leadership before a stop.
     pub handing_over: Option<oneshot::Sender<()>>,
@@ -119,11 +119,11 @@ impl ControllerThread {
             let next = match loops::receive(&mut self.inbox, timeout).await {
                 Ok(message) => Some(message),
                 Err(RecvTimeoutError::Timeout) => None,
-                Err(RecvTimeoutError::Disconnected) => return Ok(self.close(clock::steady()).await?),
+                Err(RecvTimeoutError::Disconnected) => return Ok(self.close(clock::read()).await?),
             };
-            let now = clock::steady();
+            let now = clock::read();
             if let Some(active) = &mut self.active {
-                active.controller.was_paused(now - deadline);
+                active.controller.was_paused(now.steady - deadline);
             }
             if let Some(stopped) = self.pass(now, next)? {
                 if let Some(syncer) = self.syncer.take() {
@@ -141,11 +141,7 @@ impl ControllerThread {
 
     /// Handles `first` and the messages in the inbox, then the timers. On a stop request, returns early with the sender
     /// to notify once the thread has stopped.
-    pub fn pass(
-        &mut self,
-        now: Millis,
-        first: Option<Message>,
-    ) -> Result<Option<oneshot::Sender<()>>, Fault> {
+    pub fn pass(&mut self, now: Now, first: Option<Message>) -> Result<Option<oneshot::Sender<()>>, Fault> {
         let (mut next, mut handled) = (first, 0);
         while let Some(message) = next.take() {
             if let Some(stopped) = self.handle(now, message)? {
@@ -161,13 +157,13 @@ impl ControllerThread {
         self.settle(now)?;
         if let Some(Active { controller, .. }) = &self.active {
             let probes =
-                self.exits.take_probes(now, |watch| controller.is_unfenced(watch.broker, watch.epoch));
+                self.exits.take_probes(now.steady, |watch| controller.is_unfenced(watch.broker, watch.epoch));
             probes.into_iter().for_each(&mut self.start_probe);
         }
         Ok(None)
     }
 
-    fn handle(&mut self, now: Millis, message: Message) -> Result<Option<oneshot::Sender<()>>, Fault> {
+    fn handle(&mut self, now: Now, message: Message) -> Result<Option<oneshot::Sender<()>>, Fault> {
         match message {
             Message::Limited(message, _place) => return self.handle(now, *message),
             Message::Decide(decide) => {
@@ -175,16 +171,16 @@ impl ControllerThread {
                 let leads = |active: &&mut Active| raft.is_leader() && active.epoch == raft.epoch();
                 let active = self.active.as_mut().filter(leads);
                 let controller = active.map(|active| &mut active.controller);
-                let decision = decide(now, controller.ok_or(ControllerError::NotController), raft);
+                let decision = decide(now.steady, controller.ok_or(ControllerError::NotController), raft);
                 self.perform(now, decision)?;
             }
             Message::Lost(broker, epoch) => {
                 if let Some(active) = &mut self.active {
-                    active.controller.lost(now, broker, epoch);
+                    active.controller.lost(now.steady, broker, epoch);
                 }
             }
             Message::Watch(event) => {
-                let (exited, raft) = (self.exits.observe(now, event), self.driver.raft());
+                let (exited, raft) = (self.exits.observe(now.steady, event), self.driver.raft());
                 let active = self.active.as_ref().filter(|it| raft.is_leader() && it.epoch == raft.epoch());
                 if let Some((watch, active)) = exited.zip(active) {
                     let records = active.controller.fence_exited_broker(watch.broker, watch.epoch);
@@ -237,7 +233,7 @@ impl ControllerThread {
     }
 
     /// Sends, syncs and publishes the effects of the messages handled so far, until nothing is left to do.
-    pub fn settle(&mut self, now: Millis) -> Result<(), Fault> {
+    pub fn settle(&mut self, now: Now) -> Result<(), Fault> {
         loop {
             self.send();
             if self.is_sync_due(now) {
@@ -256,7 +252,7 @@ impl ControllerThread {
                 break;
             }
         }
-        self.meter.observe(now, self.driver.raft(), self.effective_end());
+        self.meter.observe(now.steady, self.driver.raft(), self.effective_end());
         self.warn_of_lost_quorum();
         self.warn_of_conflicting_voter();
         // Also release the responses that depend on no new record.
@@ -270,14 +266,14 @@ impl ControllerThread {
         Ok(())
     }
 
-    fn is_sync_due(&self, now: Millis) -> bool {
+    fn is_sync_due(&self, now: Now) -> bool {
         self.is_controller
             && self.driver.is_dirty()
-            && self.deferred_sync_deadline().is_none_or(|until| now >= until)
+            && self.deferred_sync_deadline().is_none_or(|until| now.steady >= until)
     }
 
     /// Starts a sync in the background, so that this thread can keep handling requests. Only one sync runs at a time.
-    fn sync(&mut self, now: Millis) -> Result<(), Fault> {
+    fn sync(&mut self, now: Now) -> Result<(), Fault> {
         match &mut self.syncer {
             None => self.driver.flush(now)?,
             Some(syncer) if syncer.is_idle => {
@@ -290,7 +286,7 @@ impl ControllerThread {
         Ok(())
     }
 
-    fn deferred_sync_deadline(&self) -> Option<Millis> {
+    fn deferred_sync_deadline(&self) -> Option<Monotonic> {
         let (_, end, until) = self.deferred_sync?;
         (end == self.driver.raft().end().offset).then_some(until)
     }
@@ -313,7 +309,7 @@ impl ControllerThread {
         }
     }
 
-    pub fn perform(&mut self, now: Millis, decision: Decision) -> Result<(), Fault> {
+    pub fn perform(&mut self, now: Now, decision: Decision) -> Result<(), Fault> {
         let Decision { recipient, mut records, atomicity, kraft_version, release } = decision;
         let Some(active) = &self.active else {
             release(Err(ControllerError::NotController));
@@ -350,17 +346,17 @@ impl ControllerThread {
     }
 
     /// Appends records for which no response waits.
-    fn perform_unrequested(&mut self, now: Millis, records: Vec<MetadataRecord>) -> Result<(), Fault> {
+    fn perform_unrequested(&mut self, now: Now, records: Vec<MetadataRecord>) -> Result<(), Fault> {
         let (recipient, atomicity) = (Recipient::Broker, Atomicity::Splittable);
         let release: Release = Box::new(|_| ());
         self.perform(now, Decision { recipient, records, atomicity, kraft_version: None, release })
     }
 
     /// Appends the records, encoded as `values`, as one batch and replays them in the controller immediately.
-    fn append(&mut self, now: Millis, records: Vec<MetadataRecord>, values: &[Bytes]) -> Result<(), Fault> {
+    fn append(&mut self, now: Now, records: Vec<MetadataRecord>, values: &[Bytes]) -> Result<(), Fault> {
         let Some(active) = self.active.as_mut().filter(|_| !records.is_empty()) else { return Ok(()) };
-        active.controller.replay(now, self.driver.raft().end().offset, &records)?;
-        active.last_append = now;
+        active.controller.replay(now.steady, self.driver.raft().end().offset, &records)?;
+        active.last_append = now.steady;
         self.meter.decided(&records);
         let is_no_op = records.iter().all(|record| matches!(record, MetadataRecord::NoOp(_)));
         let begin = self.effective_end();
@@ -377,15 +373,15 @@ impl ControllerThread {
         Ok(())
     }
 
-    fn tick(&mut self, now: Millis) -> Result<(), Fault> {
+    fn tick(&mut self, now: Now) -> Result<(), Fault> {
         while let Some(active) = &mut self.active {
-            let records = active.due(now, &self.intervals);
+            let records = active.due(now.steady, &self.intervals);
             if records.is_empty() {
                 break;
             }
             // No-op records would use up the space that is reserved for the metadata log.
             if self.driver.is_disk_full() && matches!(records[..], [MetadataRecord::NoOp(_)]) {
-                active.last_append = now;
+                active.last_append = now.steady;
                 break;
             }
             self.perform_unrequested(now, records)?;
@@ -396,13 +392,13 @@ impl ControllerThread {
         Ok(())
     }
 
-    pub fn next_deadline(&self) -> Millis {
+    pub fn next_deadline(&self) -> Monotonic {
         let active = self
             .active
             .as_ref()
-            .map_or(Millis::MAX, |active| active.deadline(&self.intervals).min(self.exits.deadline()));
+            .map_or(Monotonic::MAX, |active| active.deadline(&self.intervals).min(self.exits.deadline()));
         let is_waiting = self.driver.is_dirty() && self.syncer.as_ref().is_none_or(|syncer| syncer.is_idle);
-        let sync = self.deferred_sync_deadline().filter(|_| is_waiting).unwrap_or(Millis::MAX);
+        let sync = self.deferred_sync_deadline().filter(|_| is_waiting).unwrap_or(Monotonic::MAX);
         active.min(self.driver.deadline()).min(self.snapshots.next_clean()).min(sync)
     }
 
@@ -415,12 +411,12 @@ impl ControllerThread {
     }
 
     /// Publishes committed records and releases the responses that waited for them.
-    fn deliver(&mut self, now: Millis) -> Result<(), Fault> {
+    fn deliver(&mut self, now: Now) -> Result<(), Fault> {
         let Some(delivery) = self.driver.deliver() else { return Ok(()) };
         if let Some(snapshot) = delivery.snapshot {
             self.note_snapshot(snapshot.id.end, &snapshot.records);
             self.loader.load_snapshot(snapshot.id, snapshot.timestamp, &snapshot.records)?;
-            self.snapshots.installed(snapshot.id, snapshot.timestamp);
+            self.snapshots.installed(now, snapshot.id, snapshot.timestamp);
         }
         for batch in &delivery.batches {
             self.snapshots.delivered(batch.size_bytes);
@@ -461,7 +457,7 @@ impl ControllerThread {
     }
 
     /// Activates or deactivates the controller to match the quorum's leadership, and publishes the current leader.
-    fn follow_leadership(&mut self, now: Millis) -> Result<(), Fault> {
+    fn follow_leadership(&mut self, now: Now) -> Result<(), Fault> {
         let raft = self.driver.raft();
         let (epoch, leads) = (raft.epoch(), raft.is_leader());
         // Everything of earlier leaders is in the image as soon as something of this epoch is committed.
@@ -532,7 +528,7 @@ impl ControllerThread {
         self.conflicting_voter = conflicting_voter;
     }
 
-    fn activate(&mut self, now: Millis) -> Result<(), Fault> {
+    fn activate(&mut self, now: Now) -> Result<(), Fault> {
         let epoch = self.driver.raft().epoch();
         let end = self.driver.raft().end().offset;
         let image = self.loader.loaded_image();
@@ -543,7 +539,7 @@ impl ControllerThread {
         let open_transaction = self.loader.in_transaction();
         let seed = [self.seed[0], self.seed[1] ^ epoch.0 as u64];
         let active = Active::new(
-            now,
+            now.steady,
             epoch,
             self.controller_config.clone(),
             image,
@@ -587,7 +583,7 @@ impl ControllerThread {
     }
 
     /// Writes a snapshot on a thread of its own: the image does not change under it.
-    fn snapshot_if_due(&mut self, now: Millis, end: Offset) -> Result<(), Fault> {
+    fn snapshot_if_due(&mut self, now: Now, end: Offset) -> Result<(), Fault> {
         let image = self.loader.image();
         let provenance = image.provenance;
         // In the middle of a metadata transaction the image is older than the log.
@@ -618,7 +614,7 @@ impl ControllerThread {
         Ok(())
     }
 
-    fn describe(&self, now: Millis) -> QuorumInfo {
+    fn describe(&self, now: Now) -> QuorumInfo {
         let raft = self.driver.raft();
         QuorumInfo {
             leader: raft.leader(),
@@ -630,7 +626,7 @@ impl ControllerThread {
         }
     }
 
-    pub async fn close(&mut self, now: Millis) -> Result<(), QuorumError> {
+    pub async fn close(&mut self, now: Now) -> Result<(), QuorumError> {
         if let Some(active) = self.active.take() {
             active.abandon(ControllerError::Stopping);
         }

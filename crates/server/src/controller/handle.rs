@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ottla_commit_log::SyncOutcome;
 use ottla_controller::{Controller, MutationBudget, Outcome, WatchEvent, kraft_version_rejected};
-use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Offset};
 use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use ottla_protocol::api::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use ottla_protocol::api::alter_configs::{AlterConfigsRequest, AlterConfigsResponse};
@@ -160,7 +160,7 @@ pub(super) type Release = Box<dyn FnOnce(Result<(), ControllerError>) + Send>;
 
 /// A queued controller request, which the controller thread runs in turn.
 pub(super) type Decide =
-    Box<dyn FnOnce(Millis, Result<&mut Controller, ControllerError>, &Raft) -> Decision + Send>;
+    Box<dyn FnOnce(Monotonic, Result<&mut Controller, ControllerError>, &Raft) -> Decision + Send>;
 
 pub(super) enum Message {
     /// A client's request, which holds its place in the inbox even if the client has disconnected.
@@ -454,7 +454,7 @@ impl ControllerHandle {
         &self,
         recipient: Recipient,
         atomicity: Atomicity,
-        decide: impl FnOnce(Millis, &mut Controller) -> Outcome<R> + Send + 'static,
+        decide: impl FnOnce(Monotonic, &mut Controller) -> Outcome<R> + Send + 'static,
     ) -> Result<R, ControllerError> {
         let decide = |now, controller: &mut Controller| {
             let outcome = decide(now, controller);
@@ -483,7 +483,7 @@ impl ControllerHandle {
 fn decision<R: Send + 'static>(
     recipient: Recipient,
     atomicity: Atomicity,
-    decide: impl FnOnce(Millis, &mut Controller) -> Outcome<R> + Send + 'static,
+    decide: impl FnOnce(Monotonic, &mut Controller) -> Outcome<R> + Send + 'static,
 ) -> (Message, oneshot::Receiver<Result<R, ControllerError>>) {
     let (sender, receiver) = oneshot::channel();
     let decide: Decide = Box::new(move |now, controller, _| {

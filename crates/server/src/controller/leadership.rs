@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_controller::{Controller, ControllerConfig, ELECTIONS_PER_ROUND, Random, TOKENS_PER_SWEEP};
 use ottla_metadata::MetadataImage;
-use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{LeaderEpoch, Monotonic, NodeId, Offset};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_runtime::clock;
 
@@ -46,16 +46,16 @@ pub(super) struct Active {
     to_brokers: Pending,
     /// Responses that also wait until this node has applied the change.
     to_clients: Pending,
-    pub last_append: Millis,
-    next_balance: Millis,
-    next_unclean: Millis,
-    next_token_sweep: Millis,
+    pub last_append: Monotonic,
+    next_balance: Monotonic,
+    next_unclean: Monotonic,
+    next_token_sweep: Monotonic,
 }
 
 impl Active {
     #[allow(clippy::too_many_arguments, reason = "the controller's initial state")]
     pub fn new(
-        now: Millis,
+        now: Monotonic,
         epoch: LeaderEpoch,
         config: ControllerConfig,
         image: MetadataImage,
@@ -72,13 +72,13 @@ impl Active {
             last_append: now,
             next_balance: now + intervals.balance_ms.unwrap_or(0),
             next_unclean: now + intervals.unclean_ms,
-            next_token_sweep: intervals.token_sweep_ms.map_or(Millis::MAX, |interval| now + interval),
+            next_token_sweep: intervals.token_sweep_ms.map_or(Monotonic::MAX, |interval| now + interval),
         }
     }
 
     /// Returns the records of the next due task. Tasks run one at a time, because each must see the previous one's
     /// changes; call this until it returns nothing.
-    pub fn due(&mut self, now: Millis, intervals: &Intervals) -> Vec<MetadataRecord> {
+    pub fn due(&mut self, now: Monotonic, intervals: &Intervals) -> Vec<MetadataRecord> {
         let records = self.controller.fence_stale_broker(now);
         if !records.is_empty() {
             return records;
@@ -116,7 +116,6 @@ impl Active {
                 self.next_token_sweep = now + interval;
             }
             if !records.is_empty() {
-                tracing::info!(count = records.len(), "removing expired delegation tokens");
                 return records;
             }
         }
@@ -128,17 +127,17 @@ impl Active {
     }
 
     /// Returns when [`Self::due`] next has work.
-    pub fn deadline(&self, intervals: &Intervals) -> Millis {
+    pub fn deadline(&self, intervals: &Intervals) -> Monotonic {
         // A controller that has just been elected may have inherited a maintenance.
         if self.controller.is_maintenance_due() {
             return self.last_append;
         }
         let no_op = match intervals.no_op_ms {
-            0 => Millis::MAX,
+            0 => Monotonic::MAX,
             interval => self.last_append + interval,
         };
-        let balance = intervals.balance_ms.map_or(Millis::MAX, |_| self.next_balance);
-        let session_end = self.controller.next_session_end().unwrap_or(Millis::MAX);
+        let balance = intervals.balance_ms.map_or(Monotonic::MAX, |_| self.next_balance);
+        let session_end = self.controller.next_session_end().unwrap_or(Monotonic::MAX);
         let election = balance.min(self.next_unclean).min(self.controller.next_best_log_check());
         no_op.min(session_end).min(election).min(self.next_token_sweep)
     }

@@ -9,7 +9,7 @@ use ottla_commit_log::disk::DirEntry;
 use ottla_commit_log::{LogConfig, LogDir, METADATA_TOPIC, StorageError, names};
 use ottla_controller::{ControllerConfig, ExitDetector, ProbeTicket, WatchEvent};
 use ottla_metadata::ReplayError;
-use ottla_model::{Millis, Offset, Uuid};
+use ottla_model::{Now, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_quorum::snapshot::SnapshotId;
 use ottla_raft::{Address, Identity, Outgoing, Part, RaftConfig, ReplicaKey, RequestId, VoterSet};
@@ -91,7 +91,7 @@ impl From<Fault> for StartError {
 
 /// The thread's connections to its environment.
 pub(super) struct Surroundings {
-    pub now: Millis,
+    pub now: Now,
     pub inbox: (mpsc::UnboundedSender<Message>, mpsc::UnboundedReceiver<Message>),
     pub send_request: Box<dyn FnMut(Outgoing) + Send>,
     pub run_in_background: RunInBackground,
@@ -124,7 +124,7 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
         });
     });
     let surroundings = Surroundings {
-        now: clock::steady(),
+        now: clock::read(),
         inbox,
         send_request: Box::new(move |outgoing| peers.send(outgoing)),
         run_in_background: Box::new(|work| {
@@ -162,7 +162,7 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
     let configured_voters = configured_voters(config);
     let raft = raft_config(options);
     check_not_emptied(log_dir, &raft, &configured_voters)?;
-    let log = open_log(log_dir, log_config, &raft, now)?;
+    let log = open_log(log_dir, log_config, &raft, now.wall)?;
     let listener = raft.listener.clone();
     let (driver, mut recovered) =
         Driver::open(DriverOptions { config: raft, configured_voters, disk, log }, now).map_err(|error| {
@@ -173,6 +173,9 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
                 error => error.into(),
             }
         })?;
+    if let Some(moved) = crate::quorum::moved_voter(config, driver.raft().voters()) {
+        tracing::warn!("{moved}");
+    }
     // With the address of another controller, the voters may have changed since.
     let is_own = |(_, port): &(String, u16)| config.controller_listeners().any(|it| it.port == *port);
     if let Some(voter) = driver.raft().voter_with_other_directory()

@@ -1,12 +1,12 @@
 //! The state and the totals that the quorum thread reports for metrics and health checks.
 
 use ottla_metadata::LeaderRecoveryState;
-use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{LeaderEpoch, Monotonic, NodeId, Offset};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_raft::{Raft, Role};
 
 /// This node's state in the quorum.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct QuorumStatus {
     pub role: Role,
     pub is_voter: bool,
@@ -19,6 +19,7 @@ pub struct QuorumStatus {
     pub has_live_leader: bool,
     pub has_caught_up: bool,
     pub totals: QuorumTotals,
+    pub voters: ottla_raft::VoterSet,
 }
 
 /// Counts since the node started.
@@ -42,12 +43,12 @@ pub(super) struct QuorumMeter {
     /// The end of the last append whose commit was or is being timed.
     timed_end: Option<Offset>,
     /// When that append was made, if it is not committed yet.
-    timed_since: Option<Millis>,
+    timed_since: Option<Monotonic>,
 }
 
 impl QuorumMeter {
     /// Notes the state after a pass. `awaited_end` excludes no-op records, whose commit is delayed on purpose.
-    pub fn observe(&mut self, now: Millis, raft: &Raft, awaited_end: Offset) {
+    pub fn observe(&mut self, now: Monotonic, raft: &Raft, awaited_end: Offset) {
         let end = raft.end().offset;
         let before = self.log_end.replace(end).unwrap_or(end);
         let grown = (end - before).max(0) as u64;
@@ -87,6 +88,7 @@ impl QuorumMeter {
             has_live_leader: raft.has_live_leader(),
             has_caught_up: raft.has_caught_up(),
             totals: self.totals,
+            voters: raft.voters().clone(),
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 
 use ottla_commit_log::{LogView, SyncJob};
-use ottla_model::Millis;
+use ottla_model::{Monotonic, Now};
 use ottla_raft::{Failure, Outgoing, Raft, RequestId};
 use tokio::sync::mpsc;
 
@@ -29,7 +29,7 @@ pub struct Stepped {
 
 impl Stepped {
     /// Opens the node's storage and joins the quorum.
-    pub fn open(options: &Options<'_>, now: Millis) -> Result<Self, StartError> {
+    pub fn open(options: &Options<'_>, now: Now) -> Result<Self, StartError> {
         let inbox = mpsc::unbounded_channel();
         let sender = inbox.0.clone();
         let requests = Arc::new(Mutex::new(Vec::new()));
@@ -53,17 +53,17 @@ impl Stepped {
     }
 
     /// Handles the requests and responses received since the last pass, and the timers. An error is fatal.
-    pub fn pass(&mut self, now: Millis) -> Result<(), Fault> {
+    pub fn pass(&mut self, now: Now) -> Result<(), Fault> {
         let first = self.thread.inbox.try_recv().ok();
         self.thread.pass(now, first)?;
         for work in take(&self.background) {
-            work(now);
+            work(now.wall);
         }
         Ok(())
     }
 
     /// Returns when the next pass is due if no message arrives.
-    pub fn deadline(&self) -> Millis {
+    pub fn deadline(&self) -> Monotonic {
         self.thread.next_deadline()
     }
 
@@ -134,7 +134,7 @@ mod tests {
     use ottla_rpc::RpcNetwork;
 
     const CLUSTER: &str = "DFF4aVFKT9OXlxhwrJUsDg";
-    const START: Millis = Millis(1_795_364_503_039);
+    const START: Now = Now::at(1_795_364_503_039);
 
     /// Starts the only controller of a new cluster.
     fn alone(disk: &SimDisk, more: &str) -> Stepped {
@@ -145,7 +145,7 @@ mod tests {
         let config = ServerConfig::from_properties(&Properties::parse("test", &text).unwrap()).unwrap().0;
         let cluster_id = CLUSTER.into();
         let format = FormatOptions { cluster_id, quorum: Quorum::Standalone, ..FormatOptions::default() };
-        storage::format(disk, &config, &format, START, || Uuid::from_u128(7 << 64 | 7)).unwrap();
+        storage::format(disk, &config, &format, START.wall, || Uuid::from_u128(7 << 64 | 7)).unwrap();
         let files = FileCache::new(Arc::new(disk.clone()), 100);
         let context = LogContext { files, tails: TailBudget::new(1 << 20) };
         let directories = storage::open(&context, &config, || panic!("the directory has an id")).unwrap();
@@ -161,14 +161,14 @@ mod tests {
     }
 
     /// Lets the node do what is due before `until`. Returns how often it synced.
-    fn live(node: &mut Stepped, until: Millis) -> usize {
+    fn live(node: &mut Stepped, until: Monotonic) -> usize {
         let mut syncs = 0;
         while node.deadline() < until {
             let now = node.deadline();
-            node.pass(now).unwrap();
+            node.pass(Now::at(now.0)).unwrap();
             while let Some(job) = node.take_sync() {
                 node.sync(job);
-                node.pass(now).unwrap();
+                node.pass(Now::at(now.0)).unwrap();
                 syncs += 1;
             }
         }
@@ -338,10 +338,10 @@ mod tests {
             let controller = node.controller.clone();
             let mut begin_epoch = Box::pin(controller.call_quorum(Request::BeginQuorumEpoch(begin)));
             assert!(!is_ready(&mut begin_epoch));
-            node.pass(now).unwrap();
+            node.pass(Now::at(now.0)).unwrap();
             let job = node.take_sync().expect("the deferred sync is started");
             node.sync(job);
-            node.pass(now).unwrap();
+            node.pass(Now::at(now.0)).unwrap();
             assert!(matches!(node.take_requests()[..], [Outgoing { request: Request::Fetch(_), .. }]));
         }
     }

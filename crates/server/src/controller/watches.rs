@@ -11,6 +11,7 @@ use ottla_model::{Backoff, ErrorCode};
 use ottla_protocol::api::watch_broker::WatchBrokerRequest;
 use ottla_rpc::{NodeAddress, RpcError, RpcNetwork};
 use ottla_runtime::watch;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
@@ -32,6 +33,8 @@ pub(super) struct Watches {
     pub network: Arc<RpcNetwork>,
     pub quorum: watch::Receiver<QuorumLeader>,
     pub request: WatchBrokerRequest,
+    /// The controllers that have accepted the last request on an open connection.
+    pub accepting: Arc<Mutex<Vec<NodeAddress>>>,
 }
 
 impl Watches {
@@ -61,11 +64,13 @@ impl Watches {
             let (began, leader) = (Instant::now(), self.quorum.borrow().leader);
             let on_response = |error| {
                 pauses.reset();
+                self.set_accepting(&address, error == ErrorCode::None);
                 if error != ErrorCode::StaleBrokerEpoch && error != std::mem::replace(&mut logged, error) {
                     self.log(&address, error);
                 }
             };
             let Err(error) = self.hold(&address, on_response).await;
+            self.set_accepting(&address, false);
             tracing::debug!(%address, %error, "the watch connection to a controller has ended");
             // A newly elected controller waits only briefly for the connection.
             let elected = self.quorum.wait_for(|known| known.leader != leader);
@@ -101,6 +106,12 @@ impl Watches {
                 return Err(error);
             }
         }
+    }
+
+    fn set_accepting(&self, controller: &NodeAddress, accepts: bool) {
+        let mut accepting = self.accepting.lock();
+        accepting.retain(|known| known != controller);
+        accepting.extend(accepts.then(|| controller.clone()));
     }
 
     fn log(&self, controller: &NodeAddress, error: ErrorCode) {

@@ -69,4 +69,9 @@ pub fn write(page: &mut Page, broker: &Broker) {
         "1 if later records are late, because too many wait for separate times.",
     )
     .samples(rows.iter().map(|(labels, waiting)| (labels, waiting.is_blocked)));
+    page.gauge(
+        "ottla_share_group_full",
+        "1 if later records are late, because failed ones hold all record locks.",
+    )
+    .samples(rows.iter().map(|(labels, waiting)| (labels, waiting.is_full)));
 }

@@ -2,7 +2,7 @@
 //!
 //! As in Apache Kafka, listeners are matched by name, so an open listener keeps its address and its TLS and SASL
 //! configs. One that the file advertises stays open. A listener whose TLS or SASL configs cannot be loaded stays
-//! closed. Errors are logged and do not stop the node, because the config can be corrected only while the cluster runs.
+//! closed. Errors are reported and do not stop the node, because only a running cluster can correct the config.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use tracing::{error, info, warn};
 
 use super::listeners::{ClosedPort, Network, OpenPort};
 use crate::broker::context::BrokerContext;
+use crate::broker::notices::Subject::{AddedListener, ListenerAtStart};
 use crate::config::dynamic::{LISTENER_CONFIGS, with_dynamic_listeners};
 use crate::config::{Endpoint, SecurityProtocol};
 use crate::security::Security;
@@ -55,10 +56,10 @@ impl DynamicListeners {
         let (removed, added) = self.changes(Time::Start);
         removed.iter().for_each(|endpoint| self.security.close(&endpoint.listener));
         // The listeners of the file have been loaded without their dynamic configs.
-        ports.retain(|port| !removed.contains(&port.endpoint) && self.load(&port.endpoint));
+        ports.retain(|port| !removed.contains(&port.endpoint) && self.load(&port.endpoint, Time::Start));
         self.bound = ports.iter().map(|port| port.endpoint.clone()).collect();
         for endpoint in added {
-            ports.extend(self.bind(endpoint, Ok).await);
+            ports.extend(self.bind(endpoint, Time::Start, Ok).await);
         }
     }
 
@@ -77,7 +78,7 @@ impl DynamicListeners {
                 info!("closed listener {endpoint}");
             }
             for endpoint in added {
-                if let Some(port) = self.bind(endpoint, ClosedPort::open).await {
+                if let Some(port) = self.bind(endpoint, Time::Running, ClosedPort::open).await {
                     info!("listening on {} ({})", port.address, port.endpoint.listener);
                     serve(vec![port]);
                 }
@@ -86,7 +87,7 @@ impl DynamicListeners {
     }
 
     /// Loads the TLS and SASL configs of a listener. Logs a failure, and returns whether the listener can be opened.
-    fn load(&self, endpoint: &Endpoint) -> bool {
+    fn load(&self, endpoint: &Endpoint, time: Time) -> bool {
         loop {
             let layers = self.broker.layers();
             let loaded = match endpoint.protocol {
@@ -96,7 +97,10 @@ impl DynamicListeners {
             // A change that was published meanwhile has not reached this listener.
             if self.broker.layers().dynamic_broker == layers.dynamic_broker {
                 return loaded
-                    .inspect_err(|cause| error!("listener {endpoint} is not opened: {cause}"))
+                    .inspect_err(|cause| {
+                        error!("listener {endpoint} is not opened: {cause}");
+                        self.report_closed(endpoint, time);
+                    })
                     .is_ok();
             }
         }
@@ -106,21 +110,43 @@ impl DynamicListeners {
     async fn bind<T>(
         &mut self,
         endpoint: Endpoint,
+        time: Time,
         then: impl FnOnce(ClosedPort) -> Result<T, ottla_transport::ListenError>,
     ) -> Option<T> {
-        if !self.load(&endpoint) {
+        if !self.load(&endpoint, time) {
             return None;
         }
         let port = self.network.bind(&*self.machine, &endpoint, &self.broker.config.network).await;
         let result = port.and_then(then);
         match &result {
-            Ok(_) => self.bound.push(endpoint),
+            Ok(_) => {
+                self.forget_closed(|name| name == endpoint.listener);
+                self.bound.push(endpoint);
+            }
             Err(error) => {
                 error!("cannot open the dynamic listener {endpoint}: {error}");
+                self.report_closed(&endpoint, time);
                 self.security.close(&endpoint.listener);
             }
         }
         result.ok()
+    }
+
+    /// The cause stays in the log, because it can quote configs.
+    fn report_closed(&self, Endpoint { listener, .. }: &Endpoint, time: Time) {
+        let (subject, id) =
+            (if time == Time::Start { ListenerAtStart } else { AddedListener }, self.broker.node_id);
+        let message = format!(
+            "listener {listener} of broker {id} is not open; its log has the cause. Correct the broker's dynamic \
+             configs, and restart it"
+        );
+        self.broker.notices.set(subject(listener.clone()), message);
+    }
+
+    fn forget_closed(&self, is_over: impl Fn(&str) -> bool) {
+        self.broker
+            .notices
+            .clear(|it| matches!(it, ListenerAtStart(name) | AddedListener(name) if is_over(name)));
     }
 
     /// Returns the listeners to close, which it removes from `bound`, and those to open.
@@ -150,6 +176,7 @@ impl DynamicListeners {
             let protocol = effective.security_protocol(&endpoint.listener).or(of_file);
             protocol.map(|protocol| endpoint.protocol = protocol).is_some()
         });
+        self.forget_closed(|name| wanted.iter().all(|it| it.listener != name));
         // Only a controller accepts a new protocol for an open listener. That ends plaintext service at once, and
         // otherwise applies at the next start.
         let is_removed = |open: &mut Endpoint| {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_login::Identity;
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 use ottla_protocol::{ApiKey, RequestKey};
 use ottla_runtime::{clock, loops};
 use ottla_transport::{Admission, Admitted, Connection, FairSemaphore, FirstMessage, Holder, WhenFull};
@@ -77,7 +77,7 @@ pub struct SaslSession {
     gate: Arc<Gate>,
     login: Authenticated,
     /// The monotonic time at which the last re-authentication began.
-    renewed: Option<Millis>,
+    renewed: Option<Monotonic>,
 }
 
 /// What a [`SaslSession`] demands for a request.
@@ -236,7 +236,7 @@ impl Gate {
         Ok(Credentials { principal: principal(Identity::user(name)), session: None, software: None })
     }
 
-    fn credentials(self: &Arc<Self>, login: Authenticated, renewed: Option<Millis>) -> Credentials {
+    fn credentials(self: &Arc<Self>, login: Authenticated, renewed: Option<Monotonic>) -> Credentials {
         let principal = principal(login.identity.clone());
         let session = login.expires.map(|_| Box::new(SaslSession { gate: Arc::clone(self), login, renewed }));
         Credentials { principal, session, software: None }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_login::{Identity, Phase, ServerExchange, ServerLogin, ServerStep};
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Monotonic};
 use ottla_protocol::api::metadata::MetadataResponse;
 use ottla_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
@@ -49,7 +49,7 @@ pub struct Authenticated {
     pub identity: Identity,
     pub mechanism: &'static str,
     /// The monotonic time at which the session ends, if it does.
-    pub expires: Option<Millis>,
+    pub expires: Option<Monotonic>,
 }
 
 /// One login or re-authentication.
@@ -200,7 +200,7 @@ impl Login<'_> {
                     self.send_message(request, bytes, lifetime_ms.unwrap_or(0));
                     self.connection.flush().await?;
                     self.connection.lift_restriction();
-                    let expires = lifetime_ms.map(|ms| Millis(clock::steady().0.saturating_add(ms)));
+                    let expires = lifetime_ms.map(|ms| Monotonic(clock::steady().0.saturating_add(ms)));
                     return Ok(Authenticated { identity, mechanism, expires });
                 }
                 ServerStep::Failure { message, cause } => {

@@ -3,11 +3,15 @@
 use std::net::ToSocketAddrs;
 use std::sync::Arc;
 
+use ottla_commit_log::Disk;
+use ottla_quorum::StoredLog;
 use ottla_tls::ServerTls;
 
 use crate::config::{ServerConfig, ServerConfigError};
 use crate::environment::Environment;
+use crate::quorum::{configured_voters, moved_voter};
 use crate::security::Security;
+use crate::storage::METADATA_PARTITION;
 
 /// Loads the key stores and JAAS entries, as a start does first. Blocks.
 pub fn check_security(environment: &Environment, config: &ServerConfig) -> Result<(), ServerConfigError> {
@@ -32,4 +36,12 @@ pub fn check_addresses(config: &ServerConfig) -> Vec<String> {
         Some(format!("cannot listen on {host}:{port}: {error}"))
     });
     store.and_then(|store| store.check().err()).into_iter().chain(unresolved).collect()
+}
+
+/// Returns a warning if the metadata log has this voter at another address than its configs. Blocks.
+pub fn check_voter_address(disk: &dyn Disk, config: &ServerConfig) -> Option<String> {
+    let directory = config.roles.controller.then(|| config.metadata_log_dir.join(METADATA_PARTITION))?;
+    let stored =
+        StoredLog::scan(disk, &directory, config.node_id).ok()?.read(configured_voters(config)).ok()?;
+    moved_voter(config, stored.voters.latest())
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 
 use ottla_auth::quota::{Rate, TokenBucket, Window};
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 use parking_lot::Mutex;
 
 const SHARDS: usize = 16;
@@ -16,17 +16,17 @@ const SHARD_METERS_MAX: usize = 4096;
 /// What a quota entity has used.
 pub(super) trait Meter: Default {
     /// Returns whether a new meter would give the same results.
-    fn is_idle(&mut self, window: Window, now: Millis) -> bool;
+    fn is_idle(&mut self, window: Window, now: Monotonic) -> bool;
 }
 
 impl Meter for Rate {
-    fn is_idle(&mut self, window: Window, now: Millis) -> bool {
+    fn is_idle(&mut self, window: Window, now: Monotonic) -> bool {
         Rate::is_idle(self, window, now)
     }
 }
 
 impl Meter for TokenBucket {
-    fn is_idle(&mut self, _: Window, now: Millis) -> bool {
+    fn is_idle(&mut self, _: Window, now: Monotonic) -> bool {
         self.is_full(now)
     }
 }
@@ -42,7 +42,7 @@ struct Shard<M> {
     meters: BTreeMap<u64, M>,
     /// The meter of all entities that found `meters` full.
     overflow: M,
-    swept: Millis,
+    swept: Monotonic,
 }
 
 impl<M: Meter> Meters<M> {
@@ -56,7 +56,7 @@ impl<M: Meter> Meters<M> {
         &self,
         entity: impl Hash,
         window: Window,
-        now: Millis,
+        now: Monotonic,
         measure: impl FnOnce(&mut M) -> T,
     ) -> T {
         let hash = self.hasher.hash_one(entity);
@@ -90,9 +90,9 @@ mod tests {
             })
         };
         let capacity = SHARDS * SHARD_METERS_MAX;
-        let with_own_meter = (0..2 * capacity).filter(|entity| was_idle(*entity, Millis(0))).count();
+        let with_own_meter = (0..2 * capacity).filter(|entity| was_idle(*entity, Monotonic(0))).count();
         assert_eq!(with_own_meter, capacity + SHARDS);
-        assert!((0..1000).all(|entity| was_idle(2 * capacity + entity, Millis(11_000))));
+        assert!((0..1000).all(|entity| was_idle(2 * capacity + entity, Monotonic(11_000))));
         assert_eq!(meters.shards.iter().map(|shard| shard.lock().meters.len()).sum::<usize>(), 1000);
     }
 }

@@ -2,15 +2,18 @@
 //!
 //! The config for its users takes the listener's trust store, and never a key store or a SASL config of the node. By
 //! default it uses the most protected listener, so that it cannot become a way around a login through an internal
-//! plaintext listener. Only a service's own work, such as reading its topic, uses the inter-broker credentials.
+//! plaintext listener. A caller's login goes to a listener that offers its mechanism, and a token to one that reads its
+//! groups. Only a service's own work, such as reading its topic, uses the inter-broker credentials.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use ottla_login::TokenRules;
 use ottla_metadata::broker_key;
 
 use crate::config::security::ListenerConfigs;
 use crate::config::{Endpoint, SecurityProtocol, ServerConfig};
 
+const OAUTHBEARER: &str = "OAUTHBEARER";
 /// The configs of a listener with which a client verifies it. None is a credential.
 const TRUST_CONFIGS: [&str; 6] = [
     "ssl.crl.location",
@@ -33,6 +36,7 @@ pub enum ListenerChoice {
 }
 
 /// A service's way to the cluster.
+#[derive(Clone)]
 pub struct ClientAccess {
     /// The client configs: `bootstrap.servers`, `security.protocol` and the trust store. A login is up to the service.
     pub configs: Vec<(&'static str, String)>,
@@ -44,6 +48,74 @@ pub struct ClientAccess {
     pub mechanisms: Vec<String>,
 }
 
+/// The listeners at which the callers of a service log in.
+#[derive(Default)]
+pub struct Logins {
+    /// Each mechanism with its listener. Tokens have one for each identity provider.
+    pub listeners: Vec<(String, ClientAccess)>,
+    /// Why the tokens of a provider have none.
+    pub refusal: Option<String>,
+}
+
+impl Logins {
+    /// Chooses among the open listeners. `tokens` has the rules of all that take tokens.
+    pub fn new(
+        config: &ServerConfig,
+        bound: &[(String, SocketAddr)],
+        choice: &ListenerChoice,
+        tokens: &[(String, TokenRules)],
+    ) -> Self {
+        let ranked = ranked(config, choice).unwrap_or_default();
+        let usable = ranked.iter().filter_map(|it| ClientAccess::to(config, bound, it).ok());
+        let usable =
+            Vec::from_iter(usable.filter(|it| it.endpoint.protocol.is_sasl() && !it.requires_certificate));
+        let mut logins = Self::default();
+        for access in &usable {
+            for mechanism in &access.mechanisms {
+                let is_first = logins.listeners.iter().all(|(known, _)| known != mechanism);
+                if is_first
+                    && (mechanism != OAUTHBEARER || matches!(choice, ListenerChoice::Configured { .. }))
+                {
+                    logins.listeners.push((mechanism.clone(), access.clone()));
+                }
+            }
+        }
+        if matches!(choice, ListenerChoice::MostProtected) {
+            logins.add_tokens(&usable, ranked.first().map(|it| &*it.listener), tokens);
+        }
+        logins
+    }
+
+    fn add_tokens(&mut self, usable: &[ClientAccess], first: Option<&str>, tokens: &[(String, TokenRules)]) {
+        let rules_of =
+            |it: &ClientAccess| Some(&tokens.iter().find(|(name, _)| *name == it.endpoint.listener)?.1);
+        // Unsigned tokens would open a service that has asked for passwords to everyone.
+        let offering = usable.iter().filter_map(|it| Some((it, rules_of(it)?)));
+        let mut offering = Vec::from_iter(
+            offering.filter(|(it, rules)| rules.keys.is_some() || Some(&*it.endpoint.listener) == first),
+        );
+        offering.sort_by_key(|(_, rules)| rules.groups.is_none());
+        for (at, (access, rules)) in offering.iter().enumerate() {
+            if offering[..at].iter().any(|(_, earlier)| earlier.share_provider(rules)) {
+                continue;
+            }
+            let differs = |it: &TokenRules| {
+                it.share_provider(rules) && it.groups.is_some() && it.groups != rules.groups
+            };
+            match tokens.iter().find(|(_, it)| differs(it)) {
+                None => self.listeners.push((OAUTHBEARER.to_owned(), (*access).clone())),
+                Some((other, _)) => {
+                    self.refusal = Some(format!(
+                        "the listeners {} and {other} read different groups from them; give both the same \
+                         sasl.oauthbearer.groups.* configs",
+                        access.endpoint.listener
+                    ));
+                }
+            }
+        }
+    }
+}
+
 impl ClientAccess {
     /// Returns the access to a listener, or why there is none. `bound` has the addresses of the Kafka listeners.
     pub fn new(
@@ -51,7 +123,15 @@ impl ClientAccess {
         bound: &[(String, SocketAddr)],
         choice: &ListenerChoice,
     ) -> Result<Self, String> {
-        let endpoint @ Endpoint { listener, protocol, .. } = choose(config, choice)?;
+        Self::to(config, bound, ranked(config, choice)?.first().ok_or("this node has no broker listener")?)
+    }
+
+    fn to(
+        config: &ServerConfig,
+        bound: &[(String, SocketAddr)],
+        endpoint: &Endpoint,
+    ) -> Result<Self, String> {
+        let Endpoint { listener, protocol, .. } = endpoint;
         let own = ListenerConfigs::new(&config.layers(), listener, *protocol)?;
         let address = bound.iter().find(|(name, _)| name == listener);
         let (_, address) = address.ok_or_else(|| format!("the listener {listener} is not open"))?;
@@ -91,10 +171,13 @@ impl NodeAccess {
     }
 }
 
-fn choose<'a>(config: &'a ServerConfig, choice: &ListenerChoice) -> Result<&'a Endpoint, String> {
+/// Returns the listeners that a service may use, the most protected first.
+fn ranked<'a>(config: &'a ServerConfig, choice: &ListenerChoice) -> Result<Vec<&'a Endpoint>, String> {
     if let ListenerChoice::Configured { key, name } = choice {
         let named = config.broker_listeners().find(|it| it.listener.eq_ignore_ascii_case(name));
-        return named.ok_or_else(|| format!("{key}={name} is not a broker listener of this node"));
+        return named
+            .map(|it| vec![it])
+            .ok_or_else(|| format!("{key}={name} is not a broker listener of this node"));
     }
     let rank = |endpoint: &&Endpoint| {
         let (protocol, is_internal) = (endpoint.protocol, endpoint.listener == config.inter_broker_listener);
@@ -103,7 +186,9 @@ fn choose<'a>(config: &'a ServerConfig, choice: &ListenerChoice) -> Result<&'a E
         let is_preferred = is_internal == (protocol == SecurityProtocol::Plaintext);
         std::cmp::Reverse((protocol.is_sasl(), protocol.is_tls(), is_preferred))
     };
-    config.broker_listeners().min_by_key(rank).ok_or_else(|| "this node has no broker listener".to_owned())
+    let mut all = Vec::from_iter(config.broker_listeners());
+    all.sort_by_key(rank);
+    Ok(all)
 }
 
 /// Returns the host under which clients reach an advertised endpoint.

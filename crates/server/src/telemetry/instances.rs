@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Weak;
 
-use ottla_model::{ErrorCode, Millis, Uuid};
+use ottla_model::{ErrorCode, Monotonic, Uuid};
 use ottla_protocol::Str;
 
 use super::identity::Identity;
@@ -32,9 +32,9 @@ pub struct Instance {
     connection: Weak<ConnectionMeter>,
     version: u64,
     interval_ms: i64,
-    used_at: Millis,
+    used_at: Monotonic,
     /// The time of the last request that was not too early.
-    accepted_at: Option<Millis>,
+    accepted_at: Option<Monotonic>,
     /// Whether that request has fetched the subscription. The first push may be early, because clients add jitter.
     awaits_first_push: bool,
     /// Whether the last push has failed for a reason that a new subscription repairs.
@@ -44,7 +44,7 @@ pub struct Instance {
 
 impl Instances {
     /// Returns the client's instance, which is created if there is no current one.
-    pub fn touch(&mut self, now: Millis, client: &Identity, subscription: &Subscription) -> &mut Instance {
+    pub fn touch(&mut self, now: Monotonic, client: &Identity, subscription: &Subscription) -> &mut Instance {
         let key = (client.instance_id, shortened(&client.principal));
         let known = self.by_key.remove(&key).map(|(position, instance)| {
             self.by_use.remove(&position);
@@ -64,13 +64,13 @@ impl Instances {
     }
 
     /// Returns the number of live instances, and its limit.
-    pub fn usage(&self, now: Millis) -> Usage {
+    pub fn usage(&self, now: Monotonic) -> Usage {
         (self.by_key.values().filter(|(_, instance)| instance.is_live(now)).count(), INSTANCES_MAX)
     }
 }
 
 impl Instance {
-    fn new(now: Millis, client: &Identity, subscription: &Subscription) -> Self {
+    fn new(now: Monotonic, client: &Identity, subscription: &Subscription) -> Self {
         Self {
             connection: Weak::clone(&client.connection),
             version: subscription.version,
@@ -83,16 +83,16 @@ impl Instance {
         }
     }
 
-    fn is_live(&self, now: Millis) -> bool {
+    fn is_live(&self, now: Monotonic) -> bool {
         self.connection.strong_count() > 0 && now.0 - self.used_at.0 < IDLE_MS_MIN.max(3 * self.interval_ms)
     }
 
-    fn is_due(&self, now: Millis) -> bool {
+    fn is_due(&self, now: Monotonic) -> bool {
         self.accepted_at.is_none_or(|last| now.0 - last.0 >= self.interval_ms)
     }
 
     /// Admits a request for the subscription, or fails with THROTTLING_QUOTA_EXCEEDED.
-    pub fn subscribe(&mut self, now: Millis) -> Result<(), ErrorCode> {
+    pub fn subscribe(&mut self, now: Monotonic) -> Result<(), ErrorCode> {
         if self.is_due(now) {
             (self.accepted_at, self.awaits_first_push) = (Some(now), true);
         } else if !self.needs_subscription {
@@ -108,7 +108,7 @@ impl Instance {
     /// INVALID_REQUEST after a terminating push. THROTTLING_QUOTA_EXCEEDED for an early push that is not terminating.
     pub fn push<T>(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         is_terminating: bool,
         checked: Result<T, ErrorCode>,
     ) -> Result<T, ErrorCode> {
@@ -143,11 +143,11 @@ mod tests {
     #[test]
     fn only_the_first_and_the_terminating_push_may_be_early() {
         let client = Identity::example(7, &Arc::default());
-        let mut instance = Instance::new(Millis(0), &client, &subscription(0, 1000));
-        assert_eq!([0, 999].map(|at| instance.subscribe(Millis(at))), [Ok(()), EARLY]);
-        let pushes = [500, 1499, 1500].map(|at| instance.push(Millis(at), false, Ok(())));
+        let mut instance = Instance::new(Monotonic(0), &client, &subscription(0, 1000));
+        assert_eq!([0, 999].map(|at| instance.subscribe(Monotonic(at))), [Ok(()), EARLY]);
+        let pushes = [500, 1499, 1500].map(|at| instance.push(Monotonic(at), false, Ok(())));
         assert_eq!(pushes, [Ok(()), EARLY, Ok(())]);
-        let last = [1501, 9000].map(|at| instance.push(Millis(at), true, Ok(())));
+        let last = [1501, 9000].map(|at| instance.push(Monotonic(at), true, Ok(())));
         assert_eq!(last, [Ok(()), Err(ErrorCode::InvalidRequest)]);
     }
 
@@ -155,7 +155,7 @@ mod tests {
     fn instance_starts_afresh_for_another_principal_version_or_connection() {
         let (mut instances, connection) = (Instances::default(), Arc::default());
         let mut subscribe = |client: &Identity, version| {
-            instances.touch(Millis(0), client, &subscription(version, 1000)).subscribe(Millis(0))
+            instances.touch(Monotonic(0), client, &subscription(version, 1000)).subscribe(Monotonic(0))
         };
         let alice = Identity::example(7, &connection);
         let bob = Identity { principal: "User:bob".into(), ..Identity::example(7, &connection) };
@@ -170,7 +170,7 @@ mod tests {
         let (mut instances, connection) = (Instances::default(), Arc::default());
         let mut subscribe = |id: usize, at| {
             let client = Identity::example(id as u128, &connection);
-            instances.touch(Millis(at), &client, &subscription(0, 1000)).subscribe(Millis(at))
+            instances.touch(Monotonic(at), &client, &subscription(0, 1000)).subscribe(Monotonic(at))
         };
         (0..INSTANCES_MAX).for_each(|id| subscribe(id, 0).unwrap());
         assert_eq!([0, INSTANCES_MAX, 0, 1].map(|id| subscribe(id, 0)), [EARLY, Ok(()), EARLY, Ok(())]);

@@ -9,9 +9,11 @@ use ottla_protocol::Records;
 use ottla_protocol::api::produce::PartitionProduceData;
 use ottla_record::BatchBuilder;
 
+use crate::cluster::within;
 use crate::log_dirs::create_topic;
 use crate::node::TestNode;
 use crate::replication::{error_of, produce};
+use crate::share_fetch::dead_letters::create_with;
 
 const CONFIG: &str = "log.cleanup.policy=compact\nlog.cleaner.min.cleanable.ratio=0\nlog.cleaner.backoff.ms=10\n\
                         log.roll.ms=1\n";
@@ -46,5 +48,31 @@ async fn cleaner_retries_a_log_after_a_failure() {
         }
     };
     tokio::time::timeout(Duration::from_secs(30), cleaned).await.expect("both logs are cleaned");
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quiet_log_is_compacted_only_if_it_has_a_maximum_lag() {
+    let node = TestNode::start("log.cleanup.policy=compact\nlog.cleaner.backoff.ms=10\n").await;
+    let mut client = node.client().await;
+    for (name, configs) in [("plain", &[("segment.ms", "1")]), ("erased", &[("max.compaction.lag.ms", "1")])]
+    {
+        let created = client.send(&create_with(name, 1, configs), 7).await.topics.remove(0);
+        let mut builder = BatchBuilder::default();
+        builder.append(Millis(1), Some(b"k"), Some(b"address"));
+        builder.append(Millis(1), Some(b"k"), None);
+        let mut request = produce(created.topic_id, b"", 1, 1000);
+        request.topic_data[0].partition_data[0].records = Some(Records::Bytes(builder.build()));
+        assert_eq!(error_of(&client.send(&request, 13).await).0.unwrap().code(), 0);
+    }
+    let dir = &node.running.node.broker().log_dirs.opened()[0].dir;
+    let is_clean = |name| dir.cleaner_offset(&TopicPartition::new(name, 0)).is_some();
+    within(async {
+        while !is_clean("erased") {
+            pause().await;
+        }
+    })
+    .await;
+    assert!(!is_clean("plain"));
     node.running.stop().await;
 }

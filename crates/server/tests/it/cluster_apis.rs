@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, ProducerEpoch, ProducerId, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, ProducerEpoch, ProducerId, Uuid};
 use ottla_poll::pause;
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_client_quotas::{
@@ -23,7 +23,9 @@ use ottla_protocol::api::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
 };
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
+use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
+use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::api::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
@@ -220,12 +222,12 @@ pub struct AdjustableClock(pub AtomicI64);
 
 impl Clock for AdjustableClock {
     fn now(&self) -> Millis {
-        self.steady() + self.0.load(Ordering::Relaxed)
+        Millis(self.steady().0) + self.0.load(Ordering::Relaxed)
     }
 
-    fn steady(&self) -> Millis {
+    fn steady(&self) -> Monotonic {
         let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
-        Millis(since_epoch.as_millis() as i64)
+        Monotonic(since_epoch.as_millis() as i64)
     }
 }
 
@@ -321,4 +323,39 @@ async fn end_transaction(client: &mut Client, producer_epoch: i16) -> ErrorCode 
     };
     let response = client.send(&WriteTxnMarkersRequest { markers: vec![marker] }, 1).await;
     ErrorCode::from_code(response.markers[0].topics[0].partitions[0].error_code).unwrap()
+}
+
+#[tokio::test]
+async fn wall_clock_jump_expels_no_member_of_a_group() {
+    let clock = Arc::new(AdjustableClock::default());
+    clock::set_for_thread(Some(clock.clone()));
+    let configs = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n";
+    let node = TestNode::start(configs).await;
+    let mut client = node.client().await;
+    crate::transaction_requests::find_coordinator(&mut client, 0, "g").await;
+    let join = JoinGroupRequest {
+        group_id: "g".into(),
+        session_timeout_ms: 100_000,
+        rebalance_timeout_ms: 100_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![JoinGroupRequestProtocol { name: "range".into(), ..Default::default() }],
+        ..Default::default()
+    };
+    let joined = loop {
+        match client.send(&join, 3).await {
+            joined if joined.error_code == 0 => break joined,
+            _ => ottla_poll::pause().await,
+        }
+    };
+    let (generation_id, member_id) = (joined.generation_id, joined.member_id);
+    let heartbeat = HeartbeatRequest { group_id: "g".into(), generation_id, member_id, ..Default::default() };
+    for ahead_ms in [3_600_000, -3_600_000, 0] {
+        clock.0.store(ahead_ms, Ordering::Relaxed);
+        // The second one follows a step that has seen the new time.
+        for _ in 0..2 {
+            assert_eq!(client.send(&heartbeat, 3).await.error_code, 0, "{ahead_ms}");
+        }
+    }
+    node.running.stop().await;
+    clock::set_for_thread(None);
 }

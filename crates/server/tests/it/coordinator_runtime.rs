@@ -9,7 +9,7 @@ use ottla_coordinator::{
     Record, Replayed, StateMachine, Ticket, TransactionResult,
 };
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerId};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Now, Offset, ProducerId};
 use ottla_poll::pause;
 use ottla_protocol::AnyMessage;
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
@@ -82,16 +82,16 @@ impl StateMachine for Probe {
         self.epochs.push(epoch.0);
     }
 
-    fn on_loaded(&mut self, _: Millis, image: &Arc<MetadataImage>) -> Actions<String> {
+    fn on_loaded(&mut self, _: Now, image: &Arc<MetadataImage>) -> Actions<String> {
         self.see(image)
     }
 
-    fn on_image(&mut self, _: Millis, update: &ImageUpdate<'_>) -> Actions<String> {
+    fn on_image(&mut self, _: Now, update: &ImageUpdate<'_>) -> Actions<String> {
         self.see(update.image)
     }
 
     /// An append or an outbound request gets the number of its ticket as its id.
-    fn step(&mut self, _: Millis, event: Event<Request>) -> Actions<String> {
+    fn step(&mut self, _: Now, event: Event<Request>) -> Actions<String> {
         let mut actions = Actions::default();
         match event {
             Event::Request { ticket, request, .. } => match request {
@@ -128,7 +128,7 @@ impl StateMachine for Probe {
         actions
     }
 
-    fn next_deadline(&self) -> Option<Millis> {
+    fn next_deadline(&self) -> Option<Monotonic> {
         None
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_commit_log::{Disk, FileCache, LogConfig, LogContext, LogDir, SimDisk, TailBudget};
-use ottla_model::{LeaderEpoch, Millis, Offset, Uuid};
+use ottla_model::{LeaderEpoch, Millis, Now, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
 use ottla_raft::{Identity, RaftConfig, ReplicaKey};
@@ -38,7 +38,7 @@ pub struct Node {
     snapshots: Snapshots,
     /// Names of topics in the order of their records.
     pub known: Vec<String>,
-    pub now: Millis,
+    pub now: Now,
 }
 
 fn name(record: &MetadataRecord) -> Option<String> {
@@ -77,6 +77,7 @@ impl Node {
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let config = RaftConfig::new(identity);
         let log = open_log(&dir, log_config, &config, now)?;
+        let now = Now::at(now.0);
         let options = DriverOptions { config, configured_voters: Default::default(), disk, log };
         let (driver, recovered) = Driver::open(options, now)?;
         let snapshots = Snapshots::new(LIMITS, recovered.snapshot, now);
@@ -88,7 +89,7 @@ impl Node {
     }
 
     fn flush(&mut self) -> Result<Vec<Committed>, Failed> {
-        self.now = self.now + 1000;
+        self.now = self.now.after(1000);
         self.driver.flush(self.now)?;
         let committed = self.driver.deliver().map(|delivery| delivery.batches).unwrap_or_default();
         self.known.extend(committed.iter().flat_map(|batch| &batch.records).filter_map(name));
@@ -116,11 +117,11 @@ impl Node {
         let end = self.driver.raft().high_watermark().unwrap();
         let epoch = self.driver.raft().epoch();
         let job =
-            self.snapshots.due(self.now, &self.driver, end, epoch, self.now).expect("a snapshot is due");
+            self.snapshots.due(self.now, &self.driver, end, epoch, self.now.wall).expect("a snapshot is due");
         let values = encode(&self.known);
-        let written = job.run(self.now, values.into_iter())?;
+        let written = job.run(self.now.wall, values.into_iter())?;
         self.snapshots.written(Some(written));
-        self.now = self.now + 60_000;
+        self.now = self.now.after(60_000);
         self.snapshots.clean(self.now, &mut self.driver)?;
         Ok(())
     }

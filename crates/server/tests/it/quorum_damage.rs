@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ottla_commit_log::disk::{CrashImage, SimFault, read_file};
 use ottla_commit_log::{Disk, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget};
-use ottla_model::{ErrorCode, Millis, NodeId, Offset};
+use ottla_model::{ErrorCode, Millis, NodeId, Now, Offset};
 use ottla_raft::{
     Failure, Fetch, Identity, Leadership, LogPosition, Part, RaftConfig, ReplicaKey, Request, Response,
     ResponseBody, Token,
@@ -281,8 +281,8 @@ fn leader_of_several_voters_stops_when_a_fetch_reads_a_damaged_batch() {
     let elected = || {
         let mut node = start(&disk).unwrap();
         while !node.driver.raft().is_leader() {
-            node.now = node.driver.deadline().max(node.now + 1);
-            assert!(node.now < Millis(1_060_000), "no election within a minute");
+            node.now = Now::at(node.driver.deadline().max(node.now + 1).0);
+            assert!(node.now.wall < Millis(1_060_000), "no election within a minute");
             node.driver.tick(node.now).unwrap();
             while let Some(outgoing) = node.driver.take_requests().pop() {
                 let leadership =

@@ -1,7 +1,7 @@
 //! Tests ShareFetch and ShareAcknowledge with raw requests. The tests initialize the share state of the group `g` and
 //! the topic `t` themselves, as the group coordinator would.
 
-mod dead_letters;
+pub mod dead_letters;
 mod delivery;
 mod replicated;
 mod sessions;

@@ -63,8 +63,11 @@ pub fn is_true(properties: &Properties, name: &str) -> bool {
 
 /// Returns whether a message names a config. Of the names without a dot, only `listeners` is more than a word.
 fn mentions(message: &str, config: &str) -> bool {
+    let (_, base) = ottla_metadata::configs::split_listener_prefix(config);
     (config.contains('.') || config == "listeners")
-        && message.split([' ', '=', ':', ',', ';']).any(|word| word == config)
+        && message
+            .split([' ', '=', ':', ',', ';'])
+            .any(|word| word == config || word == base && base.starts_with("sasl.oauthbearer."))
 }
 
 /// Removes the broker or the file from the start of a message, so that equal findings can be listed together.

@@ -3,7 +3,7 @@
 use ottla::internals::{LISTENER, configure, listener, mode};
 use ottla_client::config::SETTINGS;
 use ottla_console::{ConsoleConfig, Identity};
-use ottla_server::services::ClientAccess;
+use ottla_server::services::{ClientAccess, Logins};
 
 /// Configures the console of a node with the listeners INNER, which is the inter-broker one, and OUTER.
 fn console(inner: &str, outer: &str, http: &str, extra: &[&str]) -> Result<Option<ConsoleConfig>, String> {
@@ -24,7 +24,8 @@ fn console(inner: &str, outer: &str, http: &str, extra: &[&str]) -> Result<Optio
     let (config, _) = ottla_server::config::load(None, &overrides).unwrap();
     let bound = [("INNER", 1), ("OUTER", 2)].map(|(name, port)| (name.to_owned(), ([0; 4], port).into()));
     let access = ClientAccess::new(&config, &bound, &listener(&config))?;
-    mode(&config).map(|mode| configure(&config, mode, access, http.parse().unwrap())).transpose()
+    let logins = Logins::new(&config, &bound, &listener(&config), &[]);
+    mode(&config).map(|mode| configure(&config, mode, (access, &logins), http.parse().unwrap())).transpose()
 }
 
 #[test]

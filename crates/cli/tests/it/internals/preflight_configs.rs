@@ -53,6 +53,18 @@ fn plugins_and_removed_features_are_blockers_that_name_their_config() {
 }
 
 #[test]
+fn token_config_that_a_start_rejects_is_a_blocker() {
+    let oauth = "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER listener.name.b.oauthbearer.sasl.jaas.config \
+        sasl.oauthbearer.jwks.endpoint.url=file:/absent sasl.oauthbearer.expected.audience=a \
+        listener.name.b.oauthbearer.sasl.server.callback.handler.class=\
+        org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
+    let text = report("4.3", oauth);
+    assert!(text.lines().any(|it| it.starts_with("blocker") && it.contains("expected.issuer")), "{text}");
+    let text = report("4.3", &format!("{oauth} sasl.oauthbearer.expected.issuer=i"));
+    assert!(text.contains("(blockers: 0"), "{text}");
+}
+
+#[test]
 fn hidden_values_are_unchecked_and_ignored_configs_are_warnings() {
     let tier = "remote.log.storage.system.enable=true rsm.config.storage.backend.class \
         remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager";

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::state::assignors::{Subscription, encode_assignment, encode_subscription};
 
-const NOW: Millis = Millis(1_000);
+const NOW: Monotonic = Monotonic(1_000);
 
 fn config(assignors: &[Assignor]) -> MembershipConfig {
     MembershipConfig {
@@ -38,7 +38,7 @@ fn followed(member: &Membership, generation: i32) -> JoinGroupResponse {
 }
 
 /// A member that follows in generation `generation` and is assigned `assigned`.
-fn follow(member: &mut Membership, now: Millis, generation: i32, assigned: &[i32]) -> Vec<Action> {
+fn follow(member: &mut Membership, now: Monotonic, generation: i32, assigned: &[i32]) -> Vec<Action> {
     let response = followed(member, generation);
     let actions = member.step(now, Event::Joined(member.attempt, Ok(response)));
     assert!(
@@ -53,11 +53,11 @@ fn assigned(assigned: &[i32]) -> SyncGroupResponse {
     SyncGroupResponse { assignment, ..Default::default() }
 }
 
-fn sync(member: &mut Membership, now: Millis, partitions: &[i32]) -> Vec<Action> {
+fn sync(member: &mut Membership, now: Monotonic, partitions: &[i32]) -> Vec<Action> {
     member.step(now, Event::Synced(member.attempt, Ok(assigned(partitions))))
 }
 
-fn heartbeat(member: &mut Membership, now: Millis, error: ErrorCode) -> Vec<Action> {
+fn heartbeat(member: &mut Membership, now: Monotonic, error: ErrorCode) -> Vec<Action> {
     let response = HeartbeatResponse { error_code: error.code(), ..Default::default() };
     member.step(now, Event::Heartbeat(member.attempt, Ok(response)))
 }
@@ -215,7 +215,7 @@ fn a_fenced_instance_never_joins_again() {
     assert_eq!(actions, [Action::Lose(partitions(&[0])), Action::Fail(ErrorCode::FencedInstanceId)]);
     member.polled(NOW);
     assert_eq!(member.step(NOW, Event::Released), []);
-    assert_eq!(member.next_deadline(), Millis::MAX);
+    assert_eq!(member.next_deadline(), Monotonic::MAX);
 }
 
 #[test]

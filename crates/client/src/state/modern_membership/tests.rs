@@ -18,7 +18,7 @@ const MAX_POLL_MS: i64 = 60_000;
 
 struct Member {
     membership: ModernMembership,
-    now: Millis,
+    now: Monotonic,
 }
 
 impl Member {
@@ -35,7 +35,7 @@ impl Member {
             rack: Some("r".into()),
         };
         let membership = ModernMembership::new(config, Some("range".into()), "m".into());
-        let mut member = Self { membership, now: Millis(1) };
+        let mut member = Self { membership, now: Monotonic(1) };
         assert_eq!(member.step(Event::Subscribe(vec!["t".into()])), [], "it has not polled");
         let join = heartbeat(&member.poll());
         (member, join)

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const NOW: Millis = Millis(5_000);
+const NOW: Monotonic = Monotonic(5_000);
 const WALL: Millis = Millis(1_700_000_000_000);
 
 fn t(partition: i32) -> TopicPartition {
@@ -118,14 +118,14 @@ fn a_new_leader_that_has_everything_changes_nothing_for_the_application() {
 #[test]
 fn failed_partition_is_fetched_again_after_the_error_is_reported() {
     let (mut positions, run) = reading(ResetPolicy::Latest);
-    positions.failed(&t(0), run, Millis::MAX);
+    positions.failed(&t(0), run, Monotonic::MAX);
     assert_eq!(positions.fetch_from(&t(0), NOW), None);
     positions.error_reported(&t(0), run, NOW + 1);
     assert_eq!(positions.fetch_from(&t(0), NOW), None);
     let from = positions.fetch_from(&t(0), NOW + 1).unwrap();
     assert_eq!((from.offset, positions.is_current(&t(0), run)), (Offset(10), false));
     // Whatever the old leader said.
-    positions.failed(&t(0), from.run, Millis::MAX);
+    positions.failed(&t(0), from.run, Monotonic::MAX);
     positions.see_leader(&t(0), leader(2, 4), WALL);
     assert_eq!(positions.due(NOW, WALL, true).len(), 1);
 }

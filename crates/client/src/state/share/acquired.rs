@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_model::{Millis, NodeId, Offset, TopicPartition, Uuid};
+use ottla_model::{Monotonic, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::api::share_fetch::AcquiredRecords;
 
 use super::acknowledgements::{Acknowledgement, GAP, Run};
@@ -31,7 +31,7 @@ pub struct Source {
 pub struct Acquired {
     pub source: Source,
     /// The time by which the acquisition locks have certainly expired.
-    pub expires_at: Millis,
+    pub expires_at: Monotonic,
     pub fetched: Fetched,
     /// The remaining records of the batch that is being read.
     open: Option<RecordBatch>,
@@ -42,7 +42,7 @@ pub struct Acquired {
 impl Acquired {
     pub fn new(
         source: Source,
-        expires_at: Millis,
+        expires_at: Monotonic,
         records: Bytes,
         mut ranges: Vec<AcquiredRecords>,
         check_crcs: bool,

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use ottla_model::{ErrorCode, Millis, NodeId, Offset, TopicPartition};
+use ottla_model::{ErrorCode, Monotonic, NodeId, Offset, TopicPartition};
 use ottla_protocol::Str;
 use ottla_protocol::api::share_acknowledge::{
     self, AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
@@ -85,7 +85,7 @@ struct Session {
     sent: BTreeMap<PartitionId, (TopicPartition, Vec<Run>)>,
     is_closing: bool,
     /// The end of the backoff for fetches.
-    retry_at: Millis,
+    retry_at: Monotonic,
 }
 
 /// The share sessions of one consumer.
@@ -125,13 +125,13 @@ impl Sessions {
     }
 
     /// Returns whether the locks of these records may still be held.
-    pub fn is_held(&self, now: Millis, acquired: &Acquired) -> bool {
+    pub fn is_held(&self, now: Monotonic, acquired: &Acquired) -> bool {
         let Source { node, session, .. } = &acquired.source;
         now < acquired.expires_at && self.sessions.get(node).is_some_and(|open| open.id == *session)
     }
 
     /// Removes the next buffered records whose locks may still be held.
-    pub fn take_acquired(&mut self, now: Millis) -> Option<Acquired> {
+    pub fn take_acquired(&mut self, now: Monotonic) -> Option<Acquired> {
         loop {
             let acquired = self.buffer.pop_front()?;
             if self.is_held(now, &acquired) {
@@ -179,13 +179,17 @@ impl Sessions {
     }
 
     /// Returns when the next backoff ends.
-    pub fn next_retry(&self, now: Millis) -> Option<Millis> {
+    pub fn next_retry(&self, now: Monotonic) -> Option<Monotonic> {
         self.sessions.values().map(|session| session.retry_at).filter(|at| *at > now).min()
     }
 
     /// Returns the requests that fetch from `leaders`, and those of [`Self::flush`]. Closes the sessions with other
     /// brokers, so the application must hold no records.
-    pub fn fetch(&mut self, now: Millis, leaders: &BTreeMap<NodeId, Partitions>) -> Vec<(NodeId, Request)> {
+    pub fn fetch(
+        &mut self,
+        now: Monotonic,
+        leaders: &BTreeMap<NodeId, Partitions>,
+    ) -> Vec<(NodeId, Request)> {
         if !self.buffer.is_empty() {
             return self.flush();
         }
@@ -226,7 +230,7 @@ impl Sessions {
     }
 
     /// Handles the result of the request in flight to `node`. See [`as_fetch_response`] for ShareAcknowledge.
-    pub fn on_response(&mut self, now: Millis, node: NodeId, response: Result<ShareFetchResponse>) {
+    pub fn on_response(&mut self, now: Monotonic, node: NodeId, response: Result<ShareFetchResponse>) {
         let Some(session) = self.sessions.get_mut(&node) else { return };
         let in_flight = session.in_flight.take();
         let checked =
@@ -243,7 +247,7 @@ impl Sessions {
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
         let lock_timeout_ms = Some(response.acquisition_lock_timeout_ms).filter(|timeout| *timeout > 0);
         self.lock_timeout_ms = lock_timeout_ms.or(self.lock_timeout_ms);
-        let expires_at = lock_timeout_ms.map_or(Millis::MAX, |timeout| now + i64::from(timeout));
+        let expires_at = lock_timeout_ms.map_or(Monotonic::MAX, |timeout| now + i64::from(timeout));
         let (mut has_error, mut has_records) = (false, false);
         for ShareFetchableTopicResponse { topic_id, partitions } in response.responses {
             for data in partitions {
@@ -286,12 +290,12 @@ impl Sessions {
             self.results.push(result(partition, &runs, Err(missing)));
         }
         if in_flight == Some(InFlight::Close) {
-            self.end_session(Millis(0), node, &session_lost(node));
+            self.end_session(Monotonic(0), node, &session_lost(node));
         }
     }
 
     /// Fails the session's acknowledgements. A new session replaces it after a backoff, unless it was being closed.
-    fn end_session(&mut self, now: Millis, node: NodeId, error: &Error) {
+    fn end_session(&mut self, now: Monotonic, node: NodeId, error: &Error) {
         let Some(session) = self.sessions.remove(&node) else { return };
         let pending =
             session.pending.into_values().map(|(partition, pending)| (partition, pending.into_runs()));
@@ -310,7 +314,7 @@ impl Sessions {
 impl Session {
     /// Returns whether a fetch can be sent now and can carry the pending acknowledgements. A request with a renewal
     /// fetches nothing, and listing a partition for its acknowledgements would add it to the session.
-    fn may_fetch(&self, now: Millis, partitions: &Partitions) -> bool {
+    fn may_fetch(&self, now: Monotonic, partitions: &Partitions) -> bool {
         let fits = self.pending.iter().all(|(id, (_, of))| partitions.contains_key(id) && !of.has_renewals());
         fits && self.in_flight.is_none() && !self.is_closing && now >= self.retry_at
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_model::{
-    ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid,
+    ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Offset, ProducerEpoch, ProducerId, TopicPartition,
+    Uuid,
 };
 use ottla_protocol::Records;
 use ottla_protocol::api::share_fetch::{
@@ -22,7 +23,7 @@ use crate::error::{Error, Result};
 use crate::state::fetched::RecordBatch;
 
 const TOPIC: Uuid = Uuid::from_u128(7);
-const NOW: Millis = Millis(1);
+const NOW: Monotonic = Monotonic(1);
 const LOCK_MS: i64 = 30_000;
 const BACKOFF_MS: i64 = 100;
 
@@ -45,7 +46,7 @@ fn batch(offsets: &[i64]) -> Bytes {
 
 fn marker(offset: i64) -> Bytes {
     let marker = EndTxnMarker { result: TransactionResult::Commit, coordinator_epoch: 0 };
-    let batch = Batch::parse(&marker.to_batch(ProducerId(1), ProducerEpoch(0), NOW)).unwrap();
+    let batch = Batch::parse(&marker.to_batch(ProducerId(1), ProducerEpoch(0), Millis(NOW.0))).unwrap();
     StampedBatch::restamp(batch, Offset(offset), LeaderEpoch(0)).to_bytes()
 }
 
@@ -57,7 +58,7 @@ fn acquired(batches: &[Bytes], ranges: &[(i64, i64, i16)]) -> Acquired {
     let source = Source { node: NodeId(1), session: 1, topic_id: TOPIC, partition: partition(0) };
     Acquired::new(
         source,
-        Millis::MAX,
+        Monotonic::MAX,
         batches.concat().into(),
         ranges.iter().copied().map(range).collect(),
         true,
@@ -216,7 +217,7 @@ impl Consumer {
         self.deliveries.acknowledge(&partition(0), Offset(offset), kind)
     }
 
-    fn fetch(&mut self, now: Millis, leaders: &[i32]) -> Vec<Sent> {
+    fn fetch(&mut self, now: Monotonic, leaders: &[i32]) -> Vec<Sent> {
         self.deliveries.drain(|source, run| self.sessions.acknowledge(source, run));
         summary(self.sessions.fetch(now, &led_by(leaders)))
     }

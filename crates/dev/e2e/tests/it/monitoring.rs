@@ -288,7 +288,7 @@ fn check_dashboard(prometheus: &Prometheus, nodes: &[Monitored]) -> Result<()> {
     let names = Regex::new(r"\b(kafka|ottla)_\w+")?;
     for name in names.find_iter(&rules).filter(|name| !is_elsewhere(name.as_str())) {
         // The share group's consumer has stopped.
-        let is_past = name.as_str() == "ottla_share_group_blocked";
+        let is_past = ["ottla_share_group_blocked", "ottla_share_group_full"].contains(&name.as_str());
         let query =
             if is_past { format!("last_over_time({}[1h])", name.as_str()) } else { name.as_str().into() };
         prometheus.await_result(&query, |all| !all.is_empty())?;

@@ -16,6 +16,7 @@
 //! - `rotation`: a certificate is replaced through Apache's `kafka-configs` and by replacing its file. An invalid
 //!   update is rejected.
 //! - `kerberos`, `kerberos_apache`: Java and the `ottla` commands log in with tickets from MIT's KDC on loopback.
+//! - `several_listeners`: the listener at which a service logs a caller in, and one that stays closed.
 //! - `iam_apache`, `strimzi_apache`, `user_groups`, `policies_*`: the features that replace Java classes.
 //! - `migration`: three nodes with `SASL_SSL` on every listener. After each step, every broker honours the SCRAM users,
 //!   ACLs, delegation tokens and quotas that either implementation created.
@@ -30,6 +31,7 @@ mod mistakes;
 mod policies;
 mod requests;
 mod rotation;
+mod several_listeners;
 mod site;
 mod strimzi;
 mod user_groups;
@@ -66,6 +68,7 @@ pub const TESTS: &[Named] = &[
     ("iam_apache", iam::run),
     ("strimzi_apache", strimzi::run),
     ("user_groups", user_groups::run),
+    ("several_listeners", several_listeners::run),
     ("policies_admin", policies::admin),
     ("policies_streams", policies::streams),
     ("policies_mirror", policies::mirror),

@@ -66,7 +66,7 @@ pub fn inject(world: &mut World) {
         }
         11 => {
             let skew = (world.random.below(20_000) - 10_000) / world.speedup;
-            world.note(format!("clock of host {id} goes {skew} ms ahead, from its next start on"));
+            world.note(format!("the wall clock of host {id} is set to be {skew} ms ahead"));
             world.hosts[id as usize - 1].skew_ms = skew;
         }
         12 | 13 if world.hosts[id as usize - 1].node().is_some() => world.stop(id),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_commit_log::disk::CrashImage;
 use ottla_commit_log::{DamageKind, Disk, JournalConfig, SimDisk};
 use ottla_metadata::features::{ELIGIBLE_LEADER_REPLICAS_VERSION, TRANSACTION_VERSION};
-use ottla_model::{Millis, Uuid};
+use ottla_model::{Millis, Monotonic, Uuid};
 use ottla_runtime::clock::{self, Clock};
 use ottla_server::api::RequestHook;
 use ottla_server::config::{Properties, ServerConfig};
@@ -38,16 +38,22 @@ use crate::random::Random;
 /// Wall time at the beginning.
 pub const BEGIN_MS: i64 = 1_700_000_000_000;
 
-/// A wall clock that the world moves, and how long its disk's syncs take.
-struct WallClock {
-    now: AtomicI64,
+/// The clocks that the world moves, and how long a disk's syncs take.
+struct WorldClock {
+    steady: AtomicI64,
+    /// How far the wall clock is ahead.
+    skew_ms: AtomicI64,
     sync_ms_max: i64,
     random: Mutex<Random>,
 }
 
-impl Clock for WallClock {
+impl Clock for WorldClock {
     fn now(&self) -> Millis {
-        Millis(self.now.load(Ordering::Relaxed))
+        Millis(self.steady().0 + self.skew_ms.load(Ordering::Relaxed))
+    }
+
+    fn steady(&self) -> Monotonic {
+        Monotonic(self.steady.load(Ordering::Relaxed))
     }
 
     fn sync_time(&self) -> Duration {
@@ -64,8 +70,7 @@ pub struct Driven {
     /// The runtime's clock stood there when the world's stood at `since_ms`.
     origin: Instant,
     since_ms: u64,
-    clock: Arc<WallClock>,
-    pub skew_ms: i64,
+    clock: Arc<WorldClock>,
 }
 
 impl Driven {
@@ -73,9 +78,9 @@ impl Driven {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime of one thread");
         let origin = runtime.block_on(async { Instant::now() });
-        let (now, random) = (AtomicI64::new(BEGIN_MS + now_ms as i64), Mutex::new(Random::new(seed)));
-        let clock = Arc::new(WallClock { now, sync_ms_max, random });
-        Self { runtime, origin, since_ms: now_ms, clock, skew_ms: 0 }
+        let (steady, random) = (AtomicI64::new(BEGIN_MS + now_ms as i64), Mutex::new(Random::new(seed)));
+        let clock = Arc::new(WorldClock { steady, skew_ms: 0.into(), sync_ms_max, random });
+        Self { runtime, origin, since_ms: now_ms, clock }
     }
 
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -84,7 +89,7 @@ impl Driven {
 
     /// Runs everything that can run until the world's time is `now_ms`.
     pub fn run_until(&self, now_ms: u64) {
-        self.clock.now.store(BEGIN_MS + now_ms as i64 + self.skew_ms, Ordering::Relaxed);
+        self.clock.steady.store(BEGIN_MS + now_ms as i64, Ordering::Relaxed);
         clock::set_for_thread(Some(self.clock.clone()));
         let until = self.origin + Duration::from_millis(now_ms - self.since_ms);
         self.runtime.block_on(async {
@@ -277,8 +282,7 @@ impl Host {
     }
 
     pub fn start(&mut self, now_ms: u64) {
-        let mut driven = Driven::new(now_ms, self.sync_ms_max, self.seeds.number());
-        driven.skew_ms = self.skew_ms;
+        let driven = Driven::new(now_ms, self.sync_ms_max, self.seeds.number());
         (self.life, self.stopping, self.is_stopping) = Default::default();
         let disk = planted_bug::disk(&self.disk, self.planted_bug);
         if self.planted_bug == Some(PlantedBug::StartAtLocalStart) {
@@ -394,6 +398,7 @@ impl Host {
             && self.paused_until <= now_ms
         {
             self.disk.set_clock_ms(BEGIN_MS + now_ms as i64 + self.skew_ms);
+            driven.clock.skew_ms.store(self.skew_ms, Ordering::Relaxed);
             driven.run_until(now_ms);
         }
     }

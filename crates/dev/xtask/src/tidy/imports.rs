@@ -43,6 +43,7 @@ pub const SERVER_ORDER: &[Order] = &[
     (
         "broker",
         &[
+            "notices",
             "context",
             "internal_topics",
             "schemas",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 use tracing::{info, warn};
 
 use super::format::{BLOCK_BYTES, Header};
@@ -40,12 +40,12 @@ pub(super) struct Upkeep {
 #[derive(Debug, Default)]
 struct Observed {
     value: u64,
-    since: Millis,
+    since: Monotonic,
 }
 
 impl Observed {
     /// Returns for how many milliseconds the number has had this value.
-    fn age_ms(&mut self, value: u64, now: Millis) -> i64 {
+    fn age_ms(&mut self, value: u64, now: Monotonic) -> i64 {
         if self.value != value {
             *self = Self { value, since: now };
         }
@@ -56,7 +56,7 @@ impl Observed {
 impl Journal {
     /// Opens the journal when it is needed, keeps a free file ready, retires full and old files, and closes the journal
     /// when it is idle or the disk is full. Call it about once a second with the monotonic time. It blocks.
-    pub fn maintain(&self, now: Millis) {
+    pub fn maintain(&self, now: Monotonic) {
         let mut upkeep = self.upkeep.lock();
         if self.stopped.get().is_some() {
             return;
@@ -69,7 +69,7 @@ impl Journal {
         }
     }
 
-    fn run_upkeep(&self, upkeep: &mut Upkeep, now: Millis) -> Result<(), StorageError> {
+    fn run_upkeep(&self, upkeep: &mut Upkeep, now: Monotonic) -> Result<(), StorageError> {
         let missed = self.stats.missed_writes.load(Ordering::SeqCst);
         if !upkeep.is_on_disk {
             let needed = if upkeep.has_been_open { WRITES_TO_REOPEN } else { 1 };
@@ -112,7 +112,7 @@ impl Journal {
         Ok(usable >= needed && !self.reserve.is_full())
     }
 
-    fn open(&self, upkeep: &mut Upkeep, now: Millis) -> Result<(), StorageError> {
+    fn open(&self, upkeep: &mut Upkeep, now: Monotonic) -> Result<(), StorageError> {
         (upkeep.is_on_disk, upkeep.has_been_open) = (true, true);
         self.add_file()?;
         let mut writer = self.writer.lock();

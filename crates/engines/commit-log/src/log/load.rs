@@ -251,7 +251,7 @@ impl Loader {
             epochs: self.epochs,
             leader_epoch: None,
             producers: ProducerStates::default(),
-            retry_window: RetryWindow::new(self.retry_window_start.min(end), end, options.now),
+            retry_window: RetryWindow::new(self.retry_window_start.min(end), end),
             active: Active {
                 segment: active.clone(),
                 file: Default::default(),
@@ -276,11 +276,10 @@ impl Loader {
             has_unknown_end: false,
             names: NameChanges::new(!self.options.clean),
             own_name: NameChanges::new(options.is_new),
-            last_checkpoint: options.now,
+            visits: super::maintenance::Visits::NONE,
             generation: 0,
             deleted: Vec::new(),
             last_append: self.options.now,
-            producers_checked_at: self.options.now,
             allocated_to: 0,
             dir: self.dir,
         };

@@ -3,10 +3,11 @@
 //! A log that is being copied to a tier applies its local limits instead, and only to the segments that are there.
 //! Its owner applies the total retention, by raising the log start offset.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_model::{Millis, Offset};
+use ottla_model::{Millis, Monotonic, Offset};
 
 use super::Log;
 use crate::config::Tiering;
@@ -47,7 +48,7 @@ impl Log {
         let log_end = (self.is_disk_full() || self.is_copying()).then(|| self.log_end_offset());
         let mut count =
             self.deletable(|_, next_base| Ok(next_base.or(log_end).is_some_and(|next| next <= log_start)))?;
-        let mut removed = self.delete_prefix(count, now)?;
+        let mut removed = self.delete_prefix(count, &"the log start offset", now)?;
         let (retention_ms, retention_bytes) = match self.config.tiering {
             Some(Tiering::Copying { local_retention_ms, local_retention_bytes }) => {
                 (local_retention_ms, local_retention_bytes)
@@ -55,10 +56,12 @@ impl Log {
             _ if self.config.cleanup_delete => (self.config.retention_ms, self.config.retention_bytes),
             _ => return Ok(removed),
         };
+        let local = if self.is_copying() { "local." } else { "" };
         count = self.past_size(retention_bytes)?;
-        removed += self.delete_expired(count, now)?;
+        removed +=
+            self.delete_expired(count, &format_args!("{local}retention.bytes={retention_bytes}"), now)?;
         count = self.past_time(retention_ms, now)?;
-        Ok(removed + self.delete_expired(count, now)?)
+        Ok(removed + self.delete_expired(count, &format_args!("{local}retention.ms={retention_ms}"), now)?)
     }
 
     /// Returns how many leading segments exceed a limit on the size. -1 is unlimited.
@@ -126,9 +129,14 @@ impl Log {
     }
 
     /// Deletes the first `count` segments, as far as they need not wait for their copy.
-    fn delete_expired(&mut self, count: usize, now: Millis) -> Result<usize, StorageError> {
+    fn delete_expired(
+        &mut self,
+        count: usize,
+        rule: &dyn Display,
+        now: Millis,
+    ) -> Result<usize, StorageError> {
         if !self.is_copying() {
-            return self.delete_prefix(count, now);
+            return self.delete_prefix(count, rule, now);
         }
         if count == self.segments.len() {
             // Only a closed segment is copied.
@@ -139,7 +147,7 @@ impl Log {
         for count in (1..=count.min(tiered)).rev() {
             match self.keep_snapshot(self.segments[count].base_offset, now) {
                 Err(error) if error.is_full() || matches!(error, StorageError::Damaged { .. }) => {}
-                kept => return kept.and_then(|()| self.delete_prefix(count, now)),
+                kept => return kept.and_then(|()| self.delete_prefix(count, rule, now)),
             }
         }
         Ok(0)
@@ -175,7 +183,12 @@ impl Log {
         Ok(self.segments.len())
     }
 
-    fn delete_prefix(&mut self, count: usize, now: Millis) -> Result<usize, StorageError> {
+    fn delete_prefix(
+        &mut self,
+        count: usize,
+        rule: &dyn Display,
+        now: Millis,
+    ) -> Result<usize, StorageError> {
         if count == 0 {
             return Ok(0);
         }
@@ -198,8 +211,13 @@ impl Log {
         let removed: Vec<_> = self.segments.drain(..count).collect();
         self.publish_segments();
         let removed_count = removed.len();
+        if let Some(first) = removed.first() {
+            let (partition, offsets) =
+                (self.partition(), format_args!("{}-{}", first.base_offset, new_base + -1));
+            tracing::info!(%partition, %offsets, segments = removed_count, "deleted segments, because of {rule}");
+        }
         for segment in removed {
-            self.schedule_removal(segment, now)?;
+            self.schedule_removal(segment)?;
         }
         if log_start > self.log_start_offset() {
             self.raise_log_start(log_start);
@@ -245,27 +263,25 @@ impl Log {
     }
 
     /// Renames a segment's files to `.deleted` and schedules their removal.
-    pub(super) fn schedule_removal(
-        &mut self,
-        segment: Arc<Segment>,
-        now: Millis,
-    ) -> Result<(), StorageError> {
+    pub(super) fn schedule_removal(&mut self, segment: Arc<Segment>) -> Result<(), StorageError> {
         // The new names may replace the files of an earlier segment with this base offset. Pending responses must not
         // reopen them.
         let replaced = self.deleted.iter().filter(|(_, old)| old.base_offset == segment.base_offset);
         replaced.flat_map(|(_, old)| old.handles()).for_each(|handle| handle.forget());
         segment.change_suffix("", names::DELETED)?;
         self.names.changed();
-        let at = now + self.config.file_delete_delay_ms;
-        self.deleted.push((at, segment));
-        self.maintain_by(at);
+        self.deleted.push((None, segment));
+        self.maintain_by(Monotonic(i64::MIN));
         Ok(())
     }
 
-    /// Returns the files whose `file.delete.delay.ms` is over, if there are any. On a full disk there is no delay.
-    pub fn delete_job(&mut self, now: Millis) -> Option<DeleteJob> {
-        let until = if self.is_disk_full() { Millis::MAX } else { now };
-        let due: Vec<_> = self.deleted.extract_if(.., |(at, _)| *at <= until).map(|(_, due)| due).collect();
+    /// Returns the files whose `file.delete.delay.ms` is over, if there are any. The delay counts from the first call
+    /// after their renaming. On a full disk there is none.
+    pub fn delete_job(&mut self, now: Monotonic) -> Option<DeleteJob> {
+        let until = if self.is_disk_full() { Monotonic::MAX } else { now };
+        let end = now + self.config.file_delete_delay_ms;
+        let due = self.deleted.extract_if(.., |(at, _)| *at.get_or_insert(end) <= until);
+        let due: Vec<_> = due.map(|(_, due)| due).collect();
         due.iter().flat_map(|segment| segment.handles()).for_each(|handle| handle.forget());
         if due.is_empty() { None } else { Some(DeleteJob { segments: due }) }
     }

@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 
-use ottla_model::{Millis, Offset};
+use ottla_model::{Monotonic, Offset};
 use ottla_record::BatchHeader;
 
 use super::Log;
@@ -37,17 +37,18 @@ pub(super) struct RetryWindow {
     start: Offset,
     /// The log end offset at `sampled_at`. It becomes `start` when it is old enough.
     sampled_end: Offset,
-    sampled_at: Millis,
+    /// [`Monotonic::MAX`] until the first visit.
+    sampled_at: Monotonic,
 }
 
 impl RetryWindow {
     /// Returns when the window next advances.
-    pub(super) fn next_sample(&self) -> Millis {
+    pub(super) fn next_sample(&self) -> Monotonic {
         self.sampled_at + RETRY_MS
     }
 
-    pub fn new(start: Offset, log_end: Offset, now: Millis) -> Self {
-        Self { start, sampled_end: log_end, sampled_at: now }
+    pub fn new(start: Offset, log_end: Offset) -> Self {
+        Self { start, sampled_end: log_end, sampled_at: Monotonic::MAX }
     }
 
     pub fn truncate_to(&mut self, offset: Offset) {
@@ -57,19 +58,19 @@ impl RetryWindow {
 }
 
 impl Log {
-    /// Returns the retry window as of `now`.
-    pub(super) fn retry_window_at(&self, now: Millis) -> RetryWindow {
-        let window = self.retry_window;
-        if now - window.sampled_at < RETRY_MS {
-            return window;
+    pub(super) fn advance_retry_window(&mut self, now: Monotonic) {
+        let (high_watermark, sampled_end) = (self.high_watermark(), self.log_end_offset());
+        let window = &mut self.retry_window;
+        window.sampled_at = window.sampled_at.min(now);
+        if now >= window.next_sample() {
+            let start = window.start.max(window.sampled_end.min(high_watermark));
+            *window = RetryWindow { start, sampled_end, sampled_at: now };
         }
-        let start = window.start.max(window.sampled_end.min(self.high_watermark()));
-        RetryWindow::new(start, self.log_end_offset(), now)
     }
 
     /// Returns the offset below which no batch is expected to be retried.
-    pub(crate) fn retry_window_start(&self, now: Millis) -> Offset {
-        self.retry_window_at(now).start
+    pub(crate) fn retry_window_start(&self) -> Offset {
+        self.retry_window.start
     }
 
     /// Returns the batch in the log that `header` repeats, if it is one of its producer's last five.

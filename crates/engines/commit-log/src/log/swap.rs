@@ -36,7 +36,6 @@ impl Log {
         &mut self,
         sources: Vec<Arc<Segment>>,
         new: Vec<Arc<Segment>>,
-        now: Millis,
     ) -> Result<(), StorageError> {
         let is_source = |segment: &Arc<Segment>| sources.iter().any(|source| Arc::ptr_eq(source, segment));
         assert!(!is_source(&self.active.segment), "{}: a swap includes the active segment", self.partition());
@@ -50,7 +49,7 @@ impl Log {
             end: self.segments[next].base_offset,
             size: new[0].size_bytes(),
         };
-        let replaced = self.announce(change).and_then(|()| self.swap_files(&sources, &new, now));
+        let replaced = self.announce(change).and_then(|()| self.swap_files(&sources, &new));
         self.or_offline(replaced)?;
         if let Some(at) = self.segments.iter().position(is_source) {
             self.segments.splice(at..at + sources.len(), new);
@@ -64,16 +63,11 @@ impl Log {
         self.or_offline(dropped)
     }
 
-    fn swap_files(
-        &mut self,
-        sources: &[Arc<Segment>],
-        new: &[Arc<Segment>],
-        now: Millis,
-    ) -> Result<(), StorageError> {
+    fn swap_files(&mut self, sources: &[Arc<Segment>], new: &[Arc<Segment>]) -> Result<(), StorageError> {
         self.unmark(|base_offset| sources.iter().any(|source| source.base_offset == base_offset))?;
         new.iter().rev().try_for_each(|segment| segment.change_suffix(names::CLEANED, names::SWAP))?;
         for source in sources {
-            self.schedule_removal(source.clone(), now)?;
+            self.schedule_removal(source.clone())?;
         }
         new.iter().try_for_each(|segment| segment.change_suffix(names::SWAP, ""))?;
         self.names.changed();
@@ -87,7 +81,6 @@ impl Log {
         sources: Vec<Arc<Segment>>,
         new: Vec<Arc<Segment>>,
         end: Offset,
-        now: Millis,
         record: impl FnOnce(&mut Self) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         // Replay writes by position, into the file that has the name.
@@ -96,7 +89,7 @@ impl Log {
             self.or_offline(voided)?;
         }
         self.begin_change();
-        self.replace_segments(sources, new, now)?;
+        self.replace_segments(sources, new)?;
         let recorded = record(self);
         self.end_change();
         let disk = self.files().disk();
@@ -122,10 +115,9 @@ impl Log {
     pub(super) fn remove_kept_files(&mut self) -> Result<(), StorageError> {
         let log_start = self.log_start_offset();
         for offset in self.kept_files.extract_if(.., |offset| *offset < log_start) {
-            remove_if_there(
-                self.dir.context.files.disk(),
-                &self.path.join(offset_file(offset, names::DAMAGED)),
-            )?;
+            let path = self.path.join(offset_file(offset, names::DAMAGED));
+            tracing::info!(path = %path.display(), "deleting a file that was kept aside, because of the log start offset");
+            remove_if_there(self.dir.context.files.disk(), &path)?;
         }
         Ok(())
     }

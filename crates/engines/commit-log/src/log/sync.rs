@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use ottla_model::{Millis, Offset};
+use ottla_model::{Monotonic, Offset};
 
 use super::Log;
 use super::epochs_file::PendingEpochs;
@@ -98,7 +98,7 @@ pub struct SyncJob {
     dirs: Vec<PathBuf>,
     /// Up to which change of names in the log's directory, and of its own, the directories are synced.
     names: [Option<u64>; 2],
-    now: Millis,
+    visited_at: Monotonic,
 }
 
 /// How a [`SyncJob`] ended.
@@ -114,7 +114,7 @@ pub struct SyncOutcome {
     skipped_epochs: bool,
     roll_markers: Vec<(RollMarker, PathBuf)>,
     names: [Option<u64>; 2],
-    now: Millis,
+    visited_at: Monotonic,
     result: Result<(), StorageError>,
 }
 
@@ -196,7 +196,7 @@ impl SyncJob {
             skipped_epochs: self.skipped_epochs,
             roll_markers: self.roll_markers,
             names: self.names,
-            now: self.now,
+            visited_at: self.visited_at,
             result,
         }
     }
@@ -372,7 +372,7 @@ impl Log {
             roll_markers: markers.map(|marker| (marker, marker.path(&self.path))).collect(),
             dirs: Vec::new(),
             names: [self.names.take(), self.own_name.take()],
-            now: self.last_append,
+            visited_at: self.visits.last,
         };
         for (changed, dir) in job.names.iter().zip([&self.path, &self.dir.path]) {
             job.dirs.extend(changed.map(|_| dir.clone()));
@@ -458,7 +458,7 @@ impl Log {
                 self.or_offline(removed)?;
             }
             if outcome.up_to > outcome.active_base || outcome.up_to == self.log_end_offset() {
-                self.last_checkpoint = outcome.now;
+                self.visits.checkpoint = outcome.visited_at.min(self.visits.last);
             }
             self.closed_synced_offset = self.closed_synced_offset.max(outcome.active_base);
             let dirty = &self.shared.dirty_bytes;

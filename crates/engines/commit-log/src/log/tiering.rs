@@ -59,12 +59,15 @@ impl Log {
         self.dir.lower_log_start(self.partition(), offset)
     }
 
-    /// Rolls the active segment if its first record was appended `segment.ms` ago, whatever the timestamps of the
+    /// Rolls the active segment if its first record was appended `age_ms` ago, whatever the timestamps of the
     /// records are. Returns the milliseconds until that can be due again.
-    pub fn roll_by_clock(&mut self, now: Millis) -> Result<i64, StorageError> {
+    pub fn roll_by_clock(&mut self, age_ms: i64, now: Millis) -> Result<i64, StorageError> {
         self.check_online()?;
         let Active { segment, size, first_timestamp, roll_jitter_ms, .. } = &self.active;
-        let roll_ms = self.config.segment_ms.saturating_sub(*roll_jitter_ms);
+        let roll_ms = age_ms.saturating_sub(*roll_jitter_ms);
+        // The clock may have been set back.
+        self.loaded_at = self.loaded_at.min(now);
+        segment.first_append.fetch_min(now.0, Ordering::Relaxed);
         let mut first_append = segment.first_append();
         // After a restart, the time of the file is that of the last append.
         if first_append < self.loaded_at && *first_timestamp >= Millis(0) {
@@ -108,7 +111,7 @@ impl Log {
         let log_start = if self.is_tiered() { start.log_start.min(start.offset) } else { start.offset };
         let mut restart = || {
             self.checkpoint_log_start(log_start)?;
-            self.remove_all(start.offset, now)?;
+            self.remove_all(start.offset)?;
             self.epochs = EpochCache::new(start.epochs.clone());
             self.epochs.truncate_from_end(start.offset);
             self.epochs.truncate_from_start(log_start);

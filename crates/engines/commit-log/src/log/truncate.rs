@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_model::{Millis, Offset};
+use ottla_model::{Millis, Monotonic, Offset};
 
 use super::{Log, StagedBatches};
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable, unless_disk_full};
@@ -62,7 +62,7 @@ impl Log {
     /// Removes everything; the log is empty and begins and ends at `offset`.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.check_online()?;
-        let removed = self.checkpoint_log_start(offset).and_then(|()| self.remove_all(offset, now));
+        let removed = self.checkpoint_log_start(offset).and_then(|()| self.remove_all(offset));
         // After a crash, a higher checkpoint would hide the records that are appended next.
         let lowered =
             removed.and_then(|()| unless_disk_full(self.dir.lower_log_start(self.partition(), offset)));
@@ -116,7 +116,7 @@ impl Log {
         // A segment that returned after a power failure would follow batches of a later epoch.
         let has_removed = !removed.is_empty();
         for segment in removed {
-            self.schedule_removal(segment, now)?;
+            self.schedule_removal(segment)?;
         }
         // With a journal the truncation is durable. The names come first, or a power failure could leave a hole.
         let is_durable = self.journalling.is_some();
@@ -145,18 +145,18 @@ impl Log {
     }
 
     /// Removes all segments, producers and epochs. [`Self::restart_at`] with the same offset must follow.
-    pub(super) fn remove_all(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+    pub(super) fn remove_all(&mut self, offset: Offset) -> Result<(), StorageError> {
         self.staged = StagedBatches::default();
         self.leader_epoch = None;
         self.announce(Change::End(Offset::ZERO))?;
         self.prepare_truncation(offset)?;
         // The list stays until the restart replaces it, so that it is not empty after a fault in between.
         for segment in self.segments.clone().into_iter().rev() {
-            self.schedule_removal(segment, now)?;
+            self.schedule_removal(segment)?;
         }
         // The new segment may need the inodes of the old ones.
         if self.is_disk_full()
-            && let Some(job) = self.delete_job(now)
+            && let Some(job) = self.delete_job(Monotonic::MAX)
         {
             job.run()?;
         }

@@ -38,11 +38,7 @@ impl Log {
     /// nothing, if the log has changed since the repair began.
     ///
     /// It may sync the log, so the caller must check for acknowledgements that are complete.
-    pub fn put_repaired(
-        &mut self,
-        rewritten: Rewritten,
-        now: Millis,
-    ) -> Result<Option<Vec<Loss>>, StorageError> {
+    pub fn put_repaired(&mut self, rewritten: Rewritten) -> Result<Option<Vec<Loss>>, StorageError> {
         let Rewritten { job: RewriteJob { repair, sources, end, .. }, mut segments, notes } = rewritten;
         let start = sources[0].base_offset;
         let has_all = Arc::ptr_eq(&self.segments()[holder(self.segments(), start)], &sources[0]);
@@ -66,7 +62,7 @@ impl Log {
                 .map_or(start, |it| it.base_offset);
             segments.0[holder(&segments.0, first)].set_staleness(Staleness::LacksMarker);
         }
-        self.swap_repaired(sources, std::mem::take(&mut segments.0), end, now, |log| {
+        self.swap_repaired(sources, std::mem::take(&mut segments.0), end, |log| {
             log.integrity.recompactions.fetch_add(notes.is_dirty.into(), Ordering::AcqRel);
             let lost = notes.losses.iter().map(|loss| loss.offsets.clone());
             notes

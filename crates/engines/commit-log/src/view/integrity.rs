@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use ottla_model::{LeaderEpoch, Millis, Offset, Uuid};
+use ottla_model::{LeaderEpoch, Monotonic, Offset, Uuid};
 use parking_lot::Mutex;
 
 use super::LogStatus;
@@ -150,11 +150,11 @@ impl LogStatus {
 
     /// Makes reads verify the batches that have not been written or verified within `log.fetch.verify.age.ms`. Call it
     /// about once a second, with a monotonic time. Batches may expire after half of that age.
-    pub fn expire_checks(&self, now: Millis) {
+    pub fn expire_checks(&self, now: Monotonic) {
         let Integrity { age_ms, expired_at, .. } = &self.integrity;
         let age_ms = age_ms.load(Ordering::Relaxed);
         let period_ms = age_ms / 2 - AGE_MS_MIN / 4;
-        if age_ms < AGE_MS_MIN || now - Millis(expired_at.load(Ordering::Relaxed)) < period_ms {
+        if age_ms < AGE_MS_MIN || now - Monotonic(expired_at.load(Ordering::Relaxed)) < period_ms {
             return;
         }
         expired_at.store(now.0, Ordering::Relaxed);

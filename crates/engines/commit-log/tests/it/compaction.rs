@@ -8,7 +8,7 @@ use ottla_commit_log::disk::{CrashImage, SimDisk, SimFault};
 use ottla_commit_log::{
     AppendOrigin, CleanStats, CleanerLimits, Disk, Log, LogConfig, LogDir, StorageError, SyncKind,
 };
-use ottla_model::{BrokerEpoch, ErrorCode, Millis, Offset, ProducerEpoch, ProducerId};
+use ottla_model::{BrokerEpoch, ErrorCode, Millis, Monotonic, Offset, ProducerEpoch, ProducerId};
 use ottla_record::control::TransactionResult;
 use ottla_record::{Batch, BatchBuilder, Codec, Compression, compression};
 
@@ -44,7 +44,7 @@ pub fn clean(
     assert!(cleanable.is_due(log.config()), "{cleanable:?}");
     let mut cleaning = log.clean_job(cleanable, limits, now).start(&mut |_| ())?;
     while let Some(group) = cleaning.next_group(&mut |_| ())? {
-        assert!(log.put_cleaned(group, now)?);
+        assert!(log.put_cleaned(group)?);
     }
     let (end, stats) = log.complete_clean(cleaning).unwrap();
     assert!(end > cleanable.first_dirty && end <= cleanable.first_uncleanable);
@@ -217,7 +217,8 @@ fn an_active_producers_last_batch_stays_even_empty() {
         append(&mut log, keyed(&format!("f{}", n % 3), Some("x"), Codec::None));
     }
     // Until they are too old to be retried, the earlier batches stay too.
-    log.maintain(NOW + 600_000);
+    log.set_high_watermark(log.log_end_offset());
+    crate::support::maintain(&mut log, &[0, 600_000, 1_200_000]);
     clean(&dir, &mut log, CleanerLimits::default(), NOW + 1_200_000).unwrap();
     let batches = read_all(&log.view(), Offset(0), 1000);
     let header = batches[0].header;
@@ -312,7 +313,7 @@ fn cleaning_is_discarded_after_a_concurrent_truncation() {
     let group = cleaning.next_group(&mut |_| ()).unwrap().unwrap();
     log.truncate_to(Offset(20), NOW).unwrap();
     let left = read_all(&log.view(), Offset(0), 1000);
-    assert!(!log.put_cleaned(group, NOW).unwrap());
+    assert!(!log.put_cleaned(group).unwrap());
     assert_eq!(log.complete_clean(cleaning), None);
     assert_eq!(read_all(&log.view(), Offset(0), 1000), left);
 }
@@ -350,7 +351,7 @@ fn a_log_that_is_not_compacted_any_more_keeps_what_it_has() {
     let mut cleaning = log.clean_job(cleanable, CleanerLimits::default(), NOW).start(&mut |_| ()).unwrap();
     let group = cleaning.next_group(&mut |_| ()).unwrap().unwrap();
     log.set_config(LogConfig { cleanup_compact: false, cleanup_delete: true, ..settings() });
-    assert!(!log.put_cleaned(group, NOW).unwrap());
+    assert!(!log.put_cleaned(group).unwrap());
     assert_eq!(read_all(&log.view(), Offset(0), 1000).len(), 60);
 }
 
@@ -376,17 +377,17 @@ fn cleaned_segments_survive_concurrent_retention_and_a_full_disk() {
     let settings = LogConfig { cleanup_delete: true, retention_bytes: size - 1500, ..settings };
     log.set_config(settings.clone());
     assert_eq!(log.apply_retention(NOW).unwrap(), 1);
-    assert!(!log.put_cleaned(group, NOW).unwrap());
+    assert!(!log.put_cleaned(group).unwrap());
     let restarted = load_dir(&open_dir(disk.crash(CrashImage::ProcessKilled), DIR), &settings);
     assert_eq!(restarted.logs[0].log_start_offset(), log.log_start_offset());
     // Groups that are in place stay when a later one fails.
     let mut cleaning = start(&log);
     let group = cleaning.next_group(&mut |_| ()).unwrap().unwrap();
-    assert!(log.put_cleaned(group, NOW).unwrap());
+    assert!(log.put_cleaned(group).unwrap());
     disk.inject(SimFault::Full(0));
     // Empty segments need no room: the first that keeps something fails.
     while let Ok(group) = cleaning.next_group(&mut |_| ()) {
-        assert!(log.put_cleaned(group.unwrap(), NOW).unwrap());
+        assert!(log.put_cleaned(group.unwrap()).unwrap());
     }
     assert!((log.size_bytes() as i64) < size - 5000);
     let left = disk.list("/data/t-0".as_ref()).unwrap();
@@ -445,7 +446,7 @@ fn a_crash_while_cleaning_loses_no_key() {
             let outcome = job.run();
             log.complete_sync(outcome)?;
         }
-        if let Some(job) = log.delete_job(NOW + 100_000) {
+        if let Some(job) = log.delete_job(Monotonic::MAX) {
             job.run()?;
         }
         Ok(())
@@ -592,5 +593,5 @@ fn compaction_is_abandoned_without_an_error_when_a_truncated_segment_grows() {
     log.truncate_to(Offset(2), NOW).unwrap();
     append(&mut log, batch(50, 1, NOW.0));
     let group = job.start(&mut |_| ()).unwrap().next_group(&mut |_| ()).unwrap().unwrap();
-    assert!(!log.put_cleaned(group, NOW).unwrap());
+    assert!(!log.put_cleaned(group).unwrap());
 }

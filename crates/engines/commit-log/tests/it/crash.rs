@@ -4,7 +4,7 @@
 
 use ottla_commit_log::disk::{CrashImage, SimDisk, SimFault};
 use ottla_commit_log::{AppendOrigin, Disk, Disposition, Log, LogConfig, StorageError, SyncKind};
-use ottla_model::{LeaderEpoch, Millis, Offset, ProducerId};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, Offset, ProducerId};
 use ottla_record::control::TransactionResult;
 use ottla_record::{Batch, ValidBatch};
 
@@ -72,7 +72,7 @@ fn run(disk: &SimDisk, ledger: &mut Ledger) -> Result<(), StorageError> {
                 log.apply_retention(NOW)?;
                 ledger.log_start = log.log_start_offset();
                 dir.checkpoint_log_starts()?;
-                if let Some(job) = log.delete_job(NOW + 100_000) {
+                if let Some(job) = log.delete_job(Monotonic::MAX) {
                     job.run()?;
                 }
             }

@@ -146,7 +146,7 @@ fn repair_with(
                 log.sync_job(SyncKind::Checkpoint).map_or(Ok(()), |job| log.complete_sync(job.run()))?;
                 dir.checkpoint_recovery_points()?;
                 if let Some(rewritten) = log.rewrite_job(repair, NOW).unwrap().run()? {
-                    losses.extend(log.put_repaired(rewritten, NOW)?.unwrap());
+                    losses.extend(log.put_repaired(rewritten)?.unwrap());
                 }
             }
         } else if let Some(job) = log.reindex_job() {

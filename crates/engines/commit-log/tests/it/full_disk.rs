@@ -6,7 +6,7 @@ use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_commit_log::{
     AppendError, Disk, FirstBatch, Log, LogConfig, LogDir, OpenMode, SimDisk, Staged, SyncKind,
 };
-use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition, Uuid};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, Offset, TopicPartition, Uuid};
 use ottla_record::control::TransactionResult;
 use ottla_record::{Batch, StampedBatch, ValidBatch};
 
@@ -127,7 +127,7 @@ fn retention_and_deletion_free_a_full_disk_without_the_delete_delay() {
     type Remedy = fn(&LogDir, Log) -> Log;
     fn delete_segments(mut log: Log, now: Millis) -> Log {
         assert_eq!(log.apply_retention(now).unwrap(), 1);
-        log.delete_job(now).unwrap().run().unwrap();
+        log.delete_job(Monotonic::MAX).unwrap().run().unwrap();
         log
     }
     let remedies: [Remedy; 3] = [

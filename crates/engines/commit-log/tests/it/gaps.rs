@@ -127,7 +127,7 @@ fn compaction_of_an_unsynced_segment_is_never_taken_for_a_lost_tail() {
             log.clean_job(cleanable, CleanerLimits::default(), NOW).start(&mut |_| ()).unwrap();
         let group = cleaning.next_group(&mut |_| ()).unwrap().unwrap();
         disk.inject(SimFault::StopAt(disk.operations() + operations));
-        let swapped = log.put_cleaned(group, NOW);
+        let swapped = log.put_cleaned(group);
         let log = restart(&disk, &config).2;
         assert_eq!((log.lost_tail(), log.log_end_offset()), (None, Offset(40)), "{operations}");
         if swapped.is_ok() {

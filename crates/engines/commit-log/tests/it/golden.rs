@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_commit_log::checkpoint::{self, MetaProperties};
 use ottla_commit_log::{Log, LogConfig, LogDir, RealDisk, SyncKind};
-use ottla_model::{BrokerEpoch, Millis, NodeId, Offset, ProducerId, TopicPartition};
+use ottla_model::{BrokerEpoch, Millis, Monotonic, NodeId, Offset, ProducerId, TopicPartition};
 use ottla_record::Batch;
 use serde_json::Value;
 
@@ -122,8 +122,7 @@ fn assert_same_files(what: &str, expected: &BTreeMap<String, Vec<u8>>, found: &B
 /// Closes a log whose batches are too old to be retried, so that its last snapshot is at the log end.
 fn close_after_retries(log: &mut Log) {
     log.set_high_watermark(log.log_end_offset());
-    log.maintain(NOW + 600_000);
-    log.maintain(NOW + 1_200_000);
+    crate::support::maintain(log, &[0, 600_000, 1_200_000]);
     log.close().unwrap();
 }
 
@@ -223,7 +222,7 @@ fn the_same_batches_written_again_give_the_same_files() {
                 again.complete_sync(outcome).unwrap();
             }
         }
-        if let Some(job) = again.delete_job(Millis::MAX) {
+        if let Some(job) = again.delete_job(Monotonic::MAX) {
             job.run().unwrap();
         }
         again.set_high_watermark(again.log_end_offset());
@@ -353,7 +352,7 @@ fn cleaning_cmp_0_again_gives_what_kafka_made_of_cmp0_0() {
     let mut cleaning =
         log.clean_job(cleanable, ottla_commit_log::CleanerLimits::default(), now).start(&mut |_| ()).unwrap();
     while let Some(group) = cleaning.next_group(&mut |_| ()).unwrap() {
-        assert!(log.put_cleaned(group, now).unwrap());
+        assert!(log.put_cleaned(group).unwrap());
     }
     assert_eq!(log.complete_clean(cleaning).unwrap().0, Offset(130));
     let found: Vec<_> = read_all(&log.view(), Offset(0), 1 << 20)

@@ -6,7 +6,7 @@ mod workload;
 
 use ottla_commit_log::disk::{CrashImage, SimFault, read_file};
 use ottla_commit_log::{LogConfig, OnDamage};
-use ottla_model::{Offset, Uuid};
+use ottla_model::{Monotonic, Offset, Uuid};
 
 use self::workload::Step::{self, *};
 use self::workload::{Workload, is_marked, journal_files};
@@ -95,9 +95,9 @@ fn stray_log_keeps_its_journalled_batches() {
 fn flush_messages_asks_for_no_checkpoint_of_a_journalled_log() {
     let log = &mut Workload::after(&[]).logs[0];
     log.set_config(LogConfig { flush_messages: 1, ..config() });
-    assert!(!log.is_flush_due(NOW));
+    assert!(!log.is_flush_due(Monotonic(0)));
     log.leave_journal();
-    assert!(log.is_flush_due(NOW));
+    assert!(log.is_flush_due(Monotonic(0)));
 }
 
 #[test]

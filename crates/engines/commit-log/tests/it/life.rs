@@ -5,7 +5,7 @@ use ottla_commit_log::{
     SimDisk, SyncKind,
     disk::{CrashImage, SimFault},
 };
-use ottla_model::{BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerId, TopicPartition};
+use ottla_model::{BrokerEpoch, LeaderEpoch, Millis, Monotonic, Now, Offset, ProducerId, TopicPartition};
 use ottla_record::control::TransactionResult;
 use ottla_record::{Batch, BatchBuilder, Codec, Compression, ValidBatch};
 
@@ -104,7 +104,7 @@ fn a_read_stops_at_its_limits() {
             .collect();
         match kept {
             0 => {}
-            1 => log.maintain(NOW + 100_000),
+            1 => crate::support::maintain(&mut log, &[0, 100_000]),
             _ => {
                 for _ in 0..200 {
                     append(&mut log, batch(1, 1, 0));
@@ -409,8 +409,8 @@ fn retention_removes_a_prefix_below_the_high_watermark() {
         files.iter().filter(|file| file.name.ends_with(".deleted")).count()
     };
     assert_eq!(renamed(&disk), removed * 3);
-    assert!(log.delete_job(NOW + 3_000).is_none());
-    log.delete_job(NOW + 3_000 + 60_000).unwrap().run().unwrap();
+    assert!(log.delete_job(Monotonic(3_000)).is_none());
+    log.delete_job(Monotonic(63_000)).unwrap().run().unwrap();
     assert_eq!(renamed(&disk), 0);
     // By size, and then everything by time: an empty segment stays.
     log.set_high_watermark(Offset(60));
@@ -743,21 +743,24 @@ fn many_logs_close_with_two_syncs() {
 fn maintenance_is_due_only_when_the_log_has_something_to_do() {
     let config = LogConfig { file_delete_delay_ms: 40_000, ..config() };
     let (_disk, dir, mut log) = new_log(&config);
-    let due_in_seconds =
-        |log: &Log| (0..).find(|seconds| log.is_maintenance_due(NOW + seconds * 1_000)).unwrap();
-    log.maintain(NOW + 20_000);
+    let due_in_seconds = |log: &Log| (0..).find(|it| log.is_maintenance_due(Monotonic(it * 1_000))).unwrap();
+    // The wall clock, which runs backwards here, has no effect.
+    let at = |seconds: i64| Now { wall: NOW + -seconds * 3_600_000, steady: Monotonic(seconds * 1_000) };
+    log.maintain(at(0));
+    log.maintain(at(20));
     assert_eq!(due_in_seconds(&log), 300, "the window for retries advances");
     append(&mut log, batch(1, 10, NOW.0));
-    assert_eq!(due_in_seconds(&log), 11, "the tail is freed");
+    log.maintain(at(21));
+    assert_eq!(due_in_seconds(&log), 32, "the tail is freed");
     log.set_config(LogConfig { flush_ms: 30_000, retention_ms: 1, ..config });
     assert_eq!(due_in_seconds(&log), 0);
-    log.maintain(NOW + 20_000);
+    log.maintain(at(22));
     assert_eq!(due_in_seconds(&log), 30, "flush.ms");
     checkpoint(&dir, &mut log);
     log.set_high_watermark(Offset(1));
-    log.maintain(NOW + 30_000);
     assert_eq!(log.apply_retention(NOW + 30_000).unwrap(), 1);
-    assert_eq!(due_in_seconds(&log), 70, "the deleted segment is removed");
-    log.maintain(NOW + 31_000);
-    assert_eq!(due_in_seconds(&log), 70);
+    assert_eq!(due_in_seconds(&log), 0);
+    assert!(log.delete_job(at(40).steady).is_none());
+    log.maintain(at(40));
+    assert_eq!(due_in_seconds(&log), 80, "the deleted segment is removed");
 }

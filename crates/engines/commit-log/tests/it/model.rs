@@ -2,7 +2,7 @@
 
 use ottla_commit_log::disk::{CrashImage, SimDisk};
 use ottla_commit_log::{FirstBatch, Log, LogConfig, LogDir, SyncKind};
-use ottla_model::{BrokerEpoch, LeaderEpoch, Millis, Offset};
+use ottla_model::{BrokerEpoch, LeaderEpoch, Millis, Monotonic, Offset};
 use ottla_record::Batch;
 use proptest::prelude::*;
 
@@ -139,7 +139,7 @@ fn live(steps: &[Step]) {
                 log.set_config(LogConfig { retention_bytes: i64::from(n) * 20, ..settings() });
                 log.apply_retention(now).unwrap();
                 dir.checkpoint_log_starts().unwrap();
-                if let Some(job) = log.delete_job(now + 100_000) {
+                if let Some(job) = log.delete_job(Monotonic::MAX) {
                     job.run().unwrap();
                 }
                 let start = log.log_start_offset();

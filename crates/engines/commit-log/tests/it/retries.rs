@@ -75,8 +75,7 @@ fn retries_of_an_idle_producer_are_recognised_with_a_snapshot_at_the_log_end() {
     (0..500).for_each(|_| _ = append(&mut log, batch(1, 20, NOW.0)));
     let end = log.log_end_offset();
     log.set_high_watermark(end);
-    log.maintain(NOW + TEN_MINUTES_MS);
-    log.maintain(NOW + 2 * TEN_MINUTES_MS);
+    crate::support::maintain(&mut log, &[0, TEN_MINUTES_MS, 2 * TEN_MINUTES_MS]);
     stop(&dir, log);
     assert_eq!(snapshots(&disk).last(), Some(&end));
     assert_last_five_are_recognised(&mut restart(&disk, &small()).2, &offsets);
@@ -109,7 +108,7 @@ fn retries_are_recognised_after_compaction_and_a_restart() {
     let cleanable = log.cleanable(None, NOW).unwrap().unwrap();
     let mut cleaning = log.clean_job(cleanable, CleanerLimits::default(), NOW).start(&mut |_| ()).unwrap();
     while let Some(group) = cleaning.next_group(&mut |_| ()).unwrap() {
-        assert!(log.put_cleaned(group, NOW).unwrap());
+        assert!(log.put_cleaned(group).unwrap());
     }
     let first = read_all(&log.view(), Offset(0), 1000)[0].header;
     assert_eq!((first.base_offset, first.record_count), (offsets[3], 0));
@@ -174,8 +173,7 @@ fn checkpoint_snapshot_before_the_retriable_batches_is_kept_for_apache_kafka() {
 fn uncommitted_batches_may_be_retried_at_any_age() {
     let (disk, dir, mut log, offsets) = pipelined(&config(), 0);
     log.set_high_watermark(offsets[5]);
-    log.maintain(NOW + TEN_MINUTES_MS);
-    log.maintain(NOW + 2 * TEN_MINUTES_MS);
+    crate::support::maintain(&mut log, &[0, TEN_MINUTES_MS, 2 * TEN_MINUTES_MS]);
     stop(&dir, log);
     assert_eq!(snapshots(&disk), [Offset(0)]);
 }

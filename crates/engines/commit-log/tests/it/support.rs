@@ -149,3 +149,8 @@ pub fn read_all(view: &LogView, from: Offset, max_bytes: usize) -> Vec<Batch> {
 pub fn offsets(batches: &[Batch]) -> Vec<(i64, i64)> {
     batches.iter().map(|batch| (batch.header.base_offset.0, batch.header.last_offset().0)).collect()
 }
+
+/// Runs the log's maintenance at each of these times after [`NOW`].
+pub fn maintain(log: &mut Log, after_ms: &[i64]) {
+    after_ms.iter().for_each(|ms| log.maintain(ottla_model::Now::at(NOW.0 + ms)));
+}

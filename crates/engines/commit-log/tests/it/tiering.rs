@@ -217,10 +217,19 @@ fn sync_of_closed_segments_leaves_the_active_one_and_lets_local_retention_procee
 #[test]
 fn active_segment_is_rolled_by_the_clock_whatever_its_timestamps_are() {
     let (_, _, mut log) = new_log(&LogConfig { segment_ms: 1_000, ..tiered(-1, -1) });
-    assert_eq!((log.roll_by_clock(NOW + 5_000).unwrap(), log.segment_count()), (1_000, 1));
+    assert_eq!(
+        (log.roll_by_clock(log.config().segment_ms, NOW + 5_000).unwrap(), log.segment_count()),
+        (1_000, 1)
+    );
     append(&mut log, batch(1, 1, NOW.0 + 999_999));
-    assert_eq!((log.roll_by_clock(NOW + 400).unwrap(), log.segment_count()), (600, 1));
-    assert_eq!((log.roll_by_clock(NOW + 1_000).unwrap(), log.segment_count()), (1_000, 2));
+    assert_eq!(
+        (log.roll_by_clock(log.config().segment_ms, NOW + 400).unwrap(), log.segment_count()),
+        (600, 1)
+    );
+    assert_eq!(
+        (log.roll_by_clock(log.config().segment_ms, NOW + 1_000).unwrap(), log.segment_count()),
+        (1_000, 2)
+    );
     assert_eq!([0, 1].map(|offset| log.first_append(Offset(offset))), [Some(NOW), None]);
 }
 

@@ -46,7 +46,7 @@ pub fn compact(dir: &LogDir, log: &mut Log, now: Millis) {
     }
     let mut cleaning = log.clean_job(cleanable, CleanerLimits::default(), now).start(&mut |_| ()).unwrap();
     while let Some(group) = cleaning.next_group(&mut |_| ()).unwrap() {
-        assert!(log.put_cleaned(group, now).unwrap());
+        assert!(log.put_cleaned(group).unwrap());
     }
     dir.set_cleaner_offset(&tp(), log.complete_clean(cleaning).unwrap().0).unwrap();
 }
@@ -320,7 +320,7 @@ fn open_transaction_outlives_producer_expiry_and_the_deletion_of_its_records() {
     commit_all(&mut log);
     log.delete_records(Offset(10)).unwrap();
     assert!(log.apply_retention(NOW).unwrap() > 0);
-    log.maintain(NOW + 1_000_000);
+    crate::support::maintain(&mut log, &[0, 1_000_000]);
     assert_eq!(log.last_stable_offset(), Offset(10));
     stop(&dir, log);
     let (_, _, mut log) = restart(&disk, &config);
@@ -329,7 +329,7 @@ fn open_transaction_outlives_producer_expiry_and_the_deletion_of_its_records() {
     end(&mut log, 1, Abort);
     commit_all(&mut log);
     assert_eq!(consume(&log, Offset(10), 1000), [10, 11, 12]);
-    log.maintain(NOW + 1_000_000);
+    crate::support::maintain(&mut log, &[0, 1_000_000]);
     assert!(log.producers().is_empty());
 }
 

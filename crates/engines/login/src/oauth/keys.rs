@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwapOption;
 use ottla_auth::sasl::oauthbearer::{InvalidToken, InvalidTokenKind, KeyRules, KeySet};
 use ottla_auth::{Identity, LoginModule, Secret};
+use tokio::time::timeout;
 
 use super::endpoint::{Endpoint, Retries, read_file};
 use crate::configs::Configs;
@@ -19,6 +20,8 @@ pub const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
 /// The shortest time between two fetches for unknown keys, which any unauthenticated client can cause.
 const DEMAND_INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// How long a login with an unknown key waits for the fetch.
+const DEMAND_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The shortest refresh interval.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The time after which a failed refresh is repeated, unless the interval is shorter.
@@ -26,6 +29,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 pub struct Keys {
     latest: Arc<ArcSwapOption<Loaded>>,
+    /// The file or the URL, without secrets.
+    pub source: String,
     is_file: bool,
     refresher: Refresher,
 }
@@ -74,7 +79,7 @@ impl Keys {
     pub fn start(settings: KeySettings) -> Result<Self, ConfigError> {
         let KeySettings { config, retries, is_required, .. } = settings;
         let (is_file, latest) = (matches!(settings.endpoint, Endpoint::File(_)), Arc::default());
-        let next = (!is_file).then(Instant::now);
+        let (next, source) = ((!is_file).then(Instant::now), source(&settings.endpoint));
         let mut job =
             Job { settings, latest: Arc::clone(&latest), next, last_demand: None, last_error: None };
         let next = match if is_file { job.reload() } else { retries.run(|| job.reload()) } {
@@ -83,7 +88,7 @@ impl Keys {
         };
         let refresher = Refresher::start("jwks", next, move |trigger| job.run(trigger))
             .map_err(|error| ConfigError::new(config, format!("cannot start the refresh thread: {error}")))?;
-        Ok(Self { latest, is_file, refresher })
+        Ok(Self { latest, source, is_file, refresher })
     }
 
     /// Validates a token with the current keys, and again after a reload if its key is missing.
@@ -97,7 +102,9 @@ impl Keys {
                 result => return result,
             }
         }
-        self.refresher.demand().await;
+        // An old copy of a file must not serve, but a provider that hangs must not delay the verdict.
+        let _ = timeout(if self.is_file { Duration::MAX } else { DEMAND_WAIT_MAX }, self.refresher.demand())
+            .await;
         validate(&*self.current()?)
     }
 
@@ -182,11 +189,15 @@ impl Job {
     }
 }
 
-fn parse(endpoint: &Endpoint, document: &Secret, rules: KeyRules) -> Result<KeySet, LoginError> {
-    let source = match endpoint {
+fn source(endpoint: &Endpoint) -> String {
+    match endpoint {
         Endpoint::File(path) => path.display().to_string(),
         Endpoint::Http(http) => http.shown.clone(),
-    };
+    }
+}
+
+fn parse(endpoint: &Endpoint, document: &Secret, rules: KeyRules) -> Result<KeySet, LoginError> {
+    let source = source(endpoint);
     let keys = KeySet::parse_with(document.expose(), rules)
         .map_err(|error| LoginError::fatal(format!("{source}: {error}")))?;
     if keys.is_empty() {

@@ -25,6 +25,25 @@ pub const HANDLERS: [&str; 3] = [
     STRIMZI_HANDLER,
 ];
 
+/// Whose tokens a listener accepts, and which groups it finds in them.
+#[derive(Clone, Debug, Default)]
+pub struct TokenRules {
+    pub issuer: Option<String>,
+    /// Where the keys come from. `None` if unsigned tokens are accepted.
+    pub keys: Option<String>,
+    pub groups: Option<GroupsClaim>,
+}
+
+impl TokenRules {
+    /// Returns whether two listeners may accept the same token.
+    pub fn share_provider(&self, other: &Self) -> bool {
+        match (self.issuer.as_ref().zip(other.issuer.as_ref()), self.keys.as_ref().zip(other.keys.as_ref())) {
+            (Some((own, other)), _) | (None, Some((own, other))) => own == other,
+            (None, None) => true,
+        }
+    }
+}
+
 pub enum Verifier {
     Signed(JwtValidator, Keys),
     Strimzi(StrimziValidator, Keys),
@@ -95,6 +114,15 @@ impl Verifier {
             }
             _ => Ok(()),
         }
+    }
+
+    pub fn rules(&self) -> TokenRules {
+        let (issuer, groups, keys) = match self {
+            Self::Signed(it, keys) => (&it.issuer, &it.groups, keys),
+            Self::Strimzi(it, keys) => (&it.issuer, &it.groups, keys),
+            Self::Unsecured(_) => return TokenRules::default(),
+        };
+        TokenRules { issuer: issuer.clone(), keys: Some(keys.source.clone()), groups: groups.clone() }
     }
 
     pub fn has_usable_keys(&self) -> Option<bool> {

@@ -243,3 +243,13 @@ fn groups_claim_needs_signed_tokens_and_a_name_that_can_match() {
         assert_error(validating_listener("file:/unread", &format!("{claim}={name}")), claim);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn unknown_key_gets_a_verdict_while_the_provider_hangs() {
+    let provider = Provider::http(&[(200, &Key::new("old").jwks())]);
+    let listener = validating_listener(&provider.url, "").unwrap();
+    let _hang = provider.hang();
+    let began = tokio::time::Instant::now();
+    assert_error(present(Key::new("new").token("ann"), &listener).await, "no key with the id");
+    assert_eq!(began.elapsed().as_secs(), 2);
+}

@@ -124,6 +124,11 @@ impl Provider {
             responses.iter().map(|(status, body)| (*status, (*body).into())).collect();
     }
 
+    /// Withholds all responses until the result is dropped.
+    pub fn hang(&self) -> impl Drop {
+        self.state.0.lock()
+    }
+
     /// Returns the requests so far, each with its headers and body.
     pub fn requests(&self) -> Vec<String> {
         self.state.0.lock().requests.clone()

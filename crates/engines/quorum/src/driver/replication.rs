@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_commit_log::{DamageKind, DiskFile, IoContext, OpenMode, SyncKind};
-use ottla_model::{ErrorCode, Millis, Offset};
+use ottla_model::{ErrorCode, Now, Offset};
 use ottla_protocol::Records;
 use ottla_raft::{
     Content, Event, Failure, FetchedSnapshot, LogPosition, RequestId, Response, ResponseBody, SnapshotPiece,
@@ -39,7 +39,7 @@ impl<R: LogRecord> Driver<R> {
     /// retried.
     pub fn answered(
         &mut self,
-        now: Millis,
+        now: Now,
         id: RequestId,
         mut result: Result<Reply, Failure>,
     ) -> Result<(), QuorumError> {
@@ -118,11 +118,7 @@ impl<R: LogRecord> Driver<R> {
     }
 
     /// Renames the completely fetched snapshot and restarts the log at its end offset.
-    pub(super) fn install(
-        &mut self,
-        now: Millis,
-        piece: SnapshotPiece,
-    ) -> Result<Option<Event>, QuorumError> {
+    pub(super) fn install(&mut self, now: Now, piece: SnapshotPiece) -> Result<Option<Event>, QuorumError> {
         if piece.progress == SnapshotProgress::More {
             return Ok(None);
         }
@@ -135,7 +131,7 @@ impl<R: LogRecord> Driver<R> {
         self.disk.rename(&path, &named).during("rename", || path.clone())?;
         self.disk.sync_dir(&self.directory).during("sync", || self.directory.clone())?;
         log_check::prepare_truncation(&*self.disk, &self.directory, id.end)?;
-        self.log.truncate_fully_and_start_at(id.end, now)?;
+        self.log.truncate_fully_and_start_at(id.end, now.wall)?;
         let others = prune_snapshots(&*self.disk, &self.log)?.into_iter().map(id_of);
         // A longer seed would be the newest snapshot at the next start.
         for seed in others.filter(|other| other.is_seed() && *other != id) {
@@ -177,11 +173,11 @@ impl<R: LogRecord> Driver<R> {
     }
 
     /// Truncates the records that the leader does not have.
-    pub(super) fn truncate(&mut self, now: Millis, offset: Offset) -> Result<(), QuorumError> {
+    pub(super) fn truncate(&mut self, now: Now, offset: Offset) -> Result<(), QuorumError> {
         self.give_up_from(offset)?;
         tracing::info!(%offset, end = %self.log.log_end_offset(), "truncating the quorum's log to match the leader");
         log_check::prepare_truncation(&*self.disk, &self.directory, offset)?;
-        self.log.truncate_to(offset, now)?;
+        self.log.truncate_to(offset, now.wall)?;
         // Otherwise a power loss could mix old batches with new ones, which would look like corruption.
         self.sync(SyncKind::Commit)?;
         while self.undelivered.back().is_some_and(|batch| batch.end > offset) {
@@ -193,11 +189,11 @@ impl<R: LogRecord> Driver<R> {
     /// Appends the leader's batches as they are.
     pub(super) fn take(
         &mut self,
-        now: Millis,
+        now: Now,
         batches: impl Iterator<Item = FollowerBatch<R>>,
     ) -> Result<(), QuorumError> {
         for FollowerBatch { batch, committed, .. } in batches {
-            self.log.stage_verbatim(batch, now)?;
+            self.log.stage_verbatim(batch, now.wall)?;
             self.undelivered.push_back(committed);
         }
         self.log.write_staged()?;
@@ -288,7 +284,7 @@ mod tests {
     use std::path::Path;
 
     use ottla_commit_log::{Disk, FileCache, LogConfig, LogContext, LogDir, SimDisk, TailBudget};
-    use ottla_model::{LeaderEpoch, NodeId, Uuid};
+    use ottla_model::{LeaderEpoch, Millis, NodeId, Uuid};
     use ottla_protocol::records::metadata::MetadataRecord;
     use ottla_raft::{Address, Identity, RaftConfig, ReplicaKey, VoterSet};
 
@@ -306,7 +302,7 @@ mod tests {
         let config = RaftConfig { bootstrap, ..RaftConfig::new(me) };
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let options = DriverOptions { config, configured_voters: VoterSet::default(), disk, log };
-        Driver::open(options, Millis(1)).unwrap().0
+        Driver::open(options, Now::at(1)).unwrap().0
     }
 
     /// No replica can resume from a snapshot that ends below the log start offset, yet a leader would treat it as its
@@ -331,7 +327,7 @@ mod tests {
         driver.download = Some(Download { id: new, path, file, content });
         let snapshot = LogPosition { offset: new.end, epoch: new.epoch };
         let piece = SnapshotPiece { snapshot, position: 0, progress: SnapshotProgress::Complete };
-        driver.install(Millis(2), piece).unwrap();
+        driver.install(Now::at(2), piece).unwrap();
         assert_eq!(list(), [new]);
         drop(driver);
         // The state after a crash just before the log is restarted.

@@ -104,7 +104,8 @@ impl AclBinding {
         }
     }
 
-    pub(super) fn allows(&self) -> bool {
+    /// Returns whether this is a grant, not a denial.
+    pub fn allows(&self) -> bool {
         self.permission_type == PermissionType::Allow
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 
 use super::Window;
 
@@ -16,14 +16,14 @@ pub struct Rate {
 
 #[derive(Debug)]
 struct Sample {
-    began: Millis,
-    last_used: Millis,
+    began: Monotonic,
+    last_used: Monotonic,
     amount: u64,
 }
 
 impl Rate {
     /// Adds `amount` to the current sample.
-    pub fn record(&mut self, amount: u64, window: Window, now: Millis) {
+    pub fn record(&mut self, amount: u64, window: Window, now: Monotonic) {
         self.total += amount;
         match self.samples.back_mut() {
             Some(sample) if now - sample.began < window.sample_ms => {
@@ -35,7 +35,7 @@ impl Rate {
     }
 
     /// Returns the milliseconds after which the rate, with `extra` added, would be back at `per_second`.
-    pub fn delay_ms(&mut self, extra: u64, per_second: f64, window: Window, now: Millis) -> i32 {
+    pub fn delay_ms(&mut self, extra: u64, per_second: f64, window: Window, now: Monotonic) -> i32 {
         self.expire(window, now);
         let elapsed = self.samples.front().map_or(0, |oldest| (now - oldest.began).max(0));
         // A client that has just started is measured as if it had been idle for the rest of the window.
@@ -46,12 +46,12 @@ impl Rate {
     }
 
     /// Returns whether nothing was used in the last window.
-    pub fn is_idle(&mut self, window: Window, now: Millis) -> bool {
+    pub fn is_idle(&mut self, window: Window, now: Monotonic) -> bool {
         self.expire(window, now);
         self.total == 0
     }
 
-    fn expire(&mut self, window: Window, now: Millis) {
+    fn expire(&mut self, window: Window, now: Monotonic) {
         while let Some(old) = self.samples.pop_front_if(|sample| now - sample.last_used >= window.length_ms())
         {
             self.total -= old.amount;
@@ -68,27 +68,27 @@ mod tests {
     #[test]
     fn new_client_may_use_ten_seconds_of_its_quota_at_once() {
         let mut rate = Rate::default();
-        rate.record(10_000, WINDOW, Millis(0));
+        rate.record(10_000, WINDOW, Monotonic(0));
         assert_eq!(WINDOW.burst(1000.0), 10_000.0);
-        assert_eq!(rate.delay_ms(0, 1000.0, WINDOW, Millis(0)), 0);
-        assert_eq!(rate.delay_ms(2_500, 1000.0, WINDOW, Millis(0)), 2_500);
-        assert_eq!(rate.delay_ms(2_500, 1000.0, WINDOW, Millis(400)), 2_100);
+        assert_eq!(rate.delay_ms(0, 1000.0, WINDOW, Monotonic(0)), 0);
+        assert_eq!(rate.delay_ms(2_500, 1000.0, WINDOW, Monotonic(0)), 2_500);
+        assert_eq!(rate.delay_ms(2_500, 1000.0, WINDOW, Monotonic(400)), 2_100);
     }
 
     #[test]
     fn samples_expire_a_window_after_their_last_use() {
         let mut rate = Rate::default();
-        rate.record(20_000, WINDOW, Millis(0));
-        rate.record(1, WINDOW, Millis(900));
-        assert_eq!(rate.delay_ms(0, 1000.0, WINDOW, Millis(11_500)), 8_501);
-        assert!(!rate.is_idle(WINDOW, Millis(11_899)));
-        assert!(rate.is_idle(WINDOW, Millis(11_900)));
+        rate.record(20_000, WINDOW, Monotonic(0));
+        rate.record(1, WINDOW, Monotonic(900));
+        assert_eq!(rate.delay_ms(0, 1000.0, WINDOW, Monotonic(11_500)), 8_501);
+        assert!(!rate.is_idle(WINDOW, Monotonic(11_899)));
+        assert!(rate.is_idle(WINDOW, Monotonic(11_900)));
     }
 
     #[test]
     fn client_that_waits_as_told_converges_on_its_quota() {
-        let (mut rate, mut now, mut sent) = (Rate::default(), Millis(0), 0);
-        while now < Millis(600_000) {
+        let (mut rate, mut now, mut sent) = (Rate::default(), Monotonic(0), 0);
+        while now < Monotonic(600_000) {
             rate.record(16_384, WINDOW, now);
             sent += 16_384;
             now = now + 1 + i64::from(rate.delay_ms(0, 100_000.0, WINDOW, now));
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn quota_of_zero_delays_any_use() {
-        assert_eq!(Rate::default().delay_ms(1, 0.0, WINDOW, Millis(0)), i32::MAX);
-        assert_eq!(Rate::default().delay_ms(0, 0.0, WINDOW, Millis(0)), 0);
+        assert_eq!(Rate::default().delay_ms(1, 0.0, WINDOW, Monotonic(0)), i32::MAX);
+        assert_eq!(Rate::default().delay_ms(0, 0.0, WINDOW, Monotonic(0)), 0);
     }
 }

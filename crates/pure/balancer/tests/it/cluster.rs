@@ -6,7 +6,7 @@ use ottla_balancer::{
     Action, Balancer, BalancerConfig, Broker, History, LogDir, Move, Partition, Plan, Rates, ReplicaList,
     ReplicaLog, Round, Snapshot, State, Status, ThrottledReplicas, Topic,
 };
-use ottla_model::{Millis, NodeId, TopicPartition, Uuid};
+use ottla_model::{Monotonic, NodeId, TopicPartition, Uuid};
 
 pub const MIB: u64 = 1 << 20;
 pub const GIB: u64 = 1 << 30;
@@ -29,7 +29,7 @@ pub fn config(pairs: &str) -> BalancerConfig {
 pub struct Cluster {
     /// The true state. `usable_bytes` is the space of a directory without its replicas.
     pub state: Snapshot,
-    pub now: Millis,
+    pub now: Monotonic,
     /// The bytes that a copy gains in a tick.
     pub speed: u64,
     /// The bytes of all copies that have started.

@@ -1,6 +1,6 @@
 //! Brokers come and go, partitions follow.
 
-use ottla_model::{Millis, NodeId};
+use ottla_model::{Monotonic, NodeId};
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_partition::{
     AlterPartitionRequest, AlterPartitionRequestPartitionData, AlterPartitionRequestTopicData, BrokerState,
@@ -50,7 +50,7 @@ fn a_lost_leader_is_replaced_from_the_in_sync_replicas() {
     [1, 2, 3].into_iter().for_each(|id| cluster.start(id));
     cluster.create("t", &[&[1, 2, 3]], &[]);
     assert_eq!(cluster.state("t"), (1, vec![1, 2, 3], vec![], vec![], 0));
-    cluster.now = Millis(9001);
+    cluster.now = Monotonic(9001);
     [2, 3].into_iter().for_each(|id| assert_eq!(cluster.heartbeat(id, false), (0, false, false)));
     let records = cluster.controller.fence_stale_broker(cluster.now);
     assert_eq!(records.len(), 2, "the partition first, then the broker");
@@ -97,7 +97,7 @@ fn an_unclean_return_leads_again_but_has_to_recover() {
     cluster.start(1);
     cluster.create("t", &[&[1]], &[]);
     assert_eq!(cluster.register(1, 2, -1), 101, "the old incarnation may still live");
-    cluster.now = Millis(9001);
+    cluster.now = Monotonic(9001);
     assert_eq!(cluster.register(1, 2, -1), 0);
     assert_eq!(cluster.state("t"), (-1, vec![], vec![], vec![1], 1));
     assert_eq!(cluster.heartbeat(1, false), (0, false, false));

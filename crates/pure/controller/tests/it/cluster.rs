@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_controller::{Controller, ControllerConfig, Outcome, Random};
 use ottla_metadata::features::{SUPPORTED, SupportedFeature};
 use ottla_metadata::{MetadataImage, PartitionRegistration};
-use ottla_model::{Millis, NodeId, Offset, Uuid};
+use ottla_model::{Monotonic, NodeId, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::api::broker_registration::{BrokerRegistrationRequest, Feature, Listener};
@@ -20,7 +20,7 @@ pub const WITHOUT_ELR: &[(&str, i16)] = &[("metadata.version", 33)];
 pub struct Cluster {
     pub controller: Controller,
     pub log: Vec<MetadataRecord>,
-    pub now: Millis,
+    pub now: Monotonic,
     pub epochs: BTreeMap<i32, i64>,
 }
 
@@ -56,8 +56,8 @@ impl Cluster {
     pub fn with_config(features: &[(&str, i16)], config: ControllerConfig) -> Self {
         let random = Random::from_seed([3, 4]);
         let image = MetadataImage::default();
-        let controller = Controller::new(Millis(0), config, image, Offset(0), BTreeMap::new(), random);
-        let mut cluster = Self { controller, log: Vec::new(), now: Millis(0), epochs: BTreeMap::new() };
+        let controller = Controller::new(Monotonic(0), config, image, Offset(0), BTreeMap::new(), random);
+        let mut cluster = Self { controller, log: Vec::new(), now: Monotonic(0), epochs: BTreeMap::new() };
         let level = |(name, feature_level): &(&str, i16)| {
             let (name, feature_level) = (Str::from(*name), *feature_level);
             MetadataRecord::FeatureLevel(FeatureLevelRecord { name, feature_level })

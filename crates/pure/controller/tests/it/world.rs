@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use ottla_controller::{Outcome, Random};
-use ottla_model::{BrokerEpoch, ErrorCode, Millis, NodeId, Offset, Uuid};
+use ottla_model::{BrokerEpoch, ErrorCode, Monotonic, NodeId, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_partition::{
     AlterPartitionRequest, AlterPartitionRequestPartitionData, AlterPartitionRequestTopicData, BrokerState,
@@ -96,7 +96,7 @@ impl World {
         let words = &Words::new(command);
         match words.verb() {
             "cluster" => *self = Self { cluster: Cluster::new(features(words)), ..Self::default() },
-            "now" => self.cluster.now = Millis(brokers(words).next().unwrap().into()),
+            "now" => self.cluster.now = Monotonic(brokers(words).next().unwrap().into()),
             "start" => brokers(words).for_each(|id| self.start(id, words)),
             "register" => brokers(words).for_each(|id| self.register(id, words)),
             "heartbeat" => brokers(words).for_each(|id| self.heartbeat(id, words)),
@@ -383,7 +383,7 @@ impl World {
         let records = self.cluster.controller.elect_best_logs(self.cluster.now);
         match self.cluster.controller.next_best_log_check() {
             _ if !records.is_empty() => self.say("recover"),
-            Millis::MAX => self.say("recover: waits"),
+            Monotonic::MAX => self.say("recover: waits"),
             next => self.say(format!("recover: waits until {}", next.0)),
         }
         self.append(records);

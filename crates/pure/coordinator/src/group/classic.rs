@@ -12,7 +12,7 @@ pub(crate) use sync::sync_failure;
 
 pub(crate) use group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, MemberState, Protocol};
 
-use ottla_model::Millis;
+use ottla_model::Now;
 
 use crate::group::config::CoordinatorConfig;
 use crate::group::outbox::{Effect, Outbox};
@@ -22,7 +22,7 @@ use crate::machine::{Record, Ticket};
 
 /// The coordinator state that a group needs during one step.
 pub(crate) struct Step<'a> {
-    pub now: Millis,
+    pub now: Now,
     pub config: &'a CoordinatorConfig,
     pub timers: &'a mut Timers,
     pub outbox: &'a mut Outbox,

@@ -17,7 +17,7 @@ mod validation;
 
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
-use ottla_model::{ErrorCode, Millis, Offset, Uuid};
+use ottla_model::{ErrorCode, Monotonic, Now, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
@@ -141,7 +141,7 @@ pub struct GroupCoordinator {
     /// The deletions whose tombstones are not all committed or failed yet.
     deletions: Deletions,
     /// The time of the previous step. It never decreases.
-    last_step: Millis,
+    last_step: Monotonic,
 }
 
 impl GroupCoordinator {
@@ -159,7 +159,7 @@ impl GroupCoordinator {
             outbox: Outbox::new(),
             batch_limit: BatchLimit::NONE,
             deletions: Deletions::default(),
-            last_step: Millis(i64::MIN),
+            last_step: Monotonic(i64::MIN),
         }
     }
 
@@ -190,12 +190,12 @@ impl GroupCoordinator {
     }
 
     /// Returns the time of the next timer or write timeout.
-    pub(super) fn earliest_deadline(&self) -> Option<Millis> {
+    pub(super) fn earliest_deadline(&self) -> Option<Monotonic> {
         [self.timers.next(), self.outbox.next_deadline()].into_iter().flatten().min()
     }
 
     /// Applies one event. The resulting actions collect in the outbox.
-    pub(super) fn apply(&mut self, now: Millis, event: Event) {
+    pub(super) fn apply(&mut self, now: Now, event: Event) {
         match event {
             Event::Request { ticket, context, request } => self.request(now, ticket, &context, request),
             Event::Committed { append, base_offset } => self.committed(now, append, base_offset),
@@ -207,14 +207,18 @@ impl GroupCoordinator {
     }
 
     /// Fires the timers that are due and returns everything that the step has produced.
-    pub(super) fn finish_step(&mut self, now: Millis) -> Actions {
-        assert!(now >= self.last_step, "step time went backwards from {:?} to {now:?}", self.last_step);
-        self.last_step = now;
+    pub(super) fn finish_step(&mut self, now: Now) -> Actions {
+        assert!(
+            now.steady >= self.last_step,
+            "step time went backwards from {:?} to {now:?}",
+            self.last_step
+        );
+        self.last_step = now.steady;
         self.fire(now);
         std::mem::take(&mut self.outbox.actions)
     }
 
-    fn request(&mut self, now: Millis, ticket: Ticket, context: &ClientContext, request: Request) {
+    fn request(&mut self, now: Now, ticket: Ticket, context: &ClientContext, request: Request) {
         match request {
             Request::JoinGroup { request, member_uuid } => {
                 self.join(now, ticket, context, &request, member_uuid)
@@ -266,7 +270,7 @@ impl GroupCoordinator {
     /// Runs `act` on the classic group with this id, if there is one.
     pub(crate) fn with_classic<T>(
         &mut self,
-        now: Millis,
+        now: Now,
         group_id: &str,
         act: impl FnOnce(&mut ClassicGroup, &mut Step<'_>) -> T,
     ) -> Option<T> {
@@ -290,7 +294,7 @@ impl GroupCoordinator {
     /// Appends records that the coordinator generated, with the configured write timeout.
     pub(crate) fn append(
         &mut self,
-        now: Millis,
+        now: Now,
         records: Vec<Record>,
         effect: Effect,
         reply: Option<(Ticket, Response)>,
@@ -300,7 +304,7 @@ impl GroupCoordinator {
 
     fn join(
         &mut self,
-        now: Millis,
+        now: Now,
         ticket: Ticket,
         context: &ClientContext,
         request: &JoinGroupRequest,
@@ -360,13 +364,13 @@ impl GroupCoordinator {
         self.outbox.reply(ticket, join_response(response, context.version));
     }
 
-    pub(crate) fn create_classic(&mut self, now: Millis, group_id: &str) {
+    pub(crate) fn create_classic(&mut self, now: Now, group_id: &str) {
         let id = Str::from(group_id);
         let group = self.groups.entry(id.clone()).or_default();
-        group.body = Some(Body::Classic(Box::new(ClassicGroup::new(id, now))));
+        group.body = Some(Body::Classic(Box::new(ClassicGroup::new(id, now.wall))));
     }
 
-    fn sync(&mut self, now: Millis, ticket: Ticket, request: &SyncGroupRequest) {
+    fn sync(&mut self, now: Now, ticket: Ticket, request: &SyncGroupRequest) {
         if request.group_id.is_empty() {
             return self.outbox.reply(ticket, sync_failure(ErrorCode::InvalidGroupId));
         }
@@ -381,7 +385,7 @@ impl GroupCoordinator {
         }
     }
 
-    fn heartbeat(&mut self, now: Millis, ticket: Ticket, request: &HeartbeatRequest) {
+    fn heartbeat(&mut self, now: Now, ticket: Ticket, request: &HeartbeatRequest) {
         let respond = |error: ErrorCode| {
             Response::Heartbeat(HeartbeatResponse { error_code: error.code(), ..Default::default() })
         };
@@ -398,7 +402,7 @@ impl GroupCoordinator {
         }
     }
 
-    fn leave(&mut self, now: Millis, ticket: Ticket, request: &LeaveGroupRequest) {
+    fn leave(&mut self, now: Now, ticket: Ticket, request: &LeaveGroupRequest) {
         let failure = |error: ErrorCode| {
             Response::LeaveGroup(LeaveGroupResponse { error_code: error.code(), ..Default::default() })
         };
@@ -430,7 +434,7 @@ impl GroupCoordinator {
         }
     }
 
-    fn committed(&mut self, now: Millis, append: AppendId, base_offset: Offset) {
+    fn committed(&mut self, now: Now, append: AppendId, base_offset: Offset) {
         let Some(Pending { effect, reply, .. }) = self.outbox.committed(append, base_offset) else { return };
         match effect {
             Effect::None | Effect::GroupCreated { .. } => {}
@@ -456,7 +460,7 @@ impl GroupCoordinator {
         self.complete_fetches();
     }
 
-    fn append_failed(&mut self, now: Millis, append: AppendId, cause: ErrorCode) {
+    fn append_failed(&mut self, now: Now, append: AppendId, cause: ErrorCode) {
         let Some(Pending { effect, reply, .. }) = self.outbox.decided(append) else { return };
         let error = append_error(cause);
         match effect {
@@ -488,7 +492,7 @@ impl GroupCoordinator {
     }
 
     /// Reverts the changes that depended on a failed or timed-out append, and fails the requests waiting for it.
-    fn abandon_effect(&mut self, now: Millis, effect: Effect, error: ErrorCode) {
+    fn abandon_effect(&mut self, now: Now, effect: Effect, error: ErrorCode) {
         match effect {
             Effect::None | Effect::Commit { .. } | Effect::Remove(..) | Effect::Modern(_) => {}
             Effect::GroupCreated { group, ticket } => {
@@ -508,11 +512,11 @@ impl GroupCoordinator {
     }
 
     /// Fires the timers that are due, and times out overdue appends and stable reads.
-    fn fire(&mut self, now: Millis) {
-        while let Some(key) = self.timers.pop(now) {
+    fn fire(&mut self, now: Now) {
+        while let Some(key) = self.timers.pop(now.steady) {
             self.timer_popped(now, key);
         }
-        while let Some(pending) = self.outbox.next_overdue(now) {
+        while let Some(pending) = self.outbox.next_overdue(now.steady) {
             // The append timed out, so its request fails now. Offset commits, deletions and the records of modern
             // groups may still be committed later, so their effects stay pending.
             let error = append_error(ErrorCode::RequestTimedOut);
@@ -526,31 +530,31 @@ impl GroupCoordinator {
             }
             self.abandon_effect(now, effect, error);
         }
-        self.outbox.fail_deferred(now, append_error(ErrorCode::RequestTimedOut));
-        while let Some(fetch) = self.outbox.next_overdue_fetch(now) {
+        self.outbox.fail_deferred(now.steady, append_error(ErrorCode::RequestTimedOut));
+        while let Some(fetch) = self.outbox.next_overdue_fetch(now.steady) {
             // As in Kafka: older consumers do not retry after COORDINATOR_NOT_AVAILABLE.
             self.outbox.reply(fetch.ticket, fetch::fetch_failure(&fetch.request, ErrorCode::NotCoordinator));
         }
     }
 
-    fn timer_popped(&mut self, now: Millis, key: TimerKey) {
+    fn timer_popped(&mut self, now: Now, key: TimerKey) {
         match key.clone() {
             TimerKey::Expiry => {
-                if self.timers.fired(&mut self.expiry_timer, now, key) {
+                if self.timers.fired(&mut self.expiry_timer, now.steady, key) {
                     self.expire_offsets(now);
                 }
             }
             TimerKey::Modern { group, member, kind } => self.modern_timer_popped(now, &group, (member, kind)),
             TimerKey::Join { group } => {
                 self.with_classic(now, &group, |group, step| {
-                    if step.timers.fired(&mut group.join_timer, now, key) {
+                    if step.timers.fired(&mut group.join_timer, now.steady, key) {
                         group.join_expired(step);
                     }
                 });
             }
             TimerKey::Sync { group } => {
                 self.with_classic(now, &group, |group, step| {
-                    if step.timers.fired(&mut group.sync_timer, now, key) {
+                    if step.timers.fired(&mut group.sync_timer, now.steady, key) {
                         group.sync_expired(step);
                     }
                 });
@@ -561,7 +565,7 @@ impl GroupCoordinator {
                         Some(member) => Some(&mut member.session),
                         None => group.pending_members.get_mut(&member),
                     };
-                    if session.is_some_and(|session| step.timers.fired(session, now, key)) {
+                    if session.is_some_and(|session| step.timers.fired(session, now.steady, key)) {
                         group.session_expired(step, &member);
                     }
                 });
@@ -571,14 +575,14 @@ impl GroupCoordinator {
 
     /// Fails all pending requests with `NOT_COORDINATOR`, so that clients find the new coordinator, and drops the
     /// groups.
-    fn unload(&mut self, now: Millis) {
+    fn unload(&mut self, now: Now) {
         let error = ErrorCode::NotCoordinator;
         for pending in std::mem::take(&mut self.outbox.pending) {
             if let Some((ticket, response)) = pending.reply {
                 self.outbox.reply(ticket, response.into_failure(error));
             }
         }
-        self.outbox.fail_deferred(Millis::MAX, error);
+        self.outbox.fail_deferred(Monotonic::MAX, error);
         for fetch in std::mem::take(&mut self.outbox.fetches) {
             self.outbox.reply(fetch.ticket, fetch::fetch_failure(&fetch.request, error));
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_metadata::{MetadataDelta, MetadataImage, Provenance, TopicChangeKind, broker_key};
-use ottla_model::{ErrorCode, Millis, Offset, Uuid};
+use ottla_model::{ErrorCode, Now, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 use ottla_record::Batches;
@@ -14,13 +14,13 @@ use crate::group::{Actions, ConsumerConfig, CoordinatorConfig, Event, GroupCoord
 use crate::machine::{Append, ClientContext, ImageUpdate, Record, StateMachine, Ticket};
 
 pub const GROUP: Str = Str::from_static("g");
-const START: Millis = Millis(1_000_000);
+const START: Now = Now::at(1_000_000);
 
 pub struct Fixture {
     pub coordinator: GroupCoordinator,
     pub config: CoordinatorConfig,
     pub image: Arc<MetadataImage>,
-    pub now: Millis,
+    pub now: Now,
     pub tickets: u64,
     /// Whether appends wait for [`Self::decide`].
     pub holds_appends: bool,
@@ -83,10 +83,10 @@ impl Fixture {
     pub fn advance(&mut self, delta_ms: i64) {
         let end = self.now + delta_ms;
         while let Some(due) = self.coordinator.next_deadline().filter(|due| *due <= end) {
-            self.now = self.now.max(due);
+            self.now = Now::at(self.now.steady.max(due).0);
             self.step(Event::Tick);
         }
-        self.now = end;
+        self.now = Now::at(end.0);
     }
 
     pub fn replayed<'a>(&self, log: impl IntoIterator<Item = &'a Record>) -> GroupCoordinator {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_metadata::MetadataImage;
-use ottla_model::{Millis, Offset, ProducerId};
+use ottla_model::{Millis, Now, Offset, ProducerId};
 use ottla_protocol::Str;
 use ottla_protocol::records::group::GroupMetadataValue;
 
@@ -110,7 +110,7 @@ impl GroupCoordinator {
     }
 
     /// Restarts all timers after loading. Classic groups that exceed `group.max.size` rebalance.
-    pub(super) fn start(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions {
+    pub(super) fn start(&mut self, now: Now, image: &Arc<MetadataImage>) -> Actions {
         self.cluster = Cluster::new(&self.config, Arc::clone(image));
         self.schedule_expiry(now);
         let group_ids: BTreeSet<Str> = self.groups.keys().cloned().collect();

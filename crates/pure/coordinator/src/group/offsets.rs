@@ -145,13 +145,21 @@ impl Transactions {
     /// Returns whether an open transaction has written to the slot after the log offset `committed_at`. Earlier writes
     /// are superseded, whether the transaction commits or aborts.
     pub fn may_replace(&self, group: &Str, topic: &Str, partition: i32, committed_at: Offset) -> bool {
-        let slot = (group.clone(), topic.clone(), partition);
-        self.holders.contains_key(&slot)
-            && self
-                .by_producer
-                .values()
-                .filter_map(|written| written.get(&slot))
-                .any(|value| value.record_offset > committed_at)
+        self.replacing(group, topic, partition, committed_at).is_some()
+    }
+
+    /// Returns the producer of a transaction for which [`Self::may_replace`] holds.
+    pub fn replacing(
+        &self,
+        group: &Str,
+        topic: &Str,
+        partition: i32,
+        committed_at: Offset,
+    ) -> Option<ProducerId> {
+        let slot = self.holds(group, topic, partition).then(|| (group.clone(), topic.clone(), partition))?;
+        let mut written = self.by_producer.iter();
+        written
+            .find_map(|(producer, all)| (all.get(&slot)?.record_offset > committed_at).then_some(*producer))
     }
 
     /// Returns the group's topic partitions for which open transactions have offsets.

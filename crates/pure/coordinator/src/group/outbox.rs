@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use ottla_model::{ErrorCode, Millis, Offset};
+use ottla_model::{ErrorCode, Monotonic, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 
@@ -79,7 +79,7 @@ pub(crate) struct StaticReplaced {
 #[derive(Debug)]
 pub(crate) struct Pending {
     pub id: AppendId,
-    pub deadline: Millis,
+    pub deadline: Monotonic,
     pub effect: Effect,
     /// The response to send if the append is committed.
     pub reply: Option<(Ticket, Response)>,
@@ -90,7 +90,7 @@ pub(crate) struct Pending {
 pub(crate) struct WaitingFetch {
     /// The read waits until every append below this id has been committed or has failed.
     appends_below: AppendId,
-    deadline: Millis,
+    deadline: Monotonic,
     pub ticket: Ticket,
     pub request: OffsetFetchRequestGroup,
 }
@@ -113,7 +113,7 @@ pub(crate) struct Outbox {
     /// The last committed append and its base offset. Both only increase.
     last_committed: Option<(AppendId, Offset)>,
     /// The responses that wait for deletions or for records of modern groups, with their deadlines.
-    deferred: BTreeMap<ReplyId, (Millis, Ticket, Response)>,
+    deferred: BTreeMap<ReplyId, (Monotonic, Ticket, Response)>,
     next_reply: u64,
 }
 
@@ -136,7 +136,7 @@ impl Outbox {
     }
 
     /// Keeps a response until it is released or its deadline has passed.
-    pub fn defer(&mut self, deadline: Millis, ticket: Ticket, response: Response) -> ReplyId {
+    pub fn defer(&mut self, deadline: Monotonic, ticket: Ticket, response: Response) -> ReplyId {
         let id = ReplyId(self.next_reply);
         self.next_reply += 1;
         self.deferred.insert(id, (deadline, ticket, response));
@@ -163,7 +163,7 @@ impl Outbox {
     }
 
     /// Fails the deferred responses whose deadline is at or before `until`.
-    pub fn fail_deferred(&mut self, until: Millis, error: ErrorCode) {
+    pub fn fail_deferred(&mut self, until: Monotonic, error: ErrorCode) {
         while let Some((&id, _)) =
             self.deferred.first_key_value().filter(|(_, (deadline, ..))| *deadline <= until)
         {
@@ -173,7 +173,7 @@ impl Outbox {
 
     pub fn append(
         &mut self,
-        deadline: Millis,
+        deadline: Monotonic,
         records: Vec<Record>,
         effect: Effect,
         reply: Option<(Ticket, Response)>,
@@ -209,7 +209,7 @@ impl Outbox {
     }
 
     /// Returns the next append that has timed out at `now`. Each append is returned only once.
-    pub fn next_overdue(&mut self, now: Millis) -> Option<&mut Pending> {
+    pub fn next_overdue(&mut self, now: Monotonic) -> Option<&mut Pending> {
         let at = self.first_not_overdue();
         let pending = self.pending.get_mut(at).filter(|pending| pending.deadline <= now)?;
         self.overdue_below = pending.id.0 + 1;
@@ -227,7 +227,7 @@ impl Outbox {
     }
 
     /// Queues a stable read until all currently pending appends have been committed or have failed.
-    pub fn wait_to_fetch(&mut self, deadline: Millis, ticket: Ticket, request: OffsetFetchRequestGroup) {
+    pub fn wait_to_fetch(&mut self, deadline: Monotonic, ticket: Ticket, request: OffsetFetchRequestGroup) {
         let appends_below = AppendId(self.next_append);
         self.fetches.push_back(WaitingFetch { appends_below, deadline, ticket, request });
     }
@@ -239,11 +239,11 @@ impl Outbox {
     }
 
     /// Removes and returns the next stable read that has timed out at `now`.
-    pub fn next_overdue_fetch(&mut self, now: Millis) -> Option<WaitingFetch> {
+    pub fn next_overdue_fetch(&mut self, now: Monotonic) -> Option<WaitingFetch> {
         self.fetches.pop_front_if(|fetch| fetch.deadline <= now)
     }
 
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub fn next_deadline(&self) -> Option<Monotonic> {
         let append = self.pending.get(self.first_not_overdue()).map(|pending| pending.deadline);
         let deferred = self.deferred.first_key_value().map(|(_, (deadline, ..))| *deadline);
         [append, deferred, self.fetches.front().map(|fetch| fetch.deadline)].into_iter().flatten().min()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, Millis, Offset, ProducerId};
+use ottla_model::{ErrorCode, Monotonic, Now, Offset, ProducerId};
 
 use super::config::CoordinatorConfig;
 use super::coordinator::GroupCoordinator;
@@ -59,11 +59,11 @@ impl StateMachine for GroupCoordinator {
         self.batch_limit = limit;
     }
 
-    fn on_loaded(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions {
+    fn on_loaded(&mut self, now: Now, image: &Arc<MetadataImage>) -> Actions {
         self.start(now, image)
     }
 
-    fn on_image(&mut self, now: Millis, update: &ImageUpdate<'_>) -> Actions {
+    fn on_image(&mut self, now: Now, update: &ImageUpdate<'_>) -> Actions {
         self.cluster.update(&self.config, update.image, update.changes);
         self.topics_deleted(now, update.deleted_topics.to_vec());
         if !update.deleted_topics.is_empty() {
@@ -72,16 +72,16 @@ impl StateMachine for GroupCoordinator {
         self.finish_step(now)
     }
 
-    fn may_take_long(&self, now: Millis, event: &Event) -> bool {
+    fn may_take_long(&self, now: Now, event: &Event) -> bool {
         self.is_long_step(now, event)
     }
 
-    fn step(&mut self, now: Millis, event: Event) -> Actions {
+    fn step(&mut self, now: Now, event: Event) -> Actions {
         self.apply(now, event);
         self.finish_step(now)
     }
 
-    fn next_deadline(&self) -> Option<Millis> {
+    fn next_deadline(&self) -> Option<Monotonic> {
         self.earliest_deadline()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 use ottla_protocol::Str;
 
 /// The owner of a deadline.
@@ -42,33 +42,33 @@ impl TimerKind {
 /// One deadline, stored by its owner. `armed` is the time of its entry in [`Timers`], and is never later than `due`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timer {
-    due: Millis,
-    armed: Millis,
+    due: Monotonic,
+    armed: Monotonic,
 }
 
 impl Default for Timer {
     fn default() -> Self {
-        Self { due: Millis::MAX, armed: Millis::MAX }
+        Self { due: Monotonic::MAX, armed: Monotonic::MAX }
     }
 }
 
 impl Timer {
-    pub fn is_due(self, now: Millis) -> bool {
+    pub fn is_due(self, now: Monotonic) -> bool {
         self.due <= now
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
-    armed: BTreeSet<(Millis, TimerKey)>,
+    armed: BTreeSet<(Monotonic, TimerKey)>,
 }
 
 impl Timers {
-    pub fn set(&mut self, timer: &mut Timer, due: Millis, key: impl FnOnce() -> TimerKey) {
+    pub fn set(&mut self, timer: &mut Timer, due: Monotonic, key: impl FnOnce() -> TimerKey) {
         timer.due = due;
         if due < timer.armed {
             let key = key();
-            if timer.armed != Millis::MAX {
+            if timer.armed != Monotonic::MAX {
                 self.armed.remove(&(timer.armed, key.clone()));
             }
             timer.armed = due;
@@ -77,35 +77,35 @@ impl Timers {
     }
 
     pub fn clear(&mut self, timer: &mut Timer, key: impl FnOnce() -> TimerKey) {
-        if timer.armed != Millis::MAX {
+        if timer.armed != Monotonic::MAX {
             self.armed.remove(&(timer.armed, key()));
         }
         *timer = Timer::default();
     }
 
     /// Returns the earliest time at which [`pop`](Self::pop) can return an entry.
-    pub fn next(&self) -> Option<Millis> {
+    pub fn next(&self) -> Option<Monotonic> {
         self.armed.first().map(|(at, _)| *at)
     }
 
     /// Returns the entries that [`pop`](Self::pop) would return.
-    pub fn reached(&self, now: Millis) -> impl Iterator<Item = &TimerKey> {
+    pub fn reached(&self, now: Monotonic) -> impl Iterator<Item = &TimerKey> {
         self.armed.iter().take_while(move |(at, _)| *at <= now).map(|(_, key)| key)
     }
 
     /// Removes the next entry whose time has been reached. The caller must pass it to [`fired`](Self::fired).
-    pub fn pop(&mut self, now: Millis) -> Option<TimerKey> {
+    pub fn pop(&mut self, now: Monotonic) -> Option<TimerKey> {
         if self.next()? > now { None } else { self.armed.pop_first().map(|(_, key)| key) }
     }
 
     /// Returns whether the timer of a popped entry is due. Re-arms the timer if it was postponed.
-    pub fn fired(&mut self, timer: &mut Timer, now: Millis, key: TimerKey) -> bool {
-        timer.armed = Millis::MAX;
+    pub fn fired(&mut self, timer: &mut Timer, now: Monotonic, key: TimerKey) -> bool {
+        timer.armed = Monotonic::MAX;
         if timer.is_due(now) {
-            timer.due = Millis::MAX;
+            timer.due = Monotonic::MAX;
             return true;
         }
-        if timer.due != Millis::MAX {
+        if timer.due != Monotonic::MAX {
             self.set(timer, timer.due, || key);
         }
         false
@@ -123,22 +123,22 @@ mod tests {
     #[test]
     fn rescheduled_timer_fires_once_at_the_deadline_set_last() {
         let (mut timers, mut timer) = (Timers::default(), Timer::default());
-        timers.set(&mut timer, Millis(10), key);
-        timers.set(&mut timer, Millis(30), key);
-        assert_eq!(timers.next(), Some(Millis(10)));
-        let popped = timers.pop(Millis(10)).unwrap();
-        assert!(!timers.fired(&mut timer, Millis(10), popped));
-        assert_eq!(timers.next(), Some(Millis(30)));
-        timers.set(&mut timer, Millis(20), key);
-        let popped = timers.pop(Millis(25)).unwrap();
-        assert!(timers.fired(&mut timer, Millis(25), popped));
+        timers.set(&mut timer, Monotonic(10), key);
+        timers.set(&mut timer, Monotonic(30), key);
+        assert_eq!(timers.next(), Some(Monotonic(10)));
+        let popped = timers.pop(Monotonic(10)).unwrap();
+        assert!(!timers.fired(&mut timer, Monotonic(10), popped));
+        assert_eq!(timers.next(), Some(Monotonic(30)));
+        timers.set(&mut timer, Monotonic(20), key);
+        let popped = timers.pop(Monotonic(25)).unwrap();
+        assert!(timers.fired(&mut timer, Monotonic(25), popped));
         assert_eq!(timers.next(), None);
     }
 
     #[test]
     fn cleared_timer_leaves_no_entry() {
         let (mut timers, mut timer) = (Timers::default(), Timer::default());
-        timers.set(&mut timer, Millis(10), key);
+        timers.set(&mut timer, Monotonic(10), key);
         timers.clear(&mut timer, key);
         assert_eq!(timers.next(), None);
     }

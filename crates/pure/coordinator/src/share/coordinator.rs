@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, Millis, Offset, ProducerId};
+use ottla_model::{ErrorCode, Monotonic, Now, Offset, ProducerId};
 use ottla_protocol::records::share::ShareRecordValue;
 
 use super::config::ShareConfig;
@@ -44,7 +44,7 @@ pub struct ShareCoordinator {
     /// The offset after the last committed record. No append commits below it.
     log_end: Offset,
     /// Requests that have not run yet, oldest first, with their deadlines. At most [`QUEUED_MAX`].
-    queue: VecDeque<(Millis, Ticket, Request)>,
+    queue: VecDeque<(Monotonic, Ticket, Request)>,
     /// Share-partitions that are due for a snapshot or, if their topic is deleted, for a tombstone.
     outdated: BTreeSet<SharePartitionKey>,
     /// The only append in flight. No request runs until it has committed or failed.
@@ -53,10 +53,10 @@ pub struct ShareCoordinator {
     batch_limit: BatchLimit,
     /// The id of the next append, which is one more than that of `in_flight`.
     next_append: u64,
-    /// When to fill `outdated` next; [`Millis::MAX`] while loading.
-    snapshots_due: Millis,
-    /// When to delete the redundant start of the log next; [`Millis::MAX`] while loading.
-    prune_due: Millis,
+    /// When to fill `outdated` next; [`Monotonic::MAX`] while loading.
+    snapshots_due: Monotonic,
+    /// When to delete the redundant start of the log next; [`Monotonic::MAX`] while loading.
+    prune_due: Monotonic,
     /// The offset below which the log was redundant one prune interval ago.
     redundant_below: Option<Offset>,
     /// The actions of the current step.
@@ -85,7 +85,7 @@ struct Staged {
     /// The memory that new share-partitions are charged.
     added_bytes: usize,
     /// The responses, with their deadlines.
-    replies: VecDeque<(Millis, Ticket, Response)>,
+    replies: VecDeque<(Monotonic, Ticket, Response)>,
 }
 
 impl StateMachine for ShareCoordinator {
@@ -107,8 +107,8 @@ impl StateMachine for ShareCoordinator {
             in_flight: None,
             batch_limit: BatchLimit::NONE,
             next_append: 0,
-            snapshots_due: Millis::MAX,
-            prune_due: Millis::MAX,
+            snapshots_due: Monotonic::MAX,
+            prune_due: Monotonic::MAX,
             redundant_below: None,
             actions: Actions::default(),
         }
@@ -139,14 +139,14 @@ impl StateMachine for ShareCoordinator {
         self.batch_limit = limit;
     }
 
-    fn on_loaded(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions {
+    fn on_loaded(&mut self, now: Now, image: &Arc<MetadataImage>) -> Actions {
         self.image = Arc::clone(image);
         self.snapshots_due = now + self.config.cold_snapshot_interval_ms;
         self.prune_due = now + self.config.prune_interval_ms;
         Actions::default()
     }
 
-    fn on_image(&mut self, now: Millis, update: &ImageUpdate<'_>) -> Actions {
+    fn on_image(&mut self, now: Now, update: &ImageUpdate<'_>) -> Actions {
         self.image = Arc::clone(update.image);
         for &(_, topic_id) in update.deleted_topics {
             let first = SharePartitionKey { topic_id, partition: 0, group_id: Default::default() };
@@ -159,7 +159,7 @@ impl StateMachine for ShareCoordinator {
         self.finish_step(now)
     }
 
-    fn step(&mut self, now: Millis, event: Event) -> Actions {
+    fn step(&mut self, now: Now, event: Event) -> Actions {
         match event {
             Event::Request { ticket, .. } if self.queue.len() >= QUEUED_MAX => {
                 self.actions.replies.push((ticket, Err(ErrorCode::CoordinatorNotAvailable.into())))
@@ -182,28 +182,28 @@ impl StateMachine for ShareCoordinator {
             Event::Response { .. } => unreachable!("the share coordinator sends no requests"),
             Event::Tick => {}
             Event::Unload => {
-                self.fail_requests(Millis::MAX, ErrorCode::NotCoordinator);
+                self.fail_requests(Monotonic::MAX, ErrorCode::NotCoordinator);
                 return std::mem::take(&mut self.actions);
             }
         }
         self.finish_step(now)
     }
 
-    fn next_deadline(&self) -> Option<Millis> {
+    fn next_deadline(&self) -> Option<Monotonic> {
         let appended = self.in_flight.as_ref().and_then(|staged| staged.replies.front()).map(|reply| reply.0);
         let request = appended.or(self.queue.front().map(|queued| queued.0));
-        Some(request.unwrap_or(Millis::MAX).min(self.snapshots_due).min(self.prune_due))
+        Some(request.unwrap_or(Monotonic::MAX).min(self.snapshots_due).min(self.prune_due))
     }
 }
 
 /// Requests and appends.
 impl ShareCoordinator {
-    fn finish_step(&mut self, now: Millis) -> Actions {
-        self.fail_requests(now, append_error(ErrorCode::RequestTimedOut));
-        if now >= self.prune_due {
+    fn finish_step(&mut self, now: Now) -> Actions {
+        self.fail_requests(now.steady, append_error(ErrorCode::RequestTimedOut));
+        if now.steady >= self.prune_due {
             self.prune(now);
         }
-        if now >= self.snapshots_due {
+        if now.steady >= self.snapshots_due {
             self.find_outdated(now);
         }
         if self.in_flight.is_none() {
@@ -213,7 +213,7 @@ impl ShareCoordinator {
     }
 
     /// Fails the requests whose deadline is at or before `until`. Those in the append in flight may still take effect.
-    fn fail_requests(&mut self, until: Millis, error: ErrorCode) {
+    fn fail_requests(&mut self, until: Monotonic, error: ErrorCode) {
         let mut fail = |ticket| self.actions.replies.push((ticket, Err(error.into())));
         if let Some(staged) = &mut self.in_flight {
             while let Some((_, ticket, _)) = staged.replies.pop_front_if(|reply| reply.0 <= until) {
@@ -226,7 +226,7 @@ impl ShareCoordinator {
     }
 
     /// Runs the queued requests, fills the remaining space with outdated share-partitions, and appends the records.
-    fn append_next(&mut self, now: Millis) {
+    fn append_next(&mut self, now: Now) {
         let mut staged = Staged { room: self.batch_limit.room(APPEND_BYTES_MAX), ..Default::default() };
         while !staged.is_full {
             if let Some((deadline, ticket, request)) = self.queue.pop_front() {
@@ -262,15 +262,15 @@ impl ShareCoordinator {
     }
 
     /// Errors: those of [`rules::decide`]; `INVALID_REQUEST` and `POLICY_VIOLATION` at the limits.
-    fn run(&self, now: Millis, staged: &mut Staged, request: &Request) -> Response {
+    fn run(&self, now: Now, staged: &mut Staged, request: &Request) -> Response {
         let (key, before) = (&request.key, self.latest(staged, &request.key));
-        match rules::decide(now, &self.image, request, before.as_deref())? {
+        match rules::decide(now.wall, &self.image, request, before.as_deref())? {
             Change::None => {}
             Change::Delete => staged.add(key, None),
             Change::Put(mut value) => {
                 let mut state = PartitionState::replay(before.as_deref(), &value);
                 if state.updates > self.config.updates_per_snapshot {
-                    value = state.snapshot(now, now);
+                    value = state.snapshot(now.wall, now.wall);
                     state = PartitionState::replay(before.as_deref(), &value);
                 }
                 match &before {
@@ -373,7 +373,7 @@ impl ShareCoordinator {
 
     /// Deletes the records that were redundant one interval ago. The snapshots that replace them have since had time to
     /// reach the disk.
-    fn prune(&mut self, now: Millis) {
+    fn prune(&mut self, now: Now) {
         self.prune_due = now + self.config.prune_interval_ms;
         self.actions.delete_below = self.redundant_below.replace(self.oldest_needed_offset());
     }
@@ -382,13 +382,13 @@ impl ShareCoordinator {
     /// record for each, new snapshots would not shorten it.
     ///
     /// Also finds those whose topic was deleted while the partition had no coordinator.
-    fn find_outdated(&mut self, now: Millis) {
+    fn find_outdated(&mut self, now: Now) {
         let interval_ms = self.config.cold_snapshot_interval_ms;
         self.snapshots_due = now + interval_ms;
         let can_shrink = self.log_end.0 - self.oldest_needed_offset().0 > self.committed.len() as i64;
         for (key, stored) in &self.committed {
             // The timestamp may come from a broker whose clock is ahead.
-            let is_cold = !(0..interval_ms).contains(&now.0.saturating_sub(stored.state.written.0));
+            let is_cold = !(0..interval_ms).contains(&now.wall.0.saturating_sub(stored.state.written.0));
             if is_cold && (can_shrink || self.image.topics.by_id(key.topic_id).is_none()) {
                 self.outdated.insert(key.clone());
             }
@@ -396,10 +396,10 @@ impl ShareCoordinator {
     }
 
     /// Writes the snapshot or the tombstone of an outdated share-partition.
-    fn refresh(&self, now: Millis, staged: &mut Staged, key: &SharePartitionKey) {
+    fn refresh(&self, now: Now, staged: &mut Staged, key: &SharePartitionKey) {
         let Some(before) = self.latest(staged, key) else { return };
         let snapshot = self.image.topics.by_id(key.topic_id).map(|_| {
-            let value = before.snapshot(before.created, now);
+            let value = before.snapshot(before.created, now.wall);
             let state = PartitionState::replay(Some(&before), &value);
             (value, state)
         });

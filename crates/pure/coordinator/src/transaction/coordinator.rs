@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::features::TRANSACTION_VERSION;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerId};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Now, Offset, ProducerId};
 use ottla_protocol::api::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::{AnyMessage, Str};
 use tracing::warn;
@@ -17,7 +17,7 @@ use tracing::warn;
 pub use self::admin::TransactionSummary;
 use super::config::TransactionConfig;
 use super::markers::Markers;
-use super::metadata::{Protocol, TransactionMetadata};
+use super::metadata::{Protocol, TransactionMetadata, TransactionState};
 use super::records::{self, Decoded, TOPIC};
 use super::request::{Actions, Event, Operation, Request, Response};
 use super::rules::{self, Decision, Obstacle, Rules};
@@ -46,12 +46,14 @@ pub struct TransactionCoordinator {
 
     /// The state of each transactional id. Only committed records change it.
     ids: BTreeMap<Str, TransactionMetadata>,
+    /// When each ongoing transaction began. Setting the wall clock does not change its timeout.
+    began: BTreeMap<Str, Monotonic>,
     /// The sum of [`TransactionMetadata::memory_bytes`] over `ids`.
     memory_bytes: usize,
     /// This partition's share of [`TransactionConfig::memory_bytes_max`].
     memory_bytes_max: usize,
     /// The earliest time at which reaching the memory limit is logged again.
-    next_limit_warning: Millis,
+    next_limit_warning: Monotonic,
     /// The transactions that have completed since loading.
     committed: u64,
     aborted: u64,
@@ -61,9 +63,9 @@ pub struct TransactionCoordinator {
     /// The ids in `appends`. An id has at most one record in flight.
     pending: BTreeSet<Str>,
     /// The responses that wait for an append, with their deadlines, which ascend.
-    responses: BTreeMap<AppendId, (Ticket, Response, Millis)>,
+    responses: BTreeMap<AppendId, (Ticket, Response, Monotonic)>,
     /// Requests that are decided again after each change, in the order of arrival, with their deadlines.
-    waiting: Vec<(PendingRequest, Millis)>,
+    waiting: Vec<(PendingRequest, Monotonic)>,
     /// Requests for a producer id, each with the client's request that needs it. `None` stands for a timeout.
     allocations: BTreeMap<OutboundId, Option<PendingRequest>>,
     /// An allocated producer id that no record has used yet.
@@ -71,8 +73,8 @@ pub struct TransactionCoordinator {
 
     /// The markers of prepared transactions. They are sent only after the prepared state is committed.
     markers: Markers,
-    /// When to look for transactions that have timed out and ids that have expired; [`Millis::MAX`] for never.
-    next_scan: Millis,
+    /// When to look for transactions that have timed out and ids that have expired; [`Monotonic::MAX`] for never.
+    next_scan: Monotonic,
     outbox: Outbox,
 }
 
@@ -81,7 +83,7 @@ type Change = (Str, Option<TransactionMetadata>);
 
 struct PendingRequest {
     ticket: Ticket,
-    arrived: Millis,
+    arrived: Monotonic,
     request: Request,
 }
 
@@ -126,11 +128,12 @@ impl StateMachine for TransactionCoordinator {
             feature_level: 0,
             batch_limit: BatchLimit::NONE,
             ids: BTreeMap::new(),
+            began: BTreeMap::new(),
             memory_bytes: 0,
             committed: 0,
             aborted: 0,
             memory_bytes_max: config.memory_bytes_max,
-            next_limit_warning: Millis::NONE,
+            next_limit_warning: Monotonic::NONE,
             appends: BTreeMap::new(),
             pending: BTreeSet::new(),
             responses: BTreeMap::new(),
@@ -138,7 +141,7 @@ impl StateMachine for TransactionCoordinator {
             allocations: BTreeMap::new(),
             spare_producer_id: None,
             markers: Markers::default(),
-            next_scan: Millis::MAX,
+            next_scan: Monotonic::MAX,
             outbox: Outbox::default(),
         }
     }
@@ -186,39 +189,41 @@ impl StateMachine for TransactionCoordinator {
         self.batch_limit = limit;
     }
 
-    fn on_loaded(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions {
+    fn on_loaded(&mut self, now: Now, image: &Arc<MetadataImage>) -> Actions {
         self.set_image(image);
         for (id, metadata) in &self.ids {
             if metadata.state.prepared().is_some() {
-                self.markers.start(now, id, metadata);
+                self.markers.start(now.steady, id, metadata);
+            } else if metadata.state == TransactionState::Ongoing {
+                self.began.insert(id.clone(), now.timer_start(metadata.started));
             }
-            self.next_scan = self.next_scan.min(self.scan_time(now, metadata));
+            self.next_scan = self.next_scan.min(self.scan_time(now, id, metadata));
         }
         self.finish_step(now)
     }
 
-    fn on_image(&mut self, now: Millis, update: &ImageUpdate<'_>) -> Actions {
+    fn on_image(&mut self, now: Now, update: &ImageUpdate<'_>) -> Actions {
         // The image of `on_loaded` may be ahead of the updates that follow it.
         if update.image.provenance.offset >= self.image.provenance.offset {
             self.set_image(update.image);
         }
         if !update.changes.topics.is_empty() || !update.changes.brokers.is_empty() {
-            self.markers.leaders_changed(now);
+            self.markers.leaders_changed(now.steady);
             self.resume_waiting(now);
         }
         self.finish_step(now)
     }
 
-    fn step(&mut self, now: Millis, event: Event) -> Actions {
+    fn step(&mut self, now: Now, event: Event) -> Actions {
         match event {
             Event::Request { ticket, request, .. } => {
-                self.serve(now, PendingRequest { ticket, arrived: now, request });
+                self.serve(now, PendingRequest { ticket, arrived: now.steady, request });
             }
             Event::Committed { append, .. } => self.on_committed(now, append),
             Event::AppendFailed { append, error } => self.on_append_failed(now, append, error),
             Event::Response { request, result } => match self.allocations.remove(&request) {
                 Some(waiting) => self.on_producer_id(now, waiting, result),
-                None => self.markers.on_response(now, request, result),
+                None => self.markers.on_response(now.steady, request, result),
             },
             Event::Tick => self.on_tick(now),
             Event::Unload => return self.unload(),
@@ -226,10 +231,10 @@ impl StateMachine for TransactionCoordinator {
         self.finish_step(now)
     }
 
-    fn next_deadline(&self) -> Option<Millis> {
+    fn next_deadline(&self) -> Option<Monotonic> {
         let response = self.responses.first_key_value().map(|(_, (_, _, deadline))| *deadline);
         let waiting = self.waiting.iter().map(|(_, deadline)| *deadline).min();
-        let scan = Some(self.next_scan).filter(|scan| *scan < Millis::MAX);
+        let scan = Some(self.next_scan).filter(|scan| *scan < Monotonic::MAX);
         [response, waiting, scan, self.markers.next_deadline()].into_iter().flatten().min()
     }
 }
@@ -237,7 +242,7 @@ impl StateMachine for TransactionCoordinator {
 /// Requests.
 impl TransactionCoordinator {
     /// Responds to a request, appends its change, or lets it wait.
-    fn serve(&mut self, now: Millis, pending: PendingRequest) {
+    fn serve(&mut self, now: Now, pending: PendingRequest) {
         let PendingRequest { ticket, request, .. } = &pending;
         let id = &request.transactional_id;
         let decision = self.decide(now, request).and_then(|decision| {
@@ -248,6 +253,10 @@ impl TransactionCoordinator {
             Ok(Decision::Respond(reply)) => self.outbox.respond(*ticket, Ok(reply)),
             Ok(Decision::Write(metadata, response)) => {
                 let id = self.ids.get_key_value(id).map_or_else(|| id.detached(), |(known, _)| known.clone());
+                let is_ongoing = |it: &TransactionMetadata| it.state == TransactionState::Ongoing;
+                if is_ongoing(&metadata) && !self.ids.get(&id).is_some_and(is_ongoing) {
+                    self.began.insert(id.clone(), now.steady);
+                }
                 let append = self.append(vec![(id, Some(metadata))]);
                 self.responses.insert(append, (*ticket, response, now + TransactionConfig::WRITE_TIMEOUT_MS));
             }
@@ -267,10 +276,10 @@ impl TransactionCoordinator {
         }
     }
 
-    fn decide(&mut self, now: Millis, request: &Request) -> Result<Decision, Obstacle> {
+    fn decide(&mut self, now: Now, request: &Request) -> Result<Decision, Obstacle> {
         let id = &request.transactional_id;
         let mut rules = Rules {
-            now,
+            now: now.wall,
             current: self.ids.get(id),
             is_pending: self.pending.contains(id),
             cluster_protocol: Protocol::of_version(self.feature_level),
@@ -294,12 +303,12 @@ impl TransactionCoordinator {
             }
             Operation::EndTxn { producer, result, protocol } => rules.end(*producer, *result, *protocol),
             Operation::Describe => Ok(Decision::Respond(self.describe(id)?)),
-            Operation::List(filter) => Ok(Decision::Respond(self.list(now, filter))),
+            Operation::List(filter) => Ok(Decision::Respond(self.list(now.wall, filter))),
         }
     }
 
     /// Rejects additional partitions at twice the memory limit, so that idle ids do not stop the running producers.
-    fn check_memory(&mut self, now: Millis, id: &Str, decision: &Decision) -> Result<(), ErrorCode> {
+    fn check_memory(&mut self, now: Now, id: &Str, decision: &Decision) -> Result<(), ErrorCode> {
         if let Decision::Write(metadata, _) = decision
             && self.memory_bytes / 2 >= self.memory_bytes_max
             && self.ids.get(id).is_some_and(|current| metadata.partitions.len() > current.partitions.len())
@@ -310,8 +319,8 @@ impl TransactionCoordinator {
     }
 
     /// Logs a warning, and returns the error for the client.
-    fn memory_limit_reached(&mut self, now: Millis, id: &Str) -> ErrorCode {
-        if now >= self.next_limit_warning {
+    fn memory_limit_reached(&mut self, now: Now, id: &Str) -> ErrorCode {
+        if now.steady >= self.next_limit_warning {
             self.next_limit_warning = now + LIMIT_WARNING_INTERVAL_MS;
             warn!(
                 transactional_id = id.as_str(),
@@ -326,16 +335,16 @@ impl TransactionCoordinator {
     }
 
     /// Keeps a request until `wait_ms` after its arrival, and then fails it with CONCURRENT_TRANSACTIONS.
-    fn wait(&mut self, now: Millis, pending: PendingRequest, wait_ms: i64) {
+    fn wait(&mut self, now: Now, pending: PendingRequest, wait_ms: i64) {
         let deadline = pending.arrived + wait_ms;
-        if now < deadline && self.waiting.len() < WAITING_MAX {
+        if now.steady < deadline && self.waiting.len() < WAITING_MAX {
             self.waiting.push((pending, deadline));
         } else {
             self.outbox.respond(pending.ticket, Err(ErrorCode::ConcurrentTransactions));
         }
     }
 
-    fn resume_waiting(&mut self, now: Millis) {
+    fn resume_waiting(&mut self, now: Now) {
         for (pending, _) in std::mem::take(&mut self.waiting) {
             self.serve(now, pending);
         }
@@ -350,7 +359,7 @@ impl TransactionCoordinator {
 
     fn on_producer_id(
         &mut self,
-        now: Millis,
+        now: Now,
         waiting: Option<PendingRequest>,
         result: Result<AnyMessage, ErrorCode>,
     ) {
@@ -386,6 +395,9 @@ impl TransactionCoordinator {
 
     /// Applies a committed record. This is the only function that changes the state of an id.
     fn apply(&mut self, id: Str, metadata: Option<TransactionMetadata>) {
+        if metadata.as_ref().is_none_or(|it| it.state != TransactionState::Ongoing) {
+            self.began.remove(&id);
+        }
         let replaced = match metadata {
             Some(metadata) => {
                 self.memory_bytes += metadata.memory_bytes(&id);
@@ -396,12 +408,12 @@ impl TransactionCoordinator {
         self.memory_bytes -= replaced.map_or(0, |replaced| replaced.memory_bytes(&id));
     }
 
-    fn on_committed(&mut self, now: Millis, append: AppendId) {
+    fn on_committed(&mut self, now: Now, append: AppendId) {
         for (id, metadata) in self.appends.remove(&append).unwrap_or_default() {
             self.pending.remove(&id);
             if let Some(metadata) = &metadata {
                 if metadata.state.prepared().is_some() {
-                    self.markers.start(now, &id, metadata);
+                    self.markers.start(now.steady, &id, metadata);
                 } else if let Some(result) = metadata.state.completed() {
                     if self.ids.get(&id).is_some_and(|before| before.state.prepared().is_some()) {
                         match result {
@@ -411,7 +423,7 @@ impl TransactionCoordinator {
                     }
                     self.markers.finish(&id);
                 }
-                self.next_scan = self.next_scan.min(self.scan_time(now, metadata));
+                self.next_scan = self.next_scan.min(self.scan_time(now, &id, metadata));
             }
             self.apply(id, metadata);
         }
@@ -421,7 +433,7 @@ impl TransactionCoordinator {
         self.resume_waiting(now);
     }
 
-    fn on_append_failed(&mut self, now: Millis, append: AppendId, error: ErrorCode) {
+    fn on_append_failed(&mut self, now: Now, append: AppendId, error: ErrorCode) {
         let changes = self.appends.remove(&append).unwrap_or_default();
         if let [(_, None), ..] = changes[..] {
             warn!(
@@ -434,9 +446,9 @@ impl TransactionCoordinator {
             self.pending.remove(&id);
             match self.ids.get(&id) {
                 Some(current) if current.state.prepared().is_some() => {
-                    self.markers.retry_completion(now, id, error)
+                    self.markers.retry_completion(now.steady, id, error)
                 }
-                Some(current) => self.next_scan = self.next_scan.min(self.scan_time(now, current)),
+                Some(current) => self.next_scan = self.next_scan.min(self.scan_time(now, &id, current)),
                 None => {}
             }
         }
@@ -444,10 +456,8 @@ impl TransactionCoordinator {
             // The next leader may still commit the record, so the client must retry unless it was never written.
             let error = match error {
                 ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
-                ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
-                    warn!("a transaction has too many partitions for max.message.bytes of {TOPIC}");
-                    ErrorCode::UnknownServerError
-                }
+                // The runtime has logged the id and the limit.
+                ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => ErrorCode::UnknownServerError,
                 _ => ErrorCode::CoordinatorNotAvailable,
             };
             self.outbox.respond(ticket, Err(error));
@@ -455,13 +465,13 @@ impl TransactionCoordinator {
         self.resume_waiting(now);
     }
 
-    fn on_tick(&mut self, now: Millis) {
+    fn on_tick(&mut self, now: Now) {
         // The id stays pending, so that no later decision overlooks the record.
-        while let Some(first) = self.responses.first_entry().filter(|first| first.get().2 <= now) {
+        while let Some(first) = self.responses.first_entry().filter(|first| first.get().2 <= now.steady) {
             self.outbox.respond(first.remove().0, Err(ErrorCode::CoordinatorNotAvailable));
         }
         self.resume_waiting(now);
-        if self.next_scan <= now {
+        if self.next_scan <= now.steady {
             self.scan(now);
         }
     }
@@ -483,10 +493,10 @@ impl TransactionCoordinator {
     }
 
     /// Sends the markers that are due, completes the transactions that have all of theirs, and returns the actions.
-    fn finish_step(&mut self, now: Millis) -> Actions {
+    fn finish_step(&mut self, now: Now) -> Actions {
         let send = |broker, request| self.outbox.send(broker, request);
-        for id in self.markers.poll(now, &self.image, self.epoch, send) {
-            let completed = rules::complete(&self.ids[&id], now);
+        for id in self.markers.poll(now.steady, &self.image, self.epoch, send) {
+            let completed = rules::complete(&self.ids[&id], now.wall);
             self.append(vec![(id, Some(completed))]);
         }
         std::mem::take(&mut self.outbox.actions)

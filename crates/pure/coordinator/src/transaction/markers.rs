@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId};
 use ottla_protocol::api::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
@@ -29,8 +29,8 @@ const FAILURES_UNTIL_WARNING: u32 = 20;
 #[derive(Default)]
 pub(super) struct Markers {
     prepared: BTreeMap<Str, Prepared>,
-    /// Batches by due time and order of arrival. Those without a leader wait for new metadata, at [`Millis::MAX`].
-    queued: BTreeMap<(Millis, u64), Batch>,
+    /// Batches by due time and order of arrival. Those without a leader wait for new metadata, at [`Monotonic::MAX`].
+    queued: BTreeMap<(Monotonic, u64), Batch>,
     in_flight: BTreeMap<OutboundId, Batch>,
     next_position: u64,
 }
@@ -50,7 +50,7 @@ struct Batch {
 
 impl Markers {
     /// Queues the markers of a transaction whose prepared state is committed.
-    pub fn start(&mut self, now: Millis, id: &Str, metadata: &TransactionMetadata) {
+    pub fn start(&mut self, now: Monotonic, id: &Str, metadata: &TransactionMetadata) {
         let marker = WritableTxnMarker {
             producer_id: metadata.producer.id.0,
             producer_epoch: metadata.producer.epoch.0,
@@ -74,12 +74,12 @@ impl Markers {
     }
 
     /// Returns when [`Self::poll`] has work.
-    pub fn next_deadline(&self) -> Option<Millis> {
-        self.queued.first_key_value().map(|((due, _), _)| *due).filter(|due| *due < Millis::MAX)
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.queued.first_key_value().map(|((due, _), _)| *due).filter(|due| *due < Monotonic::MAX)
     }
 
     /// Makes all queued batches due, because their leaders may have changed.
-    pub fn leaders_changed(&mut self, now: Millis) {
+    pub fn leaders_changed(&mut self, now: Monotonic) {
         for batch in std::mem::take(&mut self.queued).into_values() {
             self.queue(now, batch);
         }
@@ -89,7 +89,7 @@ impl Markers {
     /// the caller must follow up on each with [`Self::finish`] or [`Self::retry_completion`].
     pub fn poll(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         image: &MetadataImage,
         epoch: LeaderEpoch,
         mut send: impl FnMut(NodeId, AnyMessage) -> OutboundId,
@@ -119,14 +119,19 @@ impl Markers {
                 }
             }
             if let Some(partitions) = leaderless {
-                self.queue(Millis::MAX, Batch { id, partitions });
+                self.queue(Monotonic::MAX, Batch { id, partitions });
             }
         }
         written
     }
 
     /// Applies the outcome of a request from [`Self::poll`].
-    pub fn on_response(&mut self, now: Millis, request: OutboundId, result: Result<AnyMessage, ErrorCode>) {
+    pub fn on_response(
+        &mut self,
+        now: Monotonic,
+        request: OutboundId,
+        result: Result<AnyMessage, ErrorCode>,
+    ) {
         let Some(Batch { id, mut partitions }) = self.in_flight.remove(&request) else { return };
         let prepared = self.prepared.get_mut(&id).expect("invariant: a batch has a prepared transaction");
         let errors = result.as_ref().map(errors_of).unwrap_or_default();
@@ -160,11 +165,11 @@ impl Markers {
     }
 
     /// Makes [`Self::poll`] return `id` again later, because its complete state could not be written.
-    pub fn retry_completion(&mut self, now: Millis, id: Str, cause: ErrorCode) {
+    pub fn retry_completion(&mut self, now: Monotonic, id: Str, cause: ErrorCode) {
         self.retry(now, Batch { id, partitions: Vec::new() }, cause);
     }
 
-    fn retry(&mut self, now: Millis, batch: Batch, cause: ErrorCode) {
+    fn retry(&mut self, now: Monotonic, batch: Batch, cause: ErrorCode) {
         let prepared =
             self.prepared.get_mut(&batch.id).expect("invariant: a batch has a prepared transaction");
         let backoff_ms = (BACKOFF_MS_MIN << prepared.failures.min(16)).min(BACKOFF_MS_MAX);
@@ -185,7 +190,7 @@ impl Markers {
         self.queue(now + backoff_ms, batch);
     }
 
-    fn queue(&mut self, due: Millis, batch: Batch) {
+    fn queue(&mut self, due: Monotonic, batch: Batch) {
         self.queued.insert((due, self.next_position), batch);
         self.next_position += 1;
     }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use ottla_coordinator::group::{CoordinatorConfig, Event, GroupCoordinator, Request, Response};
 use ottla_coordinator::{ClientContext, Replayed, StateMachine, Ticket, TransactionResult};
-use ottla_model::{Millis, Offset};
+use ottla_model::{Millis, Now, Offset};
 use ottla_protocol::api::list_groups::ListGroupsRequest;
 use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use ottla_record::Batches;
@@ -35,7 +35,7 @@ fn replayed(batches: usize) -> GroupCoordinator {
             }
         }
     }
-    let actions = coordinator.on_loaded(Millis(1_795_364_800_000), &Default::default());
+    let actions = coordinator.on_loaded(Now::at(1_795_364_800_000), &Default::default());
     assert!(actions.appends.is_empty() && actions.replies.is_empty());
     coordinator
 }
@@ -43,7 +43,7 @@ fn replayed(batches: usize) -> GroupCoordinator {
 fn send(coordinator: &mut GroupCoordinator, request: Request) -> Response {
     let context = ClientContext { version: 6, ..Default::default() };
     let event = Event::Request { ticket: Ticket(1), context, request };
-    let mut actions = coordinator.step(Millis(1_795_364_800_000), event);
+    let mut actions = coordinator.step(Now::at(1_795_364_800_000), event);
     actions.replies.remove(0).1
 }
 
@@ -120,12 +120,15 @@ fn offsets_of_consumer_group_expire_after_its_members_have_timed_out() {
     let mut log_end = 1_000;
     let mut tick = |coordinator: &mut GroupCoordinator, elapsed_ms: i64| {
         let now = Millis(1_795_364_800_000 + elapsed_ms);
-        let mut appends = VecDeque::from(coordinator.step(now, Event::Tick).appends);
+        let mut appends = VecDeque::from(coordinator.step(Now::at(now.0), Event::Tick).appends);
         while let Some(append) = appends.pop_front() {
             log_end += 1;
             appends.extend(
                 coordinator
-                    .step(now, Event::Committed { append: append.id, base_offset: Offset(log_end) })
+                    .step(
+                        Now::at(now.0),
+                        Event::Committed { append: append.id, base_offset: Offset(log_end) },
+                    )
                     .appends,
             );
         }
@@ -134,7 +137,7 @@ fn offsets_of_consumer_group_expire_after_its_members_have_timed_out() {
             ..Default::default()
         });
         let event = Event::Request { ticket: Ticket(1), context: ClientContext::default(), request: list };
-        let Response::ListGroups(groups) = coordinator.step(now, event).replies.remove(0).1 else {
+        let Response::ListGroups(groups) = coordinator.step(Now::at(now.0), event).replies.remove(0).1 else {
             panic!("expected a ListGroups response");
         };
         groups.into_iter().map(|group| group.group_state).collect::<Vec<_>>()

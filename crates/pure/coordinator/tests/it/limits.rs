@@ -2,7 +2,7 @@
 
 use ottla_coordinator::group::{CoordinatorConfig, Event, GroupCoordinator, Request, Response};
 use ottla_coordinator::{ClientContext, StateMachine, Ticket};
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Now};
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 
 fn join(coordinator: &mut GroupCoordinator, now: i64, n: u64) -> i16 {
@@ -17,7 +17,7 @@ fn join(coordinator: &mut GroupCoordinator, now: i64, n: u64) -> i16 {
     let member_uuid = (u128::from(n) << 96).to_be_bytes();
     let context = ClientContext { version: 9, ..Default::default() };
     let request = Request::JoinGroup { request, member_uuid };
-    let actions = coordinator.step(Millis(now), Event::Request { ticket: Ticket(n), context, request });
+    let actions = coordinator.step(Now::at(now), Event::Request { ticket: Ticket(n), context, request });
     let [(_, Response::JoinGroup(response))] = &actions.replies[..] else {
         panic!("expected exactly one JoinGroup response")
     };
@@ -27,19 +27,19 @@ fn join(coordinator: &mut GroupCoordinator, now: i64, n: u64) -> i16 {
 #[test]
 fn pending_member_ids_are_bounded_and_expire() {
     let mut coordinator = GroupCoordinator::new(CoordinatorConfig::default(), 1);
-    coordinator.on_loaded(Millis(0), &Default::default());
+    coordinator.on_loaded(Now::at(0), &Default::default());
     for n in 0..CoordinatorConfig::PENDING_MEMBERS_MAX as u64 {
         assert_eq!(join(&mut coordinator, 0, n), ErrorCode::MemberIdRequired.code());
     }
     assert_eq!(join(&mut coordinator, 9_999, 1 << 20), ErrorCode::GroupMaxSizeReached.code());
-    coordinator.step(Millis(10_000), Event::Tick);
+    coordinator.step(Now::at(10_000), Event::Tick);
     assert_eq!(join(&mut coordinator, 10_000, 1 << 21), ErrorCode::MemberIdRequired.code());
 }
 
 #[test]
 fn join_completes_with_a_very_large_protocol_list() {
     let mut coordinator = GroupCoordinator::new(CoordinatorConfig::default(), 1);
-    coordinator.on_loaded(Millis(0), &Default::default());
+    coordinator.on_loaded(Now::at(0), &Default::default());
     let protocols = (0..200_000)
         .map(|n| JoinGroupRequestProtocol { name: format!("p{}", n / 2).into(), ..Default::default() });
     let request = JoinGroupRequest {
@@ -51,8 +51,8 @@ fn join_completes_with_a_very_large_protocol_list() {
     };
     let context = ClientContext { version: 3, ..Default::default() };
     let request = Request::JoinGroup { request, member_uuid: [1; 16] };
-    coordinator.step(Millis(0), Event::Request { ticket: Ticket(1), context, request });
-    let actions = coordinator.step(Millis(3_000), Event::Tick);
+    coordinator.step(Now::at(0), Event::Request { ticket: Ticket(1), context, request });
+    let actions = coordinator.step(Now::at(3_000), Event::Tick);
     let [(_, Response::JoinGroup(response))] = &actions.replies[..] else {
         panic!("expected exactly one JoinGroup response")
     };

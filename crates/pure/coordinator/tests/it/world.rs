@@ -11,7 +11,7 @@ use ottla_coordinator::{
     Append, ClientContext, ImageUpdate, Record, StateMachine, Ticket, TransactionResult,
     TransactionalProducer,
 };
-use ottla_model::{ErrorCode, Millis, Offset, ProducerEpoch, ProducerId, Uuid};
+use ottla_model::{ErrorCode, Now, Offset, ProducerEpoch, ProducerId, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
@@ -47,7 +47,7 @@ impl Default for World {
     fn default() -> Self {
         let config = CoordinatorConfig::default();
         let mut coordinator = GroupCoordinator::new(config.clone(), 7);
-        coordinator.on_loaded(Millis(0), &Default::default());
+        coordinator.on_loaded(Now::at(0), &Default::default());
         Self {
             config,
             coordinator,
@@ -135,7 +135,7 @@ impl World {
                 while let Some(due) = self.coordinator.next_deadline().filter(|due| due.0 <= target) {
                     self.now = self.now.max(due.0);
                     let before = output.len();
-                    let actions = self.coordinator.step(Millis(self.now), Event::Tick);
+                    let actions = self.coordinator.step(Now::at(self.now), Event::Tick);
                     self.perform(actions, &mut output);
                     if output.len() > before {
                         output.insert_str(before, &format!("{} ms:\n", self.now));
@@ -167,7 +167,7 @@ impl World {
                         self.coordinator.replay_marker(*producer, *result);
                     }
                 }
-                let actions = self.coordinator.on_loaded(Millis(self.now), &Default::default());
+                let actions = self.coordinator.on_loaded(Now::at(self.now), &Default::default());
                 self.perform(actions, &mut output);
                 output += &format!("{:?}\n", self.coordinator.counts());
             }
@@ -176,7 +176,7 @@ impl World {
                 let topics: Vec<_> = words.plain().map(|topic| (topic.into(), topic_id(words))).collect();
                 let (image, changes) = (&Default::default(), &Default::default());
                 let update = ImageUpdate { image, changes, deleted_topics: &topics };
-                let actions = self.coordinator.on_image(Millis(self.now), &update);
+                let actions = self.coordinator.on_image(Now::at(self.now), &update);
                 self.perform(actions, &mut output);
             }
             "transaction" => self.transaction(words),
@@ -391,7 +391,7 @@ impl World {
     }
 
     fn step(&mut self, event: Event, output: &mut String) {
-        let actions = self.coordinator.step(Millis(self.now), event);
+        let actions = self.coordinator.step(Now::at(self.now), event);
         self.perform(actions, output);
     }
 

@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use ottla_model::{Millis, Offset};
+use ottla_model::{Monotonic, Offset};
 
 use super::{SharePartition, WRITE_DELAY_MS};
 use crate::config::DeliveryConfig;
@@ -14,7 +14,7 @@ const MERGEABLE_MAX: usize = 64;
 
 impl SharePartition {
     /// Must precede each other call while the window [is wide](Self::is_wide). Returns whether it has made room.
-    pub fn maintain(&mut self, now: Millis, config: &DeliveryConfig) -> bool {
+    pub fn maintain(&mut self, now: Monotonic, config: &DeliveryConfig) -> bool {
         // Apache Kafka would not move its start offset past a hole in the stored state while its window is full.
         let new = mem::replace(&mut self.covered_end, self.window.end())..Offset::MAX;
         self.window.edit([(new, ())], |_, state, ()| {

@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use ottla_model::{Millis, Offset};
+use ottla_model::{Millis, Monotonic, Now, Offset};
 
 use super::SharePartition;
 use crate::config::DeliveryConfig;
@@ -32,13 +32,13 @@ pub struct Waiting {
 pub struct Pauses {
     state_epoch: i32,
     /// Ascending offsets, each with its delivery count and the end of its pause.
-    ranges: Vec<(Range<Offset>, (i16, Millis))>,
-    last_end: Millis,
+    ranges: Vec<(Range<Offset>, (i16, Monotonic))>,
+    last_end: Monotonic,
 }
 
 impl Pauses {
     /// Returns when the last pause ends.
-    pub fn last_end(&self) -> Millis {
+    pub fn last_end(&self) -> Monotonic {
         self.last_end
     }
 
@@ -51,7 +51,7 @@ impl Pauses {
 impl SharePartition {
     /// Makes the failed records of a state that has just been loaded wait: until their time in `kept`, or else for a
     /// full pause from when this broker became the leader.
-    pub fn resume_pauses(&mut self, leader_since: Millis, kept: Option<&Pauses>, config: &DeliveryConfig) {
+    pub fn resume_pauses(&mut self, leader_since: Monotonic, kept: Option<&Pauses>, config: &DeliveryConfig) {
         if let Some(kept) = kept.filter(|kept| kept.state_epoch == self.state_epoch) {
             self.window.edit(kept.ranges.iter().cloned(), |_, state, (count, until)| {
                 if state.status == Status::Available && state.delivery_count == *count {
@@ -73,7 +73,7 @@ impl SharePartition {
             let RecordState { status, acknowledged, delivery_count, .. } = &span.state;
             let until = match acknowledged.as_ref().unwrap_or(status) {
                 Status::Waiting(Wait::Backoff { until }) => *until,
-                Status::Available if *delivery_count > 0 => Millis::NONE,
+                Status::Available if *delivery_count > 0 => Monotonic::NONE,
                 _ => return None,
             };
             Some((span.offsets.clone(), (*delivery_count, until)))
@@ -83,13 +83,13 @@ impl SharePartition {
         Some(Pauses { state_epoch: self.state_epoch, ranges, last_end })
     }
 
-    /// Makes the records available whose wait is over, and returns whether there were any. `wall` is the wall-clock
-    /// time at `now`. The next read checks each record's delivery time again.
-    pub fn end_waits(&mut self, now: Millis, wall: Millis, config: &DeliveryConfig) -> bool {
-        self.wall_ahead_ms = wall - now;
+    /// Makes the records available whose wait is over, and returns whether there were any. The next read checks
+    /// each record's delivery time again.
+    pub fn end_waits(&mut self, now: Now, config: &DeliveryConfig) -> bool {
+        self.clocks = now;
         let is_over = |wait: Wait| match wait {
-            Wait::Backoff { until } => until <= now,
-            Wait::Schedule { due } => due <= wall || !config.is_scheduled,
+            Wait::Backoff { until } => until <= now.steady,
+            Wait::Schedule { due } => due <= now.wall || !config.is_scheduled,
         };
         let any = self.window.summary().first_waits().any(is_over);
         if any {
@@ -103,10 +103,10 @@ impl SharePartition {
     }
 
     /// Returns when the first wait ends, on the monotonic clock.
-    pub(super) fn next_wait_end(&self) -> Option<Millis> {
+    pub(super) fn next_wait_end(&self) -> Option<Monotonic> {
         let end = |wait| match wait {
             Wait::Backoff { until } => until,
-            Wait::Schedule { due } => due + self.wall_ahead_ms.saturating_neg(),
+            Wait::Schedule { due } => self.clocks.steady_of(due),
         };
         self.window.summary().first_waits().map(end).min()
     }
@@ -122,7 +122,7 @@ impl SharePartition {
         Waiting {
             backoff_records: summary.backoff_records,
             scheduled_records: summary.scheduled_records,
-            next_due: self.next_wait_end().map(|end| end + self.wall_ahead_ms),
+            next_due: self.next_wait_end().map(|end| self.clocks.wall_of(end)),
             is_blocked: self.is_wide(config) && self.is_blocked(config),
             is_full: summary.backoff_records >= config.in_flight_max,
             end_offset: self.window.end(),

@@ -10,7 +10,7 @@
 
 use std::ops::Range;
 
-use ottla_model::{Millis, Offset};
+use ottla_model::{Millis, Monotonic, Offset};
 
 use super::{ACQUIRED_MAX, AcquireMode, NotDue, Read, SharePartition, WRITE_DELAY_MS, plus};
 use crate::config::DeliveryConfig;
@@ -80,7 +80,7 @@ impl SharePartition {
 
     /// Makes the records of `read` wait that are not due, and archives the aborted ones. Returns the offset from which
     /// the window had no room for that. No record from there on may be acquired.
-    pub(super) fn admit(&mut self, now: Millis, read: &Read, config: &DeliveryConfig) -> Offset {
+    pub(super) fn admit(&mut self, now: Monotonic, read: &Read, config: &DeliveryConfig) -> Offset {
         let known_end = self.window.end();
         self.hold_known(read, config);
         let skipped =

@@ -7,7 +7,7 @@ use ottla_delivery::{
     AcknowledgeError, Acknowledgements, AcquireMode, Acquisition, DeliveryConfig, Pauses, Read, Renewals,
     SharePartition, StateBatch, StateWrite, StoredState, StoredStatus,
 };
-use ottla_model::{LeaderEpoch, Millis, Offset};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, Now, Offset};
 
 pub const GAP: i8 = 0;
 pub const ACCEPT: i8 = 1;
@@ -70,9 +70,9 @@ pub struct Leader {
     pub coordinator: Coordinator,
     pub config: DeliveryConfig,
     pub mode: AcquireMode,
-    pub now: Millis,
+    pub now: Monotonic,
     pub wall: Millis,
-    leader_since: Millis,
+    leader_since: Monotonic,
     /// The delivery times of a scheduled topic.
     pub timestamps: BTreeMap<i64, Millis>,
     pub log_start: i64,
@@ -89,9 +89,9 @@ impl Leader {
             coordinator,
             config,
             mode: AcquireMode::BatchOptimized,
-            now: Millis(1_000),
+            now: Monotonic(1_000),
             wall: Millis(1_700_000_000_000),
-            leader_since: Millis(1_000),
+            leader_since: Monotonic(1_000),
             timestamps: BTreeMap::new(),
             log_start: 0,
             batches: (0..count).map(|at| at * len..(at + 1) * len).collect(),
@@ -180,7 +180,7 @@ impl Leader {
     pub fn wait(&mut self, ms: i64) {
         (self.now, self.wall) = (self.now + ms, self.wall + ms);
         self.maintain();
-        self.partition.end_waits(self.now, self.wall, &self.config);
+        self.partition.end_waits(Now { wall: self.wall, steady: self.now }, &self.config);
         self.partition.expire_locks(self.now, &self.config);
     }
 

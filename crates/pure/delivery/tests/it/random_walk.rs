@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use ottla_delivery::{AcquireMode, DeadLetters, Read, RedeliveryBackoff, StateWrite};
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 use ottla_model::random::Random;
 
 use crate::leader::{ACCEPT, Delivery, GAP, Leader, REJECT, RELEASE, RENEW};
@@ -20,12 +20,12 @@ const MEMBERS: [&str; 3] = ["a", "b", "c"];
 #[derive(Clone, Debug, Default)]
 struct History {
     /// The member that holds the record, and until when.
-    lock: Option<(&'static str, Millis)>,
+    lock: Option<(&'static str, Monotonic)>,
     delivery_count_max: i16,
     /// The count of the last delivery, and the earliest time of the next one under the same leader.
-    last: Option<(i16, Millis)>,
+    last: Option<(i16, Monotonic)>,
     /// The same for the last release that was confirmed, under any leader.
-    released: Option<(i16, Millis)>,
+    released: Option<(i16, Monotonic)>,
     /// The types that members have sent, and those that were confirmed.
     sent: BTreeSet<i8>,
     confirmed: BTreeSet<i8>,
@@ -34,7 +34,7 @@ struct History {
 
 impl History {
     /// Notes that the last delivery may have failed at `now`.
-    fn fails_by(&mut self, now: Millis, backoff: RedeliveryBackoff) {
+    fn fails_by(&mut self, now: Monotonic, backoff: RedeliveryBackoff) {
         self.last = self.last.map(|(count, next)| (count, next.min(now + backoff.pause_ms(count))));
     }
 }

@@ -65,6 +65,17 @@ fn copied_retention_is_replaced_when_it_becomes_unknown_but_a_later_one_stays() 
 }
 
 #[test]
+fn delay_follows_the_source_although_a_policy_rejects_its_retention() {
+    let mut world = World::new("MIRRORING");
+    let (delay, time) = (("delivery.delay.ms", "864000000"), ("message.timestamp.type", "LogAppendTime"));
+    world.remote_configs(&[("+delivery.delay.ms", delay.1), time, ("retention.ms", "1209600000")]);
+    let edits = world.plan().changes.into_values().next().unwrap().if_rejected;
+    for (name, value) in [delay, time, ("retention.ms", "-1")] {
+        assert_eq!(edits[name].as_deref(), Some(value));
+    }
+}
+
+#[test]
 fn stop_keeps_all_records_while_a_policy_rejects_the_retention_of_the_source() {
     const MARK: &str = "mirror.status.unknown.configs";
     let if_rejected =

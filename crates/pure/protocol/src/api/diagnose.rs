@@ -29,6 +29,8 @@ pub struct DiagnoseRequest {
     pub certificates: bool,
     #[field(tag = 0)]
     pub remote_replication: bool,
+    #[field(tag = 1)]
+    pub findings: bool,
 }
 
 #[derive(Message, Clone, Debug, PartialEq)]
@@ -65,6 +67,19 @@ pub struct DiagnoseResponse {
     pub certificates: Vec<CertificateExpiry>,
     #[field(tag = 0)]
     pub remote_replication: RemoteReplicationTotals,
+    #[field(tag = 1)]
+    pub findings: Vec<NodeFinding>,
+}
+
+/// A condition that only the node knows, for `cluster health`.
+#[derive(Message, Clone, Debug, PartialEq)]
+pub struct NodeFinding {
+    /// Such as `listener`.
+    pub kind: Str,
+    /// Whether it lowers the cluster's status. Otherwise it is a note.
+    pub is_problem: bool,
+    /// It names the node, unless it is about the whole cluster, and ends with the remedy.
+    pub message: Str,
 }
 
 /// The bytes that a broker has sent to followers for topics with `remote.replication.enable`.

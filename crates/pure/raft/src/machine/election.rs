@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 
 use super::{Ballots, Raft, State};
 use crate::config::PlantedBug;
@@ -20,7 +20,7 @@ impl Ballots {
 }
 
 impl Raft {
-    pub(super) fn poll_unattached(&mut self, now: Millis, election_at: Millis) {
+    pub(super) fn poll_unattached(&mut self, now: Monotonic, election_at: Monotonic) {
         if self.may_stand() && (self.voters().is_only_voter(self.me()) || self.is_due(now, election_at)) {
             return self.canvass(now);
         }
@@ -42,7 +42,7 @@ impl Raft {
     }
 
     /// Becomes prospective and requests pre-votes at once, regardless of any recent failures.
-    pub(super) fn canvass(&mut self, now: Millis) {
+    pub(super) fn canvass(&mut self, now: Monotonic) {
         let election_at = self.election_time(now);
         self.fetch = None;
         self.peers.forget_pauses();
@@ -51,7 +51,7 @@ impl Raft {
     }
 
     /// Becomes candidate in a new epoch.
-    pub(super) fn stand(&mut self, now: Millis) {
+    pub(super) fn stand(&mut self, now: Monotonic) {
         let election_at = self.election_time(now);
         self.enter_epoch(LeaderEpoch(self.epoch.0 + 1));
         self.voted = Some(self.me());
@@ -59,14 +59,14 @@ impl Raft {
         self.count(now);
     }
 
-    pub(super) fn poll_prospective(&mut self, now: Millis, election_at: Millis) {
+    pub(super) fn poll_prospective(&mut self, now: Monotonic, election_at: Monotonic) {
         if self.is_due(now, election_at) || !self.may_stand() {
             return self.give_up(now);
         }
         self.request_votes(now, Ballot::PreVote);
     }
 
-    pub(super) fn poll_candidate(&mut self, now: Millis, election_at: Millis) {
+    pub(super) fn poll_candidate(&mut self, now: Monotonic, election_at: Monotonic) {
         if self.is_due(now, election_at) {
             return self.canvass(now);
         }
@@ -77,7 +77,7 @@ impl Raft {
     }
 
     /// Ends a failed election: returns to the known leader, or to waiting.
-    fn give_up(&mut self, now: Millis) {
+    fn give_up(&mut self, now: Monotonic) {
         match self.leader {
             Some(leader) if !self.leader_endpoints.is_empty() => {
                 self.follow(now, self.epoch, leader, self.leader_endpoints.clone());
@@ -86,7 +86,7 @@ impl Raft {
         }
     }
 
-    fn request_votes(&mut self, now: Millis, kind: Ballot) {
+    fn request_votes(&mut self, now: Monotonic, kind: Ballot) {
         let (State::Prospective { ballots, .. } | State::Candidate { ballots, .. }) = &self.state else {
             return;
         };
@@ -106,7 +106,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn ballot(&mut self, now: Millis, kind: Ballot, voter: NodeId, granted: bool) {
+    pub(super) fn ballot(&mut self, now: Monotonic, kind: Ballot, voter: NodeId, granted: bool) {
         let ballots = match (&mut self.state, kind) {
             (State::Prospective { ballots, .. }, Ballot::PreVote) => ballots,
             (State::Candidate { ballots, .. }, Ballot::Vote) => ballots,
@@ -120,7 +120,7 @@ impl Raft {
         self.count(now);
     }
 
-    fn count(&mut self, now: Millis) {
+    fn count(&mut self, now: Monotonic) {
         let majority = self.voters().majority();
         let of_voters =
             |ids: &BTreeSet<NodeId>| ids.iter().filter(|id| self.voters().get(**id).is_some()).count();
@@ -145,7 +145,7 @@ impl Raft {
     }
 
     /// Takes over once the victory is stored.
-    pub(super) fn poll_elected(&mut self, now: Millis) {
+    pub(super) fn poll_elected(&mut self, now: Monotonic) {
         if self.storing > 0 || self.durable() != self.stored {
             return;
         }
@@ -176,12 +176,12 @@ impl Raft {
         self.flushed_to(now, self.log.flushed);
     }
 
-    pub(super) fn check_quorum_time(&self, now: Millis) -> Millis {
+    pub(super) fn check_quorum_time(&self, now: Monotonic) -> Monotonic {
         now + self.config.fetch_timeout_ms * 3 / 2
     }
 
     /// A voter follows this leader.
-    pub(super) fn note_follower(&mut self, now: Millis, replica: crate::ReplicaKey) {
+    pub(super) fn note_follower(&mut self, now: Monotonic, replica: crate::ReplicaKey) {
         let voters = self.history.latest();
         if replica.id == self.me().id || !voters.contains(replica) {
             return;
@@ -195,7 +195,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn poll_leader(&mut self, now: Millis) {
+    pub(super) fn poll_leader(&mut self, now: Monotonic) {
         let State::Leader(leader) = &self.state else { return };
         if self.stopping {
             // This node was elected after all, by votes that it had requested earlier.
@@ -223,7 +223,7 @@ impl Raft {
         self.poll_change(now);
     }
 
-    fn announce_epoch(&mut self, now: Millis) {
+    fn announce_epoch(&mut self, now: Monotonic) {
         let State::Leader(leader) = &self.state else { return };
         for voter in leader.unnotified.clone() {
             let Some(to) = self.voter_destination(voter) else { continue };
@@ -239,14 +239,14 @@ impl Raft {
     }
 
     /// Stops leading, in this epoch for good.
-    pub(super) fn resign(&mut self, now: Millis) {
+    pub(super) fn resign(&mut self, now: Monotonic) {
         let State::Leader(leader) = &self.state else { return };
         let (successors, unnotified) = (leader.successors(self.me().id), self.other_voters());
         let election_at = self.election_time(now);
         self.enter(State::Resigned { election_at, unnotified, successors });
     }
 
-    pub(super) fn poll_resigned(&mut self, now: Millis, election_at: Millis) {
+    pub(super) fn poll_resigned(&mut self, now: Monotonic, election_at: Monotonic) {
         if !self.stopping && self.is_due(now, election_at) {
             return self.detach(now, LeaderEpoch(self.epoch.0 + 1), None);
         }
@@ -264,7 +264,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn on_vote_request(&mut self, now: Millis, token: Token, vote: Vote) {
+    pub(super) fn on_vote_request(&mut self, now: Monotonic, token: Token, vote: Vote) {
         let rejected = ResponseBody::Vote { granted: false };
         let Vote { kind, epoch, candidate, log_end, .. } = vote;
         let impossible = match kind {
@@ -326,7 +326,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn on_begin_quorum_epoch(&mut self, now: Millis, token: Token, begin: BeginQuorumEpoch) {
+    pub(super) fn on_begin_quorum_epoch(&mut self, now: Monotonic, token: Token, begin: BeginQuorumEpoch) {
         let body = ResponseBody::BeginQuorumEpoch;
         if begin.epoch < self.epoch {
             return self.respond(token, ErrorCode::FencedLeaderEpoch, body);
@@ -340,7 +340,7 @@ impl Raft {
         self.respond(token, error, body);
     }
 
-    pub(super) fn on_end_quorum_epoch(&mut self, now: Millis, token: Token, end: EndQuorumEpoch) {
+    pub(super) fn on_end_quorum_epoch(&mut self, now: Monotonic, token: Token, end: EndQuorumEpoch) {
         let body = ResponseBody::EndQuorumEpoch;
         if end.epoch < self.epoch {
             return self.respond(token, ErrorCode::FencedLeaderEpoch, body);

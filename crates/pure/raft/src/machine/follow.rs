@@ -1,6 +1,6 @@
 //! Following: fetching from the leader, or from any node that may know the leader.
 
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, Offset};
 
 use super::{Raft, State};
 use crate::config::PlantedBug;
@@ -16,13 +16,13 @@ const FETCH_WAIT_MS_MAX: i64 = 500;
 #[derive(Debug)]
 pub(super) struct Follower {
     /// When the fetch timeout expires: a voter then requests pre-votes, and an observer queries other nodes.
-    pub fetch_by: Millis,
+    pub fetch_by: Monotonic,
     /// Whether this leader has responded to a fetch.
     pub has_fetched: bool,
     /// The snapshot that is being fetched instead of records. It includes every committed record of the log.
     snapshot: Option<Snapshot>,
     /// When to check whether the leader has this node's current endpoints and versions.
-    pub update_at: Millis,
+    pub update_at: Monotonic,
     /// Whether this leader needs no further UpdateRaftVoter while `kraft.version` is 0.
     pub has_updated: bool,
 }
@@ -35,13 +35,13 @@ struct Snapshot {
 }
 
 impl Follower {
-    pub fn new(fetch_by: Millis) -> Self {
+    pub fn new(fetch_by: Monotonic) -> Self {
         Self { fetch_by, has_fetched: false, snapshot: None, update_at: fetch_by, has_updated: false }
     }
 }
 
 impl Raft {
-    pub(super) fn poll_follower(&mut self, now: Millis) {
+    pub(super) fn poll_follower(&mut self, now: Monotonic) {
         let State::Follower(follower) = &self.state else { return };
         let fetch_by = follower.fetch_by;
         if self.may_stand() && self.is_due(now, fetch_by) {
@@ -79,7 +79,7 @@ impl Raft {
     /// Shortens the fetch timeout because the leader is unreachable, which is known at once when its process has
     /// exited. If fetches keep failing briefly, a voter requests pre-votes; voters that still follow the leader reject
     /// them (KIP-996).
-    pub(super) fn shorten_fetch_timeout(&mut self, now: Millis) {
+    pub(super) fn shorten_fetch_timeout(&mut self, now: Monotonic) {
         if !self.is_voter() {
             return;
         }
@@ -99,7 +99,7 @@ impl Raft {
     }
 
     /// Fetches from any server that may know the leader.
-    pub(super) fn fetch_from_bootstrap(&mut self, now: Millis) {
+    pub(super) fn fetch_from_bootstrap(&mut self, now: Monotonic) {
         if !self.may_fetch() {
             return;
         }
@@ -136,7 +136,7 @@ impl Raft {
         servers
     }
 
-    fn fetch_from(&mut self, now: Millis, to: Destination) {
+    fn fetch_from(&mut self, now: Monotonic, to: Destination) {
         let epoch = self.epoch;
         let snapshot = match &self.state {
             State::Follower(follower) => follower.snapshot,
@@ -170,7 +170,7 @@ impl Raft {
     }
 
     /// Handles a response from this epoch's leader to a fetch from `position`.
-    pub(super) fn fetched(&mut self, now: Millis, position: LogPosition, fetched: Fetched) {
+    pub(super) fn fetched(&mut self, now: Monotonic, position: LogPosition, fetched: Fetched) {
         if position != self.log.end || self.installing {
             return;
         }
@@ -262,7 +262,7 @@ impl Raft {
 
     pub(super) fn fetched_snapshot(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         id: LogPosition,
         position: i64,
         error: ErrorCode,

@@ -1,7 +1,7 @@
 //! Changes of the voter set (KIP-853). One voter changes at a time, in a batch of its own. The change takes effect at
 //! once, and the response is sent when it is committed.
 
-use ottla_model::{ErrorCode, Millis, NodeId, Offset};
+use ottla_model::{ErrorCode, Monotonic, NodeId, Offset};
 
 use super::{Raft, State};
 use crate::config::PlantedBug;
@@ -56,7 +56,7 @@ impl Raft {
     }
 
     /// Raises `kraft.version`: from here on the voters are in the log.
-    pub(super) fn set_kraft_version(&mut self, now: Millis, version: i16) {
+    pub(super) fn set_kraft_version(&mut self, now: Monotonic, version: i16) {
         if version <= self.history.kraft_version() || self.check_kraft_version(version).is_err() {
             return;
         }
@@ -133,18 +133,18 @@ impl Raft {
         }
     }
 
-    fn begin_change(&mut self, now: Millis, token: Token, stage: ChangeStage) {
+    fn begin_change(&mut self, now: Monotonic, token: Token, stage: ChangeStage) {
         let until = now + self.config.request_timeout_ms;
         if let State::Leader(leader) = &mut self.state {
             leader.change = Some(VoterChange { token, stage, until });
         }
     }
 
-    fn append_voters(&mut self, now: Millis, voters: VoterSet) -> Offset {
+    fn append_voters(&mut self, now: Monotonic, voters: VoterSet) -> Offset {
         self.append(now, Body::Control(vec![ControlRecord::Voters(voters)]))
     }
 
-    pub(super) fn add_voter(&mut self, now: Millis, token: Token, add: AddVoter) {
+    pub(super) fn add_voter(&mut self, now: Monotonic, token: Token, add: AddVoter) {
         match self.check_add(&add) {
             Err(rejection) => self.respond_with(token, ResponseBody::AddVoter, rejection),
             Ok(()) => {
@@ -193,7 +193,7 @@ impl Raft {
         rejection(ErrorCode::InvalidRequest, message)
     }
 
-    pub(super) fn poll_change(&mut self, now: Millis) {
+    pub(super) fn poll_change(&mut self, now: Monotonic) {
         let State::Leader(leader) = &self.state else { return };
         let Some(change) = &leader.change else { return };
         let (until, mut asked) = (change.until, None);
@@ -210,7 +210,7 @@ impl Raft {
     /// The node that is to become a voter has said what it supports, or has not.
     pub(super) fn versions_known(
         &mut self,
-        now: Millis,
+        now: Monotonic,
         asked: NodeId,
         error: ErrorCode,
         supported: Option<VersionRange>,
@@ -244,7 +244,7 @@ impl Raft {
             return self.finish_change(ErrorCode::InvalidRequest, Some(message));
         }
         let is_caught_up = progress.is_some_and(|progress| {
-            progress.last_caught_up != Millis::NONE && now - progress.last_fetch < CAUGHT_UP_WITHIN_MS
+            progress.last_caught_up != Monotonic::NONE && now - progress.last_fetch < CAUGHT_UP_WITHIN_MS
         });
         if !is_caught_up {
             let message = format!("Aborted add voter operation for {} since it is lagging behind", voter.key);
@@ -262,7 +262,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn remove_voter(&mut self, now: Millis, token: Token, key: ReplicaKey) {
+    pub(super) fn remove_voter(&mut self, now: Monotonic, token: Token, key: ReplicaKey) {
         match self.check_remove(key) {
             Err(rejection) => self.respond_with(token, ResponseBody::RemoveVoter, rejection),
             Ok(()) => {
@@ -289,7 +289,7 @@ impl Raft {
     }
 
     /// Everything below `high_watermark` is committed now.
-    pub(super) fn change_committed(&mut self, now: Millis, high_watermark: Offset) {
+    pub(super) fn change_committed(&mut self, now: Monotonic, high_watermark: Offset) {
         let State::Leader(leader) = &self.state else { return };
         let change = leader.change.as_ref().map(|change| &change.stage);
         if matches!(change, Some(ChangeStage::Added(at) | ChangeStage::Removed(at)) if *at < high_watermark) {
@@ -301,12 +301,12 @@ impl Raft {
         }
     }
 
-    pub(super) fn update_voter(&mut self, now: Millis, token: Token, update: UpdateVoter) {
+    pub(super) fn update_voter(&mut self, now: Monotonic, token: Token, update: UpdateVoter) {
         let result = self.try_update(now, update).err().unwrap_or((ErrorCode::None, None));
         self.respond_with(token, ResponseBody::UpdateVoter, result);
     }
 
-    fn try_update(&mut self, now: Millis, update: UpdateVoter) -> Result<(), Rejection> {
+    fn try_update(&mut self, now: Monotonic, update: UpdateVoter) -> Result<(), Rejection> {
         if let Some(error) = self.not_leader_of(update.epoch) {
             return Err((error, None));
         }
@@ -337,7 +337,7 @@ impl Raft {
 
     /// Sends UpdateRaftVoter or AddRaftVoter for this node to the leader, if one is due. Returns whether a request is
     /// in flight.
-    pub(super) fn poll_update(&mut self, now: Millis) -> bool {
+    pub(super) fn poll_update(&mut self, now: Monotonic) -> bool {
         let State::Follower(follower) = &self.state else { return false };
         let (update_at, has_updated) = (follower.update_at, follower.has_updated);
         if self.config.part == Part::Broker || !self.is_due(now, update_at) || self.fetch.is_some() {

@@ -1,6 +1,6 @@
 //! Serving fetches: the leader's responses to followers and observers.
 
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, Offset};
 
 use super::{Raft, State};
 use crate::config::PlantedBug;
@@ -29,7 +29,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn serve_fetch(&mut self, now: Millis, token: Token, fetch: Fetch) {
+    pub(super) fn serve_fetch(&mut self, now: Monotonic, token: Token, fetch: Fetch) {
         let Fetch { position, epoch, wait_ms_max, .. } = fetch;
         let is_invalid = wait_ms_max < 0
             || position.offset < Offset::ZERO
@@ -48,7 +48,7 @@ impl Raft {
     }
 
     /// Responds to a fetch, or returns it if it may wait and there is nothing to send.
-    fn try_fetch(&mut self, now: Millis, token: Token, fetch: Fetch, may_wait: bool) -> Option<Fetch> {
+    fn try_fetch(&mut self, now: Monotonic, token: Token, fetch: Fetch, may_wait: bool) -> Option<Fetch> {
         let position = fetch.position;
         let is_at_ease = self.config.has_bug(PlantedBug::SkipPositionCheck);
         let content = match self.log.check(position) {
@@ -81,7 +81,7 @@ impl Raft {
         None
     }
 
-    fn replica_at(&mut self, now: Millis, fetch: &Fetch) {
+    fn replica_at(&mut self, now: Monotonic, fetch: &Fetch) {
         let (replica, end) = (fetch.replica, fetch.position.offset);
         if !replica.id.is_some() || replica.id == self.me().id {
             return;
@@ -94,14 +94,14 @@ impl Raft {
     }
 
     /// Responds to the waiting fetches after an append or a commit.
-    pub(super) fn wake_fetches(&mut self, now: Millis) {
+    pub(super) fn wake_fetches(&mut self, now: Monotonic) {
         let State::Leader(leader) = &mut self.state else { return };
         for parked in std::mem::take(&mut leader.parked) {
             self.try_fetch(now, parked.token, parked.fetch, false);
         }
     }
 
-    pub(super) fn expire_fetches(&mut self, now: Millis) {
+    pub(super) fn expire_fetches(&mut self, now: Monotonic) {
         let State::Leader(leader) = &mut self.state else { return };
         let (expired, parked): (Vec<_>, Vec<_>) =
             std::mem::take(&mut leader.parked).into_iter().partition(|parked| parked.until <= now);
@@ -115,7 +115,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn serve_snapshot(&mut self, now: Millis, token: Token, fetch: FetchSnapshot) {
+    pub(super) fn serve_snapshot(&mut self, now: Monotonic, token: Token, fetch: FetchSnapshot) {
         let FetchSnapshot { replica, epoch, snapshot, position, bytes_max } = fetch;
         let body =
             |bytes| ResponseBody::FetchSnapshot(FetchedSnapshot { snapshot, position, bytes, size: 0 });

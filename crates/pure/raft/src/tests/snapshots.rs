@@ -1,6 +1,6 @@
 //! A follower whose leader has lost committed records, which no scenario can produce.
 
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 
 use super::world::voter;
 use crate::*;
@@ -19,12 +19,12 @@ fn reaction(end: LogPosition, offer: Content) -> Result<Request, Fault> {
     let log = LogShape { start, end, flushed: end.offset, epochs, snapshots: vec![at(5, 0)] };
     let history = VoterHistory::new([voter(1)].into_iter().collect());
     let mut raft = Raft::new(config, QuorumState { epoch, leader, voted: None }, log, history).unwrap();
-    let mut actions = raft.step(Millis(0), Event::Start);
+    let mut actions = raft.step(Monotonic(0), Event::Start);
     for content in [Content::Batches(Vec::new()), offer] {
         let body = ResponseBody::Fetch(Fetched { high_watermark: end.offset, log_start: start, content });
         let leadership = Leadership { epoch, leader, endpoints: voter(1).endpoints.into() };
         let result = Ok(Response { error: ErrorCode::None, message: None, leadership, body });
-        actions = raft.step(Millis(0), Event::Answered { id: actions.requests[0].id, result });
+        actions = raft.step(Monotonic(0), Event::Answered { id: actions.requests[0].id, result });
     }
     actions.fault.map_or_else(|| Ok(actions.requests.remove(0).request), Err)
 }
@@ -55,12 +55,12 @@ fn restarted_follower_stops_instead_of_truncating_below_its_snapshot() {
         let log = LogShape { start, end, flushed: end.offset, epochs, snapshots: vec![at(15, 1)] };
         let history = VoterHistory::new([voter(1)].into_iter().collect());
         let mut raft = Raft::new(config, QuorumState { epoch, leader, voted: None }, log, history).unwrap();
-        let id = raft.step(Millis(0), Event::Start).requests[0].id;
+        let id = raft.step(Monotonic(0), Event::Start).requests[0].id;
         let content = Content::Diverging(at(offset, 1));
         let body = ResponseBody::Fetch(Fetched { high_watermark: Offset(30), log_start: start, content });
         let leadership = Leadership { epoch, leader, endpoints: voter(1).endpoints.into() };
         let result = Ok(Response { error: ErrorCode::None, message: None, leadership, body });
-        let actions = raft.step(Millis(0), Event::Answered { id, result });
+        let actions = raft.step(Monotonic(0), Event::Answered { id, result });
         actions.fault.map_or(Ok(actions.truncate), Err)
     };
     assert_eq!(diverge_at(15), Ok(Some(Offset(15))));

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_model::random::Random;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Uuid};
 
 use crate::config::PlantedBug;
 use crate::*;
@@ -101,7 +101,7 @@ pub struct Node {
     pending: BTreeSet<RequestId>,
     /// The sender of each pending request.
     senders: BTreeMap<Token, (i32, RequestId)>,
-    tick_at: Millis,
+    tick_at: Monotonic,
     bytes: i64,
 }
 
@@ -146,7 +146,7 @@ pub struct Weather {
 pub const CALM: Weather = Weather { delay_ms_max: 1, disk_ms_max: 1, lost: 0, doubled: 0, batches_max: 3 };
 
 pub struct World {
-    pub now: Millis,
+    pub now: Monotonic,
     pub weather: Weather,
     pub random: Random,
     pub planted_bug: Option<PlantedBug>,
@@ -159,7 +159,7 @@ pub struct World {
     /// Links that are cut, one way each.
     pub cut: BTreeSet<(i32, i32)>,
     /// By time and order; with the life of the node that it is for, 0 for any.
-    agenda: BTreeMap<(Millis, u64), (u64, Happening)>,
+    agenda: BTreeMap<(Monotonic, u64), (u64, Happening)>,
     /// How often each node was started: what was ordered before is void.
     lives: BTreeMap<i32, u64>,
     sequence: u64,
@@ -185,7 +185,7 @@ pub const TOOL: i32 = 0;
 impl World {
     pub fn new(seed: u64) -> Self {
         Self {
-            now: Millis(1_000_000),
+            now: Monotonic(1_000_000),
             weather: CALM,
             random: Random::new(seed),
             planted_bug: None,
@@ -256,7 +256,7 @@ impl World {
             is_flushing: false,
             pending: BTreeSet::new(),
             senders: BTreeMap::new(),
-            tick_at: Millis::MAX,
+            tick_at: Monotonic::MAX,
             bytes: 0,
         };
         self.nodes.insert(id, node);
@@ -346,7 +346,7 @@ impl World {
     }
 
     /// Lets the node run until nothing happens before `until`.
-    pub fn run_until(&mut self, until: Millis) {
+    pub fn run_until(&mut self, until: Monotonic) {
         while let Some(entry) = self.agenda.first_entry() {
             if entry.key().0 > until {
                 break;
@@ -525,7 +525,7 @@ impl World {
         self.check(id);
         if let Some(node) = self.nodes.get_mut(&id) {
             let deadline = node.raft.deadline();
-            if deadline != Millis::MAX && (deadline != node.tick_at || deadline <= self.now) {
+            if deadline != Monotonic::MAX && (deadline != node.tick_at || deadline <= self.now) {
                 assert!(deadline > self.now, "node {id} wants to be woken at once, for ever");
                 node.tick_at = deadline;
                 self.later(deadline - self.now, life, Happening::Tick { node: id });

@@ -1,9 +1,9 @@
 //! Misuse by a caller triggers the leader's assertions. Odd metadata and follower fetches do not.
 
-use ottla_model::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
+use ottla_model::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId, Offset, PartitionEpoch};
 use ottla_replication::{FollowerFetch, Leader, LeaderConfig, LogOffsets, Registration};
 
-const NOW: Millis = Millis(1);
+const NOW: Monotonic = Monotonic(1);
 
 fn registration(isr: &[i32]) -> Registration {
     Registration {
@@ -54,7 +54,7 @@ fn inconsistent_isr_and_fetch_offsets_keep_the_high_watermark_within_the_log() {
                 log_start: offset,
             };
             let _ = leader.fetched(fetch, true, NOW).unwrap();
-            leader.shrink(Millis(100_000));
+            leader.shrink(Monotonic(100_000));
             assert!((5..=10).contains(&leader.high_watermark().0), "ISR {isr:?}, fetch at {offset}");
         }
     }

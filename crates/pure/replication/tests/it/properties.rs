@@ -1,6 +1,6 @@
 //! Random histories of a leader with two followers: what must hold whatever happens.
 
-use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
+use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, PartitionEpoch};
 use ottla_replication::{
     AlterIsr, AlterOutcome, FollowerFetch, Leader, LeaderConfig, LogOffsets, Registration,
 };
@@ -53,7 +53,7 @@ fn event() -> impl Strategy<Value = Event> {
 /// The metadata log's truth, and the followers' logs.
 struct World {
     leader: Leader,
-    now: Millis,
+    now: Monotonic,
     log_end: i64,
     synced: i64,
     durable: bool,
@@ -162,7 +162,7 @@ proptest! {
     ) {
         let isr = vec![NodeId(1), NodeId(2), NodeId(3)];
         let mut world = World {
-            now: Millis(1_000),
+            now: Monotonic(1_000),
             log_end: 0,
             synced: 0,
             durable,
@@ -180,7 +180,7 @@ proptest! {
                 };
                 let log = LogOffsets { start: Offset(0), high_watermark: Offset(0), end: Offset(0), synced: Offset(0) };
                 let config = LeaderConfig { min_insync_replicas, lag_ms_max: 30, durable };
-                Leader::new(NodeId(1), &registration, log, config, Millis(1_000)).0
+                Leader::new(NodeId(1), &registration, log, config, Monotonic(1_000)).0
             },
         };
         let mut committed = Offset(0);

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
+use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, PartitionEpoch};
 use ottla_replication::{
     AlterIsr, AlterOutcome, EpochEnd, FetchOutcome, FollowerFetch, FollowerState, Leader, LeaderActions,
     LeaderConfig, LogOffsets, Registration, truncation_offset,
@@ -30,11 +30,11 @@ fn scenarios() {
 
 #[derive(Default)]
 struct World {
-    now: Millis,
+    now: Monotonic,
     leader: Option<Leader>,
     asked: Option<AlterIsr>,
     /// The time of the last fetch of each follower's session.
-    sessions: BTreeMap<NodeId, Millis>,
+    sessions: BTreeMap<NodeId, Monotonic>,
     follower: Option<FollowerState>,
 }
 
@@ -54,7 +54,7 @@ impl World {
         let now = self.now;
         match words.verb() {
             "time" => {
-                self.now = Millis(number(words.at(1)));
+                self.now = Monotonic(number(words.at(1)));
                 String::new()
             }
             "lead" => {

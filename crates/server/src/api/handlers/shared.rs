@@ -4,6 +4,7 @@ pub mod broker_support;
 pub mod config_access;
 pub mod groups;
 pub mod leaders;
+pub mod lent_rights;
 pub mod log_offsets;
 pub mod record_files;
 pub mod repeats;

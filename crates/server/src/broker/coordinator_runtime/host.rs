@@ -12,11 +12,14 @@ use ottla_coordinator::{
     Actions, Append, BatchLimit, ClientContext, Event, ImageUpdate, Outbound, StateMachine, Ticket,
 };
 use ottla_metadata::MetadataChanges;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerEpoch, ProducerId, Uuid};
+use ottla_model::{
+    ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Now, Offset, ProducerEpoch, ProducerId, Uuid,
+};
 use ottla_protocol::{AnyMessage, Str};
 use ottla_record::control::TransactionResult;
 use ottla_record::validate::ValidBatch;
 use ottla_record::{Batch, BatchBuilder};
+use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::{clock, loops, random};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
@@ -31,7 +34,7 @@ use crate::broker::partition::{Acks, AppendOutcome, Completion, PartitionHandle,
 
 /// Partitions that load at the same time. Each occupies a thread.
 const LOADS_MAX: usize = 2;
-/// Timers check the clock before they are due, because wall-clock time can be set: after this time, or after an eighth
+/// Timers check the clock before they are due, because a test can advance it: after this time, or after an eighth
 /// of the remaining time if that is longer.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -54,6 +57,7 @@ pub struct Shared<M: StateMachine> {
     pub image: SharedImage,
     brokers: Option<Box<dyn OutboundSender>>,
     loads: Semaphore,
+    too_large: LogLimit<String>,
     /// Metadata is published by threads outside the tokio runtime.
     tokio: Handle,
 }
@@ -66,7 +70,8 @@ impl<M: StateMachine> Shared<M> {
         brokers: Option<Box<dyn OutboundSender>>,
     ) -> Arc<Self> {
         let (loads, tokio) = (Semaphore::new(LOADS_MAX), Handle::current());
-        Arc::new(Self { config, machine_config, image, brokers, loads, tokio })
+        let too_large = LogLimit::with_keys_max(Duration::from_secs(60), 100);
+        Arc::new(Self { config, machine_config, image, brokers, loads, too_large, tokio })
     }
 }
 
@@ -99,12 +104,10 @@ struct Active<M: StateMachine> {
     /// Ordered, so that requests that remain at the end fail in a deterministic order.
     waiting: BTreeMap<Ticket, oneshot::Sender<M::Response>>,
     next_ticket: u64,
-    /// The time of the last step. It never goes back, even if the wall clock does.
-    now: Millis,
-    /// The monotonic time of the last step.
-    stepped_at: Millis,
-    /// The deadline that the timer task is waiting for, or [`Millis::NONE`] if the task is about to run.
-    armed: Millis,
+    /// The time of the last step.
+    now: Now,
+    /// The deadline that the timer task is waiting for, or [`Monotonic::NONE`] if the task is about to run.
+    armed: Monotonic,
 }
 
 /// A loaded coordinator in one leader epoch, to be notified when a transaction marker in its partition is committed.
@@ -370,7 +373,7 @@ impl<M: StateMachine> Host<M> {
     fn run(
         self: &Arc<Self>,
         active: &mut Active<M>,
-        call: impl FnOnce(&mut M, Millis) -> Actions<M::Response>,
+        call: impl FnOnce(&mut M, Now) -> Actions<M::Response>,
     ) -> bool {
         let now = self.begin_step(active);
         let actions = call(&mut active.machine, now);
@@ -378,7 +381,7 @@ impl<M: StateMachine> Host<M> {
     }
 
     /// Passes the topic's limit to the machine, because it can change at any time, and returns the time of the step.
-    fn begin_step(&self, active: &mut Active<M>) -> Millis {
+    fn begin_step(&self, active: &mut Active<M>) -> Now {
         active.machine.set_batch_limit(BatchLimit(self.partition.rules.load().max_message_bytes));
         active.advance_clock()
     }
@@ -399,7 +402,7 @@ impl<M: StateMachine> Host<M> {
         let mut appended = !actions.appends.is_empty();
         for append in actions.appends {
             let id = append.id;
-            if let Err(error) = self.push(append, active.now) {
+            if let Err(error) = self.push(append, active.now.wall) {
                 let actions = active.machine.step(active.now, Event::AppendFailed { append: id, error });
                 appended |= self.perform(active, actions);
             }
@@ -420,10 +423,10 @@ impl<M: StateMachine> Host<M> {
     }
 
     fn rearm_timer(&self, active: &mut Active<M>) {
-        // If the wall clock was set forward, the task would sleep past its deadline and all later ones.
-        let is_overdue = active.armed != Millis::NONE && active.armed < active.now;
+        // After a test has advanced the clock, the task would sleep past its deadline and all later ones.
+        let is_overdue = active.armed != Monotonic::NONE && active.armed < active.now.steady;
         if is_overdue || active.machine.next_deadline().is_some_and(|due| due < active.armed) {
-            active.armed = Millis::NONE;
+            active.armed = Monotonic::NONE;
             self.wake_up.notify_one();
         }
     }
@@ -472,7 +475,22 @@ impl<M: StateMachine> Host<M> {
             builder.append(now, Some(&record.key), record.value.as_deref());
         }
         let bytes = builder.build();
-        if bytes.len() > self.partition.rules.load().max_message_bytes {
+        let limit = self.partition.rules.load().max_message_bytes;
+        if bytes.len() > limit {
+            // The key of every coordinator's record has the group id or the transactional id after its type.
+            let key = append.records.first().map_or(&[][..], |it| &it.key);
+            let length = key.get(2..4).map_or(0, |it| u16::from_be_bytes([it[0], it[1]]));
+            let id = String::from_utf8_lossy(key.get(4..4 + usize::from(length)).unwrap_or_default());
+            let id = id.escape_debug();
+            if self.shared.too_large.is_due(id.to_string()) {
+                warn!(
+                    "the {} cannot store {} bytes for \"{id}\", so its clients get UNKNOWN_SERVER_ERROR; raise \
+                     max.message.bytes of {}, which is {limit}",
+                    M::NAME,
+                    bytes.len(),
+                    self.partition.name.topic
+                );
+            }
             return Err(ErrorCode::RecordListTooLarge);
         }
         let host = Arc::clone(self);
@@ -488,23 +506,19 @@ impl<M: StateMachine> Host<M> {
         let batch = Batch::parse(&bytes).expect("invariant: a batch that was just built can be parsed");
         // No deadline: the machine times its responses out itself, and must still learn whether the append commits.
         // `settle` enters the shard.
-        let _ = self.partition.append(ValidBatch::trusted(batch), Acks::All, Millis::MAX, completion);
+        let _ = self.partition.append(ValidBatch::trusted(batch), Acks::All, Monotonic::MAX, completion);
         Ok(())
     }
 }
 
 impl<M: StateMachine> Active<M> {
     fn new(machine: M) -> Self {
-        let (now, stepped_at) = (clock::now(), clock::steady());
-        Self { machine, waiting: BTreeMap::new(), next_ticket: 0, now, stepped_at, armed: Millis::MAX }
+        Self { machine, waiting: BTreeMap::new(), next_ticket: 0, now: clock::read(), armed: Monotonic::MAX }
     }
 
-    /// Returns the time for the next step. While the wall clock is behind the last step, the monotonic clock keeps
-    /// retries and timeouts running.
-    fn advance_clock(&mut self) -> Millis {
-        let (wall, steady) = (clock::now(), clock::steady());
-        self.now = if wall >= self.now { wall } else { self.now + (steady - self.stepped_at).max(0) };
-        self.stepped_at = steady;
+    /// Returns the time for the next step. Threads may have different clocks in a test.
+    fn advance_clock(&mut self) -> Now {
+        self.now = Now { wall: clock::now(), steady: clock::steady().max(self.now.steady) };
         self.now
     }
 }
@@ -514,9 +528,9 @@ async fn run_timers<M: StateMachine>(host: Weak<Host<M>>) {
     while let Some(host) = host.upgrade() {
         let (due, left) = match &mut *host.lock() {
             State::Active(active) => {
-                let due = active.machine.next_deadline().unwrap_or(Millis::MAX);
-                let left_ms = (due - active.advance_clock()).max(0);
-                active.armed = if left_ms > 0 { due } else { Millis::NONE };
+                let due = active.machine.next_deadline().unwrap_or(Monotonic::MAX);
+                let left_ms = (due - active.advance_clock().steady).max(0);
+                active.armed = if left_ms > 0 { due } else { Monotonic::NONE };
                 (due, Duration::from_millis(left_ms as u64))
             }
             _ => return,
@@ -529,8 +543,8 @@ async fn run_timers<M: StateMachine>(host: Weak<Host<M>>) {
     }
 }
 
-async fn sleep_or_never(due: Millis, left: Duration) {
-    if due == Millis::MAX {
+async fn sleep_or_never(due: Monotonic, left: Duration) {
+    if due == Monotonic::MAX {
         return pending().await;
     }
     tokio::time::sleep(left.min(CLOCK_CHECK_INTERVAL.max(left / 8))).await;

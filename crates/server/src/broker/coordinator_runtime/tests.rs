@@ -3,7 +3,7 @@
 use ottla_commit_log::{
     Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget,
 };
-use ottla_model::{NodeId, PartitionEpoch, TopicPartition, Uuid};
+use ottla_model::{Monotonic, NodeId, Now, PartitionEpoch, TopicPartition, Uuid};
 use ottla_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -85,7 +85,7 @@ impl Host {
         };
         let slot = self.partition.slot;
         let apply = move |state: &mut crate::broker::partition::ShardState| {
-            state.partition(slot).unwrap().apply(&registration, Millis(1));
+            state.partition(slot).unwrap().apply(&registration, Monotonic(1));
         };
         self.partition.shard.run(apply).await;
     }
@@ -283,24 +283,24 @@ impl StateMachine for Closures {
 
     fn replay_marker(&mut self, _: ProducerId, _: TransactionResult) {}
 
-    fn on_loaded(&mut self, _: Millis, _: &Arc<MetadataImage>) -> Actions<bool> {
+    fn on_loaded(&mut self, _: Now, _: &Arc<MetadataImage>) -> Actions<bool> {
         Actions::default()
     }
 
-    fn on_image(&mut self, _: Millis, _: &ImageUpdate<'_>) -> Actions<bool> {
+    fn on_image(&mut self, _: Now, _: &ImageUpdate<'_>) -> Actions<bool> {
         Actions::default()
     }
 
-    fn may_take_long(&self, _: Millis, event: &Event<Self::Request>) -> bool {
+    fn may_take_long(&self, _: Now, event: &Event<Self::Request>) -> bool {
         matches!(event, Event::Request { request: (true, _), .. })
     }
 
-    fn step(&mut self, _: Millis, event: Event<Self::Request>) -> Actions<bool> {
+    fn step(&mut self, _: Now, event: Event<Self::Request>) -> Actions<bool> {
         let Event::Request { ticket, request: (_, closure), .. } = event else { return Actions::default() };
         Actions { replies: vec![(ticket, closure())], ..Default::default() }
     }
 
-    fn next_deadline(&self) -> Option<Millis> {
+    fn next_deadline(&self) -> Option<Monotonic> {
         None
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_commit_log::SimDisk;
-use ottla_model::{BrokerEpoch, Millis, Offset, PartitionEpoch};
+use ottla_model::{BrokerEpoch, Monotonic, Offset, PartitionEpoch};
 use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
 use ottla_replication::{FollowerFetch, Registration};
@@ -262,7 +262,7 @@ fn idle_follower_session_is_removed() {
 async fn follower_is_removed(fetches: &'static [(i32, &[i32], i64)]) -> bool {
     let (shard, slot) = durable_partition(&SimDisk::new()).await;
     let run = move |partition: &mut Partition| {
-        let (replica, opened, appended) = (NodeId(2), Millis(1_000), Millis(100_000));
+        let (replica, opened, appended) = (NodeId(2), Monotonic(1_000), Monotonic(100_000));
         let replicas = vec![NodeId(1), replica];
         partition.apply(&Registration { isr: replicas.clone(), replicas, ..registration(NodeId(1)) }, opened);
         let harness = Harness { handles: vec![partition.handle.clone()], ..Harness::new(10, 100) };
@@ -276,7 +276,7 @@ async fn follower_is_removed(fetches: &'static [(i32, &[i32], i64)]) -> bool {
             (fetch(request(0, 0, &[0]), opened), Offset::ZERO, BrokerEpoch::NONE);
         partition.fetched(FollowerFetch { replica, broker_epoch, offset, log_start: offset }, opened);
         for (epoch, forgotten, time) in fetches {
-            fetch(forgetting(forgotten, request(id, *epoch, &[])), Millis(*time));
+            fetch(forgetting(forgotten, request(id, *epoch, &[])), Monotonic(*time));
         }
         append_at(partition, appended);
         partition.check_followers(appended + 1);

@@ -65,7 +65,8 @@ pub enum LifecycleError {
     InvalidRegistration,
     #[error(
         "could not register with a controller within {} ms; check that a quorum is reachable, and restore \
-         meta.properties if it does not have that cluster's id",
+         meta.properties if it does not have that cluster's id. If the voters have new addresses, see the warning at \
+         the start of a controller's log",
         .0.as_millis()
     )]
     NoController(Duration),

@@ -202,8 +202,9 @@ impl BrokerRole {
         }
     }
 
-    /// Closes the logs and writes the clean shutdown markers. No further image may be published.
-    pub async fn close(mut self) {
+    /// Closes the logs and writes the clean shutdown markers. No further image may be published. Returns the
+    /// directories whose journals stay open.
+    pub async fn close(mut self) -> Vec<PathBuf> {
         // The task holds a reference to the log directories, which keeps the failed ones locked.
         if let Some(heartbeats) = self.heartbeats.take() {
             heartbeats.abort();
@@ -216,12 +217,14 @@ impl BrokerRole {
         let epoch = self.lifecycle.epoch();
         let close = move || {
             let closed = self.broker.reconciler.lock().close(epoch);
-            closed.inspect_err(|_| claims::revoke(&self.broker.log_dirs))
+            if let Err(error) = closed {
+                claims::revoke(&self.broker.log_dirs);
+                error!(%error, "a log could not be closed cleanly; the next start will recover it");
+            }
+            let open = self.broker.log_dirs.opened().iter().filter(|it| it.dir.has_open_journal());
+            open.map(|it| it.dir.path().to_owned()).collect()
         };
-        let closed = loops::run_long(close).await;
-        if let Ok(Err(error)) = closed {
-            error!(%error, "a log could not be closed cleanly; the next start will recover it");
-        }
+        loops::run_long(close).await.unwrap_or_default()
     }
 }
 

@@ -17,7 +17,7 @@ use ottla_runtime::{clock, loops};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::Instant;
-use tracing::{debug, error, warn};
+use tracing::{debug, error, info, warn};
 
 use super::moves::LogDirMoves;
 use super::states::LogDirs;
@@ -200,6 +200,11 @@ impl Cleaner {
         let dir = self.log_dirs.by_id(handle.dir_id).filter(|dir| !dir.dir.is_full())?.dir.clone();
         let checkpoint = dir.cleaner_offset(&handle.name);
         let dirty_ratio = handle.run_blocking(move |partition| {
+            // Otherwise only a write would close the segment, and a quiet topic would never meet the deadline.
+            let lag_ms = partition.log.config().max_compaction_lag_ms;
+            if lag_ms < i64::MAX {
+                partition.log.roll_by_clock(lag_ms, clock::now()).ok()?;
+            }
             let cleanable = partition.log.cleanable(checkpoint, clock::now()).ok()??;
             cleanable.is_due(partition.log.config()).then_some(cleanable.dirty_ratio)
         });
@@ -224,7 +229,7 @@ fn clean(
     let mut cleaning = job.start(pace)?;
     let handle = &candidate.handle;
     while let Some(group) = cleaning.next_group(pace)? {
-        let continues = handle.run_blocking(|partition| partition.log.put_cleaned(group, clock::now()));
+        let continues = handle.run_blocking(|partition| partition.log.put_cleaned(group));
         if !continues.unwrap_or(Ok(false))? {
             return Ok(());
         }
@@ -237,10 +242,13 @@ fn clean(
         Some(noted.map(|()| (clean_to, stats)))
     });
     if let Some((clean_to, stats)) = completed.flatten().transpose()? {
-        debug!(
-            partition = %handle.name, %clean_to, stats.records_read, stats.records_kept, stats.bytes_written,
-            "compacted the log"
-        );
+        let (partition, read, kept) = (&handle.name, stats.records_read, stats.records_kept);
+        match kept < read {
+            true => {
+                info!(%partition, %clean_to, read, kept, "deleted records, because of cleanup.policy=compact")
+            }
+            false => debug!(%partition, %clean_to, read, "compacted the log"),
+        }
     }
     Ok(())
 }

@@ -107,14 +107,15 @@ impl Maintenance {
         let dirty = self.dirty.is_due(now) || dirty_bytes > self.dirty_bytes_max;
         let rebuilds = dir.dir.rebuilds_requested();
         let visits_all = std::mem::replace(&mut self.rebuilds_seen, rebuilds) != rebuilds || is_full;
-        let (wall, steady, mut unsynced) = (clock::now(), clock::steady(), Vec::new());
+        let (steady, mut unsynced) = (clock::steady(), Vec::new());
         for handle in table.partitions().filter(|handle| handle.dir_id == dir.id) {
             if retention || is_full {
                 apply_retention(handle);
             }
             let view = handle.view();
             view.expire_checks(steady);
-            let is_flush_due = (visits_all || retention || view.is_maintenance_due(wall)) && maintain(handle);
+            let is_flush_due =
+                (visits_all || retention || view.is_maintenance_due(steady)) && maintain(handle);
             if (dirty || is_flush_due) && view.recovery_point() != view.log_end_offset() {
                 unsynced.push(handle);
             }
@@ -204,10 +205,10 @@ pub fn checkpoint(handle: &Arc<PartitionHandle>) {
 /// Returns whether `flush.ms` or `flush.messages` requires a sync.
 fn maintain(handle: &Arc<PartitionHandle>) -> bool {
     let jobs = handle.run_blocking(|partition| {
-        let now = clock::now();
-        let delete = partition.log.delete_job(now);
+        let now = clock::read();
+        let delete = partition.log.delete_job(now.steady);
         partition.log.maintain(now);
-        (delete, partition.log.is_flush_due(now), partition.log.reindex_job())
+        (delete, partition.log.is_flush_due(now.steady), partition.log.reindex_job())
     });
     let Some((delete, is_flush_due, reindex)) = jobs else { return false };
     reindex.into_iter().for_each(|job| rebuild_indexes(handle, job));

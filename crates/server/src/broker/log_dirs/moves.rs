@@ -447,7 +447,7 @@ mod tests {
     use std::ops::Range;
 
     use ottla_commit_log::{LogConfig, SimDisk};
-    use ottla_model::NodeId;
+    use ottla_model::{Monotonic, NodeId};
     use ottla_replication::Registration;
 
     use super::*;
@@ -479,7 +479,7 @@ mod tests {
         let handle = shard
             .run(move |state| {
                 let partition = state.partition(slot).unwrap();
-                partition.apply(&third, Millis(1));
+                partition.apply(&third, Monotonic(1));
                 replicate(partition, 3, 0..100, 80);
                 Arc::clone(&partition.handle)
             })
@@ -489,7 +489,7 @@ mod tests {
         shard
             .run(move |state| {
                 let partition = state.partition(slot).unwrap();
-                partition.apply(&fifth, Millis(1));
+                partition.apply(&fifth, Monotonic(1));
                 let end = EpochEnd { epoch: LeaderEpoch(3), end: Offset(90) };
                 let diverged = Correction::Diverged(end, Offset::ZERO);
                 partition.correct(LeaderEpoch(5), diverged, Millis(1)).unwrap();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 
 use ottla_commit_log::AppendOrigin;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Monotonic, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::produce::BatchIndexAndErrorMessage;
 use ottla_record::validate::{InvalidBatch, ValidBatch};
@@ -51,7 +51,7 @@ pub struct StagedAppend {
     pub batch: ValidBatch,
     pub acks: Acks,
     /// When to stop waiting for the replicas. [`Millis::MAX`] means no timeout.
-    pub deadline: Millis,
+    pub deadline: Monotonic,
     pub completion: Completion,
 }
 

@@ -100,7 +100,7 @@ impl Partition {
 
     /// Calls [`ottla_commit_log::Log::put_repaired`], and acknowledges what that has made durable.
     pub fn put_repaired(&mut self, rewritten: Rewritten) -> Result<Option<Vec<Loss>>, StorageError> {
-        let result = self.log.put_repaired(rewritten, clock::now());
+        let result = self.log.put_repaired(rewritten);
         self.committed(clock::steady());
         result
     }

@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use ottla_commit_log::{LogView, StorageError, TimeLimit};
+use ottla_commit_log::{LogView, ReadLimit, StorageError, TimeLimit};
 use ottla_metadata::configs::delivery::Timing;
 use ottla_model::{Millis, Offset};
 use ottla_runtime::clock;
@@ -17,8 +17,8 @@ const SCHEDULED: i64 = -1;
 pub(super) struct DeliveryGate {
     /// The delay in milliseconds, or [`SCHEDULED`].
     timing: AtomicI64,
-    /// The lock is not held during a search.
-    found: Mutex<Option<TimeLimit>>,
+    /// For all readers, and for those that skip aborted records. The lock is not held during a search.
+    found: Mutex<[Option<TimeLimit>; 2]>,
 }
 
 /// The offset below which all records are due.
@@ -46,15 +46,21 @@ impl DeliveryGate {
         self.timing.swap(packed, Ordering::Relaxed) != packed
     }
 
-    pub fn limit(&self, log: &LogView) -> Result<DeliveryLimit, StorageError> {
+    pub fn limit(&self, log: &LogView, isolation: ReadLimit) -> Result<DeliveryLimit, StorageError> {
         let timing = self.timing();
         if timing == Timing::Immediate {
             return Ok(DeliveryLimit { offset: Offset::MAX, due: None });
         }
         // The clock is read second. Otherwise it could appear to have gone back, which restarts the search.
-        let earlier = *self.found.lock();
-        let found = log.time_limit(clock::now() + -timing.delay_ms(), earlier)?;
-        *self.found.lock() = Some(found);
+        let skips_aborted = isolation == ReadLimit::LastStableOffset;
+        let earlier = self.found.lock()[usize::from(skips_aborted)];
+        let time = clock::now() + -timing.delay_ms();
+        let found = if skips_aborted {
+            log.committed_time_limit(time, earlier)?
+        } else {
+            log.time_limit(time, earlier)?
+        };
+        self.found.lock()[usize::from(skips_aborted)] = Some(found);
         Ok(DeliveryLimit { offset: found.offset, due: found.timestamp.and_then(|it| timing.due(it)) })
     }
 }

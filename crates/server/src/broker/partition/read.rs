@@ -118,7 +118,7 @@ impl PartitionHandle {
         max_bytes: usize,
         budget: &mut ReadBudget,
     ) -> Result<Read, ReadError> {
-        let DeliveryLimit { offset: end, due } = self.delivery_limit()?;
+        let DeliveryLimit { offset: end, due } = self.delivery.limit(&self.view, limit)?;
         budget.await_due(due.filter(|_| offset.max(end) < self.view.limit(limit)));
         self.read_within(offset..end, limit, max_bytes, budget)
     }
@@ -131,7 +131,7 @@ impl PartitionHandle {
 
     /// Returns the current delivery limit.
     pub fn delivery_limit(&self) -> Result<DeliveryLimit, StorageError> {
-        self.delivery.limit(&self.view)
+        self.delivery.limit(&self.view, ReadLimit::HighWatermark)
     }
 
     /// Returns a time at which all records from `offset` on are due, if any waits and the log can be read.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_commit_log::{BatchRun, ReadError, ReadLimit};
-use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{LeaderEpoch, Monotonic, NodeId, Offset};
 use ottla_replication::{Releases, Route};
 use parking_lot::Mutex;
 
@@ -75,7 +75,7 @@ impl PartitionHandle {
 
     /// Queues the `time` at which a follower had all released records of `epoch`. The caller must enter the shard.
     #[must_use = "the time has no effect until its shard is entered"]
-    pub fn caught_up(&self, replica: NodeId, epoch: LeaderEpoch, time: Millis) -> &Arc<Shard> {
+    pub fn caught_up(&self, replica: NodeId, epoch: LeaderEpoch, time: Monotonic) -> &Arc<Shard> {
         let slot = self.slot;
         self.shard.push(Work::Task(Box::new(move |state: &mut ShardState| {
             if let Some(partition) = state.partition(slot) {

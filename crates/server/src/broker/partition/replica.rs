@@ -18,13 +18,14 @@ use ottla_commit_log::{AppendError, AppendOrigin, Log, Staged, StorageError, Ver
 use ottla_metadata::mirrors::MirrorState;
 use ottla_metadata::{CleanElections, MetadataImage};
 use ottla_model::{
-    BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, ProducerId, Uuid,
+    BrokerEpoch, ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Offset, PartitionEpoch, ProducerId, Uuid,
 };
 use ottla_record::validate::ProduceRules;
 use ottla_replication::{
     AlterIsr, FollowerFetch, Leader, LeaderActions, LeaderConfig, LogOffsets, Purgatory, Registration,
 };
 use ottla_runtime::clock;
+use ottla_runtime::log_limit::explained;
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -99,7 +100,7 @@ impl ReplicaContext {
 pub struct Written {
     last_offset: Offset,
     acks: Acks,
-    deadline: Millis,
+    deadline: Monotonic,
     appended: Appended,
     completion: Completion,
 }
@@ -145,7 +146,7 @@ pub struct Partition {
     withdrawn: Vec<NodeId>,
     /// The batches of each producer whose transaction is being verified, in order of arrival.
     pub(super) unverified: BTreeMap<ProducerId, VecDeque<(StagedAppend, Option<VerificationGuard>)>>,
-    staged: Vec<(Staged, Acks, Millis, Completion)>,
+    staged: Vec<(Staged, Acks, Monotonic, Completion)>,
     /// Written appends that are waiting for a sync before they are acknowledged.
     unsynced: VecDeque<Written>,
     /// A fetcher's callback that runs once the log is synced up to the offset.
@@ -153,7 +154,7 @@ pub struct Partition {
     /// Written appends that are waiting for all in-sync replicas before they are acknowledged.
     replicating: Purgatory<Written>,
     /// When the next check for expired acknowledgements is scheduled. In the past if none is scheduled.
-    expiry: Millis,
+    expiry: Monotonic,
     sync: DirSync,
     /// Wakes the journal's thread. It is set while the log uses the journal.
     journal: Option<Waker>,
@@ -228,7 +229,7 @@ impl Partition {
             unsynced: VecDeque::new(),
             sync_awaited: None,
             replicating: Purgatory::default(),
-            expiry: Millis::NONE,
+            expiry: Monotonic::NONE,
             sync,
             journal: None,
             held_result: None,
@@ -237,7 +238,7 @@ impl Partition {
     }
 
     /// Applies the topic's configs.
-    pub fn set_settings(&mut self, settings: TopicSettings, now: Millis) {
+    pub fn set_settings(&mut self, settings: TopicSettings, now: Monotonic) {
         self.log.set_config(settings.log);
         self.handle.rules.store(Arc::new(settings.rules));
         self.set_durability(settings.durability);
@@ -306,7 +307,7 @@ impl Partition {
     }
 
     /// Applies the role from the metadata log: leader, follower, or waiting for a leader.
-    pub fn apply(&mut self, registration: &Registration, now: Millis) {
+    pub fn apply(&mut self, registration: &Registration, now: Monotonic) {
         self.report_epoch_ahead(registration.leader_epoch);
         self.leave_lost_end_to_source();
         if registration.leader == self.context.node_id {
@@ -362,7 +363,7 @@ impl Partition {
         self.handle.followers.notify(Change::Minor);
     }
 
-    fn become_leader(&mut self, registration: &Registration, now: Millis) -> LeaderActions {
+    fn become_leader(&mut self, registration: &Registration, now: Monotonic) -> LeaderActions {
         // Acknowledgements from an earlier epoch of this leader stay pending, because their records stay in the log.
         let epoch = registration.leader_epoch;
         if !matches!(&self.role, Role::Leads(leader) if leader.leader_epoch().0 == epoch.0 - 1) {
@@ -424,7 +425,7 @@ impl Partition {
     }
 
     /// Adopts the pending acknowledgements for records in this log. The caller must apply the partition's role next.
-    pub fn take_over(&mut self, waiting: Vec<Written>, now: Millis) {
+    pub fn take_over(&mut self, waiting: Vec<Written>, now: Monotonic) {
         self.unsynced.extend(waiting);
         self.synced(Ok(()), now);
     }
@@ -516,7 +517,7 @@ impl Partition {
                 let outcome = AppendOutcome {
                     log_start_offset: self.log.log_start_offset(),
                     message: is_full.then(|| DISK_FULL.into()),
-                    ..AppendOutcome::failed(error.error_code())
+                    ..AppendOutcome::failed(explained(error.error_code(), &error))
                 };
                 completion.fail(outcome);
                 false
@@ -526,7 +527,7 @@ impl Partition {
 
     /// Writes the staged batches and makes them visible to readers. Each is acknowledged now, or after the sync or the
     /// replication that it requires.
-    pub fn write_staged(&mut self, now: Millis) {
+    pub fn write_staged(&mut self, now: Monotonic) {
         // After an error the log is either offline, or has discarded the batches that did not fit on the disk.
         let written_bytes = self.log.write_staged().map_or(0, |info| info.written_bytes);
         self.wake_journal();
@@ -592,22 +593,23 @@ impl Partition {
     fn wait_for_replicas(&mut self, written: Written) {
         let deadline = written.deadline;
         self.replicating.push(written.last_offset, deadline, written);
-        if deadline < Millis::MAX && (self.expiry == Millis::NONE || deadline < self.expiry) {
+        if deadline < Monotonic::MAX && (self.expiry == Monotonic::NONE || deadline < self.expiry) {
             self.expiry = deadline;
             self.handle.shard.submit_at(self.handle.slot, deadline, Self::expire);
         }
     }
 
     /// Fails the acknowledgements that have timed out, and schedules a check for the next deadline.
-    pub fn expire(&mut self, now: Millis) {
-        if self.expiry > now || self.expiry == Millis::NONE {
+    pub fn expire(&mut self, now: Monotonic) {
+        if self.expiry > now || self.expiry == Monotonic::NONE {
             return;
         }
         for written in self.replicating.take_expired(now) {
             written.completion.fail(AppendOutcome::failed(ErrorCode::RequestTimedOut));
         }
-        self.expiry = Millis::NONE;
-        if let Some(deadline) = self.replicating.next_deadline().filter(|deadline| *deadline < Millis::MAX) {
+        self.expiry = Monotonic::NONE;
+        if let Some(deadline) = self.replicating.next_deadline().filter(|deadline| *deadline < Monotonic::MAX)
+        {
             self.expiry = deadline;
             self.handle.shard.submit_at(self.handle.slot, deadline, Self::expire);
         }
@@ -621,7 +623,7 @@ impl Partition {
 
     /// Acknowledges the appends that a completed sync covers. If the sync failed, fails all unsynced appends because
     /// their data may be lost.
-    pub fn synced(&mut self, result: Result<(), StorageError>, now: Millis) {
+    pub fn synced(&mut self, result: Result<(), StorageError>, now: Monotonic) {
         // An offline log is never synced again, so the pending appends would wait forever unless they fail now.
         let failed = match result {
             Err(error) => Some(error.error_code()),
@@ -698,11 +700,11 @@ impl ShardedPartition for Partition {
         Partition::stage(self, append, now)
     }
 
-    fn write_staged(&mut self, now: Millis) {
+    fn write_staged(&mut self, now: Monotonic) {
         Partition::write_staged(self, now);
     }
 
-    fn fetched(&mut self, fetch: FollowerFetch, now: Millis) {
+    fn fetched(&mut self, fetch: FollowerFetch, now: Monotonic) {
         Partition::fetched(self, fetch, now);
     }
 
@@ -710,7 +712,7 @@ impl ShardedPartition for Partition {
         Partition::run_task(self, queued, results, now);
     }
 
-    fn committed(&mut self, now: Millis) {
+    fn committed(&mut self, now: Monotonic) {
         let result = self.log.complete_commit();
         self.synced(result, now);
         if !self.log.awaits_commit() {

@@ -14,7 +14,7 @@ use std::sync::{Arc, mpsc};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Millis, Monotonic};
 use ottla_replication::FollowerFetch;
 use ottla_transport::Stalls;
 use parking_lot::Mutex;
@@ -36,16 +36,16 @@ pub trait ShardedPartition: Send + 'static {
     fn stage(&mut self, append: StagedAppend, now: Millis) -> bool;
 
     /// Writes all staged batches.
-    fn write_staged(&mut self, now: Millis);
+    fn write_staged(&mut self, now: Monotonic);
 
     /// Records a follower's fetch position.
-    fn fetched(&mut self, fetch: FollowerFetch, now: Millis);
+    fn fetched(&mut self, fetch: FollowerFetch, now: Monotonic);
 
     /// Applies a part of the leader's fetch response. Its result goes to `results`, or later to the task's ticket.
     fn run_task(&mut self, queued: QueuedTask, results: &mut ShardResults, now: Millis);
 
     /// Applies the outcome of a commit of the journal.
-    fn committed(&mut self, now: Millis);
+    fn committed(&mut self, now: Monotonic);
 }
 
 /// The wake-ups that a thread owes for the work that it has run in shards. Dropping it delivers them.
@@ -68,9 +68,9 @@ impl Drop for WakeUps {
 
 /// A reading of the wall clock and of the monotonic clock.
 #[derive(Clone, Copy)]
-pub(super) struct Now {
+pub(super) struct Clocks {
     wall: Millis,
-    steady: Millis,
+    steady: Monotonic,
     /// The real time, for the detection of stalls.
     instant: Instant,
 }
@@ -173,7 +173,7 @@ impl<P: ShardedPartition> Shard<P> {
     }
 
     /// As [`Self::enter`]. Consecutive calls share the reading of the clocks in `now`, unless a write was slow.
-    pub(super) fn enter_at(self: &Arc<Self>, now: &mut Option<Now>, wake_ups: &mut WakeUps) {
+    pub(super) fn enter_at(self: &Arc<Self>, now: &mut Option<Clocks>, wake_ups: &mut WakeUps) {
         let mut done = 0;
         // The lock holder re-checks the queue after unlocking, so no work is lost if `try_lock` fails.
         while let Some(mut state) = self.state.try_lock() {
@@ -183,14 +183,14 @@ impl<P: ShardedPartition> Shard<P> {
                 self.has_queued.store(false, Ordering::Release);
             }
             if !state.batch.is_empty() || !state.staged.is_empty() {
-                let began = now.take().unwrap_or_else(|| Now {
+                let began = now.take().unwrap_or_else(|| Clocks {
                     wall: clock::now(),
                     steady: clock::steady(),
                     instant: Instant::now(),
                 });
                 let (count, instant) = self.stalls.call_at(began.instant, || state.run(began));
                 done += count;
-                *now = (!self.stalls.is_slow()).then_some(Now { instant, ..began });
+                *now = (!self.stalls.is_slow()).then_some(Clocks { instant, ..began });
             }
             if self.has_wake_ups.load(Ordering::Relaxed) {
                 self.has_wake_ups.store(false, Ordering::Relaxed);
@@ -246,7 +246,7 @@ impl<P: ShardedPartition> Shard<P> {
     }
 
     /// Runs `task` on the partition in `slot` at `deadline` of the monotonic clock, unless it was removed by then.
-    pub fn submit_at(self: &Arc<Self>, slot: Slot, deadline: Millis, task: fn(&mut P, Millis)) {
+    pub fn submit_at(self: &Arc<Self>, slot: Slot, deadline: Monotonic, task: fn(&mut P, Monotonic)) {
         let delay = Duration::from_millis((deadline - clock::steady()).max(0) as u64);
         let shard = Arc::clone(self);
         self.runtime.spawn(async move {
@@ -261,7 +261,7 @@ impl<P: ShardedPartition> Shard<P> {
 }
 
 impl<P: ShardedPartition> ShardState<P> {
-    fn run(&mut self, Now { wall: now, steady, .. }: Now) -> usize {
+    fn run(&mut self, Clocks { wall: now, steady, .. }: Clocks) -> usize {
         let count = self.batch.len();
         while let Some(work) = self.batch.pop_front() {
             match work {
@@ -307,7 +307,7 @@ impl<P: ShardedPartition> ShardState<P> {
     }
 
     /// Writes the staged appends, and delivers the results of the fetchers' tasks.
-    fn write_staged(&mut self, now: Millis) {
+    fn write_staged(&mut self, now: Monotonic) {
         self.results.deliver();
         while let Some(slot) = self.staged.pop() {
             if let Some(partition) = self.partition(slot) {
@@ -351,13 +351,13 @@ mod tests {
             match *self {}
         }
 
-        fn write_staged(&mut self, _: Millis) {}
+        fn write_staged(&mut self, _: Monotonic) {}
 
-        fn fetched(&mut self, _: FollowerFetch, _: Millis) {}
+        fn fetched(&mut self, _: FollowerFetch, _: Monotonic) {}
 
         fn run_task(&mut self, _: QueuedTask, _: &mut ShardResults, _: Millis) {}
 
-        fn committed(&mut self, _: Millis) {}
+        fn committed(&mut self, _: Monotonic) {}
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

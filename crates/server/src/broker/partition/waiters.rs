@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, fence};
 use std::task::{Poll, Waker};
 
-use ottla_model::{Millis, NodeId};
+use ottla_model::{Monotonic, NodeId};
 use parking_lot::{Mutex, MutexGuard};
 use smallvec::SmallVec;
 
@@ -63,12 +63,12 @@ impl Waiter {
     }
 
     /// Records that a fetch of the follower has arrived.
-    pub fn record_fetch(&self, now: Millis) {
+    pub fn record_fetch(&self, now: Monotonic) {
         self.last_fetch.store(now.0, Ordering::Relaxed);
     }
 
-    fn last_fetch(&self) -> Option<(NodeId, Millis)> {
-        Some((self.follower?, Millis(self.last_fetch.load(Ordering::Relaxed))))
+    fn last_fetch(&self) -> Option<(NodeId, Monotonic)> {
+        Some((self.follower?, Monotonic(self.last_fetch.load(Ordering::Relaxed))))
     }
 
     /// Empties the list into `listed`, and returns whether a change was urgent. The caller must read the partitions
@@ -124,7 +124,7 @@ pub(super) struct Subscribers {
 struct Subscribed {
     current: Vec<Subscriber>,
     /// For each follower, the time of its last fetch in a session that no longer includes the partition.
-    former: Vec<(NodeId, Millis)>,
+    former: Vec<(NodeId, Monotonic)>,
 }
 
 struct Subscriber {
@@ -157,7 +157,7 @@ impl Subscribers {
     }
 
     /// Returns when `follower` last fetched in a session that included the partition.
-    pub fn last_fetch(&self, follower: NodeId) -> Option<Millis> {
+    pub fn last_fetch(&self, follower: NodeId) -> Option<Monotonic> {
         let Subscribed { current, former } = &*self.state.lock();
         let all = current.iter().filter_map(|it| it.waiter.last_fetch()).chain(former.iter().copied());
         all.filter(|(known, _)| *known == follower).map(|(_, time)| time).max()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_model::Millis;
+use ottla_model::{Millis, Monotonic};
 use ottla_record::ValidBatch;
 use ottla_replication::FollowerFetch;
 use smallvec::SmallVec;
@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::append::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
 use super::replica::{PartitionHandle, Shard, Work};
-use super::shard::{Now, WakeUps};
+use super::shard::{Clocks, WakeUps};
 
 impl PartitionHandle {
     /// Queues a batch behind the partition's earlier work. `completion` receives the outcome when the batch is
@@ -24,7 +24,7 @@ impl PartitionHandle {
         &self,
         batch: ValidBatch,
         acks: Acks,
-        deadline: Millis,
+        deadline: Monotonic,
         completion: Completion,
     ) -> &Arc<Shard> {
         let append = StagedAppend { batch, acks, deadline, completion };
@@ -49,7 +49,7 @@ impl PartitionHandle {
     }
 
     /// Appends a batch as a producer with `acks=all` would, and waits for its commit.
-    pub async fn produce(&self, batch: ValidBatch, deadline: Millis) -> AppendOutcome {
+    pub async fn produce(&self, batch: ValidBatch, deadline: Monotonic) -> AppendOutcome {
         let completed = Arc::new(Notify::new());
         let ticket = ProduceTicket::new(1, None, completed.clone());
         ticket.seal();
@@ -73,7 +73,7 @@ impl ShardSet {
 
     /// Locks each shard and drains its queue.
     pub fn enter(&self) {
-        let mut now: Option<Now> = None;
+        let mut now: Option<Clocks> = None;
         // Waking the journal after the first shard would split the request over two commits.
         let mut wake_ups = WakeUps::default();
         self.0.iter().for_each(|shard| shard.enter_at(&mut now, &mut wake_ups));

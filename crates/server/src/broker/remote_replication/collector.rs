@@ -58,6 +58,12 @@ async fn collect(shared: &Arc<Shared>) -> Result<(), StoreError> {
     };
     let expired = objects.into_iter().map(|(key, _)| key).filter(is_expired);
     let deletions: Vec<_> = expired.map(|key| delete(shared.clone(), key)).collect();
+    if let count @ 1.. = deletions.len() {
+        tracing::info!(
+            count,
+            "deleting objects of remote replication, because they are older than {retention_ms} ms"
+        );
+    }
     let mut deletions = stream::iter(deletions).buffer_unordered(DELETIONS_IN_FLIGHT_MAX);
     while let Some(deleted) = deletions.next().await {
         deleted?;

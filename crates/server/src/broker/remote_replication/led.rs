@@ -42,7 +42,7 @@ impl Led {
 
     /// Claims the offsets below `end`, and resolves them without an object.
     pub fn send_directly(&self, end: Offset, cause: DirectCause) {
-        let base = self.releases.lock().claim(end, clock::now()).start;
+        let base = self.releases.lock().claim(end, clock::steady()).start;
         self.handle.resolve(&self.releases, base, Route::Direct(cause));
     }
 }

@@ -37,7 +37,7 @@ impl Object {
 
     /// Claims `run`, which starts at the partition's first unclaimed offset, and adds it.
     pub fn claim(&mut self, led: &Led, run: BatchRun) {
-        self.runs.push((led.clone(), led.releases.lock().claim(run.offsets.end, clock::now())));
+        self.runs.push((led.clone(), led.releases.lock().claim(run.offsets.end, clock::steady())));
         self.bytes += run.plan.size_bytes;
         self.plans.push(run.plan);
     }

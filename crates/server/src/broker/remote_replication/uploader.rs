@@ -99,7 +99,7 @@ impl Interval<'_> {
                 let mut releases = led.releases.lock();
                 let kept = if replicas.in_sync.len() < replicas.all.len() { remembered } else { 0 };
                 releases.forget_below(led.handle.view().high_watermark(), kept);
-                releases.forget_before(clock::now() + -self.settings.offered_ms_max());
+                releases.forget_before(clock::steady() + -self.settings.offered_ms_max());
                 releases.is_accepted_by(&replicas.in_sync)
             };
             match self.shared.bypass().or((!is_accepted).then_some(DirectCause::CatchUp)) {

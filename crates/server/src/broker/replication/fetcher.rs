@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_metadata::broker_key;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData, ReplicaState};
 use ottla_protocol::api::list_offsets::{EARLIEST, LATEST, ListOffsetsPartition, ListOffsetsRequest};
 use ottla_protocol::{Records, Request};
@@ -171,7 +171,7 @@ impl Fetcher {
         });
     }
 
-    fn limits(&self, now: Millis) -> FetchLimits {
+    fn limits(&self, now: Monotonic) -> FetchLimits {
         let broker = &self.broker;
         let exceeded = self.any_throttled && self.quotas.is_exceeded(broker, Side::Follower, now);
         FetchLimits {
@@ -358,7 +358,7 @@ impl Fetcher {
         &mut self,
         key: PartitionKey,
         data: PartitionData,
-        now: Millis,
+        now: Monotonic,
         out_of_range: &mut Vec<FollowedSlot>,
     ) {
         let (leader, backoff_ms) = (self.leader.0, self.backoff_ms());
@@ -564,7 +564,7 @@ fn restart(
     }
 }
 
-async fn sleep_until(due: Option<Millis>) {
+async fn sleep_until(due: Option<Monotonic>) {
     let delay_ms = due.map_or(0, |due| (due - clock::steady()).max(1));
     tokio::time::sleep(Duration::from_millis(delay_ms as u64)).await;
 }

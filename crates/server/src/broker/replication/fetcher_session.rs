@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 use ottla_replication::{FollowerState, Phase};
@@ -64,7 +64,7 @@ pub struct FetchSession {
 pub struct FetchLimits {
     pub partition_bytes_max: i32,
     /// Throttled partitions whose ISR does not include this broker are omitted until this time.
-    pub throttled_until: Option<Millis>,
+    pub throttled_until: Option<Monotonic>,
     pub node_id: NodeId,
 }
 
@@ -156,14 +156,14 @@ impl FetchSession {
     }
 
     /// Returns whether the next request would contain any change.
-    pub fn has_news(&self, now: Millis) -> bool {
+    pub fn has_news(&self, now: Monotonic) -> bool {
         !self.changed.is_empty()
             || !self.forgotten.is_empty()
             || self.next_due().is_some_and(|due| due <= now)
     }
 
     /// Returns when the earliest delayed partition is due.
-    pub fn next_due(&self) -> Option<Millis> {
+    pub fn next_due(&self) -> Option<Monotonic> {
         self.delayed.iter().filter_map(|slot| at(&self.slots, *slot)).map(|it| it.state.delayed_until()).min()
     }
 
@@ -183,7 +183,7 @@ impl FetchSession {
     }
 
     /// Returns the next request, or `None` if no partition is ready to be fetched.
-    pub fn next_request(&mut self, now: Millis, limits: FetchLimits) -> Option<FetchRequest> {
+    pub fn next_request(&mut self, now: Monotonic, limits: FetchLimits) -> Option<FetchRequest> {
         let due = |slot: &mut FollowedSlot| {
             at(&self.slots, *slot).is_none_or(|followed| followed.state.delayed_until() <= now)
         };

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use ottla_metadata::broker_key;
 use ottla_metadata::configs::BrokerKey;
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 use parking_lot::Mutex;
 
 use crate::broker::context::BrokerContext;
@@ -28,12 +28,12 @@ impl ReplicationQuotas {
         }
     }
 
-    pub fn record(&self, side: Side, bytes: u64, now: Millis) {
+    pub fn record(&self, side: Side, bytes: u64, now: Monotonic) {
         self.meter(side).record(bytes, now);
     }
 
     /// Returns whether throttled, out-of-sync replicas must currently wait.
-    pub fn is_exceeded(&self, broker: &BrokerContext, side: Side, now: Millis) -> bool {
+    pub fn is_exceeded(&self, broker: &BrokerContext, side: Side, now: Monotonic) -> bool {
         let rate = match side {
             Side::Leader => broker_key!("leader.replication.throttled.rate"),
             Side::Follower => broker_key!("follower.replication.throttled.rate"),
@@ -50,7 +50,7 @@ impl ReplicationQuotas {
 #[derive(Default)]
 pub struct Meter {
     /// The start time and byte count of each sample.
-    samples: Mutex<VecDeque<(Millis, u64)>>,
+    samples: Mutex<VecDeque<(Monotonic, u64)>>,
 }
 
 /// The sample resolution, which is finer than any configurable sample size.
@@ -67,14 +67,14 @@ impl Meter {
         broker: &BrokerContext,
         rate: BrokerKey<i64>,
         window: [BrokerKey<i32>; 2],
-        now: Millis,
+        now: Monotonic,
     ) -> bool {
         let layers = broker.layers();
         let [samples, seconds] = window.map(|key| i64::from(layers.get(key)));
         self.rate(samples, seconds * 1000, now) > layers.get(rate) as f64
     }
 
-    pub fn record(&self, bytes: u64, now: Millis) {
+    pub fn record(&self, bytes: u64, now: Monotonic) {
         let mut samples = self.samples.lock();
         match samples.back_mut() {
             Some((began, sum)) if now - *began < GRAIN_MS => *sum += bytes,
@@ -86,7 +86,7 @@ impl Meter {
     }
 
     /// Returns bytes per second over the window, or since the window's first byte, but over at least one sample.
-    fn rate(&self, count: i64, sample_ms: i64, now: Millis) -> f64 {
+    fn rate(&self, count: i64, sample_ms: i64, now: Monotonic) -> f64 {
         let window_ms = count.saturating_mul(sample_ms);
         let mut samples = self.samples.lock();
         while samples.pop_front_if(|(began, _)| now - *began >= window_ms).is_some() {}
@@ -104,22 +104,22 @@ mod tests {
     #[test]
     fn rate_covers_the_window_and_decays_when_idle() {
         let meter = Meter::default();
-        assert_eq!(meter.rate(11, 1000, Millis(0)), 0.0);
-        meter.record(500, Millis(0));
-        meter.record(500, Millis(50));
-        assert_eq!(meter.rate(11, 1000, Millis(50)), 1000.0, "the rate covers at least one sample");
-        meter.record(3000, Millis(2000));
-        assert_eq!(meter.rate(11, 1000, Millis(2000)), 2000.0);
-        assert_eq!(meter.rate(11, 1000, Millis(10_000)), 400.0);
-        assert_eq!(meter.rate(11, 1000, Millis(12_000)), 300.0, "the first second has left the window");
-        assert_eq!(meter.rate(11, 1000, Millis(20_000)), 0.0);
+        assert_eq!(meter.rate(11, 1000, Monotonic(0)), 0.0);
+        meter.record(500, Monotonic(0));
+        meter.record(500, Monotonic(50));
+        assert_eq!(meter.rate(11, 1000, Monotonic(50)), 1000.0, "the rate covers at least one sample");
+        meter.record(3000, Monotonic(2000));
+        assert_eq!(meter.rate(11, 1000, Monotonic(2000)), 2000.0);
+        assert_eq!(meter.rate(11, 1000, Monotonic(10_000)), 400.0);
+        assert_eq!(meter.rate(11, 1000, Monotonic(12_000)), 300.0, "the first second has left the window");
+        assert_eq!(meter.rate(11, 1000, Monotonic(20_000)), 0.0);
     }
 
     #[test]
     fn samples_are_capped_when_the_rate_is_never_queried() {
         let meter = Meter::default();
         for sample in 0..2 * SAMPLES_MAX as i64 {
-            meter.record(1, Millis(sample * GRAIN_MS));
+            meter.record(1, Monotonic(sample * GRAIN_MS));
         }
         assert_eq!(meter.samples.lock().len(), SAMPLES_MAX);
     }

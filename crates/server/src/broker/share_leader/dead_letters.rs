@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_auth::acl::{PermissionType, ResourceType, WILDCARD};
 use ottla_commit_log::{ReadError, ReadLimit};
 use ottla_delivery::{Cause, DeadLetters};
 use ottla_metadata::configs::TopicKey;
@@ -26,13 +27,15 @@ use tracing::warn;
 
 use super::group::Group;
 use crate::broker::context::BrokerContext;
+use crate::broker::notices::Subject;
 use crate::broker::partition::{PartitionHandle, Partitions, ReadBudget};
 use crate::broker::peers::{DEAD_LETTERS, PeerClient};
 use crate::broker::producer::Destination;
 
 const TOPIC_ENABLE: TopicKey<bool> = topic_key!("errors.deadletterqueue.group.enable");
-/// The error of a mirror topic. Consumers may move to its cluster before it is stopped.
-const READ_ONLY: ErrorCode = ErrorCode::PolicyViolation;
+/// The error of a topic that an ACL denies to the brokers, and of a mirror topic. Consumers may move to a mirror's
+/// cluster before it is stopped.
+pub const DEAD_LETTERS_REFUSED: ErrorCode = ErrorCode::PolicyViolation;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), PAUSE_MAX);
 /// The size at which a batch of dead letters is complete, if the topic allows more.
@@ -63,6 +66,12 @@ enum Attempt {
     OnlyHeaders,
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Creation {
+    Real,
+    Trial,
+}
+
 /// What a dead-letter topic accepts.
 struct Rules {
     bytes_max: usize,
@@ -83,13 +92,30 @@ type Letter = (Offset, i16, Cause);
 enum Failure {
     #[error("{0}")]
     Misconfigured(&'static str),
+    /// A policy or an ACL keeps the letters out, until an operator changes it.
+    #[error("{0}")]
+    Refused(String),
     #[error("{0}")]
     Code(ErrorCode),
 }
 
+impl Failure {
+    fn can_pass(&self) -> bool {
+        matches!(self, Self::Refused(_)) || matches!(self, Self::Code(error) if error.is_retriable())
+    }
+}
+
 impl From<ErrorCode> for Failure {
     fn from(error: ErrorCode) -> Self {
-        Self::Code(error)
+        match error {
+            DEAD_LETTERS_REFUSED => {
+                Self::Refused("an ACL denies it to the brokers, or it is still mirrored".to_owned())
+            }
+            ErrorCode::TopicAuthorizationFailed => {
+                Self::Refused("the brokers' principal lacks a right on it".to_owned())
+            }
+            error => Self::Code(error),
+        }
     }
 }
 
@@ -121,6 +147,12 @@ impl DeadLetterWriter {
                 .extend((offsets.start.0..offsets.end.0).map(|at| (Offset(at), *delivery_count, *cause)));
         }
         let (mut pauses, mut attempt) = (BACKOFF.pauses(), Attempt::Batch);
+        let (id, topic) = (group.id.to_string(), source.name.topic.to_string());
+        let notice = self.broker.notices.scoped(Subject::DeadLetters {
+            group: id,
+            topic,
+            partition: source.name.partition,
+        });
         // The configs are read for each attempt, so an administrator can end the retries by changing them.
         while let Some(&(offset, ..)) = unwritten.front()
             && let Some(topic) = &group.config().dead_letter_topic
@@ -136,13 +168,16 @@ impl DeadLetterWriter {
                     attempt = if count > 1 { Attempt::Single } else { Attempt::OnlyHeaders };
                     continue;
                 }
-                Err(Failure::Code(error)) if error.is_retriable() || error == READ_ONLY => {
+                Err(cause) if cause.can_pass() => {
                     let pause = pauses.after_failure();
                     if pause == PAUSE_MAX {
-                        warn!(
-                            group = group_id.as_str(), %partition, topic, %error,
-                            "cannot write dead letters; retrying"
-                        );
+                        warn!(group = group_id.as_str(), %partition, topic, %cause, "cannot write dead letters; retrying");
+                    }
+                    if pause == PAUSE_MAX || matches!(cause, Failure::Refused(_)) {
+                        let (group, topic) = (group_id.escape_debug(), topic.escape_debug());
+                        notice.set(format!(
+                            "the dead letters of group {group} wait for topic {topic}: {cause}"
+                        ));
                     }
                     sleep(pause).await;
                     if !is_loaded() {
@@ -180,10 +215,7 @@ impl DeadLetterWriter {
         }
         let image = Arc::clone(&self.broker.image());
         let Some((destination, rules)) = self.destination(&image, topic, source.name.partition)? else {
-            return Err(match self.create(topic).await {
-                ErrorCode::PolicyViolation => Failure::Misconfigured("a topic policy rejects its creation"),
-                error => error.into(),
-            });
+            return Err(self.create(topic, Creation::Real).await);
         };
         let is_copying = group.config().copies_dead_letters;
         let originals =
@@ -191,7 +223,20 @@ impl DeadLetterWriter {
         let (batch, copied) =
             loops::run_long_here(|| build_batch(&group.id, source, letters, originals, &rules))?;
         let count = batch.record_count() as usize;
-        destination.produce(&self.client, &self.partitions, batch.build()).await?;
+        let batch = batch.build();
+        // Only a listener knows the brokers' principal. A missing grant is excused, as it is between brokers.
+        let is_checked = destination.leader == self.broker.node_id && self.may_be_denied(&image, topic);
+        let sent = if is_checked {
+            Some(destination.produce_as_client(&self.client, batch.clone()).await)
+        } else {
+            None
+        };
+        match sent {
+            None | Some(Err(ErrorCode::TopicAuthorizationFailed)) => {
+                destination.produce(&self.client, &self.partitions, batch).await?
+            }
+            Some(sent) => sent?,
+        };
         let incomplete = if is_copying { count - copied } else { 0 };
         if incomplete > 0 {
             warn!(
@@ -202,6 +247,36 @@ impl DeadLetterWriter {
         self.incomplete.fetch_add(incomplete as u64, Relaxed);
         self.written.fetch_add((count - incomplete) as u64, Relaxed);
         Ok(count)
+    }
+
+    fn may_be_denied(&self, image: &MetadataImage, topic: &str) -> bool {
+        self.broker.authorizer.is_some()
+            && image.acls.iter().any(|(_, it)| {
+                (it.permission_type, it.resource_type)
+                    == (PermissionType::Deny.id(), ResourceType::Topic.id())
+                    && (*it.resource_name == *WILDCARD || topic.starts_with(&*it.resource_name))
+            })
+    }
+
+    /// Counts and logs failed records that were deleted before their next delivery.
+    pub fn report_deleted(&self, group: &Group, source: &PartitionHandle, count: i64) {
+        let has_topic = group.config().dead_letter_topic.is_some();
+        self.lost.fetch_add(if has_topic { count as u64 } else { 0 }, Relaxed);
+        warn!(
+            group = group.id.as_str(), partition = %source.name, count,
+            "records with a failed delivery have been deleted from the log, and get neither a retry nor a dead letter"
+        );
+    }
+
+    /// Returns a note if a topic policy would reject the automatic creation of `topic`.
+    pub async fn check_creation(&self, topic: &str) -> Option<String> {
+        let image = Arc::clone(&self.broker.image());
+        self.destination(&image, topic, 0).ok()?.is_none().then_some(())?;
+        let Failure::Refused(cause) = self.create(topic, Creation::Trial).await else { return None };
+        Some(format!(
+            "dead letters would wait, because topic {} cannot be created: {cause}",
+            topic.escape_debug()
+        ))
     }
 
     /// Checks that the group may use `topic`, and returns the partition for `source` and its rules.
@@ -234,7 +309,7 @@ impl DeadLetterWriter {
     }
 
     /// Requests the topic from the controller. Returns a retriable error unless the controller has rejected it.
-    async fn create(&self, topic: &str) -> ErrorCode {
+    async fn create(&self, topic: &str, creation: Creation) -> Failure {
         let configs = [(TOPIC_ENABLE.name(), "true"), ("message.timestamp.type", "CreateTime")]
             .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
         let topics = vec![CreatableTopic {
@@ -244,15 +319,20 @@ impl DeadLetterWriter {
             assignments: Vec::new(),
             configs: configs.into(),
         }];
-        let response =
-            self.broker.controller.create_topics(CreateTopicsRequest { topics, ..Default::default() }).await;
-        match response.ok().and_then(|response| ErrorCode::from_code(response.topics.first()?.error_code)) {
+        let request =
+            CreateTopicsRequest { topics, validate_only: creation == Creation::Trial, ..Default::default() };
+        let result =
+            self.broker.controller.create_topics(request).await.ok().and_then(|mut it| it.topics.pop());
+        match result.as_ref().and_then(|it| ErrorCode::from_code(it.error_code)) {
             // The replication factor is invalid while too few brokers are running.
             None
             | Some(ErrorCode::None | ErrorCode::TopicAlreadyExists | ErrorCode::InvalidReplicationFactor) => {
-                ErrorCode::UnknownTopicOrPartition
+                ErrorCode::UnknownTopicOrPartition.into()
             }
-            Some(error) => error,
+            Some(ErrorCode::PolicyViolation) => {
+                Failure::Refused(result.and_then(|it| it.error_message).unwrap_or_default().to_string())
+            }
+            Some(error) => error.into(),
         }
     }
 }

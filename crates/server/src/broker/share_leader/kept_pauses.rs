@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use ottla_delivery::{DeliveryConfig, Pauses, SharePartition};
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 use ottla_protocol::Str;
 
 use super::group::PartitionKey;
@@ -24,18 +24,18 @@ pub type ShareKey = (Str, PartitionKey);
 #[derive(Default)]
 pub struct KeptPauses {
     entries: BTreeMap<ShareKey, Kept>,
-    expired_at: Option<Millis>,
+    expired_at: Option<Monotonic>,
 }
 
 struct Kept {
     pauses: Pauses,
     /// Identifies the leadership. Under another leader, the records may have failed again.
-    leader_since: Millis,
+    leader_since: Monotonic,
     _charge: SpanCharge,
 }
 
 impl KeptPauses {
-    pub fn keep(&mut self, key: ShareKey, pauses: Pauses, leader_since: Millis, charge: SpanCharge) {
+    pub fn keep(&mut self, key: ShareKey, pauses: Pauses, leader_since: Monotonic, charge: SpanCharge) {
         self.entries.insert(key, Kept { pauses, leader_since, _charge: charge });
     }
 
@@ -44,7 +44,7 @@ impl KeptPauses {
         &self,
         key: &ShareKey,
         state: &mut SharePartition,
-        leader_since: Millis,
+        leader_since: Monotonic,
         config: &DeliveryConfig,
     ) {
         let kept = self.entries.get(key).filter(|kept| kept.leader_since == leader_since);
@@ -60,12 +60,12 @@ impl KeptPauses {
     }
 
     /// Returns the share-partitions with a pause that has not ended.
-    pub fn pausing(&self, now: Millis) -> impl Iterator<Item = &ShareKey> {
+    pub fn pausing(&self, now: Monotonic) -> impl Iterator<Item = &ShareKey> {
         self.entries.iter().filter(move |(_, kept)| kept.pauses.last_end() > now).map(|(key, _)| key)
     }
 
     /// Frees the entries whose pauses have all ended, also if a longer one were counted from the election.
-    pub fn expire(&mut self, now: Millis) {
+    pub fn expire(&mut self, now: Monotonic) {
         if self.expired_at.is_none_or(|at| now - at >= EXPIRY_INTERVAL_MS) {
             self.expired_at = Some(now);
             self.entries.retain(|_, kept| kept.pauses.last_end().max(kept.leader_since + PAUSE_MS_MAX) > now);

@@ -15,7 +15,7 @@ use ottla_delivery::{
     AcknowledgeError, Acknowledgements, DeadLetters, DeliveryConfig, SPANS_MAX, SharePartition, StateWrite,
 };
 use ottla_metadata::configs::delivery::Timing;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, Now};
 use ottla_runtime::clock;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -65,22 +65,22 @@ pub(super) struct Inner {
     /// Whether a call to the share coordinator is in flight.
     is_calling: bool,
     /// When the task runs next without being woken.
-    wakes_at: Millis,
+    wakes_at: Monotonic,
     /// [`PartitionHandle::leader_since`], as of the last change.
-    leader_since: Millis,
+    leader_since: Monotonic,
     spans: SpanCharge,
 }
 
 enum Phase {
     Loading,
-    Active(SharePartition),
+    Active(Box<SharePartition>),
     /// The state is gone, and requests fail with this error.
     Closed(ErrorCode),
 }
 
 /// What one change of the state is based on.
 pub(super) struct Moment {
-    pub now: Millis,
+    pub now: Monotonic,
     pub config: Arc<GroupConfig>,
     pub delivery: DeliveryConfig,
     pub handle: Arc<PartitionHandle>,
@@ -155,8 +155,8 @@ impl LedPartition {
             fetches: VecDeque::new(),
             acknowledgers: Vec::new(),
             is_calling: true,
-            wakes_at: Millis::NONE,
-            leader_since: Millis::NONE,
+            wakes_at: Monotonic::NONE,
+            leader_since: Monotonic::NONE,
             spans: services.spans.charge(0),
         };
         Arc::new(Self { group, key, services, inner: Mutex::new(inner), changed: Notify::new() })
@@ -223,6 +223,9 @@ impl LedPartition {
         let moment = self.refresh(&mut inner).inspect_err(|error| self.close(&mut inner, *error))?;
         let result = change(&mut inner, &moment);
         let Inner { phase: Phase::Active(state), spans, .. } = &mut *inner else { return Ok(result) };
+        if let count @ 1.. = state.take_deleted_failures() {
+            self.services.dead_letters.report_deleted(&self.group, &moment.handle, count);
+        }
         spans.set(if state.is_wide(&moment.delivery) { state.span_count() } else { 0 });
         if !self.group.has_sessions() && state.is_idle() {
             self.close(&mut inner, ErrorCode::NotLeaderOrFollower);
@@ -253,7 +256,9 @@ impl LedPartition {
                 self.services.kept_pauses.lock().expire(now);
             }
             // Any request may end a wait, also one that takes no records.
-            if state.maintain(now, &moment.delivery) | state.end_waits(now, clock::now(), &delivery) {
+            if state.maintain(now, &moment.delivery)
+                | state.end_waits(Now { wall: clock::now(), steady: now }, &delivery)
+            {
                 inner.wake_fetches(&moment);
             }
         }
@@ -267,7 +272,7 @@ impl LedPartition {
         inner.leader_since = handle.leader_since();
         kept.resume(&key, &mut state, inner.leader_since, &delivery);
         kept.remove(&key);
-        inner.phase = Phase::Active(state);
+        inner.phase = Phase::Active(Box::new(state));
         Ok(())
     }
 
@@ -305,14 +310,14 @@ impl LedPartition {
             }
         }
         let (mut writing, mut dead_lettering): (Job<'_, Written>, Job<'_, Vec<DeadLetters>>) = (None, None);
-        let (mut timer, mut timer_at) = (pin!(sleep(Duration::ZERO)), Millis::MAX);
+        let (mut timer, mut timer_at) = (pin!(sleep(Duration::ZERO)), Monotonic::MAX);
         loop {
             let stepped = self.update(|inner, moment| {
                 inner.wake_fetches(moment);
                 let state = inner.state().expect("invariant: a share-partition that has loaded is active");
                 let (write, letters) = (state.take_write(moment.now), state.take_dead_letters());
                 let deadline =
-                    state.next_deadline().unwrap_or(Millis::MAX).min(moment.now + CHECK_INTERVAL_MS);
+                    state.next_deadline().unwrap_or(Monotonic::MAX).min(moment.now + CHECK_INTERVAL_MS);
                 if deadline < timer_at {
                     let delay = Duration::from_millis((deadline - moment.now).max(0) as u64);
                     timer.as_mut().reset(Instant::now() + delay);
@@ -339,7 +344,7 @@ impl LedPartition {
                     });
                 }
                 () = self.changed.notified() => {}
-                () = timer.as_mut() => timer_at = Millis::MAX,
+                () = timer.as_mut() => timer_at = Monotonic::MAX,
             }
         }
         // The next state of this share-partition must be read after this write, which may also be confirmed then.

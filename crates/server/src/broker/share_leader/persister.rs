@@ -12,6 +12,7 @@ use ottla_model::{ErrorCode, LeaderEpoch, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::{read_share_group_state as read, write_share_group_state as write};
 use ottla_rpc::RpcNetwork;
+use ottla_runtime::log_limit::unknown_error;
 use ottla_timers::Timer;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
@@ -110,7 +111,7 @@ impl Persister {
                 _ if error.is_retriable() && Instant::now() < retry_until => sleep(RETRY_BACKOFF).await,
                 GroupIdNotFound | UnknownTopicOrPartition => return Err(error),
                 _ if error.is_retriable() => return Err(CoordinatorNotAvailable),
-                _ => return Err(UnknownServerError),
+                _ => return Err(unknown_error(format_args!("the share coordinator returned {error}"))),
             }
         }
     }

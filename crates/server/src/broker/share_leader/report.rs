@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_delivery::{DeliveryConfig, SharePartition, Waiting};
 use ottla_metadata::configs::delivery::Timing;
-use ottla_model::{LeaderEpoch, Offset};
+use ottla_model::{ConfigResourceType, LeaderEpoch, Now, Offset};
 use ottla_runtime::clock;
 use tokio::time::{Instant, timeout_at};
 
@@ -20,6 +20,19 @@ impl ShareLeader {
     /// Returns the number of dead letters by their result.
     pub fn dead_letter_counts(&self) -> [(&'static str, u64); 3] {
         self.services.dead_letters.counts()
+    }
+
+    /// Returns a note for each dead-letter topic whose creation a topic policy would reject.
+    pub async fn rejected_dead_letter_topics(&self) -> Vec<String> {
+        let (image, mut notes) = (self.broker.image().clone(), Vec::new());
+        let topics = image.configs.of_kind(ConfigResourceType::Group);
+        let topics = topics.filter_map(|(it, _)| {
+            GroupConfig::read(&self.broker, &image, &it.name).dead_letter_topic.clone()
+        });
+        for topic in BTreeSet::from_iter(topics) {
+            notes.extend(self.services.dead_letters.check_creation(&topic).await);
+        }
+        notes
     }
 
     /// Returns the configs of a group, which need not have a session here.
@@ -71,7 +84,7 @@ impl ShareLeader {
             timeout_at(deadline, read).await.ok()?.ok().filter(|it| it.start_offset >= Offset::ZERO)?;
         let (mut state, now) = (SharePartition::load(stored, epoch, &config), clock::steady());
         self.services.kept_pauses.lock().resume(share_key, &mut state, handle.leader_since(), &config);
-        state.end_waits(now, clock::now(), &config);
+        state.end_waits(Now { wall: clock::now(), steady: now }, &config);
         state.skip_deleted(now, handle.log_start_offset());
         Some(state.waiting(&config))
     }

@@ -11,6 +11,7 @@ use ottla_delivery::{Acquired, Acquisition, Read};
 use ottla_metadata::configs::delivery::Timing;
 use ottla_model::{ErrorCode, Offset};
 use ottla_runtime::clock;
+use ottla_runtime::log_limit::explained;
 
 use super::led_partition::{LedPartition, WaitingFetch};
 use super::schedule::{self, Effort, Places};
@@ -61,7 +62,7 @@ impl Wanted {
     fn read(&self, budget: &mut ReadBudget, effort: &mut Effort) -> Result<Found, ErrorCode> {
         let Self { handle, offsets, isolation } = self;
         let (from, is_scheduled) = (offsets.start, handle.timing() == Timing::Scheduled);
-        let limit = handle.delivery_limit().map_err(|error| error.error_code())?;
+        let limit = handle.delivery_limit().map_err(|error| explained(error.error_code(), error))?;
         if !is_scheduled && from.max(limit.offset) < handle.view().limit(*isolation) {
             budget.await_due(limit.due);
         }
@@ -76,7 +77,7 @@ impl Wanted {
             Ok(Some(run)) => run,
             Ok(None) => return Ok(Found::Nothing),
             Err(ReadError::OffsetOutOfRange { .. }) => return Ok(Found::Deleted),
-            Err(error) => return Err(error.error_code()),
+            Err(error) => return Err(explained(error.error_code(), error)),
         };
         let mut read = Read { from, batches: run.offsets, aborted: run.aborted, not_due: Vec::new() };
         // After a gap in the log, even a read from below the limit can return the batch at it.
@@ -112,7 +113,7 @@ impl Turn {
             Ok(_) if budget.is_ready() => Ok(self.min_bytes),
             Ok(_) => Ok(budget.found_bytes),
             Err(ReadError::OffsetOutOfRange { .. }) => Ok(0),
-            Err(error) => Err(error.error_code()),
+            Err(error) => Err(explained(error.error_code(), error)),
         }
     }
 

@@ -48,6 +48,17 @@ pub async fn delete(
         // In another store, the deletions would have succeeded without any effect.
         shared.ownership.confirm().await?;
         shared.metadata.advance(&batch, SegmentState::DeleteFinished).await?;
+        if let Some((first, last)) = batch.first().zip(batch.last()) {
+            let cause = match reason {
+                Reason::Garbage(..) => "they are below the log start offset, or no part of the leader's log",
+                Reason::TierDisabled(..) => "of remote.log.delete.on.disable",
+                Reason::TopicDeleted(_) => "their topic is deleted",
+                Reason::Abandoned => "their copies were not finished",
+            };
+            let (partition, count) = (format!("{}-{}", first.topic, first.partition.index), batch.len());
+            let offsets = format!("{}-{}", first.start, last.end + -1);
+            tracing::info!(%partition, %offsets, count, "deleted remote segments, because {cause}");
+        }
     }
     Ok(())
 }

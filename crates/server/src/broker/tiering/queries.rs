@@ -10,6 +10,7 @@ use ottla_protocol::api::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use ottla_protocol::{Records, Request};
+use ottla_runtime::log_limit::unknown_error;
 
 use crate::broker::peers::PeerClient;
 use crate::broker::producer::{Destination, checked};
@@ -46,9 +47,10 @@ impl Leader<'_> {
         let response =
             self.call(ListOffsetsRequest::of(replica_id, [(&*self.partition.topic, partition)])).await?;
         let found = response.topics.first().and_then(|it| it.partitions.first());
-        found.map_or(Err(ErrorCode::UnknownServerError), |it| {
-            checked(it.error_code).map(|()| Offset(it.offset))
-        })
+        found.map_or_else(
+            || Err(unknown_error("the leader returned no result for a partition")),
+            |it| checked(it.error_code).map(|()| Offset(it.offset)),
+        )
     }
 
     /// Returns the offset after `epoch`, if the leader's log has that epoch.
@@ -62,7 +64,7 @@ impl Leader<'_> {
         let topics = vec![OffsetForLeaderTopic { topic: (&*self.partition.topic).into(), partitions }];
         let response = self.call(OffsetForLeaderEpochRequest { replica_id, topics }).await?;
         let found = response.topics.first().and_then(|it| it.partitions.first());
-        let found = found.ok_or(ErrorCode::UnknownServerError)?;
+        let found = found.ok_or_else(|| unknown_error("the leader returned no result for a partition"))?;
         checked(found.error_code)
             .map(|()| (found.leader_epoch == epoch.0).then_some(Offset(found.end_offset)))
     }

@@ -163,8 +163,11 @@ impl TieredReplica {
         // No failure may prevent the later steps, each of which has its own conditions.
         let checked = self.checks.run(shared, handle).await;
         if handle.leadership().leads && self.is_copying(shared) {
-            let rolled =
-                handle.run(|it| it.log.roll_by_clock(clock::now()).map_err(|error| error.error_code()));
+            let rolled = handle.run(|it| {
+                it.log
+                    .roll_by_clock(it.log.config().segment_ms, clock::now())
+                    .map_err(|error| error.error_code())
+            });
             *wait = Duration::from_millis(rolled.await?.max(0) as u64).max(PAUSE).min(*wait);
         }
         let loaded = shared.metadata.catch_up(partition_id(handle), since).await;

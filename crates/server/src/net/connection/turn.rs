@@ -1,6 +1,6 @@
 //! Fairness: when a busy connection lets the others on its thread run.
 
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 
 /// The time that a connection may spend on validating the produce requests of one read.
 const TURN_MS: i64 = 10;
@@ -12,7 +12,7 @@ const TURN_BYTES: u64 = 256 * 1024;
 #[derive(Default)]
 pub struct Turn {
     bytes: u64,
-    first_produce: Option<Millis>,
+    first_produce: Option<Monotonic>,
 }
 
 impl Turn {
@@ -29,7 +29,7 @@ impl Turn {
     }
 
     /// Records that a produce request began at `now`, and returns whether the turn's time is over.
-    pub fn has_used_time(&mut self, now: Millis) -> bool {
+    pub fn has_used_time(&mut self, now: Monotonic) -> bool {
         now - *self.first_produce.get_or_insert(now) > TURN_MS
     }
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Millis, Monotonic, Offset};
 use ottla_protocol::Records;
+use ottla_protocol::api::diagnose::DiagnoseRequest;
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse};
 use ottla_protocol::api::fetch_references::ExtendedFetchRequest;
 use ottla_record::control::TransactionResult::{Abort, Commit};
@@ -13,7 +14,7 @@ use ottla_record::{BatchBuilder, Codec, Compression};
 use ottla_runtime::clock::{self, Clock};
 use tokio::io::AsyncWriteExt;
 
-use super::dead_letters::create_with;
+use super::dead_letters::{TOPIC_NAME, create_with};
 use super::{ACCEPT, Acquired, CONFIGS, Member, RELEASE, Topic, acquired, partitions, records_of};
 use crate::cluster::within;
 use crate::metrics::{check_documented, scrape, value};
@@ -44,8 +45,8 @@ impl Clock for SteppedClock {
         self.began.0 + self.steady().0
     }
 
-    fn steady(&self) -> Millis {
-        Millis(self.began.1.elapsed().as_millis() as i64 + self.ahead_ms.load(Relaxed))
+    fn steady(&self) -> Monotonic {
+        Monotonic(self.began.1.elapsed().as_millis() as i64 + self.ahead_ms.load(Relaxed))
     }
 }
 
@@ -352,5 +353,48 @@ async fn retention_in_the_brokers_file_counts_from_the_due_time_if_it_is_below_t
             Ok(deleted_segments)
         );
     }
+    queue.stop().await;
+}
+
+#[tokio::test]
+async fn aborted_record_does_not_hold_back_a_consumer_of_committed_records() {
+    let mut queue = Queue::start(SCHEDULED).await;
+    let producer = Producer::new(1, 0);
+    queue.advance(50 * MINUTE);
+    let request = producer.produce_to(&[0], 0, "v");
+    queue.advance(-50 * MINUTE);
+    queue.topic.client.stream().write_all(&frame_of(&request, PRODUCE_V1)).await.unwrap();
+    produced(&mut queue.topic.client, PRODUCE_V1).await.unwrap();
+    write_marker(&mut queue.topic.client, producer.marker("t", Abort)).await;
+    queue.schedule([0], 1).await;
+    queue.schedule([MINUTE], 1).await;
+    assert_eq!(queue.fetch(0).await, [0, 1, 2]);
+    let uncommitted = FetchRequest { isolation_level: 0, ..fetch_committed(0, 0, 0) };
+    assert_eq!(offsets(&queue.topic.client.send(&uncommitted, FETCH_BY_NAME).await), [0; 0]);
+    queue.stop().await;
+}
+
+#[tokio::test]
+async fn failed_records_that_stop_a_partition_are_reported_and_their_deletion_is_counted() {
+    let mut queue = Queue::start(&[]).await;
+    let configs = [("share.partition.max.record.locks", "100"), (TOPIC_NAME, "dlq.a")];
+    queue.topic.configure_group(&configs).await;
+    queue.topic.produce(0..100).await;
+    let mut member = queue.member().await;
+    assert_eq!(member.fetch().await, [(0, 99, 1)]);
+    member.acknowledge((0, 99), &[RELEASE]).await;
+    assert_eq!(queue.metric("full", "").await, 1.0);
+    let request = DiagnoseRequest { findings: true, ..Default::default() };
+    let findings = crate::tiering_state::send(&mut queue.topic.client, &request).await.findings;
+    assert!(
+        findings.iter().any(|it| it.message.contains("share.partition.max.record.locks")),
+        "{findings:?}"
+    );
+
+    let handle = queue.node.running.node.broker().partitions.by_id(queue.topic.id, 0).unwrap();
+    assert_eq!(handle.run(|it| Ok(it.log.delete_records(Offset(3)).is_ok())).await, Ok(true));
+    brief(&mut member).await;
+    let page = scrape(&queue.node.running).await;
+    assert_eq!(value(&page, r#"ottla_dead_letters_total{result="lost"}"#), 3.0);
     queue.stop().await;
 }

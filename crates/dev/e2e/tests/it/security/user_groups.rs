@@ -71,7 +71,7 @@ fn write(connection: &mut Connection) -> Result<i16> {
 }
 
 /// Returns the status, the new cookie and the body of a response. A request with a body is a POST.
-fn http(url: &str, headers: &[(&str, &str)], body: &str) -> Result<(u16, String, String)> {
+pub fn http(url: &str, headers: &[(&str, &str)], body: &str) -> Result<(u16, String, String)> {
     let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false).max_redirects(0);
     let request = Request::builder().method(if body.is_empty() { "GET" } else { "POST" }).uri(url);
     let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_balancer::{Action, Balancer, BalancerConfig, Snapshot, Status, ThrottledReplicas};
-use ottla_model::{ConfigResourceType, ErrorCode, Millis, NodeId, TopicPartition};
+use ottla_model::{ConfigResourceType, ErrorCode, Monotonic, NodeId, TopicPartition};
 use ottla_protocol::Request;
 use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -88,7 +88,7 @@ pub async fn host(node: Arc<Node>, mut client: Client, log: SharedLog) {
         if (1..=BROKERS).find(is_unfenced) != Some(instance.id) {
             balancer = None;
         } else if let Ok((config, snapshot)) = instance.read().await {
-            let (is_new, now) = (balancer.is_none(), Millis(started.elapsed().as_millis() as i64));
+            let (is_new, now) = (balancer.is_none(), Monotonic(started.elapsed().as_millis() as i64));
             let balancer: &mut Balancer = balancer.get_or_insert_default();
             if is_new {
                 let rates = snapshot.brokers.values().filter_map(|broker| broker.rates.as_ref());

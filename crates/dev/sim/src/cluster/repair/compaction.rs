@@ -47,7 +47,7 @@ async fn compact(node: &Node, end: Offset) -> Option<()> {
     let mut cleaning = job??.start(&mut |_| {}).ok()?;
     while let Some(group) = cleaning.next_group(&mut |_| {}).ok()? {
         sleep(PAUSE).await;
-        handle.run_blocking(|it| it.log.put_cleaned(group, clock::now()))?.ok()?.then_some(())?;
+        handle.run_blocking(|it| it.log.put_cleaned(group))?.ok()?.then_some(())?;
     }
     let name = handle.name.clone();
     handle.run_blocking(move |it| dir.set_cleaner_offset(&name, it.log.complete_clean(cleaning)?.0).ok())?

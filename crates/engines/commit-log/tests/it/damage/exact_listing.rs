@@ -41,7 +41,7 @@ fn change(dir: &LogDir, log: &mut Log) -> Result<(), StorageError> {
     let cleanable = log.cleanable(None, NOW)?.unwrap();
     let mut cleaning = log.clean_job(cleanable, CleanerLimits::default(), NOW).start(&mut |_| ())?;
     while let Some(group) = cleaning.next_group(&mut |_| ())? {
-        log.put_cleaned(group, NOW)?;
+        log.put_cleaned(group)?;
     }
     dir.set_cleaner_offset(&tp(), log.complete_clean(cleaning).unwrap().0)?;
     log.truncate_to(Offset(16), NOW)

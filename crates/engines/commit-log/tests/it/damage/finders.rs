@@ -4,7 +4,7 @@ use std::path::Path;
 
 use ottla_commit_log::disk::{CrashImage, write_file_atomically};
 use ottla_commit_log::{Disk, Disposition, checkpoint};
-use ottla_model::{BrokerEpoch, Millis, TopicPartition, Uuid};
+use ottla_model::{BrokerEpoch, Monotonic, TopicPartition, Uuid};
 use ottla_record::BatchBuilder;
 
 use super::*;
@@ -38,8 +38,9 @@ fn fetch_verifies_only_what_was_not_written_or_verified_within_the_age() {
     let flip = |(path, at): &(std::path::PathBuf, u64)| {
         disk.damage(path, SimDamage::Flip { position: at + 63, mask: 1 }).unwrap()
     };
-    let pass =
-        |seconds: std::ops::Range<i64>| seconds.for_each(|second| log.expire_checks(Millis(1000 * second)));
+    let pass = |seconds: std::ops::Range<i64>| {
+        seconds.for_each(|second| log.expire_checks(Monotonic(1000 * second)))
+    };
     flip(&in_tail);
     pass(0..25);
     assert!(read_at(&log, 20).is_ok());

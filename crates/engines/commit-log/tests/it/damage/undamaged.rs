@@ -2,8 +2,8 @@
 
 use ottla_commit_log::disk::CrashImage;
 use ottla_commit_log::{CheckedReader, CleanerLimits, ScrubJob};
-use ottla_model::ProducerId;
 use ottla_model::random::Random;
+use ottla_model::{Monotonic, ProducerId};
 
 use super::*;
 
@@ -32,7 +32,7 @@ fn clean_some(dir: &LogDir, log: &mut Log, groups_max: u64, step: i64) {
         log.clean_job(cleanable, CleanerLimits::default(), NOW + step).start(&mut |_| ()).unwrap();
     for _ in 0..groups_max {
         match cleaning.next_group(&mut |_| ()).unwrap() {
-            Some(group) => assert!(log.put_cleaned(group, NOW).unwrap()),
+            Some(group) => assert!(log.put_cleaned(group).unwrap()),
             None => return dir.set_cleaner_offset(&tp(), log.complete_clean(cleaning).unwrap().0).unwrap(),
         }
     }
@@ -85,7 +85,7 @@ fn compaction_truncation_retention_moves_and_crashes_yield_no_finding() {
                 }
                 1 | 2 => clean_some(&dir, &mut log, 1 + random.below(8), step),
                 3 => _ = log.apply_retention(NOW).unwrap(),
-                4 => log.delete_job(NOW).map_or((), |job| job.run().unwrap()),
+                4 => log.delete_job(Monotonic::MAX).map_or((), |job| job.run().unwrap()),
                 5 => log.sync_job(SyncKind::Checkpoint).map_or((), |job| {
                     log.complete_sync(job.run()).unwrap();
                     is_truncated = false;

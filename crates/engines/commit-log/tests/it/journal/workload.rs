@@ -10,7 +10,7 @@ use ottla_commit_log::{
     AppendError, CleanerLimits, Disk, Disposition, Journal, JournalConfig, Log, LogConfig, LogDir,
     MetaProperties, Outbox, SimDisk, StorageError, SyncKind, names,
 };
-use ottla_model::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
+use ottla_model::{BrokerEpoch, LeaderEpoch, Millis, Monotonic, NodeId, Offset, TopicPartition, Uuid};
 use ottla_record::{Batch, BatchBuilder, ValidBatch};
 
 use crate::support::*;
@@ -186,7 +186,7 @@ impl Workload {
                 ledger.start = log.high_watermark();
                 log.apply_retention(NOW)?;
                 ledger.start = log.log_start_offset();
-                log.delete_job(NOW).map_or(Ok(()), |job| job.run())
+                log.delete_job(Monotonic::MAX).map_or(Ok(()), |job| job.run())
             }
             Step::Commit => {
                 self.journal.commit();
@@ -197,7 +197,7 @@ impl Workload {
             }
             Step::Maintain(ms) => {
                 self.now = self.now + ms;
-                self.journal.maintain(self.now);
+                self.journal.maintain(Monotonic(self.now.0));
                 self.journal.failure().map_or(Ok(()), |_| Err(StorageError::Offline))
             }
         }
@@ -235,7 +235,7 @@ impl Workload {
         ledger.compacted = ledger.compacted.max(cleanable.first_uncleanable);
         let mut cleaning = log.clean_job(cleanable, CleanerLimits::default(), NOW).start(&mut |_| ())?;
         while let Some(group) = cleaning.next_group(&mut |_| ())? {
-            assert!(log.put_cleaned(group, NOW)?);
+            assert!(log.put_cleaned(group)?);
         }
         Ok(())
     }

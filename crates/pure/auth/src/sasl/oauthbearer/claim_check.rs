@@ -11,6 +11,8 @@ pub struct ClaimCheck(Vec<Condition>);
 
 #[derive(Clone, Debug)]
 enum Condition {
+    /// `@.a.b`, which `null` does not meet.
+    Exists(ClaimPath),
     /// `@.a.b == 'text'`
     Equals(ClaimPath, String),
     /// `'text' in @.a.b`
@@ -20,7 +22,7 @@ enum Condition {
 impl ClaimCheck {
     /// Parses an expression. The error does not quote it.
     pub fn parse(mut text: &str) -> Result<Self, &'static str> {
-        const SUPPORTED: &str = "only @.a.b == 'text' and 'text' in @.a.b are supported, joined by &&";
+        const SUPPORTED: &str = "only @.a.b, @.a.b == 'text' and 'text' in @.a.b are supported, joined by &&";
         let mut conditions = Vec::new();
         loop {
             let (condition, rest) = split_condition(text.trim()).ok_or(SUPPORTED)?;
@@ -35,10 +37,12 @@ impl ClaimCheck {
     /// Returns the claim of the first condition that is not met.
     pub(super) fn failed_claim(&self, claims: &Members) -> Option<&ClaimPath> {
         self.0.iter().find_map(|condition| {
-            let (Condition::Equals(path, text) | Condition::Contains(path, text)) = condition;
+            let (Condition::Exists(path) | Condition::Equals(path, _) | Condition::Contains(path, _)) =
+                condition;
             let is_met = match (condition, path.find(claims)) {
-                (Condition::Equals(..), Ok(Some(value))) => is_equal(value, text),
-                (Condition::Contains(..), Ok(Some(Value::Array(all)))) => {
+                (Condition::Exists(_), Ok(Some(value))) => !value.is_null(),
+                (Condition::Equals(_, text), Ok(Some(value))) => is_equal(value, text),
+                (Condition::Contains(_, text), Ok(Some(Value::Array(all)))) => {
                     all.iter().any(|it| is_equal(it, text))
                 }
                 _ => false,
@@ -62,7 +66,10 @@ fn split_condition(text: &str) -> Option<(Condition, &str)> {
         return Some((Condition::Contains(path, element.to_owned()), rest));
     }
     let (path, rest) = split_path(text)?;
-    let (value, rest) = split_quoted(rest.trim_start().strip_prefix("==")?.trim_start())?;
+    let Some(rest) = rest.trim_start().strip_prefix("==") else {
+        return Some((Condition::Exists(path), rest));
+    };
+    let (value, rest) = split_quoted(rest.trim_start())?;
     Some((Condition::Equals(path, value.to_owned()), rest))
 }
 
@@ -90,8 +97,16 @@ mod tests {
     }
 
     #[test]
+    fn bare_path_tests_that_a_claim_exists() {
+        let check = ClaimCheck::parse("@.typ && @.a.b").unwrap();
+        let is_met = |claims| check.failed_claim(&Members::of(claims)).is_none();
+        assert!(is_met(json!({"typ": "", "a": {"b": 0}})));
+        assert!(!is_met(json!({"typ": null, "a": {"b": 0}})) && !is_met(json!({"typ": "x", "a": {}})));
+    }
+
+    #[test]
     fn any_other_expression_is_rejected() {
-        let others = "; @.a; @.a != 'x'; @.a == 'x' || @.b == 'y'; @.a == 1; @.a == 'x' &&; !(@.a == 'x'); \
+        let others = "; @.a @.b; @.a != 'x'; @.a == 'x' || @.b == 'y'; @.a == 1; @.a == 'x' &&; !(@.a == 'x'); \
                       @..a == 'x'; @.* == 'x'; 'x' nin @.a; @.a in ['x']; @.a =~ /x/; @.a == 'x\\'; 'x' in @.a[0]";
         for text in others.split(';') {
             assert!(ClaimCheck::parse(text).is_err(), "{text}");

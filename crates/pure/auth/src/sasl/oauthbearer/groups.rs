@@ -18,6 +18,12 @@ pub struct GroupsClaim {
     pub prefix: String,
 }
 
+impl PartialEq for GroupsClaim {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.path.names, &self.prefix) == (&other.path.names, &other.prefix)
+    }
+}
+
 impl GroupsClaim {
     /// Returns the groups with their prefix, in the token's order.
     pub(super) fn read(&self, claims: &Members) -> Result<Vec<String>, InvalidToken> {

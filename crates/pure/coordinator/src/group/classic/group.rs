@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Millis, Monotonic};
 use ottla_protocol::Str;
 use ottla_protocol::api::join_group::JoinGroupResponseMember;
 
@@ -263,7 +263,7 @@ impl ClassicGroup {
         }
     }
 
-    pub fn set_session(&mut self, timers: &mut Timers, member_id: &str, due: Millis) {
+    pub fn set_session(&mut self, timers: &mut Timers, member_id: &str, due: Monotonic) {
         if let Some((id, _)) = self.members.get_key_value(member_id) {
             let id = id.clone();
             if let Some(member) = self.members.get_mut(member_id) {

@@ -140,7 +140,10 @@ impl ClassicGroup {
     fn join_new(&mut self, step: &mut Step<'_>, join: Join) {
         let new_member_id = join.new_member_id();
         if new_member_id.len() > i16::MAX as usize {
-            // The id is too long for a string in a record.
+            tracing::warn!(
+                group = self.id.as_str(),
+                "rejecting a member whose id would be too long for a record"
+            );
             return join.reject(step, Str::EMPTY, ErrorCode::UnknownServerError);
         }
         match &join.instance_id {
@@ -168,6 +171,10 @@ impl ClassicGroup {
         let member_id = join.member_id.clone();
         if self.pending_members.contains_key(&member_id) {
             if join.instance_id.is_some() {
+                tracing::warn!(
+                    group = self.id.as_str(),
+                    "rejecting a pending member that has become a static one"
+                );
                 return join.reject(step, member_id, ErrorCode::UnknownServerError);
             }
             return self.add_and_rebalance(step, join, member_id);

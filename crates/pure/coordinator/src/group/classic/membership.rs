@@ -1,6 +1,6 @@
 //! Heartbeat, LeaveGroup and session expiry, and the handling of members when the coordinator loads or unloads.
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Monotonic};
 use ottla_protocol::Str;
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::leave_group::{LeaveGroupResponse, MemberIdentity, MemberResponse};
@@ -37,7 +37,7 @@ impl ClassicGroup {
     /// Restarts the member's session timer.
     pub fn touch_session(&mut self, step: &mut Step<'_>, member_id: &str) {
         if let Some(member) = self.members.get(member_id) {
-            let due: Millis = step.now + i64::from(member.state.session_timeout_ms);
+            let due: Monotonic = step.now + i64::from(member.state.session_timeout_ms);
             self.set_session(step.timers, member_id, due);
         }
     }

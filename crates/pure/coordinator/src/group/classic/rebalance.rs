@@ -35,7 +35,7 @@ impl ClassicGroup {
         }
         self.stop_sync_timer(step);
         let is_initial = self.state == GroupState::Empty;
-        self.transition(step.now, GroupState::PreparingRebalance);
+        self.transition(step.now.wall, GroupState::PreparingRebalance);
         if is_initial {
             // More members are likely to follow. Wait for the initial delay, and extend it if any join meanwhile.
             let delay = i64::from(step.config.initial_rebalance_delay_ms);
@@ -125,7 +125,7 @@ impl ClassicGroup {
         self.protocol_name = None;
         self.pending_sync.clear();
         self.update_subscribed_topics();
-        self.transition(step.now, GroupState::Empty);
+        self.transition(step.now.wall, GroupState::Empty);
         tracing::info!(group = self.id.as_str(), generation = self.generation, "group is empty");
         step.append(vec![records::group_metadata(self, None)], Effect::None, None);
     }
@@ -134,7 +134,7 @@ impl ClassicGroup {
         self.next_generation();
         self.protocol_name = self.select_protocol();
         self.update_subscribed_topics();
-        self.transition(step.now, GroupState::CompletingRebalance);
+        self.transition(step.now.wall, GroupState::CompletingRebalance);
         tracing::info!(
             group = self.id.as_str(),
             generation = self.generation,

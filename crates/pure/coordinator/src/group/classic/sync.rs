@@ -120,7 +120,7 @@ impl ClassicGroup {
             }
         }
         self.complete_syncs(step, ErrorCode::None);
-        self.transition(step.now, GroupState::Stable);
+        self.transition(step.now.wall, GroupState::Stable);
     }
 
     /// Fails the pending SyncGroup requests and starts a new rebalance after the assignment could not be stored.

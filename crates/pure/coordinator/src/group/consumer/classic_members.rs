@@ -51,7 +51,13 @@ pub(crate) fn classic_join(
     if !is_new && instance_id.is_some() {
         group.identify(&member_id, instance_id)?;
     }
-    let subscription = embedded::decode(&protocols[0].metadata).ok_or(ErrorCode::UnknownServerError)?;
+    let subscription = embedded::decode(&protocols[0].metadata).ok_or_else(|| {
+        tracing::warn!(
+            group = write.id().as_str(),
+            "rejecting a classic member whose subscription cannot be decoded"
+        );
+        ErrorCode::UnknownServerError
+    })?;
     let replaced_id = instance_id.and_then(|instance_id| group.static_members.get(instance_id));
     let replaces_consumer =
         replaced_id.is_some_and(|id| group.membership.member(id).is_ok_and(|it| !it.is_classic()));

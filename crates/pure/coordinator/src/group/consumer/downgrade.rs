@@ -24,7 +24,7 @@ pub(super) fn downgrade(write: &mut ConsumerWrite<'_>, leaving: &[Str]) -> Optio
     {
         return None;
     }
-    let mut classic = ClassicGroup::new(write.id(), write.now);
+    let mut classic = ClassicGroup::new(write.id(), write.now.wall);
     (classic.state, classic.generation) = (GroupState::Stable, membership.epoch);
     for (id, member) in membership.members.iter().filter(|(id, _)| leaving.binary_search(id).is_err()) {
         let metadata = &member.metadata;

@@ -27,10 +27,10 @@ pub(super) fn start_refresh(write: &mut ConsumerWrite<'_>) -> Vec<Str> {
     }
     // All expressions are refreshed together, so any result has the time and version of the last refresh.
     let is_due = group.resolved.get_min().is_none_or(|(_, last)| {
-        let age_ms = write.now - Millis(last.timestamp);
+        let age_ms = write.now.wall - Millis(last.timestamp);
         let is_outdated = group.resolved.len() != group.regexes.len()
             || last.version < write.cluster.topics_created_at.0
-            || age_ms > write.config.consumer.regex_refresh_interval_ms;
+            || !(0..=write.config.consumer.regex_refresh_interval_ms).contains(&age_ms);
         is_outdated && !(0..=i64::from(REFRESH_INTERVAL_MS_MIN)).contains(&age_ms)
     });
     if !is_due {
@@ -51,7 +51,7 @@ pub(crate) fn store_regexes(write: &mut ConsumerWrite<'_>, resolved: ResolvedReg
         let value = ConsumerGroupRegularExpressionValue {
             topics,
             version: resolved.version.0,
-            timestamp: write.now.0,
+            timestamp: write.now.wall.0,
         };
         write.record(before.regex_key(&regex), Some(GroupRecordValue::ConsumerGroupRegularExpression(value)));
     }

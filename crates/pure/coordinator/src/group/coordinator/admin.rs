@@ -1,6 +1,6 @@
 //! DescribeGroups, ListGroups and DeleteGroups.
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Now};
 use ottla_protocol::Str;
 use ottla_protocol::api::delete_groups::DeletableGroupResult;
 use ottla_protocol::api::describe_groups::{DescribedGroup, DescribedGroupMember};
@@ -74,7 +74,7 @@ impl GroupCoordinator {
     /// Deletes empty groups and their offsets.
     ///
     /// Errors per group: `NON_EMPTY_GROUP`, `GROUP_ID_NOT_FOUND`, `GROUP_DELETION_FAILED`.
-    pub(super) fn delete(&mut self, now: Millis, ticket: Ticket, group_ids: Vec<Str>) {
+    pub(super) fn delete(&mut self, now: Now, ticket: Ticket, group_ids: Vec<Str>) {
         let mut tombstones = Vec::new();
         let mut results = Vec::with_capacity(group_ids.len());
         for group_id in group_ids {

@@ -1,6 +1,6 @@
 //! OffsetCommit, TxnOffsetCommit and OffsetDelete.
 
-use ottla_model::{ErrorCode, Millis, Offset, ProducerId};
+use ottla_model::{ErrorCode, Now, Offset, ProducerId};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitResponse, OffsetCommitResponsePartition,
@@ -29,7 +29,7 @@ impl GroupCoordinator {
     /// Handles OffsetCommit, or TxnOffsetCommit if there is a `producer`.
     pub(super) fn commit_offsets(
         &mut self,
-        now: Millis,
+        now: Now,
         ticket: Ticket,
         version: i16,
         request: OffsetCommitRequest,
@@ -55,7 +55,8 @@ impl GroupCoordinator {
         let group_id = group_id.clone();
         let Some(group) = self.groups.get_mut(&group_id) else { return };
 
-        let expire_timestamp = (request.retention_time_ms != -1).then(|| now + request.retention_time_ms);
+        let expire_timestamp =
+            (request.retention_time_ms != -1).then(|| now.wall + request.retention_time_ms);
         let level = self.cluster.metadata_version;
         let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
         let mut offsets = Vec::with_capacity(count);
@@ -67,8 +68,8 @@ impl GroupCoordinator {
                     offset: partition.committed_offset,
                     leader_epoch: partition.committed_leader_epoch,
                     metadata: partition.committed_metadata.as_ref().map(Str::detached).unwrap_or_default(),
-                    commit_timestamp: now,
-                    progress_timestamp: now,
+                    commit_timestamp: now.wall,
+                    progress_timestamp: now.wall,
                     expire_timestamp,
                     topic_id: topic.topic_id,
                     record_offset: Offset::NONE,
@@ -98,7 +99,7 @@ impl GroupCoordinator {
     /// `GROUP_ID_NOT_FOUND`, `FENCED_INSTANCE_ID`, `STALE_MEMBER_EPOCH`, `UNSUPPORTED_VERSION`.
     fn validate_commit(
         &mut self,
-        now: Millis,
+        now: Now,
         version: i16,
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
@@ -127,7 +128,7 @@ impl GroupCoordinator {
     /// Errors: those of [`Self::validate_commit`] except `REBALANCE_IN_PROGRESS`, and `INVALID_PRODUCER_ID_MAPPING`.
     fn validate_transactional_commit(
         &mut self,
-        now: Millis,
+        now: Now,
         version: i16,
         request: &OffsetCommitRequest,
         producer: TransactionalProducer,
@@ -172,7 +173,7 @@ impl GroupCoordinator {
     /// or pending if they belong to the transaction of `producer`.
     pub(super) fn offsets_committed(
         &mut self,
-        now: Millis,
+        now: Now,
         group_id: Str,
         offsets: Vec<(Str, i32, OffsetAndMetadata)>,
         producer: Option<ProducerId>,
@@ -194,7 +195,7 @@ impl GroupCoordinator {
         }
     }
 
-    pub(super) fn delete_offsets(&mut self, now: Millis, ticket: Ticket, request: OffsetDeleteRequest) {
+    pub(super) fn delete_offsets(&mut self, now: Now, ticket: Ticket, request: OffsetDeleteRequest) {
         if let Err(error) = self.validate_offset_delete(&request.group_id) {
             let response = OffsetDeleteResponse { error_code: error.code(), ..Default::default() };
             return self.outbox.reply(ticket, Response::OffsetDelete(response));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Now};
 use ottla_protocol::Str;
 use ottla_protocol::api::consumer_group_describe::DescribedGroup;
 use ottla_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
@@ -19,7 +19,7 @@ use crate::machine::{ClientContext, Ticket};
 impl GroupCoordinator {
     pub(super) fn consumer_heartbeat(
         &mut self,
-        now: Millis,
+        now: Now,
         ticket: Ticket,
         context: &ClientContext,
         request: &ConsumerGroupHeartbeatRequest,
@@ -39,7 +39,7 @@ impl GroupCoordinator {
 
     pub(super) fn store_regexes(
         &mut self,
-        now: Millis,
+        now: Now,
         ticket: Ticket,
         group_id: &Str,
         resolved: ResolvedRegexes,
@@ -83,7 +83,7 @@ impl GroupCoordinator {
     /// Handles a request of the classic protocol in a consumer group. `failure` builds the error response.
     pub(super) fn classic_request(
         &mut self,
-        now: Millis,
+        now: Now,
         ticket: Ticket,
         group_id: &Str,
         act: impl FnOnce(&mut ConsumerWrite<'_>) -> Result<Response, GroupError>,

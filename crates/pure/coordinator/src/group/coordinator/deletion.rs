@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Now};
 use ottla_protocol::Str;
 
 use super::GroupCoordinator;
@@ -60,7 +60,7 @@ impl GroupCoordinator {
     /// Appends tombstones, in several batches if necessary. The response waits for all of them.
     pub(super) fn append_tombstones(
         &mut self,
-        now: Millis,
+        now: Now,
         mut tombstones: Vec<Tombstone>,
         reply: Option<(Ticket, Response)>,
     ) {
@@ -77,7 +77,7 @@ impl GroupCoordinator {
     }
 
     /// Appends the next tombstones of a deletion, or completes it if there are none.
-    fn continue_deletion(&mut self, now: Millis, mut deletion: Deletion, tombstones: Vec<Tombstone>) {
+    fn continue_deletion(&mut self, now: Now, mut deletion: Deletion, tombstones: Vec<Tombstone>) {
         if tombstones.is_empty() {
             return self.complete_deletion(now, &deletion);
         }
@@ -92,7 +92,7 @@ impl GroupCoordinator {
         self.deletions.pending.insert(id, deletion);
     }
 
-    fn complete_deletion(&mut self, now: Millis, deletion: &Deletion) {
+    fn complete_deletion(&mut self, now: Now, deletion: &Deletion) {
         if let Some(cause) = deletion.failure {
             tracing::warn!(
                 groups = deletion.failed_groups.len(),
@@ -110,7 +110,7 @@ impl GroupCoordinator {
     /// Applies the outcome of one batch. After the last one, deletes the groups that have lost all of their offsets.
     pub(super) fn tombstones_decided(
         &mut self,
-        now: Millis,
+        now: Now,
         id: DeletionId,
         removals: Vec<Removal>,
         outcome: Result<(), ErrorCode>,
@@ -165,7 +165,7 @@ impl GroupCoordinator {
     }
 
     /// Applies the removal of a committed tombstone.
-    fn remove(&mut self, now: Millis, removal: Removal) {
+    fn remove(&mut self, now: Now, removal: Removal) {
         match removal {
             Removal::Offset { group: group_id, topic, partition } => {
                 self.transactions.remove(&group_id, &topic, partition);

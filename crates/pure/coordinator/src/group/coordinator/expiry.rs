@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_model::{Millis, Uuid};
+use ottla_model::{Millis, Now, Uuid};
 use ottla_protocol::Str;
 
 use super::deletion::Tombstone;
@@ -19,7 +19,7 @@ const RETRY_MS: i64 = 5_000;
 impl GroupCoordinator {
     /// Runs the periodic cleanup. Removes the remaining offsets of deleted topics, then expired offsets, then groups
     /// that have neither members nor offsets.
-    pub(super) fn expire_offsets(&mut self, now: Millis) {
+    pub(super) fn expire_offsets(&mut self, now: Now) {
         self.schedule_expiry(now);
         let deleted = std::mem::take(&mut self.deleted_topics);
         self.topics_deleted(now, deleted);
@@ -29,33 +29,40 @@ impl GroupCoordinator {
             if group.in_flight > 0 || !group.is_settled() {
                 continue;
             }
-            let Some(expires) = expiry_rule(group, now, self.config.offsets_retention_ms) else { continue };
+            let Some(expires) = expiry_rule(group, now.wall, self.config.offsets_retention_ms) else {
+                continue;
+            };
             let mut has_offsets_left = self.transactions.slots_of(group_id).next().is_some();
+            let mut expired = BTreeMap::<&str, usize>::new();
             for (topic, partition, value) in group.offsets.iter() {
                 if expires(topic, value) && !self.transactions.holds(group_id, topic, partition) {
                     tombstones.push(Tombstone::offset(group_id, topic.clone(), partition));
+                    *expired.entry(topic).or_default() += 1;
                 } else {
                     has_offsets_left = true;
                 }
             }
+            let id = group_id.as_str();
+            for (topic, partitions) in expired {
+                tracing::info!(
+                    group = id,
+                    topic,
+                    partitions,
+                    "deleting offsets, because of offsets.retention.minutes"
+                );
+            }
             if !has_offsets_left && may_delete(group) {
+                tracing::info!(group = id, "deleting the group, because it has neither members nor offsets");
                 dead.push(group_id.clone());
             }
         }
         for group_id in &dead {
             self.add_group_tombstones(group_id, &mut tombstones);
         }
-        if !tombstones.is_empty() {
-            tracing::info!(
-                records = tombstones.len(),
-                groups = dead.len(),
-                "removing expired offsets and groups"
-            );
-        }
         self.append_tombstones(now, tombstones, None);
     }
 
-    pub(crate) fn schedule_expiry(&mut self, now: Millis) {
+    pub(crate) fn schedule_expiry(&mut self, now: Now) {
         let due = now + self.config.offsets_retention_check_interval_ms;
         self.timers.set(&mut self.expiry_timer, due, || TimerKey::Expiry);
     }
@@ -64,14 +71,14 @@ impl GroupCoordinator {
     ///
     /// No client retries the removal of a deleted topic's offsets, and consumers of a new topic with the same name
     /// would resume from them.
-    pub(super) fn schedule_cleanup_retry(&mut self, now: Millis) {
+    pub(super) fn schedule_cleanup_retry(&mut self, now: Now) {
         if !self.deleted_topics.is_empty() {
             self.timers.set(&mut self.expiry_timer, now + RETRY_MS, || TimerKey::Expiry);
         }
     }
 
     /// Appends tombstones for the offsets of deleted topics.
-    pub(crate) fn topics_deleted(&mut self, now: Millis, topics: Vec<(Str, Uuid)>) {
+    pub(crate) fn topics_deleted(&mut self, now: Now, topics: Vec<(Str, Uuid)>) {
         if topics.is_empty() {
             return;
         }
@@ -105,6 +112,12 @@ impl GroupCoordinator {
             .map(|((group, topic, partition), _)| Tombstone::offset(&group, topic, partition))
             .collect();
         if !tombstones.is_empty() {
+            let names = Vec::from_iter(names.iter().map(|it| it.as_str())).join(",");
+            tracing::info!(
+                topics = names,
+                count = tombstones.len(),
+                "deleting offsets, because their topics are deleted"
+            );
             self.deleted_topics.extend(topics);
         }
         self.append_tombstones(now, tombstones, None);

@@ -1,6 +1,6 @@
 //! OffsetFetch: reads of committed offsets.
 
-use ottla_model::{ErrorCode, Millis, Offset};
+use ottla_model::{ErrorCode, Now, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchResponseGroup, OffsetFetchResponsePartitions,
@@ -27,7 +27,7 @@ impl GroupCoordinator {
     /// for offsets that an open transaction may still replace.
     pub(super) fn fetch_offsets(
         &mut self,
-        now: Millis,
+        now: Now,
         ticket: Ticket,
         request: OffsetFetchRequestGroup,
         require_stable: bool,

@@ -3,7 +3,7 @@
 //! The prediction errs towards long steps, which only cost the runtime a change of threads. The exceptions are the
 //! frequent ones: heartbeats that concern only their member, and the joins that share one target assignment.
 
-use ottla_model::Millis;
+use ottla_model::Now;
 use ottla_protocol::Str;
 
 use super::GroupCoordinator;
@@ -20,17 +20,17 @@ const SMALL_MEMBER_BYTES_MAX: usize = 200 * 1024;
 
 impl GroupCoordinator {
     /// Implements [`StateMachine::may_take_long`](crate::StateMachine::may_take_long).
-    pub(crate) fn is_long_step(&self, now: Millis, event: &Event) -> bool {
+    pub(crate) fn is_long_step(&self, now: Now, event: &Event) -> bool {
         let is_expiring = |key: &TimerKey| {
             let TimerKey::Modern { group, member, kind } = key else { return false };
             let soft = self.groups.get(group).and_then(|group| group.soft.as_ref());
-            soft.is_some_and(|soft| soft.is_due(now, *kind, member))
+            soft.is_some_and(|soft| soft.is_due(now.steady, *kind, member))
         };
-        self.timers.reached(now).any(is_expiring)
+        self.timers.reached(now.steady).any(is_expiring)
             || matches!(event, Event::Request { context, request, .. } if self.is_long(now, context, request))
     }
 
-    fn is_long(&self, now: Millis, context: &ClientContext, request: &Request) -> bool {
+    fn is_long(&self, now: Now, context: &ClientContext, request: &Request) -> bool {
         match request {
             Request::ConsumerGroupHeartbeat(request) => self
                 .settled(now, &request.group_id, &request.member_id)
@@ -49,11 +49,11 @@ impl GroupCoordinator {
 
     /// Returns the group if it has no work pending, such as a changed topic, and if the member is small. Also returns
     /// whether a new group epoch would get its target assignment at once.
-    fn settled<G: Variant>(&self, now: Millis, group_id: &Str, member_id: &Str) -> Option<(&G, bool)> {
+    fn settled<G: Variant>(&self, now: Now, group_id: &Str, member_id: &Str) -> Option<(&G, bool)> {
         let entry = self.groups.get(group_id)?;
         let (group, soft) = (&**G::of(entry.modern()?)?, entry.soft.as_ref()?);
         let (membership, (config_version, limits)) = (group.membership(), soft.limits?);
-        let may_assign = !membership.is_target_recent(now, limits.assignment_interval_ms);
+        let may_assign = !membership.is_target_recent(now.wall, limits.assignment_interval_ms);
         let member_bytes = membership.members.get(member_id).map_or(0, Footprint::bytes)
             + membership.targets.get(member_id).map_or(0, Footprint::bytes);
         let has_work = config_version != self.cluster.config_version()

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Now};
 use ottla_protocol::Str;
 
 use super::{Group, GroupCoordinator};
@@ -74,7 +74,7 @@ impl GroupCoordinator {
     /// too many uncommitted records; those of [`GroupMemory::check`](crate::group::GroupMemory::check).
     pub(crate) fn write<G: Variant, T>(
         &mut self,
-        now: Millis,
+        now: Now,
         group_id: &Str,
         lookup: Lookup,
         act: impl FnOnce(&mut Write<'_, G>) -> Result<T, GroupError>,
@@ -120,7 +120,7 @@ impl GroupCoordinator {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
         let size = group.size();
-        self.config.memory.check(now, size_before, size)?;
+        self.config.memory.check(now.steady, size_before, size)?;
         if classic.is_some() {
             self.with_classic(now, group_id, |classic, step| classic.suspend(step));
         }
@@ -134,7 +134,7 @@ impl GroupCoordinator {
     }
 
     /// Makes `group` the live state, and queues the records that lead to it.
-    fn apply_changes(&mut self, now: Millis, group: Modern, changes: Changes) {
+    fn apply_changes(&mut self, now: Now, group: Modern, changes: Changes) {
         let Changes { records, timers, expired, follow_ups, topics_version, is_ending } = changes;
         let group_id = group.id().clone();
         let Some(entry) = self.groups.get_mut(&group_id) else { return };
@@ -176,7 +176,7 @@ impl GroupCoordinator {
     /// Sends `response` once everything that the group has written is committed, because it may depend on any of it.
     pub(crate) fn reply_when_committed(
         &mut self,
-        now: Millis,
+        now: Now,
         group_id: &Str,
         ticket: Ticket,
         response: Response,
@@ -203,7 +203,7 @@ impl GroupCoordinator {
     }
 
     /// Releases the responses of the group's committed batch, and appends the next one.
-    pub(super) fn batch_committed(&mut self, now: Millis, group_id: Str) {
+    pub(super) fn batch_committed(&mut self, now: Now, group_id: Str) {
         let Some(entry) = self.groups.get_mut(&group_id) else { return };
         let Some(uncommitted) = &mut entry.uncommitted else { return };
         let Some(batch) = uncommitted.batches.pop_front() else { return };
@@ -220,7 +220,7 @@ impl GroupCoordinator {
         }
     }
 
-    fn follow_up(&mut self, now: Millis, follow_up: FollowUp) {
+    fn follow_up(&mut self, now: Now, follow_up: FollowUp) {
         match follow_up {
             FollowUp::Downgrade(classic) => {
                 let group_id = classic.id.clone();
@@ -239,18 +239,18 @@ impl GroupCoordinator {
     /// group's own records would not wait for it.
     pub(super) fn replace_with_classic(
         &mut self,
-        now: Millis,
+        now: Now,
         group: Modern,
         join: Join,
     ) -> Result<(), GroupError> {
         fn replace<G: Variant>(
             coordinator: &mut GroupCoordinator,
-            now: Millis,
+            now: Now,
             group: &G,
             join: Join,
         ) -> Result<(), GroupError> {
             coordinator.write::<G, _>(now, &group.membership().id, Lookup::Existing, |write| {
-                write.downgrade(ClassicGroup::new(write.id(), now));
+                write.downgrade(ClassicGroup::new(write.id(), now.wall));
                 write.after_commit(FollowUp::Join(write.id(), Box::new(join)));
                 Ok(())
             })
@@ -263,7 +263,7 @@ impl GroupCoordinator {
     }
 
     /// Returns a group to its committed state after its append has failed, and fails the responses that waited.
-    pub(super) fn roll_back(&mut self, now: Millis, group_id: &Str, error: ErrorCode) {
+    pub(super) fn roll_back(&mut self, now: Now, group_id: &Str, error: ErrorCode) {
         let Some(entry) = self.groups.get_mut(group_id) else { return };
         let Some(uncommitted) = entry.uncommitted.take() else { return };
         let Uncommitted { committed, batches } = *uncommitted;
@@ -287,8 +287,8 @@ impl GroupCoordinator {
     }
 
     /// Starts the timers that a modern group needs and that are not running.
-    pub(crate) fn start_timers(&mut self, now: Millis, group_id: &Str) {
-        fn start<G: Variant>(coordinator: &mut GroupCoordinator, now: Millis, group: &G) {
+    pub(crate) fn start_timers(&mut self, now: Now, group_id: &Str) {
+        fn start<G: Variant>(coordinator: &mut GroupCoordinator, now: Now, group: &G) {
             let started = coordinator.write::<G, _>(now, &group.membership().id, Lookup::Existing, |write| {
                 G::start_timers(write);
                 Ok(())
@@ -301,10 +301,10 @@ impl GroupCoordinator {
     }
 
     /// Passes the timer of a popped entry to its group if it has expired.
-    pub(super) fn modern_timer_popped(&mut self, now: Millis, group_id: &Str, id: (Str, TimerKind)) {
+    pub(super) fn modern_timer_popped(&mut self, now: Now, group_id: &Str, id: (Str, TimerKind)) {
         fn expire<G: Variant>(
             coordinator: &mut GroupCoordinator,
-            now: Millis,
+            now: Now,
             group: &G,
             id: &(Str, TimerKind),
         ) -> bool {
@@ -313,7 +313,7 @@ impl GroupCoordinator {
         }
         let Some(entry) = self.groups.get_mut(group_id) else { return };
         let (Some(Body::Modern(group)), Some(soft)) = (&entry.body, &mut entry.soft) else { return };
-        if !soft.has_fired(&mut self.timers, now, group_id, &id)
+        if !soft.has_fired(&mut self.timers, now.steady, group_id, &id)
             || with_group!(group.clone(), group => expire(self, now, &*group, &id))
         {
             return;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use ottla_model::{ErrorCode, Millis, Offset, Uuid};
+use ottla_model::{ErrorCode, Now, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
@@ -54,7 +54,7 @@ impl Rng {
 struct Walk {
     rng: Rng,
     coordinator: GroupCoordinator,
-    now: Millis,
+    now: Now,
     tickets: u64,
     outstanding: BTreeSet<Ticket>,
     undecided: VecDeque<Append>,
@@ -67,11 +67,11 @@ impl Walk {
     fn new(seed: u64) -> Self {
         let config = CoordinatorConfig { max_size: 4, offsets_retention_ms: 1_000_000, ..Default::default() };
         let mut coordinator = GroupCoordinator::new(config, seed);
-        coordinator.on_loaded(Millis(0), &Default::default());
+        coordinator.on_loaded(Now::at(0), &Default::default());
         Self {
             rng: Rng::new(seed),
             coordinator,
-            now: Millis(0),
+            now: Now::at(0),
             tickets: 0,
             outstanding: BTreeSet::new(),
             undecided: VecDeque::new(),
@@ -116,7 +116,7 @@ impl Walk {
             0..=3 => self.decide(),
             4 => {
                 let ms = self.rng.one_of(&[10, 1_000, 4_000, 20_000, 600_000]);
-                self.now = self.now + ms;
+                self.now = self.now.after(ms);
                 self.step(Event::Tick);
             }
             5 if self.rng.percent_true(5) => {

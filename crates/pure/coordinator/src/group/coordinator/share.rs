@@ -1,6 +1,6 @@
 //! The requests of share groups, and their reaction to deleted topics.
 
-use ottla_model::Millis;
+use ottla_model::Now;
 use ottla_protocol::Str;
 
 use super::GroupCoordinator;
@@ -13,7 +13,7 @@ use crate::machine::{ClientContext, Ticket};
 impl GroupCoordinator {
     pub(super) fn share_request(
         &mut self,
-        now: Millis,
+        now: Now,
         ticket: Ticket,
         context: &ClientContext,
         group_id: &Str,
@@ -56,7 +56,7 @@ impl GroupCoordinator {
 
     /// Removes deleted topics from the records of all share groups. A group that misses this catches up with its next
     /// heartbeat or change of offsets.
-    pub(crate) fn forget_deleted_share_topics(&mut self, now: Millis) {
+    pub(crate) fn forget_deleted_share_topics(&mut self, now: Now) {
         let groups = self.groups.iter().filter(|(_, group)| matches!(group.modern(), Some(Modern::Share(_))));
         let mut group_ids: Vec<Str> = groups.map(|(group_id, _)| group_id.clone()).collect();
         group_ids.sort_unstable();

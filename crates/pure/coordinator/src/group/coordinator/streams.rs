@@ -1,6 +1,6 @@
 //! The requests of streams groups.
 
-use ottla_model::Millis;
+use ottla_model::Now;
 use ottla_protocol::Str;
 use ottla_protocol::api::streams_group_describe::DescribedGroup;
 use ottla_protocol::api::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
@@ -15,7 +15,7 @@ use crate::machine::{ClientContext, Ticket};
 impl GroupCoordinator {
     pub(super) fn streams_heartbeat(
         &mut self,
-        now: Millis,
+        now: Now,
         ticket: Ticket,
         context: &ClientContext,
         request: &StreamsGroupHeartbeatRequest,

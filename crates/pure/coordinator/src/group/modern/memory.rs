@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Monotonic};
 use ottla_protocol::Str;
 
 use crate::group::error::GroupError;
@@ -74,7 +74,7 @@ impl GroupMemory {
     /// the limit, so that their groups still rebalance when it is reached.
     ///
     /// Errors: `GROUP_MAX_SIZE_REACHED` for a new group or member, and otherwise `COORDINATOR_NOT_AVAILABLE`.
-    pub(crate) fn check(&self, now: Millis, before: Option<Size>, after: Size) -> Result<(), GroupError> {
+    pub(crate) fn check(&self, now: Monotonic, before: Option<Size>, after: Size) -> Result<(), GroupError> {
         let growth = after.bytes.saturating_sub(before.map_or(0, |before| before.bytes));
         let (code, bytes_max) = match before {
             Some(before) if after.members <= before.members => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_model::Millis;
+use ottla_model::Monotonic;
 use ottla_protocol::Str;
 
 use super::Charge;
@@ -29,12 +29,18 @@ impl SoftState {
         self.timers.contains_key(&(member_id.clone(), kind))
     }
 
-    pub fn is_due(&self, now: Millis, kind: TimerKind, member_id: &Str) -> bool {
+    pub fn is_due(&self, now: Monotonic, kind: TimerKind, member_id: &Str) -> bool {
         self.timers.get(&(member_id.clone(), kind)).is_some_and(|timer| timer.is_due(now))
     }
 
     /// Starts or postpones a timer, or cancels it if there is no `due` time.
-    pub fn set_timer(&mut self, timers: &mut Timers, group: &Str, id: (Str, TimerKind), due: Option<Millis>) {
+    pub fn set_timer(
+        &mut self,
+        timers: &mut Timers,
+        group: &Str,
+        id: (Str, TimerKind),
+        due: Option<Monotonic>,
+    ) {
         let key = || timer_key(group, &id);
         match (due, self.timers.get_mut(&id)) {
             (Some(due), Some(timer)) => timers.set(timer, due, key),
@@ -53,7 +59,7 @@ impl SoftState {
     pub fn has_fired(
         &mut self,
         timers: &mut Timers,
-        now: Millis,
+        now: Monotonic,
         group: &Str,
         id: &(Str, TimerKind),
     ) -> bool {

@@ -244,8 +244,8 @@ fn steps_that_may_assign_are_long_and_unchanged_heartbeats_are_not() {
         assert!(fixture.is_long(heartbeat(kind, "g", "a", epoch, &[])));
 
         // Only the session of `b` expires.
-        assert!(!fixture.coordinator.may_take_long(fixture.now + 43_999, &Event::Tick));
-        assert!(fixture.coordinator.may_take_long(fixture.now + 44_000, &Event::Tick));
+        assert!(!fixture.coordinator.may_take_long(fixture.now.after(43_999), &Event::Tick));
+        assert!(fixture.coordinator.may_take_long(fixture.now.after(44_000), &Event::Tick));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::{ErrorCode, Millis, Monotonic, Now};
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
 
@@ -21,7 +21,7 @@ use crate::machine::Record;
 /// Each record is replayed when it is added, so later steps of a request see the earlier ones. Nothing takes effect if
 /// the request fails. A write without records does not copy the group.
 pub(crate) struct Write<'a, G> {
-    pub now: Millis,
+    pub now: Now,
     pub config: &'a CoordinatorConfig,
     pub cluster: &'a mut Cluster,
     pub limits: GroupLimits,
@@ -35,7 +35,7 @@ pub(crate) struct Write<'a, G> {
 pub(crate) struct Changes {
     pub records: Vec<Record>,
     /// The new deadlines of timers, in order. `None` cancels a timer.
-    pub timers: Vec<((Str, TimerKind), Option<Millis>)>,
+    pub timers: Vec<((Str, TimerKind), Option<Monotonic>)>,
     /// The timer that caused the write. It fires again if the write is rolled back.
     pub expired: Option<(Str, TimerKind)>,
     pub follow_ups: Vec<FollowUp>,
@@ -55,7 +55,7 @@ pub(crate) enum FollowUp {
 
 impl<'a, G: ModernGroup> Write<'a, G> {
     pub fn new(
-        now: Millis,
+        now: Now,
         config: &'a CoordinatorConfig,
         cluster: &'a mut Cluster,
         group: Arc<G>,
@@ -156,7 +156,7 @@ impl<'a, G: ModernGroup> Write<'a, G> {
     pub fn is_assignment_due(&self) -> bool {
         let membership = self.group.membership();
         membership.epoch > membership.target_epoch
-            && !membership.is_target_recent(self.now, self.limits.assignment_interval_ms)
+            && !membership.is_target_recent(self.now.wall, self.limits.assignment_interval_ms)
     }
 
     /// Writes the target assignment of the current group epoch. Members whose target is unchanged get no record.
@@ -166,7 +166,7 @@ impl<'a, G: ModernGroup> Write<'a, G> {
                 self.put(Key::Target(&member_id), G::target_value(&target));
             }
         }
-        self.put_target_metadata(self.now);
+        self.put_target_metadata(self.now.wall);
     }
 
     /// Marks the target assignment as that of the current group epoch. A `timestamp` of zero lets the next one follow

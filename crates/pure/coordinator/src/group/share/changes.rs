@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_model::{ErrorCode, Millis, Uuid};
+use ottla_model::{ErrorCode, Monotonic, Uuid};
 use ottla_protocol::records::group::GroupRecordValue;
 
 use super::group::{ShareWrite, change_expiry};
@@ -109,7 +109,7 @@ pub(crate) fn complete(
         }
     }
     partitions.initializing.retain(|_, indexes| !indexes.is_empty());
-    write.unlogged().check_due = Millis::NONE;
+    write.unlogged().check_due = Monotonic::NONE;
     put(write, &partitions);
     Ok(())
 }
@@ -133,13 +133,13 @@ fn begin(write: &mut ShareWrite<'_>, kind: StateChangeKind, topics: StartOffsets
     let (now, expires) = (write.now, change_expiry(write));
     let changing = &mut write.unlogged().changing;
     let in_progress =
-        changing.iter().map(|(id, expires)| (*id, *expires)).filter(|(_, expires)| *expires > now);
+        changing.iter().map(|(id, expires)| (*id, *expires)).filter(|(_, expires)| *expires > now.steady);
     *changing = in_progress.chain(topics.keys().map(|id| (*id, expires))).collect();
     (!topics.is_empty()).then_some(StateChange { kind, topics, expires })
 }
 
 fn is_changing(write: &ShareWrite<'_>, topic_id: Uuid) -> bool {
-    write.group().changing.get(&topic_id).is_some_and(|expires| *expires > write.now)
+    write.group().changing.get(&topic_id).is_some_and(|expires| *expires > write.now.steady)
 }
 
 /// Errors: `NON_EMPTY_GROUP`; `COORDINATOR_LOAD_IN_PROGRESS`, which clients retry, if a topic has a change in progress.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use ottla_metadata::{MetadataImage, broker_key};
-use ottla_model::{ErrorCode, Millis, Uuid};
+use ottla_model::{ErrorCode, Monotonic, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::share_group_describe::{self as describe, DescribedGroup};
 use ottla_protocol::records::group::{
@@ -33,9 +33,9 @@ pub(crate) struct ShareGroup {
     /// The memory of `partitions` and `topics`.
     bytes: usize,
     /// The topics with a change in progress, and the time at which it expires.
-    pub(super) changing: OrdMap<Uuid, Millis>,
+    pub(super) changing: OrdMap<Uuid, Monotonic>,
     /// The time at which a heartbeat must compare `partitions` with the subscriptions and the target assignment again.
-    pub(super) check_due: Millis,
+    pub(super) check_due: Monotonic,
 }
 
 /// A member. The default is a member without records.
@@ -74,7 +74,7 @@ impl ModernGroup for ShareGroup {
             topics: Counts::default(),
             bytes: 0,
             changing: OrdMap::new(),
-            check_due: Millis::NONE,
+            check_due: Monotonic::NONE,
         }
     }
 
@@ -130,7 +130,7 @@ impl ModernGroup for ShareGroup {
             }
             (_, Some(V::ShareGroupStatePartitionMetadata(value))) => {
                 self.set_partitions(SharePartitions::from_record(value));
-                self.check_due = Millis::NONE;
+                self.check_due = Monotonic::NONE;
             }
             (K::ShareGroupStatePartitionMetadata(_), _) => self.set_partitions(SharePartitions::default()),
             _ => {}
@@ -211,7 +211,7 @@ impl ShareGroup {
         }
         self.bytes -=
             name_bytes(old.metadata.subscribed_topic_names.iter().filter(|name| self.topics.remove(name)));
-        self.check_due = Millis::NONE;
+        self.check_due = Monotonic::NONE;
     }
 
     pub(super) fn partitions_key(&self) -> GroupRecordKey {
@@ -253,7 +253,7 @@ impl ShareGroup {
 }
 
 /// Returns the time at which a change of share-partitions that begins now is considered lost.
-pub(super) fn change_expiry(write: &ShareWrite<'_>) -> Millis {
+pub(super) fn change_expiry(write: &ShareWrite<'_>) -> Monotonic {
     let interval_ms = write.cluster.broker_config(broker_key!("group.share.initialize.retry.interval.ms"));
     write.now + i64::from(interval_ms)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_assignor as assignor;
-use ottla_model::{ErrorCode, Millis, Uuid};
+use ottla_model::{ErrorCode, Monotonic, Now, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
@@ -89,7 +89,7 @@ pub(crate) fn heartbeat(
     check_member_epoch(GroupType::Share, member_epoch, old.epoch, old.previous_epoch, || true)?;
     let has_subscription_changed = update_member(write, context, request, &old.metadata)?;
 
-    let must_check = write.take_metadata_change() || write.now >= write.group().check_due;
+    let must_check = write.take_metadata_change() || write.now.steady >= write.group().check_due;
     let uninitialized = must_check.then(|| changes::uninitialized(write));
     let mut is_new_epoch = false;
     if let Some(uninitialized) = &uninitialized {
@@ -113,7 +113,7 @@ pub(crate) fn heartbeat(
     let change = uninitialized.and_then(|topics| changes::initialize(write, topics));
     if must_check {
         let group = write.unlogged();
-        group.check_due = group.changing.values().copied().min().unwrap_or(Millis::MAX);
+        group.check_due = group.changing.values().copied().min().unwrap_or(Monotonic::MAX);
     }
 
     (response.member_epoch, response.heartbeat_interval_ms) =
@@ -131,7 +131,7 @@ pub(crate) fn heartbeat(
 /// Returns whether the work of a heartbeat is independent of the group's other members and partitions.
 pub(crate) fn is_routine(
     group: &ShareGroup,
-    now: Millis,
+    now: Now,
     context: &ClientContext,
     request: &ShareGroupHeartbeatRequest,
 ) -> bool {
@@ -141,7 +141,7 @@ pub(crate) fn is_routine(
     };
     request.member_epoch > 0
         && request.subscribed_topic_names.is_none()
-        && now < group.check_due
+        && now.steady < group.check_due
         && group.membership.members.get(&request.member_id).is_none_or(is_unchanged)
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
-use ottla_model::{Millis, Uuid};
+use ottla_model::{Monotonic, Uuid};
 use ottla_protocol::api::share_group_describe::DescribedGroup;
 use ottla_protocol::api::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
@@ -48,7 +48,7 @@ pub struct StateChange {
     /// Never empty. A deletion ignores the offsets.
     pub topics: StartOffsets,
     /// The time from which the change is considered lost, and another one may begin.
-    pub(super) expires: Millis,
+    pub(super) expires: Monotonic,
 }
 
 /// The request that a [`StateChange`] needs.

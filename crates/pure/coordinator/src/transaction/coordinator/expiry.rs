@@ -1,9 +1,10 @@
 //! Aborts transactions that have timed out, and removes idle transactional ids.
 //!
-//! Both count from times in the log, so a failover does not extend them. As in Apache Kafka they take effect at the
-//! next periodic check. The coordinator skips the checks at which nothing can be due.
+//! Both count from times in the log, so a failover does not extend them, unless such a time is in the future.
+//! As in Apache Kafka they take effect at the next periodic check. The coordinator skips the checks at which nothing
+//! can be due.
 
-use ottla_model::Millis;
+use ottla_model::{Monotonic, Now};
 use tracing::info;
 
 use super::TransactionCoordinator;
@@ -22,45 +23,49 @@ const NO_TIMEOUT: i32 = i32::MAX;
 
 impl TransactionCoordinator {
     /// Returns when the transaction times out or the id expires, and the interval of the check for that.
-    fn deadline(&self, metadata: &TransactionMetadata) -> Option<(i64, i64)> {
+    fn deadline(&self, now: Now, id: &str, metadata: &TransactionMetadata) -> Option<(Monotonic, i64)> {
         let config = &self.config;
         match metadata.state {
             TransactionState::Ongoing if metadata.timeout_ms == NO_TIMEOUT => None,
             TransactionState::Ongoing => {
-                let deadline = metadata.started.0.saturating_add(i64::from(metadata.timeout_ms) + 1);
-                Some((deadline, config.timeout_check_interval_ms))
+                let began = self.began.get(id).copied().unwrap_or_else(|| now.timer_start(metadata.started));
+                Some((began + (i64::from(metadata.timeout_ms) + 1), config.timeout_check_interval_ms))
             }
             TransactionState::PrepareCommit | TransactionState::PrepareAbort => None,
             TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
-                let deadline = metadata.updated.0.saturating_add(config.id_expiration_ms);
+                let deadline = now.steady_of(metadata.updated + config.id_expiration_ms);
                 Some((deadline, config.expiration_check_interval_ms))
             }
         }
     }
 
-    /// Returns the first check after `now` that finds an id in this state due, or [`Millis::MAX`] if none does.
-    pub(super) fn scan_time(&self, now: Millis, metadata: &TransactionMetadata) -> Millis {
-        let Some((deadline, interval)) = self.deadline(metadata) else { return Millis::MAX };
-        let earliest = deadline.max(now.0 + 1);
-        Millis(earliest.saturating_add((-earliest).rem_euclid(interval.max(1))))
+    /// Returns the first check after `now` that finds an id in this state due, or [`Monotonic::MAX`] if none does.
+    pub(super) fn scan_time(&self, now: Now, id: &str, metadata: &TransactionMetadata) -> Monotonic {
+        let Some((deadline, interval)) = self.deadline(now, id, metadata) else { return Monotonic::MAX };
+        let earliest = deadline.max(now + 1).0;
+        Monotonic(earliest.saturating_add((-earliest).rem_euclid(interval.max(1))))
     }
 
     /// Appends an abort for each transaction that has timed out, and a tombstone for each id that has expired.
-    pub(super) fn scan(&mut self, now: Millis) {
+    pub(super) fn scan(&mut self, now: Now) {
         let (mut aborts, mut expired, mut lacks_producer_id) = (Vec::new(), Vec::new(), false);
-        let mut next_scan = Millis::MAX;
+        let mut next_scan = Monotonic::MAX;
         // A pending id is scheduled again when the outcome of its append is known.
         for (id, metadata) in self.ids.iter().filter(|(id, _)| !self.pending.contains(*id)) {
-            if self.deadline(metadata).is_none_or(|(deadline, _)| deadline > now.0) {
-                next_scan = next_scan.min(self.scan_time(now, metadata));
+            if self.deadline(now, id, metadata).is_none_or(|(deadline, _)| deadline > now.steady) {
+                next_scan = next_scan.min(self.scan_time(now, id, metadata));
             } else if aborts.len() + expired.len() == CHANGES_PER_SCAN_MAX {
                 next_scan = next_scan.min(now + SCAN_PAUSE_MS);
                 break;
             } else if metadata.state != TransactionState::Ongoing {
+                info!(
+                    transactional_id = id.as_str(),
+                    "deleting the id, because of transactional.id.expiration.ms"
+                );
                 expired.push(id.clone());
             } else {
                 let mut rules = Rules {
-                    now,
+                    now: now.wall,
                     current: Some(metadata),
                     is_pending: false,
                     cluster_protocol: Protocol::of_version(self.feature_level),
@@ -70,7 +75,7 @@ impl TransactionCoordinator {
                     aborts.push((id.clone(), aborted));
                 } else {
                     lacks_producer_id = true;
-                    next_scan = next_scan.min(self.scan_time(now, metadata));
+                    next_scan = next_scan.min(self.scan_time(now, id, metadata));
                 }
             }
         }

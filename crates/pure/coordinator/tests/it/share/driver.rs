@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_coordinator::{Actions, Append, ClientContext, Event, ImageUpdate, Record, StateMachine, Ticket};
-use ottla_model::{ErrorCode, Millis, Offset, Uuid};
+use ottla_model::{ErrorCode, Millis, Now, Offset, Uuid};
 use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
 
 use crate::transaction::fixture::Metadata;
@@ -54,7 +54,7 @@ impl<M: StateMachine> Driver<M> {
         for (offset, record) in records {
             machine.replay(Offset(offset as i64), None, &record.key, record.value.as_ref()).unwrap();
         }
-        assert!(machine.on_loaded(self.now, &self.metadata.image).appends.is_empty());
+        assert!(machine.on_loaded(Now::at(self.now.0), &self.metadata.image).appends.is_empty());
         machine
     }
 
@@ -82,14 +82,16 @@ impl<M: StateMachine> Driver<M> {
     }
 
     fn step(&mut self, event: Event<M::Request>) {
-        let actions = self.machine.step(self.now, event);
+        let actions = self.machine.step(Now::at(self.now.0), event);
         self.take(actions);
     }
 
     /// Advances the time, with a tick at each deadline.
     pub fn advance(&mut self, ms: i64) {
         let until = self.now + ms;
-        while let Some(due) = self.machine.next_deadline().filter(|due| *due <= until) {
+        while let Some(due) =
+            self.machine.next_deadline().map(|due| Millis(due.0)).filter(|due| *due <= until)
+        {
             self.now = self.now.max(due);
             self.step(Event::Tick);
         }
@@ -157,8 +159,9 @@ impl<M: StateMachine> Driver<M> {
 
     /// Passes the last change of the metadata to the machine.
     pub fn publish(&mut self, deleted_topics: &[(ottla_protocol::Str, Uuid)]) {
-        let actions =
-            self.machine.on_image(self.now, &ImageUpdate { deleted_topics, ..self.metadata.update() });
+        let actions = self
+            .machine
+            .on_image(Now::at(self.now.0), &ImageUpdate { deleted_topics, ..self.metadata.update() });
         self.take(actions);
     }
 

@@ -7,8 +7,8 @@ use ottla_coordinator::group::{
 };
 use ottla_coordinator::share::{Operation, Request, ShareConfig, SharePartitionKey};
 use ottla_coordinator::{Event, StateMachine, Ticket};
-use ottla_model::Uuid;
 use ottla_model::random::Random;
+use ottla_model::{Now, Uuid};
 
 use super::driver::{Driver, T};
 use super::groups::{Groups, groups, heartbeat, of_group};
@@ -20,7 +20,7 @@ const STEPS: usize = 300;
 /// Sends a read to a machine that has no append in flight.
 fn read<M: StateMachine>(driver: &Driver<M>, machine: &mut M, request: M::Request) -> M::Response {
     let event = Event::Request { ticket: Ticket(0), context: driver.context.clone(), request };
-    machine.step(driver.now, event).replies.remove(0).1
+    machine.step(Now::at(driver.now.0), event).replies.remove(0).1
 }
 
 #[test]

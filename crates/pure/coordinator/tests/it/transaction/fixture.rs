@@ -7,7 +7,7 @@ use ottla_coordinator::transaction::{
 };
 use ottla_coordinator::{ClientContext, ImageUpdate, Outbound, Record, StateMachine, Ticket};
 use ottla_metadata::{MetadataChanges, MetadataDelta, MetadataImage, Provenance};
-use ottla_model::{ErrorCode, Millis, Offset, Uuid};
+use ottla_model::{ErrorCode, Millis, Now, Offset, Uuid};
 use ottla_protocol::api::init_producer_id::InitProducerIdResponse;
 use ottla_protocol::api::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
@@ -90,7 +90,7 @@ pub fn read(
     operation: Operation,
 ) -> Response {
     let Actions { mut replies, appends, requests, .. } =
-        coordinator.step(now, request_event(Ticket(0), id, operation));
+        coordinator.step(Now::at(now.0), request_event(Ticket(0), id, operation));
     assert!(replies.len() == 1 && appends.is_empty() && requests.is_empty());
     replies.remove(0).1
 }

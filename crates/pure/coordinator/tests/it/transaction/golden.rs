@@ -6,7 +6,7 @@ use ottla_coordinator::transaction::{
     Event, Operation, Producer, Protocol, Reply, TransactionConfig, TransactionCoordinator,
 };
 use ottla_coordinator::{DecodeRecordError, Record, Replayed, StateMachine, Ticket, TransactionResult};
-use ottla_model::{ErrorCode, Millis, Offset};
+use ottla_model::{ErrorCode, Millis, Now, Offset};
 use ottla_protocol::records::transaction::TransactionLogValue;
 use ottla_record::Batches;
 
@@ -62,16 +62,17 @@ fn operation_for(value: &TransactionLogValue) -> Option<Operation> {
 fn next_record(metadata: &Metadata, earlier: &[Record], id: &str, value: &TransactionLogValue) -> Record {
     let now = Millis(value.transaction_last_update_timestamp_ms);
     let mut coordinator = fixture::replayed(&TransactionConfig::default(), earlier);
-    let mut actions = coordinator.on_loaded(now, &metadata.image);
+    let mut actions = coordinator.on_loaded(Now::at(now.0), &metadata.image);
     if let Some(operation) = operation_for(value) {
-        actions = coordinator.step(now, fixture::request_event(Ticket(0), id, operation));
+        actions = coordinator.step(Now::at(now.0), fixture::request_event(Ticket(0), id, operation));
     }
     if let Some(outbound) = actions.requests.pop() {
         let response = match fixture::marker_of(&outbound) {
             Some(marker) => fixture::marker_response(marker, |_, _| ErrorCode::None),
             None => fixture::producer_id_response(value.producer_id),
         };
-        actions = coordinator.step(now, Event::Response { request: outbound.id, result: Ok(response) });
+        actions =
+            coordinator.step(Now::at(now.0), Event::Response { request: outbound.id, result: Ok(response) });
     }
     actions.appends.remove(0).records.remove(0)
 }

@@ -11,7 +11,7 @@ use ottla_coordinator::transaction::{
 };
 use ottla_coordinator::{Append, Outbound, Record, StateMachine, Ticket, TransactionResult};
 use ottla_model::random::Random;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Now, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::records::transaction::TransactionLogValue;
 
@@ -240,7 +240,7 @@ impl Walk {
 
     fn advance(&mut self, elapsed_ms: i64) {
         self.now = self.now + elapsed_ms;
-        if self.coordinator.next_deadline().is_some_and(|due| due <= self.now) {
+        if self.coordinator.next_deadline().map(|due| Millis(due.0)).is_some_and(|due| due <= self.now) {
             self.step(Event::Tick);
         }
     }
@@ -261,7 +261,7 @@ impl Walk {
 
     fn publish_metadata(&mut self) {
         self.forget_deleted_partitions();
-        let actions = self.coordinator.on_image(self.now, &self.metadata.update());
+        let actions = self.coordinator.on_image(Now::at(self.now.0), &self.metadata.update());
         self.perform(actions);
     }
 
@@ -277,12 +277,12 @@ impl Walk {
         self.epoch.0 += 2;
         self.coordinator = fixture::replayed(&self.config, &self.log);
         self.coordinator.on_leader_epoch(self.epoch);
-        let actions = self.coordinator.on_loaded(self.now, &self.metadata.image);
+        let actions = self.coordinator.on_loaded(Now::at(self.now.0), &self.metadata.image);
         self.perform(actions);
     }
 
     fn step(&mut self, event: Event) {
-        let actions = self.coordinator.step(self.now, event);
+        let actions = self.coordinator.step(Now::at(self.now.0), event);
         self.perform(actions);
     }
 
@@ -346,7 +346,7 @@ impl Walk {
         }
         for _ in 0..1_000 {
             if self.appends.is_empty() && self.outbound.is_empty() {
-                let Some(due) = self.coordinator.next_deadline() else { break };
+                let Some(due) = self.coordinator.next_deadline().map(|due| Millis(due.0)) else { break };
                 self.advance(due - self.now);
             }
             self.commit_append();

@@ -14,7 +14,7 @@ use ottla_coordinator::transaction::{
     TransactionConfig, TransactionCoordinator, TransactionState,
 };
 use ottla_coordinator::{Append, Outbound, Record, StateMachine, Ticket, TransactionResult};
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Monotonic, Now, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::records::transaction::TransactionLogValue;
 use ottla_scenario::{Words, number, numbers};
@@ -26,7 +26,8 @@ pub struct World {
     coordinator: TransactionCoordinator,
     metadata: Metadata,
     epoch: LeaderEpoch,
-    now: Millis,
+    now: Monotonic,
+    wall_ahead_ms: i64,
     last_ticket: u64,
     last_producer_id: i64,
     /// Any of `appends`, `markers` and `ids`.
@@ -47,7 +48,8 @@ impl World {
             config,
             metadata,
             epoch: LeaderEpoch(0),
-            now: Millis(0),
+            now: Monotonic(0),
+            wall_ahead_ms: 0,
             last_ticket: 0,
             last_producer_id: 0,
             held: BTreeSet::new(),
@@ -110,7 +112,9 @@ impl World {
                 let at = self.outbound.iter().position(|it| i64::from(it.broker.0) == number(words.at(1)));
                 self.respond(at.unwrap(), words);
             }
-            "now" => self.advance_to(Millis(number(words.at(1)))),
+            "now" => self.advance_to(Monotonic(number(words.at(1)))),
+            // Sets the wall clock this far ahead of the monotonic clock.
+            "wall-clock" => self.wall_ahead_ms = number(words.at(1)),
             "deadline" => self.lines.push(format!("{:?}", self.coordinator.next_deadline().map(|due| due.0))),
             _ => self.request(words),
         }
@@ -118,12 +122,16 @@ impl World {
         self.lines.drain(..).map(|line| line.trim_end().to_owned() + "\n").collect()
     }
 
+    fn clocks(&self) -> Now {
+        Now { wall: Millis(self.now.0 + self.wall_ahead_ms), steady: self.now }
+    }
+
     fn load(&mut self) {
         self.appends.clear();
         self.outbound.clear();
         self.coordinator = fixture::replayed(&self.config, &self.log);
         self.coordinator.on_leader_epoch(self.epoch);
-        let actions = self.coordinator.on_loaded(self.now, &self.metadata.image);
+        let actions = self.coordinator.on_loaded(self.clocks(), &self.metadata.image);
         self.perform(actions);
     }
 
@@ -137,12 +145,12 @@ impl World {
                 self.metadata.set_leader(&topic, index, number(words.at(2)) as i32);
             }
         }
-        let actions = self.coordinator.on_image(self.now, &self.metadata.update());
+        let actions = self.coordinator.on_image(self.clocks(), &self.metadata.update());
         self.perform(actions);
     }
 
     /// Delivers a tick at each deadline up to `target`, as the runtime does.
-    fn advance_to(&mut self, target: Millis) {
+    fn advance_to(&mut self, target: Monotonic) {
         while let Some(due) = self.coordinator.next_deadline().filter(|due| *due <= target) {
             assert!(due > self.now, "the deadline {due:?} was not handled");
             self.now = due;
@@ -230,7 +238,7 @@ impl World {
     }
 
     fn step(&mut self, event: Event) {
-        let actions = self.coordinator.step(self.now, event);
+        let actions = self.coordinator.step(self.clocks(), event);
         self.perform(actions);
     }
 

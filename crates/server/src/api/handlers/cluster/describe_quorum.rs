@@ -81,12 +81,13 @@ fn describe(info: &QuorumInfo, version: i16) -> DescribeQuorumResponse {
 }
 
 fn state((key, progress): &(ReplicaKey, Progress), version: i16) -> ReplicaState {
+    let now = ottla_runtime::clock::read();
     ReplicaState {
         replica_id: key.id.0,
         replica_directory_id: if version >= DIRECTORIES_VERSION { key.directory } else { Uuid::ZERO },
         log_end_offset: progress.end_offset.0,
-        last_fetch_timestamp: progress.last_fetch.0,
-        last_caught_up_timestamp: progress.last_caught_up.0,
+        last_fetch_timestamp: now.wall_of(progress.last_fetch).0,
+        last_caught_up_timestamp: now.wall_of(progress.last_caught_up).0,
     }
 }
 

@@ -6,6 +6,7 @@
 mod certificates;
 mod clients;
 mod events;
+mod findings;
 mod lag;
 mod load;
 mod metrics;
@@ -57,6 +58,9 @@ pub async fn handle(
 
     if request.metrics {
         response.metrics = metrics::page(node, context).await;
+    }
+    if request.findings {
+        response.findings = findings::collect(node, access).await;
     }
     if request.certificates {
         response.certificates = certificates::expiries(node);

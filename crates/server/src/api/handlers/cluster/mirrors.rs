@@ -18,6 +18,7 @@ use ottla_protocol::api::mirrors::{
     MirrorsRequest, MirrorsResponse,
 };
 use ottla_protocol::{ApiKey, Str};
+use ottla_runtime::log_limit::unknown_error;
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
@@ -177,7 +178,7 @@ async fn add_partitions(
             // The topic has that many already.
             Ok(Some((code, _))) if *code == ErrorCode::InvalidPartitions.code() => (0, None),
             Ok(Some(result)) | Err(result) => result.clone(),
-            Ok(None) => (ErrorCode::UnknownServerError.code(), None),
+            Ok(None) => (unknown_error("the controller returned no result for a mirror topic").code(), None),
         };
         MirrorPartitionsAdded { topic: topic.clone(), error_code, error_message }
     };

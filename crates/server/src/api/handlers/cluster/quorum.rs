@@ -33,7 +33,7 @@ pub async fn handle<R: QuorumRequest>(node: &Node, context: &RequestContext, req
 fn warn_of_other_cluster(context: &RequestContext, cluster: Option<&str>) {
     static LAST: AtomicI64 = AtomicI64::new(0);
     const INTERVAL_MS: i64 = 60_000;
-    let (now, last) = (ottla_runtime::clock::now().0, LAST.load(Ordering::Relaxed));
+    let (now, last) = (ottla_runtime::clock::steady().0, LAST.load(Ordering::Relaxed));
     if now - last >= INTERVAL_MS
         && LAST.compare_exchange(last, now, Ordering::Relaxed, Ordering::Relaxed).is_ok()
     {

@@ -13,6 +13,7 @@ use ottla_protocol::api::incremental_alter_configs::{
 };
 use ottla_protocol::{Listener, Str};
 use ottla_runtime::log_levels;
+use ottla_runtime::log_limit::unknown_error;
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
@@ -236,7 +237,7 @@ where
             (Checked::Denied, _) => (ErrorCode::ClusterAuthorizationFailed.code(), None),
             (Checked::Forward, Ok(decided)) => decided.get(&key).cloned().unwrap_or_else(|| {
                 code_and_message(Err((
-                    ErrorCode::UnknownServerError,
+                    unknown_error("the controller returned no result for a config resource"),
                     "The controller returned no result for this resource.".into(),
                 )))
             }),

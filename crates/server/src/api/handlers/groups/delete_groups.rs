@@ -8,6 +8,7 @@ use ottla_coordinator::group::{Request, Response, ShareOperation};
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
+use ottla_runtime::log_limit::unknown_error;
 
 use crate::api::access::Access;
 use crate::api::audit;
@@ -40,7 +41,11 @@ pub async fn handle(
     if context.api_version < DELETION_FAILED_VERSION {
         let failed = ErrorCode::GroupDeletionFailed.code();
         for result in results.iter_mut().filter(|result| result.error_code == failed) {
-            result.error_code = ErrorCode::UnknownServerError.code();
+            result.error_code = unknown_error(format_args!(
+                "cannot delete the state of group {}",
+                result.group_id.escape_debug()
+            ))
+            .code();
         }
     }
     DeleteGroupsResponse { results, ..Default::default() }

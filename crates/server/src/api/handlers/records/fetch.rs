@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use ottla_auth::acl::Operation;
 use ottla_commit_log::ReadLimit;
-use ottla_model::ErrorCode;
 use ottla_protocol::api::fetch::FetchRequest;
 use ottla_protocol::api::fetch_references::ExtendedFetchRequest;
+use ottla_runtime::log_limit::unknown_error;
 
 use self::consumer::Visible;
 use self::follower::references;
@@ -52,8 +52,11 @@ async fn serve(
         READ_UNCOMMITTED => ReadLimit::HighWatermark,
         READ_COMMITTED => ReadLimit::LastStableOffset,
         _ => {
-            let reply =
-                responses::failed_request(request, context.api_version, ErrorCode::UnknownServerError);
+            let reply = responses::failed_request(
+                request,
+                context.api_version,
+                unknown_error("Fetch has an unknown isolation level"),
+            );
             return EncodedResponse::new(context, reply);
         }
     };

@@ -25,6 +25,8 @@ use crate::api::limits;
 use crate::api::response::OverLimit;
 use crate::broker::Broker;
 use crate::broker::partition::{LogWait, PartitionHandle, Served, TopicRef};
+use ottla_runtime::log_limit::explained;
+use ottla_runtime::log_limit::unknown_error;
 use ottla_runtime::{clock, loops};
 
 const READ_UNCOMMITTED: i8 = 0;
@@ -61,7 +63,7 @@ pub async fn handle(
         (CONSUMER, READ_UNCOMMITTED) => Ok(ReadLimit::HighWatermark),
         (CONSUMER, READ_COMMITTED) => Ok(ReadLimit::LastStableOffset),
         (_, READ_UNCOMMITTED | READ_COMMITTED) => Ok(ReadLimit::LogEnd),
-        _ => Err(ErrorCode::UnknownServerError),
+        _ => Err(unknown_error("ListOffsets has an unknown isolation level")),
     };
     let served = if request.replica_id == DEBUGGING { Served::ByAnyReplica } else { Served::ByLeader };
     let requested = request.topics.into_iter().map(|topic| {
@@ -165,7 +167,9 @@ fn list(
         _ if !is_known => Err(unknown),
         _ => Ok(NOTHING),
     };
-    let code_of = move |error: ReadError| if error.awaits_repair() { unknown } else { error.error_code() };
+    let code_of = move |error: ReadError| {
+        if error.awaits_repair() { unknown } else { explained(error.error_code(), error) }
+    };
     let found = match (partition.timestamp, handle.remote().zip(broker.tiering.as_ref())) {
         (LATEST, _) if !is_known => return Err(unknown),
         (LATEST, _) => (Millis::NONE, latest, leader_epoch),
@@ -192,7 +196,10 @@ fn list(
         _ if *search_time >= SEARCH_TIME_MAX => return Err(ErrorCode::RequestTimedOut),
         // Only a broker with a store can search the records that are not local.
         (0.., None) if view.local_start_offset() > view.log_start_offset() && view.is_tiered() => {
-            return Err(ErrorCode::UnknownServerError);
+            return Err(unknown_error(format_args!(
+                "{} is tiered, but this broker has no store",
+                handle.name
+            )));
         }
         (timestamp, _) => {
             let before = clock::thread_cpu_time();

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_auth::acl::{Operation, ResourceType};
-use ottla_model::{ErrorCode, Millis, Offset, Uuid};
+use ottla_model::{ErrorCode, Millis, Monotonic, Offset, Uuid};
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::{Records, Str};
 use ottla_record::validate::{self, ProduceRules};
@@ -33,11 +33,14 @@ use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, S
 use crate::broker::partition::{
     LogWait, PartitionHandle, ShardSet, TopicRef, TransactionalRequest, VerificationMode,
 };
+use crate::broker::peers::DEAD_LETTERS;
 use crate::broker::schemas::{Allowance, Attempt, NotValid};
+use crate::broker::share_leader::DEAD_LETTERS_REFUSED;
 use crate::broker::share_leader::takes_dead_letters;
 use crate::counters::ConnectionMeter;
 use crate::roles::Capacity;
 use ottla_runtime::clock;
+use ottla_runtime::log_limit::explained;
 
 /// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
@@ -63,9 +66,9 @@ pub struct PendingProduce<'a> {
     context: RequestContext,
     acks: Acks,
     acks_are_valid: bool,
-    began: Millis,
+    began: Monotonic,
     /// The deadline for replication.
-    deadline: Millis,
+    deadline: Monotonic,
     ticket: Arc<ProduceTicket>,
     topics: SmallVec<[NamedTopic; 1]>,
     /// The indexes of the partitions of all topics, in the order of the ticket's outcomes.
@@ -241,14 +244,19 @@ enum Pushed {
 impl PendingProduce<'_> {
     /// Checks that the sender may write to a topic, before anything can reveal whether it exists.
     fn authorize(&self, topic: &TopicProduceData) -> Result<(), ErrorCode> {
-        // A broker's dead letters need no WRITE, whether it appends them itself or sends them to this leader.
-        if schemas::is_dead_letter(self.broker, &self.context)
+        let access = Access::new(self.broker, &self.context);
+        // A broker's dead letters need no grant, whether it appends them itself or sends them to this leader.
+        if access.names_broker_client(DEAD_LETTERS)
             && takes_dead_letters(&self.broker.context, topic.topic_id)
             && self.context.api_version >= TOPIC_ID_VERSION
         {
-            return Ok(());
+            let is_denied = |name: &str| access.is_denied(Operation::Write, ResourceType::Topic, name);
+            if self.broker.partitions.with_topic_name(topic.topic_id, is_denied) == Some(true) {
+                return Err(DEAD_LETTERS_REFUSED);
+            } else if access.is_broker_client(DEAD_LETTERS) {
+                return Ok(());
+            }
         }
-        let access = Access::new(self.broker, &self.context);
         match self.context.api_version {
             TOPIC_ID_VERSION.. => access.check_topic_id(self.broker, Operation::Write, topic.topic_id),
             _ => access.check(Operation::Write, ResourceType::Topic, &topic.name),
@@ -296,6 +304,8 @@ impl PendingProduce<'_> {
             Ok(Pushed::Deferred) => self.deferred.push(entry),
             Err(outcome) => {
                 handle.traffic.invalid_produce_requests.add(1);
+                let reason = outcome.message.as_deref().unwrap_or("it cannot be read");
+                explained(outcome.error, format_args!("a batch for {} is invalid: {reason}", handle.name));
                 self.ticket.fail(entry.index, outcome);
             }
         }
@@ -442,7 +452,7 @@ impl PendingProduce<'_> {
     }
 
     /// Returns the time of the monotonic clock at which validation began.
-    pub fn began(&self) -> Millis {
+    pub fn began(&self) -> Monotonic {
         self.began
     }
 

@@ -14,6 +14,7 @@ use ottla_protocol::Str;
 use ottla_protocol::api::share_fetch::{
     AcquiredRecords, PartitionData, ShareFetchRequest, ShareFetchResponse, ShareFetchableTopicResponse,
 };
+use ottla_runtime::log_limit::unknown_error;
 use tokio::task::yield_now;
 use tokio::time::sleep_until;
 
@@ -129,7 +130,7 @@ fn begin(
     let mode = match request.share_acquire_mode {
         0 => AcquireMode::BatchOptimized,
         1 => AcquireMode::RecordLimit,
-        _ => return Err(ErrorCode::UnknownServerError),
+        _ => return Err(unknown_error("ShareFetch has an unknown acquire mode")),
     };
     let session = match opens {
         true => broker.share_leader.open_session(member, context.connection_id)?,

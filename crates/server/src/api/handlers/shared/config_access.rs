@@ -8,6 +8,7 @@ use ottla_metadata::mirrors;
 use ottla_model::{ConfigResourceType, ErrorCode};
 use ottla_protocol::{ApiKey, Listener, Request, Str};
 
+use super::lent_rights::{self, Change};
 use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
 use crate::api::{audit, forwarding};
@@ -21,7 +22,7 @@ pub type ResourceResult = (i16, Option<Str>);
 
 /// A request of AlterConfigs or IncrementalAlterConfigs.
 pub trait ConfigChanges: Request + Clone {
-    type Resource;
+    type Resource: Sync;
 
     fn resources(&mut self) -> &mut Vec<Self::Resource>;
     fn key(resource: &Self::Resource) -> ResourceKey;
@@ -47,6 +48,18 @@ pub async fn decide<R: ConfigChanges>(
     mut request: R,
 ) -> Result<HashMap<ResourceKey, ResourceResult>, ControllerError> {
     let mut results = HashMap::new();
+    for resource in request.resources().iter() {
+        let ((kind, name), access) = (R::key(resource), Access::new(broker, context).quiet());
+        let replaced = (R::KEY == ApiKey::IncrementalAlterConfigs).then(|| R::names(resource).collect());
+        let change = Change { resource: (kind, name.clone()), set: R::values(resource).collect(), replaced };
+        // A sender that may not change the resource must learn nothing about it.
+        if check(access, Operation::AlterConfigs, kind, &name).is_ok()
+            && let Err((error, message)) = lent_rights::check(broker, context, change).await
+        {
+            results.insert((kind, name), (error.code(), Some(message.into())));
+        }
+    }
+    request.resources().retain(|it| !results.contains_key(&R::key(it)));
     let mut is_allowed = |resource: &R::Resource| {
         let ((kind, name), access) = (R::key(resource), Access::new(broker, context));
         if listener == Listener::Controller && is_claim_of_broker::<R>(resource, access) {

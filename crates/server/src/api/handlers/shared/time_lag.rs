@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_coordinator::group::{CommittedOffset, GroupSummary};
-use ottla_lag::{Activity, Outcome, Position, Query, TimeLag};
+use ottla_lag::{Activity, Cause, Outcome, Position, Query, TimeLag};
 use ottla_metadata::configs::delivery::Timing;
 use ottla_metadata::{MetadataImage, TopicImage, topic_key};
-use ottla_model::{ErrorCode, Millis, NodeId, Offset, Uuid};
+use ottla_model::{ErrorCode, Millis, NodeId, Offset, ProducerId, Uuid};
 use ottla_protocol::Str;
 use ottla_runtime::clock;
 use tokio::time::Instant;
@@ -27,6 +27,8 @@ pub struct Commit {
     offset: Offset,
     activity: Activity,
     last_progress: Millis,
+    /// The producer whose open transaction has a later offset.
+    pub pending: Option<ProducerId>,
 }
 
 /// The lag behind one [`Commit`].
@@ -51,6 +53,7 @@ impl Commit {
                 offset: Offset(committed.offset),
                 activity: Activity::of_state(group.state_name),
                 last_progress: committed.last_progress,
+                pending: committed.pending,
             },
         )
     }
@@ -93,8 +96,13 @@ pub async fn measure(
         };
         let (activity, last_progress, delay_ms) =
             (commit.activity, Some(commit.last_progress), timing.delay_ms());
-        let lag =
+        let mut lag =
             Position { activity, next_record, last_stable, last_progress, delay_ms }.lag(now, threshold_ms);
+        if let Some(lag) =
+            lag.as_mut().filter(|it| it.cause == Some(Cause::Stuck) && commit.pending.is_some())
+        {
+            lag.cause = Some(Cause::OpenTransaction);
+        }
         let next_due = next_record.filter(|it| it.timestamp.0 >= 0).map(|it| it.timestamp + delay_ms);
         Ok(Measured { lag, next_due, last_stable })
     });

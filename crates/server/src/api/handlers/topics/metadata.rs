@@ -12,6 +12,7 @@ use ottla_protocol::api::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
     MetadataResponsePartition, MetadataResponseTopic,
 };
+use ottla_runtime::log_limit::unknown_error;
 
 use super::create_topics::create_for_client;
 use crate::api::access::Access;
@@ -65,7 +66,7 @@ pub async fn handle(
     if let Some(topics) = &wanted
         && topics.iter().any(|topic| topic.topic_id.is_zero() && topic.name.is_none())
     {
-        return failed(topics, version, ErrorCode::UnknownServerError);
+        return failed(topics, version, unknown_error("Metadata names a topic by neither name nor id"));
     }
     response.brokers = leaders::brokers(&image, broker.context.node_id, &context.listener)
         .map(|(registration, listener)| MetadataResponseBroker {

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_commit_log::{LogStatus, LogView, SyncKind};
 use ottla_metadata::mirrors::TopicMirror;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, TopicPartition, Uuid};
 use ottla_record::validate::ProduceRules;
 use ottla_remote_log::RemoteLog;
 use ottla_replication::{FollowerProgress, Releases};
@@ -116,8 +116,8 @@ impl PartitionHandle {
     }
 
     /// Returns the monotonic time since which no other broker can have been the leader.
-    pub fn leader_since(&self) -> Millis {
-        Millis(self.leader_since.load(Ordering::Acquire))
+    pub fn leader_since(&self) -> Monotonic {
+        Monotonic(self.leader_since.load(Ordering::Acquire))
     }
 
     /// Returns whether the high watermark covers all that earlier leaders committed, which a new leader does not know

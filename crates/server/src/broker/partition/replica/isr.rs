@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 use ottla_replication::{AlterIsr, AlterOutcome, FollowerFetch};
 use tracing::info;
 
@@ -11,7 +11,7 @@ use crate::broker::partition::leadership::id_list;
 
 impl Partition {
     /// Records that a follower has all records below its fetch offset.
-    pub fn fetched(&mut self, fetch: FollowerFetch, now: Millis) {
+    pub fn fetched(&mut self, fetch: FollowerFetch, now: Monotonic) {
         let Role::Leads(leader) = &mut self.role else { return };
         let is_eligible = !self.withdrawn.contains(&fetch.replica)
             && self.context.is_eligible(fetch.replica, fetch.broker_epoch);
@@ -32,7 +32,7 @@ impl Partition {
     }
 
     /// Records that a follower had all released records of `epoch` at `time`.
-    pub fn caught_up(&mut self, replica: NodeId, epoch: LeaderEpoch, time: Millis) {
+    pub fn caught_up(&mut self, replica: NodeId, epoch: LeaderEpoch, time: Monotonic) {
         if let Role::Leads(leader) = &mut self.role
             && leader.leader_epoch() == epoch
         {
@@ -50,7 +50,7 @@ impl Partition {
 
     /// Sets the replicas that have withdrawn because of a full disk. The high watermark stops waiting for them to catch
     /// up.
-    pub fn set_withdrawn(&mut self, replicas: Vec<NodeId>, now: Millis) {
+    pub fn set_withdrawn(&mut self, replicas: Vec<NodeId>, now: Monotonic) {
         self.handle.is_withdrawn.store(replicas.contains(&self.context.node_id), Ordering::Relaxed);
         self.withdrawn = replicas;
         if let Role::Leads(leader) = &mut self.role
@@ -62,7 +62,7 @@ impl Partition {
     }
 
     /// Re-evaluates the ISR eligibility of the followers after their brokers were fenced or registered again.
-    pub fn brokers_changed(&mut self, now: Millis) {
+    pub fn brokers_changed(&mut self, now: Monotonic) {
         if let Role::Leads(leader) = &mut self.role {
             let moved =
                 leader.recheck_eligibility(|replica, epoch| self.context.is_eligible(replica, epoch), now);
@@ -71,7 +71,7 @@ impl Partition {
     }
 
     /// Proposes to remove followers from the ISR that have lagged for too long.
-    pub fn check_followers(&mut self, now: Millis) {
+    pub fn check_followers(&mut self, now: Monotonic) {
         let Role::Leads(leader) = &mut self.role else { return };
         leader.sessions_fetched(|replica| self.handle.followers.last_fetch(replica));
         if let Some(alter) = leader.shrink(now) {
@@ -82,7 +82,7 @@ impl Partition {
     }
 
     /// Applies the controller's response to the ISR change `request`.
-    pub fn isr_change_completed(&mut self, request: &AlterIsr, response: AlterOutcome, now: Millis) {
+    pub fn isr_change_completed(&mut self, request: &AlterIsr, response: AlterOutcome, now: Monotonic) {
         let Role::Leads(leader) = &mut self.role else { return };
         let moved = leader.on_response(request, response, now);
         let isr = leader.isr().to_vec();

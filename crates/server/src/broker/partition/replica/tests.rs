@@ -9,7 +9,7 @@ use ottla_commit_log::{
 };
 use ottla_metadata::configs::ownership::given_up_name;
 use ottla_metadata::{LeaderRecoveryState, MetadataDelta, Provenance};
-use ottla_model::{PartitionEpoch, TopicPartition};
+use ottla_model::{Millis, PartitionEpoch, TopicPartition};
 use ottla_protocol::records::metadata::ConfigRecord;
 use ottla_record::validate::{self, ValidBatch};
 use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch};
@@ -117,16 +117,18 @@ fn append(partition: &mut Partition, acks: Acks, callback: impl FnOnce(AppendOut
     let origin = AppendOrigin::Coordinator { verification: None };
     let completion =
         Completion::Coordinator { epoch: Some(LeaderEpoch(0)), origin, on_complete: Box::new(callback) };
-    let append = StagedAppend { batch: batch(), acks, deadline: Millis::MAX, completion };
+    let append = StagedAppend { batch: batch(), acks, deadline: Monotonic::MAX, completion };
     partition.stage(append, Millis(1));
-    partition.write_staged(Millis(1));
+    partition.write_staged(Monotonic(1));
 }
 
 /// Appends one record at `now`.
-pub fn append_at(partition: &mut Partition, now: Millis) {
+pub fn append_at(partition: &mut Partition, now: Monotonic) {
     let completion = Completion::Produce { ticket: ProduceTicket::new(1, None, Arc::default()), index: 0 };
-    partition
-        .stage(StagedAppend { batch: batch(), acks: Acks::None, deadline: Millis::MAX, completion }, now);
+    partition.stage(
+        StagedAppend { batch: batch(), acks: Acks::None, deadline: Monotonic::MAX, completion },
+        Millis(now.0),
+    );
     partition.write_staged(now);
 }
 
@@ -137,7 +139,7 @@ async fn appends_keep_their_order_whether_they_skip_the_shards_queue_or_not() {
     let handle = handle_of(log.unwrap()).await;
     handle.submit(|partition| {
         partition.set_durability(Durability::PageCache);
-        partition.apply(&registration(NodeId(1)), Millis(1));
+        partition.apply(&registration(NodeId(1)), Monotonic(1));
     });
     let produce = || {
         let ticket = ProduceTicket::new(APPENDS as usize, None, Arc::default());
@@ -145,9 +147,9 @@ async fn appends_keep_their_order_whether_they_skip_the_shards_queue_or_not() {
         for index in 0..APPENDS {
             let completion = Completion::Produce { ticket: ticket.clone(), index };
             let shard = match index % 5 {
-                1 => handle.append(batch(), Acks::Leader, Millis::MAX, completion),
+                1 => handle.append(batch(), Acks::Leader, Monotonic::MAX, completion),
                 _ => handle.stage(
-                    StagedAppend { batch: batch(), acks: Acks::Leader, deadline: Millis::MAX, completion },
+                    StagedAppend { batch: batch(), acks: Acks::Leader, deadline: Monotonic::MAX, completion },
                     Millis(1),
                 ),
             };
@@ -181,7 +183,7 @@ async fn unsynced_appends_fail_when_the_log_goes_offline() {
     shard
         .run(move |state| {
             let partition = state.partition(slot).unwrap();
-            partition.apply(&registration(NodeId(1)), Millis(1));
+            partition.apply(&registration(NodeId(1)), Monotonic(1));
             append(partition, Acks::All, |outcome| sender.send(outcome.error).unwrap());
             disk.inject(SimFault::FailWrite(0));
             append(partition, Acks::All, |outcome| assert_eq!(outcome.error, ErrorCode::KafkaStorageError));
@@ -198,7 +200,7 @@ async fn leader_syncs_records_before_committing_them() {
     let committed = shard
         .run(move |state| {
             let partition = state.partition(slot).unwrap();
-            partition.apply(&registration(NodeId(1)), Millis(1));
+            partition.apply(&registration(NodeId(1)), Monotonic(1));
             let committed = Subscription::single(&partition.handle);
             append(partition, Acks::None, |_| ());
             // The syncer cannot make progress while this task holds the shard.
@@ -222,7 +224,7 @@ async fn follower_position_is_reportable_only_after_sync() {
     shard
         .run(move |state| {
             let partition = state.partition(slot).unwrap();
-            partition.apply(&registration(NodeId(2)), Millis(1));
+            partition.apply(&registration(NodeId(2)), Monotonic(1));
             let replicated = Replicated {
                 epoch: LeaderEpoch(0),
                 batches: vec![stamped(0, 0)].into(),
@@ -252,7 +254,7 @@ async fn sync_callback_does_not_wait_for_truncated_records() {
     shard
         .run(move |state| {
             let partition = state.partition(slot).unwrap();
-            partition.apply(&registration(NodeId(2)), Millis(1));
+            partition.apply(&registration(NodeId(2)), Monotonic(1));
             let replicated = Replicated {
                 epoch: LeaderEpoch(0),
                 batches: vec![stamped(0, 0), stamped(1, 0)].into(),
@@ -273,7 +275,7 @@ async fn follower_truncated_inside_a_batch_restarts_with_that_batch() {
     let (shard, slot) = durable_partition(&SimDisk::new()).await;
     let end = shard.run(move |state| {
         let partition = state.partition(slot).unwrap();
-        partition.apply(&registration(NodeId(2)), Millis(1));
+        partition.apply(&registration(NodeId(2)), Monotonic(1));
         let replicated = |batches| Replicated {
             epoch: LeaderEpoch(0),
             batches,
@@ -294,7 +296,7 @@ async fn follower_truncated_inside_a_batch_restarts_with_that_batch() {
 /// Makes the partition follow broker 2 in `epoch`, outside the ISR, and appends eight records to an empty log.
 fn follow_eight(partition: &mut Partition, epoch: LeaderEpoch) {
     let registration = Registration { leader_epoch: epoch, ..registration(NodeId(2)) };
-    partition.apply_or_await_tier(registration, LeaderRecoveryState::Recovered, Millis(1));
+    partition.apply_or_await_tier(registration, LeaderRecoveryState::Recovered, Monotonic(1));
     if epoch == LeaderEpoch(0) {
         let batches = (0..8).map(|n| stamped(n, 0)).collect();
         let replicated = Replicated { epoch, batches, high_watermark: Offset(8), log_start: Offset(0) };
@@ -362,7 +364,7 @@ async fn follower_truncates_at_a_gap_only_when_the_leader_responds() {
     let ends = shard.run(move |state| {
         let partition = state.partition(slot).unwrap();
         partition.log = log_with_a_lost_tail();
-        partition.apply(&registration(NodeId(2)), Millis(1));
+        partition.apply(&registration(NodeId(2)), Monotonic(1));
         let position = partition.follower_position(LeaderEpoch(0)).unwrap().end;
         let before = partition.log.log_end_offset();
         let (batches, high_watermark, log_start) = (vec![stamped(1, 0)], Offset(4), Offset(0));
@@ -383,7 +385,7 @@ async fn leader_truncates_a_lost_tail_unless_it_has_the_only_copy_of_acknowledge
             let partition = state.partition(slot).unwrap();
             (partition.log, partition.durability) = (log_with_a_lost_tail(), durability);
             let replicas = (1..=replica_count).map(NodeId).collect();
-            partition.apply(&Registration { replicas, ..registration(NodeId(1)) }, Millis(1));
+            partition.apply(&Registration { replicas, ..registration(NodeId(1)) }, Monotonic(1));
             (partition.log.log_end_offset(), partition.log.unconfirmed_gap())
         });
         assert_eq!(found.await, (Offset(end), None), "{replica_count} replicas, {durability:?}");

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use ottla_commit_log::LocalStart;
 use ottla_commit_log::producer_state::ProducerState;
 use ottla_metadata::LeaderRecoveryState;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Monotonic, Offset};
 use ottla_replication::Registration;
 use ottla_runtime::clock;
 use tracing::warn;
@@ -31,7 +31,7 @@ impl Partition {
         &mut self,
         registration: Registration,
         recovery: LeaderRecoveryState,
-        now: Millis,
+        now: Monotonic,
     ) {
         if self.log.is_tiered() && self.handle.leadership().epoch != registration.leader_epoch {
             self.set_aside_given_up();

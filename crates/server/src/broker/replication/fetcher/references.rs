@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_model::{LeaderEpoch, Millis, Offset};
+use ottla_model::{LeaderEpoch, Millis, Monotonic, Offset};
 use ottla_protocol::Records;
 use ottla_protocol::api::fetch_references::{FetchExtent, TaggedFetchRequest, TaggedFetchResponse};
 use ottla_replication::{Extent, ObjectName, Phase};
@@ -42,7 +42,7 @@ pub struct Downloads {
     /// The partitions whose extents were dropped for lack of room. They are named again after the next download.
     deferred: BTreeSet<PartitionKey>,
     /// Until this monotonic time, requests have no hash.
-    paused_until: Millis,
+    paused_until: Monotonic,
 }
 
 struct Queued {
@@ -63,7 +63,7 @@ enum Event {
 impl Downloads {
     pub fn new(shared: Arc<Shared>) -> Self {
         let (queue, ends, deferred) = Default::default();
-        Self { shared, queue, ends, deferred, paused_until: Millis::NONE }
+        Self { shared, queue, ends, deferred, paused_until: Monotonic::NONE }
     }
 
     async fn next(&mut self) -> Result<Vec<Bytes>, DownloadError> {

@@ -129,6 +129,10 @@ impl Images {
             Some(Newest { checked, offset, authorship, fingerprint, defaults, is_written_here: true });
         state.outdated_since = None;
         for old in &state.keys[..state.keys.len().saturating_sub(IMAGES_KEPT)] {
+            tracing::info!(
+                key = old,
+                "deleting a backup of the metadata, because {IMAGES_KEPT} newer ones are kept"
+            );
             store.delete(old).await?;
         }
         Ok(true)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use ottla_model::{Millis, Offset};
+use ottla_model::{Monotonic, Offset};
 use ottla_protocol::api::fetch_references::TaggedFetchRequest;
 use ottla_protocol::{ApiKey, Message};
 use ottla_runtime::clock;
@@ -23,8 +23,8 @@ pub struct CompareWithLogEnd {
 
 #[derive(Clone, Copy, Debug)]
 struct Progress {
-    caught_up: Millis,
-    last_fetch: Millis,
+    caught_up: Monotonic,
+    last_fetch: Monotonic,
     end_at_last_fetch: Offset,
 }
 

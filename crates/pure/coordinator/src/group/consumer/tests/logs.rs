@@ -1,5 +1,6 @@
 //! Records of Apache Kafka: those that 4.4.0 wrote for the same requests, those of older versions, and compacted logs.
 
+use ottla_model::Now;
 use ottla_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -17,7 +18,7 @@ use crate::machine::Replayed;
 #[test]
 fn join_and_session_expiry_write_the_same_bytes_as_apache_kafka() {
     let mut fixture = Fixture::new(config_with([]));
-    fixture.now = Millis(1_795_364_688_357);
+    fixture.now = Now::at(1_795_364_688_357);
     fixture.reload();
     fixture.grow_topic("codec-gzip", "MuCoQHBbTIyPiFW8_9E0KA".parse().unwrap(), 1);
     let request = ConsumerGroupHeartbeatRequest {
@@ -174,7 +175,7 @@ fn last_record_decides_the_group_type_whatever_compaction_has_left() {
     let offset = fixture.log.clone();
     // Both members own both partitions.
     let members = [member_of_kafka_4_0(&a, 0, t), member_of_kafka_4_0(&b, 0, t)].concat();
-    let classic = vec![records::new_group(&ClassicGroup::new(GROUP, fixture.now))];
+    let classic = vec![records::new_group(&ClassicGroup::new(GROUP, fixture.now.wall))];
     let consumer = fixture.replayed(&members);
     let tombstones = consumer.groups[&GROUP].modern().unwrap().tombstones();
     let classic_tombstone = vec![records::group_tombstone(&GROUP)];

@@ -1,7 +1,7 @@
 //! Records and responses of Apache Kafka: those of 4.4.0 for the same requests, and those of other versions.
 
 use bytes::Bytes;
-use ottla_model::Millis;
+use ottla_model::Now;
 use ottla_protocol::Message;
 use ottla_protocol::api::streams_group_describe::StreamsGroupDescribeResponse;
 use ottla_protocol::records::group::{
@@ -65,7 +65,7 @@ fn assert_described(fixture: &mut Fixture, version: i16, group_ids: &[&str]) {
 
 fn with_source_topic() -> Fixture {
     let mut fixture = Fixture::new(config_with([]));
-    fixture.now = Millis(1_795_364_578_128);
+    fixture.now = Now::at(1_795_364_578_128);
     fixture.reload();
     fixture.grow_topic("codec-none", "Mzm72oytQy6h996dagRMiw".parse().unwrap(), 1);
     fixture

@@ -48,7 +48,11 @@ pub async fn groups(node: &Node, context: &RequestContext, ids: Option<&[Str]>) 
     }
     let rows = groups.iter_mut().flat_map(|group| &mut group.partitions).collect();
     let blocked = add_lag(broker, &image, &commits, rows).await;
-    add_transactions(broker, &image, access, blocked).await;
+    add_producers(broker, &image, blocked).await;
+    let mut rows = Vec::from_iter(groups.iter_mut().flat_map(|group| &mut group.partitions));
+    let producers = rows.iter().map(|row| row.producer_id).filter(|id| *id >= 0).collect();
+    let ids = transactional_ids(broker, &image, access, producers).await;
+    rows.iter_mut().for_each(|row| row.transactional_id = ids.get(&row.producer_id).cloned());
     groups
 }
 
@@ -82,6 +86,9 @@ async fn add_lag<'a>(
         row.lag_ms = measured.lag.map_or(-1, |lag| lag.ms);
         row.cause = cause.map(|cause| Str::from_static(cause.name()));
         if cause == Some(Cause::OpenTransaction) {
+            row.producer_id = commit.pending.map_or(-1, |producer| producer.0);
+        }
+        if cause == Some(Cause::OpenTransaction) && commit.pending.is_none() {
             let query =
                 time_lag::query(image, commit.partition, measured.last_stable, measured.last_stable + 1);
             blocked.extend(query.map(|query| (query, row)));
@@ -90,20 +97,12 @@ async fn add_lag<'a>(
     blocked
 }
 
-/// Adds the producer of each row's transaction, and its transactional id if the sender may describe it.
-async fn add_transactions(
-    broker: &Broker,
-    image: &MetadataImage,
-    access: Access<'_>,
-    blocked: Vec<(Query, &mut PartitionLag)>,
-) {
+/// Adds the producer of each row's transaction.
+async fn add_producers(broker: &Broker, image: &MetadataImage, blocked: Vec<(Query, &mut PartitionLag)>) {
     let queries = blocked.iter().map(|(query, _)| query.clone()).collect();
     let found = time_lag::find(broker, image, queries, LEADER_TIMEOUT).await;
-    let producer_of = |query: &Query| Some(found[query].ok()??.producer?.0);
-    let ids = transactional_ids(broker, image, access, found.keys().filter_map(producer_of).collect()).await;
     for (query, row) in blocked {
-        row.producer_id = producer_of(&query).unwrap_or(-1);
-        row.transactional_id = ids.get(&row.producer_id).cloned();
+        row.producer_id = found[&query].ok().and_then(|it| Some(it?.producer?.0)).unwrap_or(-1);
     }
 }
 

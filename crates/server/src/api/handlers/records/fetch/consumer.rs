@@ -9,6 +9,7 @@ use ottla_metadata::configs::delivery::Timing;
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData};
+use ottla_runtime::log_limit::explained;
 use tokio::time::Instant;
 
 use super::passes::{Found, Passes, Reader, diverging_epoch};
@@ -261,7 +262,7 @@ fn read_error_code(error: &ReadError, is_alive: impl FnOnce() -> bool) -> ErrorC
             tracing::warn!(%error, "cannot read the log for a consumer fetch");
             error.error_code()
         }
-        error => error.error_code(),
+        error => explained(error.error_code(), error),
     }
 }
 

@@ -99,7 +99,7 @@ impl ReferenceReader<'_> {
         if let Some(time) = releases.fetched(id, offset, now).filter(is_close) {
             self.follower.shards.insert(handle.caught_up(id, releases.epoch(), time));
         }
-        releases.forget_before(clock::now() + -settings.offered_ms_max());
+        releases.forget_before(clock::steady() + -settings.offered_ms_max());
         match releases.offer(offset, EXTENTS_MAX) {
             // The high watermark may be past the releases, and a follower must reach it to join the ISR.
             Offer::Held if !is_in_sync => {

@@ -1,0 +1,106 @@
+//! The configs that make the brokers act with their own rights: dead letters and the balancer.
+//!
+//! A change is refused if an ACL denies its sender what the brokers would then do. A grant is not needed, as in Apache
+//! Kafka, and stored values are not checked again.
+
+use ottla_auth::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_controller::is_balancer_config;
+use ottla_coordinator::group::StartOffsets;
+use ottla_metadata::{ConfigResource, MetadataImage};
+use ottla_model::{ConfigResourceType, ErrorCode};
+use ottla_protocol::Str;
+
+use crate::api::access::Access;
+use crate::api::context::RequestContext;
+use crate::broker::Broker;
+use crate::broker::internal_topics::SHARE_GROUP_STATE;
+
+const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
+
+/// A request's change of one resource.
+pub struct Change<'a> {
+    pub resource: (i8, Str),
+    pub set: Vec<(&'a str, &'a str)>,
+    /// The configs that are set or deleted, or `None` for all.
+    pub replaced: Option<Vec<&'a str>>,
+}
+
+/// Returns the error and the message with which a change is refused.
+pub async fn check(
+    broker: &Broker,
+    context: &RequestContext,
+    change: Change<'_>,
+) -> Result<(), (ErrorCode, String)> {
+    let (access, (kind, name)) = (Access::new(broker, context), &change.resource);
+    let Some(kind) = ConfigResourceType::from_number(*kind).filter(|_| access.is_enabled()) else {
+        return Ok(());
+    };
+    let image = broker.image().clone();
+    let stored = image.configs.of(&ConfigResource::new(kind, name));
+    let changes = |is_meant: fn(&str) -> bool| {
+        change.set.iter().any(|(name, value)| {
+            is_meant(name) && stored.get(*name).is_none_or(|it| it.trim() != value.trim())
+        })
+    };
+    let after = |name: &str| match change.set.iter().rfind(|it| it.0 == name) {
+        Some((_, value)) => value.trim(),
+        None if change.replaced.as_ref().is_none_or(|all| all.contains(&name)) => "",
+        None => stored.get(name).map_or("", |it| it.trim()),
+    };
+    if kind == ConfigResourceType::Broker
+        && changes(is_balancer_config)
+        && access.is_denied(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
+    {
+        let message = "The balancer moves replicas, and an ACL denies you ALTER on the cluster.";
+        return Err((ErrorCode::ClusterAuthorizationFailed, message.to_owned()));
+    }
+    let topic = after(LETTER_TOPIC);
+    if kind != ConfigResourceType::Group
+        || topic.is_empty()
+        || !changes(|it| [LETTER_TOPIC, COPIES].contains(&it))
+    {
+        return Ok(());
+    }
+    let refused =
+        |right: &str| Err((ErrorCode::TopicAuthorizationFailed, format!("An ACL denies you {right}.")));
+    let is_denied = |operation| access.is_denied(operation, ResourceType::Topic, topic);
+    if is_denied(Operation::Write) {
+        return refused("WRITE on the dead-letter topic");
+    } else if image.topics.by_name(topic).is_none() && is_denied(Operation::Create) {
+        return refused("CREATE on the dead-letter topic, which does not exist");
+    }
+    // Only a broker can ask for a group's state, and the one that has forwarded the request has done so.
+    let copies = after(COPIES).eq_ignore_ascii_case("true") && !context.is_forwarded;
+    match copies && reads_denied_topic(broker, &image, access, name).await? {
+        true => refused("READ on a topic of the group, whose records the dead letters would copy"),
+        false => Ok(()),
+    }
+}
+
+async fn reads_denied_topic(
+    broker: &Broker,
+    image: &MetadataImage,
+    access: Access<'_>,
+    group: &Str,
+) -> Result<bool, (ErrorCode, String)> {
+    let denied =
+        image.topics.iter().filter(|it| access.is_denied(Operation::Read, ResourceType::Topic, &it.name));
+    let denied: StartOffsets =
+        denied.map(|it| (it.id, it.partitions.keys().map(|index| (*index, -1)).collect())).collect();
+    if denied.is_empty() || image.topics.by_name(SHARE_GROUP_STATE).is_none() {
+        return Ok(false);
+    }
+    let unknown = |remedy| {
+        (ErrorCode::CoordinatorNotAvailable, format!("Cannot check which topics the group reads; {remedy}."))
+    };
+    if !broker.context.config.roles.broker {
+        return Err(unknown("send the request to a broker"));
+    }
+    let summaries = broker.share_groups.summaries(group, &denied).await;
+    let summaries: Result<Vec<_>, _> = summaries.into_values().collect();
+    Ok(summaries
+        .map_err(|_| unknown("try again"))?
+        .iter()
+        .any(|it| it.start_offset >= 0 || it.state_epoch > 0))
+}
