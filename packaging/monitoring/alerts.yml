@@ -250,3 +250,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Mirror {{ $labels.mirror }} does not sync group offsets or new topics. `ottla mirrors describe` names the cause."
+      - alert: OttlaIcebergStopped
+        expr: ottla_iceberg_stopped == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The Iceberg table of {{ $labels.topic }} has stopped. `ottla iceberg status` and the writer's log name the cause."
+      - alert: OttlaIcebergLag
+        # The lag falls at each commit, so its minimum shows the trend. Raise the times if iceberg.target.lag.ms is longer.
+        expr: >-
+          (ottla_iceberg_lag_records > 0 unless changes(ottla_iceberg_last_commit_timestamp_seconds[15m]) > 0)
+          or min_over_time(ottla_iceberg_lag_records[15m]) > 100000 + min_over_time(ottla_iceberg_lag_records[15m] offset 15m)
+          or (ottla_iceberg_stopped == 0 unless ottla_iceberg_lag_records)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The Iceberg table of {{ $labels.topic }} is not catching up, or its lag is unknown."
+      - alert: OttlaIcebergRecordsSkipped
+        expr: increase(ottla_iceberg_skipped_offsets_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Records of {{ $labels.topic }} were deleted before they were copied to its Iceberg table."

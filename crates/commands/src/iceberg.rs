@@ -1,4 +1,4 @@
-//! `ottla iceberg`: copies topics into Apache Iceberg tables, shows their lag, and lets a table accept another topic.
+//! `ottla iceberg`: copies topics into Apache Iceberg tables, shows their lag, and corrects their offsets.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -69,6 +69,16 @@ enum Action {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Copy the records that a table lacks after a rollback or a replacement, and correct restored offsets
+    Repair {
+        #[command(flatten)]
+        config: File,
+        /// The topic
+        #[arg(value_name = "TOPIC")]
+        name: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
 }
 
 pub fn run(Args { output, action }: Args) -> Result<()> {
@@ -80,7 +90,14 @@ pub fn run(Args { output, action }: Args) -> Result<()> {
         Action::Status(config) => connect::run(status(load(&config.file)?, output)),
         Action::Adopt { config, name, to_earliest, consent } => {
             let restart = if to_earliest { Restart::Earliest } else { Restart::Kept };
-            connect::run(adopt(load(&config.file)?, &name, restart, &consent, output))
+            connect::run(adopt(load(&config.file)?, &name, restart, &consent, output)).map(drop)
+        }
+        Action::Repair { config, name, consent } => {
+            let adopted = connect::run(adopt(load(&config.file)?, &name, Restart::Rows, &consent, output));
+            adopted.and_then(|gap| {
+                terminal_log::start("warn", terminal_log::Format::default())?;
+                gap.map_or(Ok(()), |config| copy(config, Until::End))
+            })
         }
     };
     result.map_err(|error| match error.downcast_ref() {
@@ -142,9 +159,18 @@ async fn inspector(config: Config) -> Result<Inspector> {
 
 async fn status(config: Config, format: Format) -> Result<()> {
     let (inspector, mut failures) = (inspector(config).await?, Failures::default());
-    let mut table =
-        Table::new(&["topic", "table", "partition", "next_offset", "end_offset", "lag", "last_commit"]);
+    let mut table = Table::new(&[
+        "topic",
+        "table",
+        "partition",
+        "next_offset",
+        "end_offset",
+        "lag",
+        "last_commit",
+        "skipped_offsets",
+    ]);
     let topics = inspector.topics().await?;
+    inspector.warnings().await?.iter().for_each(|text| warning!("{text}"));
     if let Some(path) = inspector.missing_directory() {
         warning!("{path} does not exist or is not mounted, so a run would copy everything into new tables");
     }
@@ -154,7 +180,7 @@ async fn status(config: Config, format: Format) -> Result<()> {
         let Some(state) = failures.check(topic, state) else { continue };
         let applies = failures.check(topic, state.problem.map_or(Ok(()), Err));
         for it in state.partitions {
-            if let (Some(()), lost @ 1..) = (applies, it.start_offset - it.next_offset) {
+            if let (Some(()), lost @ 1..) = (applies, it.skipped_offsets) {
                 warning!("{topic}-{}: {lost} offsets were deleted before they were copied", it.partition);
             }
             table.row([
@@ -165,6 +191,7 @@ async fn status(config: Config, format: Format) -> Result<()> {
                 it.end_offset.into(),
                 applies.map(|()| (it.end_offset - it.next_offset).max(0)).into(),
                 state.last_commit_ms.map(|ms| Timestamp(ms).to_string()).into(),
+                applies.map(|()| it.skipped_offsets).into(),
             ]);
         }
     }
@@ -172,13 +199,14 @@ async fn status(config: Config, format: Format) -> Result<()> {
     failures.or(table.print_or(format, reason))
 }
 
+/// Sets the offsets of a table. Returns the config of a run that copies up to its former ones.
 async fn adopt(
     config: Config,
     topic: &str,
     restart: Restart,
     consent: &Consent,
     format: Format,
-) -> Result<()> {
+) -> Result<Option<Config>> {
     let inspector = inspector(config).await?;
     let plan = inspector.plan_adoption(topic, restart).await?;
     let mut table = Table::new(&["topic", "table", "partition", "old_offset", "next_offset", "end_offset"]);
@@ -197,7 +225,7 @@ async fn adopt(
     table.print(format)?;
     for (when, offsets) in [("the table has", plan.before.as_ref()), ("the topic has", Some(plan.offsets()))]
     {
-        if let Some(source) = offsets.map(|it| &it.source) {
+        if let Some(source) = offsets.map(|it| &it.source).filter(|_| restart != Restart::Rows) {
             note!(
                 "{when} cluster id {} and topic id {}",
                 source.cluster_id,
@@ -212,8 +240,13 @@ async fn adopt(
         Restart::Earliest => {
             format!("copy all records of {topic} into {name}, which duplicates any that it has already")
         }
+        Restart::Rows => format!(
+            "continue {name} at these offsets, where its rows end, and copy the records up to the old ones"
+        ),
     })?;
+    let before = plan.before.clone();
     inspector.adopt(plan).await?;
-    note!("adopted {topic}; restart `ottla iceberg run` if the table has stopped");
-    Ok(())
+    let done = if restart == Restart::Rows { "corrected the offsets of" } else { "adopted" };
+    note!("{done} {topic}; restart `ottla iceberg run` if the table has stopped");
+    Ok(before.map(|it| inspector.into_config_up_to(&it)).transpose()?)
 }

@@ -35,6 +35,19 @@ pub struct Topic {
     pub partitions: Vec<TopicPartition>,
 }
 
+#[derive(Default)]
+pub struct Unlisted {
+    /// This user may not describe them.
+    pub denied: Vec<String>,
+    pub missing: Vec<String>,
+}
+
+impl Unlisted {
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.missing.iter().map(|it| format!("iceberg.topics names the topic {it}, which does not exist"))
+    }
+}
+
 impl Cluster {
     pub fn new(admin: Admin, config: &ClientConfig) -> Self {
         Self { admin, config: config.clone() }
@@ -71,8 +84,8 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Returns the topics that a pattern like `a|b` names, but this user may not describe. A listing omits them.
-    pub async fn denied(&self, pattern: &Pattern) -> Result<Vec<String>> {
+    /// Returns the topics that a pattern like `a|b` names, but a listing omits.
+    pub async fn unlisted(&self, pattern: &Pattern) -> Result<Unlisted> {
         let (client, text) = (self.admin.client(), pattern.as_str().replace("[.]", ".").replace("\\.", "."));
         let is_name = |name: &&str| name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
         let names = text.split(['|', '(', ')', '^', '$']).filter(is_name);
@@ -83,13 +96,22 @@ impl Cluster {
             absent.map(|it| MetadataRequestTopic { name: Some(it.into()), ..Default::default() }),
         );
         if topics.is_empty() {
-            return Ok(Vec::new());
+            return Ok(Unlisted::default());
         }
         let request =
             MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
-        let found = client.call(Target::Any, request).await?.topics.into_iter();
-        let denied = found.filter(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code());
-        Ok(denied.filter_map(|it| Some(it.name?.to_string())).collect())
+        let found = client.call(Target::Any, request).await?.topics;
+        let with = |error: ErrorCode| {
+            found
+                .iter()
+                .filter(|it| it.error_code == error.code())
+                .filter_map(|it| Some(it.name.as_ref()?.to_string()))
+                .collect()
+        };
+        Ok(Unlisted {
+            denied: with(ErrorCode::TopicAuthorizationFailed),
+            missing: with(ErrorCode::UnknownTopicOrPartition),
+        })
     }
 
     /// Returns a topic of the last metadata, or `None` if that does not have it.
@@ -135,14 +157,15 @@ impl Cluster {
     pub async fn earliest(&self, topic: &Topic) -> Result<Offsets> {
         let positions =
             self.offsets(topic, OffsetSpec::Earliest).await?.into_iter().map(|it| (it.0, it.1.into()));
-        Ok(Offsets { source: topic.source.clone(), positions: positions.collect(), committed_ms: None })
+        Ok(Offsets::new(topic.source.clone(), positions.collect()))
     }
 
-    /// Checks that offsets belong to a topic, and that none is past its log end.
-    pub async fn check(&self, topic: &Topic, offsets: &Offsets) -> Result<()> {
+    /// Checks that offsets belong to a topic, and that none is past its log end. Returns the log ends.
+    pub async fn check(&self, topic: &Topic, offsets: &Offsets) -> Result<ByPartition> {
         offsets.source.check(&topic.source)?;
         let ends = self.offsets(topic, OffsetSpec::Latest).await?;
-        Ok(ends.into_iter().try_for_each(|(partition, end)| offsets.check_end(partition, end))?)
+        ends.iter().try_for_each(|(partition, end)| offsets.check_end(*partition, *end))?;
+        Ok(ends)
     }
 
     /// Commits a table's offsets to the group.

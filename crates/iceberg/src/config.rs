@@ -20,7 +20,8 @@ use crate::error::{Error, Result};
 const PREFIX: &str = "iceberg.";
 const STORE_PREFIX: &str = "remote.storage.";
 /// The configs that `iceberg.topic.<topic>.` can override.
-const OF_TOPICS: [&str; 4] = ["mode", "partition.spec", "target.lag.ms", "invalid.record.action"];
+const OF_TOPICS: [&str; 5] =
+    ["mode", "partition.spec", "target.lag.ms", "invalid.record.action", "time.type"];
 const OF_ALL: [&str; 6] =
     ["topics", "namespace", "buffer.bytes", "snapshot.retention.ms", "catalog.type", "metrics.listener"];
 const OF_REST: [&str; 8] = [
@@ -54,6 +55,8 @@ pub struct Config {
     /// `None` for the directory catalog.
     pub(crate) rest: Option<RestConfig>,
     pub(crate) metrics: Option<HttpAddress>,
+    /// The offsets at which a repair stops copying.
+    pub(crate) ends: Option<BTreeMap<i32, i64>>,
     defaults: TopicConfig,
     pub(crate) overrides: BTreeMap<String, TopicConfig>,
 }
@@ -64,6 +67,8 @@ pub(crate) struct TopicConfig {
     pub partitioning: Partitioning,
     pub target_lag: Duration,
     pub on_invalid: InvalidAction,
+    /// Whether a time of day is stored as a long.
+    pub converts_times: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +133,7 @@ impl Config {
                 .filter(|it| *it >= 0),
             rest: own.rest()?,
             metrics: own.get("metrics.listener", listener)?,
+            ends: None,
             defaults: own.topic("")?,
             overrides: (own.0.keys().filter_map(|key| overridden_topic(key)))
                 .map(|topic| Ok((topic.to_owned(), own.topic(topic)?)))
@@ -151,6 +157,13 @@ impl Config {
             ));
         }
         Ok((config, warnings))
+    }
+
+    /// Returns the config of a run that copies only one topic, up to `ends`, and can run beside another.
+    pub(crate) fn only(self, topic: &str, ends: BTreeMap<i32, i64>) -> Result<Self> {
+        let topics =
+            Pattern::new(&topic.replace('.', "[.]"), Dialect::Java).map_err(|it| invalid("topics", it))?;
+        Ok(Self { topics, metrics: None, ends: Some(ends), ..self })
     }
 
     pub(crate) fn of_topic(&self, topic: &str) -> &TopicConfig {
@@ -250,7 +263,7 @@ impl Values {
     }
 
     fn topic(&self, topic: &str) -> Result<TopicConfig> {
-        let [mode, spec, lag, action] = OF_TOPICS.map(|key| {
+        let [mode, spec, lag, action, time] = OF_TOPICS.map(|key| {
             let own = format!("topic.{topic}.{key}");
             if self.0.get(&own).is_some_and(|it| !it.is_empty()) { own } else { key.to_owned() }
         });
@@ -269,6 +282,8 @@ impl Values {
                 self.get(&lag, |it| at_least(it, 1000))?.unwrap_or(300_000) as u64
             ),
             on_invalid: self.get(&action, |it| one_of(it, &actions))?.unwrap_or(InvalidAction::Keep),
+            converts_times: self.get(&time, |it| one_of(it, &[("time", false), ("long", true)]))?
+                == Some(true),
         })
     }
 

@@ -40,7 +40,7 @@ impl Context {
     pub fn decoder(&self, topic: &str) -> Option<Decoder> {
         let registry =
             self.registry.clone().filter(|_| self.config.of_topic(topic).mode != Mode::KeyValue)?;
-        Some(Decoder::new(registry, topic))
+        Some(Decoder::new(registry, topic, self.config.of_topic(topic).converts_times))
     }
 
     /// Returns the kind of error for something that users have yet to provide. A run with an end does not wait for it.

@@ -24,12 +24,21 @@ pub struct Converter<'a> {
     /// The layout of the decoder's plans.
     planned_for: Weak<Layout>,
     invalid: Warned,
+    incomplete: Warned,
 }
 
 impl<'a> Converter<'a> {
     pub fn new(context: &'a Context, topic: &'a Arc<str>) -> Self {
         let (config, decoder) = (context.config.of_topic(topic), context.decoder(topic));
-        Self { context, topic, config, decoder, planned_for: Weak::new(), invalid: Warned::default() }
+        Self {
+            context,
+            topic,
+            config,
+            decoder,
+            planned_for: Weak::new(),
+            invalid: Warned::default(),
+            incomplete: Warned::default(),
+        }
     }
 
     /// Frees the memory that only a reading table needs.
@@ -105,10 +114,19 @@ impl<'a> Converter<'a> {
             (Some(decoder), Some(value)) => {
                 let budget = payload_budget();
                 let (schema, plan, payload) = decoder.decode(record, &budget)?;
-                table
-                    .encoder
-                    .decoded(schema, plan, &payload, value.len(), &budget)
-                    .map_err(Obstacle::Invalid)?;
+                let decoded = table.encoder.decoded(schema, plan, &payload, value.len(), &budget);
+                if !decoded.map_err(Obstacle::Invalid)? {
+                    table.encoder.raw(Some(value));
+                    self.context.monitor.of(self.topic).incomplete_records += 1;
+                    if self.incomplete.is_due() {
+                        warn!(
+                            topic = &**self.topic,
+                            partition,
+                            offset,
+                            "a value has fields that its schema does not name; its bytes are kept in kafka_value"
+                        );
+                    }
+                }
             }
             (_, value) => table.encoder.raw(value),
         }

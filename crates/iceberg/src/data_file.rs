@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_schemas::shape::{Kind, Scalar, Value};
-use ottla_tables::{Bounds, Cells, Column, ColumnMetrics, DataFile, Layout, RowGroup, Rows, decimal_bytes};
+use ottla_tables::{
+    BOUND_BYTES_MAX, Bounds, Cells, Column, ColumnMetrics, DataFile, Layout, Metrics, RowGroup, Rows,
+    decimal_bytes,
+};
 use parquet::basic::{Compression, LogicalType, Repetition, TimeUnit, Type as Physical, ZstdLevel};
 use parquet::column::writer::ColumnWriter;
 use parquet::data_type::ByteArray;
@@ -18,7 +21,6 @@ use parquet::schema::types::{Type, TypePtr};
 const CHUNKS_MAX: usize = 10_000;
 /// The columns that have bounds in a manifest, as in Iceberg's Java library.
 const METRICS_COLUMNS_MAX: usize = 100;
-const BOUND_BYTES_MAX: usize = 32;
 const PAGE_BYTES: usize = 256 << 10;
 /// A column with more distinct values is stored plainly, and no longer hashed.
 const DICTIONARY_BYTES_MAX: usize = 128 << 10;
@@ -157,7 +159,7 @@ fn write(column: &mut ColumnWriter<'_>, cells: Cells) -> Result<usize> {
 
 /// Combines the statistics of a column's chunks. If one has values but no usable bounds, the column has none.
 fn metrics(groups: &[RowGroupMetaData], index: usize, column: &Column) -> Option<ColumnMetrics> {
-    let Kind::Scalar(scalar) = column.kind else { return None };
+    let (Kind::Scalar(scalar), false) = (column.kind, column.metrics == Metrics::None) else { return None };
     let is_real = matches!(scalar, Scalar::Float | Scalar::Double);
     let (mut nulls, mut bounds) = (0, Bounds::default());
     for chunk in groups.iter().map(|group| group.column(index)) {
@@ -180,6 +182,11 @@ fn metrics(groups: &[RowGroupMetaData], index: usize, column: &Column) -> Option
             };
             bounds.include(scalar, value);
         }
+    }
+    let is_text = matches!(scalar, Scalar::String | Scalar::Binary);
+    let longest = bounds.lower.iter().chain(&bounds.upper).map(Vec::len).max().filter(|_| is_text);
+    if !matches!(column.metrics, Metrics::Bounds(bytes) if longest <= Some(bytes)) {
+        bounds = Bounds::default();
     }
     Some(ColumnMetrics { id: column.id, nulls: Some(nulls), nans: is_real.then_some(0), bounds })
 }

@@ -50,6 +50,7 @@ impl Registry {
 pub struct Decoder {
     registry: Arc<Registry>,
     subject: Subject,
+    converts_times: bool,
     /// The schema of all records, if they name none.
     latest: Option<SchemaKey>,
     schemas: Cache<SchemaKey, Loaded>,
@@ -94,10 +95,19 @@ pub fn payload_budget() -> Budget {
 }
 
 impl Decoder {
-    pub fn new(registry: Arc<Registry>, topic: &str) -> Self {
+    pub fn new(registry: Arc<Registry>, topic: &str, converts_times: bool) -> Self {
         let (schemas, plans) = (Cache::new(CACHE_BYTES_MAX), Cache::new(CACHE_BYTES_MAX));
         let subject = Subject::new(&format!("{topic}-value"));
-        Self { registry, subject, latest: None, schemas, plans, unusable: BTreeMap::new(), loads: 0 }
+        Self {
+            registry,
+            subject,
+            converts_times,
+            latest: None,
+            schemas,
+            plans,
+            unusable: BTreeMap::new(),
+            loads: 0,
+        }
     }
 
     /// Frees the memory that only a reading table needs.
@@ -159,7 +169,12 @@ impl Decoder {
         let key = PlanKey(*load, payload.root());
         if self.plans.get(&key).is_none() {
             match payload.shape(&Budget::default()) {
-                Ok(shape) => return Err(Obstacle::Plan(key, shape)),
+                Ok(mut shape) => {
+                    if self.converts_times {
+                        shape.convert_times();
+                    }
+                    return Err(Obstacle::Plan(key, shape));
+                }
                 Err(cause) => drop(self.plans.insert(key, Err(cause.into()), 0)),
             }
         }

@@ -19,6 +19,9 @@ pub enum Error {
     /// A repetition would fail too, so the table stops.
     #[error("{0}")]
     Permanent(String),
+    /// A server has refused a request. The table stops, but tries again, because that may be corrected.
+    #[error("{0}")]
+    Refused(String),
     /// A config cannot be used.
     #[error("{0}")]
     Config(String),
@@ -32,7 +35,7 @@ impl Error {
         use ottla_client::Error::{Authentication, Invalid};
         match self {
             Self::Changed(_) | Self::Outage(_) => false,
-            Self::Permanent(_) | Self::Config(_) => true,
+            Self::Permanent(_) | Self::Refused(_) | Self::Config(_) => true,
             // A login that has worked fails while an identity provider is down. A consumer whose topic has been created
             // again has no position, and the next step finds the cause.
             Self::Client(Authentication { .. } | Invalid(_)) => false,
@@ -44,7 +47,7 @@ impl Error {
 
     /// Returns the error for a topic that the ACLs do not allow.
     pub(crate) fn denied() -> Self {
-        Self::Permanent(format!("{}; grant this user READ on the topic", ErrorCode::TopicAuthorizationFailed))
+        Self::Refused(format!("{}; grant this user READ on the topic", ErrorCode::TopicAuthorizationFailed))
     }
 
     /// Returns the error for a file of a table that has an invalid content.
@@ -75,7 +78,8 @@ impl From<StoreError> for Error {
         match error.kind {
             StoreErrorKind::Unavailable | StoreErrorKind::Source => Self::Outage(text),
             StoreErrorKind::Exists => Self::Changed(text),
-            StoreErrorKind::Missing | StoreErrorKind::Denied => Self::Permanent(text),
+            StoreErrorKind::Denied => Self::Refused(text),
+            StoreErrorKind::Missing => Self::Permanent(text),
         }
     }
 }
@@ -84,9 +88,10 @@ impl From<RegistryError> for Error {
     fn from(error: RegistryError) -> Self {
         match error {
             RegistryError::Config(text) => Self::Config(text),
-            RegistryError::Authentication(_) | RegistryError::Schema(_) => Self::Permanent(error.to_string()),
+            RegistryError::Authentication(_) => Self::Refused(error.to_string()),
+            RegistryError::Schema(_) => Self::Permanent(error.to_string()),
             RegistryError::Rejected { status: 403, .. } => {
-                Self::Permanent(format!("the schema registry denies access: {error}"))
+                Self::Refused(format!("the schema registry denies access: {error}"))
             }
             RegistryError::Rejected { .. } => {
                 Self::Outage(format!("the server at schema.registry.url fails: {error}"))

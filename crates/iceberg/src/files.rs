@@ -78,6 +78,15 @@ impl Files {
         }
     }
 
+    /// Returns whether a file that is not empty exists.
+    pub async fn exists(&self, url: &str) -> Result<bool> {
+        let (store, key) = self.locate(url)?;
+        match store.get(key, Some(0..1)).await {
+            Err(error) if error.kind == StoreErrorKind::Missing => Ok(false),
+            found => Ok(found.map(|_| true)?),
+        }
+    }
+
     pub async fn put(&self, url: &str, bytes: Bytes) -> Result<()> {
         let (store, key) = self.locate(url)?;
         Ok(store.put(key, bytes).await?)

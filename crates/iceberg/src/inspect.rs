@@ -1,9 +1,9 @@
-//! Compares tables with their topics, and makes a table accept another topic. Outages are reported, not waited for.
+//! Compares tables with their topics, and sets their offsets. Outages are reported, not waited for.
 
 use std::sync::Arc;
 
 use ottla_client::Admin;
-use ottla_tables::{Offsets, table_name};
+use ottla_tables::{History, Layout, Offsets, TableMetadata, table_name};
 
 use crate::catalog::Catalog;
 use crate::cluster::{Cluster, Topic};
@@ -14,6 +14,7 @@ use crate::memory::Memory;
 use crate::open::stored_offsets;
 use crate::system::Retries;
 use crate::table::Table;
+use crate::{position, snapshots};
 
 const ADOPT_ATTEMPTS: usize = 5;
 
@@ -32,7 +33,7 @@ pub struct TableStatus {
     pub partitions: Vec<PartitionStatus>,
     /// The time of the last commit of offsets.
     pub last_commit_ms: Option<i64>,
-    /// The reason why the offsets do not apply to the topic. The lag is then unknown.
+    /// The reason why a run stops the table. The lag is then unknown.
     pub problem: Option<Error>,
 }
 
@@ -42,10 +43,10 @@ pub struct PartitionStatus {
     pub partition: i32,
     /// The next offset to copy. Without a table, it is the log start offset.
     pub next_offset: i64,
-    /// The log start offset.
-    pub start_offset: i64,
     /// The last stable offset.
     pub end_offset: i64,
+    /// The offsets that were deleted before they were copied, including those that the next run will skip.
+    pub skipped_offsets: i64,
 }
 
 /// Where an adopted topic is continued.
@@ -55,6 +56,8 @@ pub enum Restart {
     Kept,
     /// At the log start offsets.
     Earliest,
+    /// Where the rows of the table end.
+    Rows,
 }
 
 /// The change of a table's offsets. It fails if they change before it is committed.
@@ -76,8 +79,13 @@ impl Inspector {
     /// Returns the names of the topics to copy, with those that the config names and the ACLs hide.
     pub async fn topics(&self) -> Result<Vec<Arc<str>>> {
         let found = self.cluster.matching(&self.config.topics, &self.cluster.internal_topics().await?)?;
-        let denied = self.cluster.denied(&self.config.topics).await?.into_iter().map(Arc::from);
+        let denied = self.cluster.unlisted(&self.config.topics).await?.denied.into_iter().map(Arc::from);
         Ok(found.iter().map(|it| Arc::clone(&it.name)).chain(denied).collect())
+    }
+
+    /// Returns a warning for each topic that the config names and that does not exist.
+    pub async fn warnings(&self) -> Result<Vec<String>> {
+        Ok(self.cluster.unlisted(&self.config.topics).await?.warnings().collect())
     }
 
     /// Returns the path of a local catalog that does not exist, as before the first run. It then has no tables.
@@ -99,19 +107,43 @@ impl Inspector {
             Some(_) => None,
             None => self.catalog.load(&table_name(name)).await?,
         };
-        match version.map_or(Ok(None), |it| stored_offsets(&it.metadata, name))? {
-            Some(offsets) => self.compare(&topic, &offsets).await,
-            None => self.compare(&topic, &self.cluster.earliest(&topic).await?).await,
+        let offsets = match version.as_ref().map_or(Ok(None), |it| stored_offsets(&it.metadata, name))? {
+            Some(offsets) => offsets,
+            None => self.cluster.earliest(&topic).await?,
+        };
+        let mut status = self.compare(&topic, &offsets).await?;
+        if let Some(version) = version.filter(|_| status.problem.is_none()) {
+            status.problem = self.check_table(&topic, &version.metadata, &offsets).await.err();
+        }
+        Ok(status)
+    }
+
+    /// Makes the checks of a run and of its first commit.
+    async fn check_table(&self, topic: &Topic, table: &TableMetadata, offsets: &Offsets) -> Result<()> {
+        let files = &self.catalog.files;
+        files.locate(&format!("{}/data", table.location))?;
+        position::check(files, table, offsets, &self.cluster.check(topic, offsets).await?).await?;
+        Layout::of(table)?;
+        let Some(snapshot) = table.current_snapshot() else { return Ok(()) };
+        let Err(error) = snapshots::read_list(files, snapshot).await else { return Ok(()) };
+        // The snapshot may have expired meanwhile.
+        let latest = self.catalog.load(&table_name(&topic.source.topic)).await?;
+        if latest.is_some_and(|it| it.metadata.current_snapshot() != Some(snapshot)) {
+            Ok(())
+        } else {
+            Err(error)
         }
     }
 
     async fn compare(&self, topic: &Topic, offsets: &Offsets) -> Result<TableStatus> {
         let starts = self.cluster.earliest(topic).await?;
         let status = |(partition, end_offset)| PartitionStatus {
-            start_offset: starts.position(partition).offset,
             partition,
             next_offset: offsets.position(partition).offset,
             end_offset,
+            skipped_offsets: (starts.position(partition).offset - offsets.position(partition).offset)
+                .max(0)
+                .saturating_add(offsets.skipped.get(&partition).copied().unwrap_or(0)),
         };
         Ok(TableStatus {
             table: format!("{}.{}", self.config.namespace, table_name(&topic.source.topic)),
@@ -121,7 +153,8 @@ impl Inspector {
         })
     }
 
-    /// Plans that a table takes the current ids of its topic. Fails if kept offsets are past the topic's end.
+    /// Plans that a table takes the current ids of its topic, or with [`Restart::Rows`] the offsets of its rows. Fails
+    /// if kept offsets are past the topic's end.
     pub async fn plan_adoption(&self, name: &str, restart: Restart) -> Result<AdoptPlan> {
         let (topics, topic) = (self.topics().await?, self.topic(name)?);
         if !topics.contains(&name.into()) {
@@ -132,7 +165,7 @@ impl Inspector {
             version.ok_or_else(|| Error::Permanent(format!("the topic {name} has no table yet")))?;
         let (before, mut after) = (version.metadata.offsets()?, self.cluster.earliest(&topic).await?);
         if let Some(owner) = before.as_ref().map(|it| &it.source).filter(|it| it.topic != name)
-            && (restart == Restart::Kept || self.cluster.topic(&owner.topic)?.is_some())
+            && (restart != Restart::Earliest || self.cluster.topic(&owner.topic)?.is_some())
         {
             owner.check(&topic.source)?;
         }
@@ -149,9 +182,25 @@ impl Inspector {
                 .iter_mut()
                 .for_each(|(partition, it)| *it = kept.position(*partition).offset.into());
         }
-        after.committed_ms = before.as_ref().and_then(|it| it.committed_ms);
+        after.skipped = before
+            .as_ref()
+            .filter(|_| restart == Restart::Kept)
+            .map(|it| it.skipped.clone())
+            .unwrap_or_default();
+        after.has_restarted =
+            restart == Restart::Earliest || before.as_ref().is_some_and(|it| it.has_restarted);
+        if restart == Restart::Rows {
+            let stored = match (&before, History::of(&version.metadata)?) {
+                (None, History::EndsAt(offsets)) => offsets,
+                _ => stored_offsets(&version.metadata, name)?.unwrap_or(after),
+            };
+            let access = (&*self.catalog.files, &self.cluster);
+            after = position::actual(access, &version.metadata, &topic, &stored).await?.unwrap_or(stored);
+        }
+        after.committed_ms = after.committed_ms.max(before.as_ref().and_then(|it| it.committed_ms));
         let status = self.compare(&topic, &after).await?;
-        status.problem.clone().map_or(Ok(()), Err)?;
+        // The rows may be those of an earlier topic. The next run then asks for an adoption.
+        status.problem.clone().filter(|_| restart != Restart::Rows).map_or(Ok(()), Err)?;
         let table = Table::new(
             Arc::clone(&self.catalog),
             version,
@@ -174,6 +223,12 @@ impl Inspector {
             }
         }
         table.commit().await
+    }
+
+    /// Returns the config of a run that copies a topic's records up to `offsets`.
+    pub fn into_config_up_to(self, offsets: &Offsets) -> Result<Config> {
+        self.config
+            .only(&offsets.source.topic, offsets.positions.iter().map(|it| (*it.0, it.1.offset)).collect())
     }
 }
 

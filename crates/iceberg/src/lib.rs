@@ -7,9 +7,10 @@
 //! | `data_file`, `snapshots` | Parquet; manifest lists, the merging of manifests, and expiry |
 //! | `memory`, `table` | `iceberg.buffer.bytes`; one table's uncommitted rows and files, and their commit |
 //! | `cluster`, `reader`, `decoder` | topics and offsets; a table's turn at a consumer; its records' schemas |
+//! | `position` | where a table's rows end after another tool's rollback |
 //! | `monitor`, `context` | the metrics; what all tables share |
 //! | `open`, `convert`, `worker`, `run` | the start of a table; records to rows; the loop of a table; all tables |
-//! | `inspect` | `status` and `adopt` |
+//! | `inspect` | `status`, `adopt` and `repair` |
 //!
 //! Every step keeps its state when it fails, so the loop of a table handles all outages by repeating it.
 
@@ -28,6 +29,7 @@ mod inspect;
 mod memory;
 mod monitor;
 mod open;
+mod position;
 mod reader;
 mod run;
 mod snapshots;

@@ -29,9 +29,12 @@ pub(crate) struct TopicState {
     /// The offsets that this process has read, and those that it has yet to read.
     pub progress: (u64, u64),
     pub invalid_records: i64,
+    pub incomplete_records: i64,
     pub skipped_offsets: i64,
     pub has_changes: bool,
     pub is_stopped: bool,
+    /// The refusal that a table waits out, if it has not worked since the start.
+    pub first_refusal: Option<String>,
 }
 
 impl Monitor {
@@ -97,12 +100,15 @@ impl Monitor {
         add("ottla_iceberg_invalid_records_total", "Records that could not be put into columns.", |it| {
             Some(it.invalid_records)
         });
+        add("ottla_iceberg_incomplete_records_total", "Records with fields that have no column.", |it| {
+            Some(it.incomplete_records)
+        });
         add(
             "ottla_iceberg_skipped_offsets_total",
             "Offsets that were deleted before they were copied.",
             |it| Some(it.skipped_offsets),
         );
-        add("ottla_iceberg_stopped", "Whether a permanent error has stopped the table.", |it| {
+        add("ottla_iceberg_stopped", "Whether a refusal or a permanent error has stopped the table.", |it| {
             Some(it.is_stopped.into())
         });
         process::write(&mut page);
@@ -120,7 +126,7 @@ mod tests {
     fn lag_has_no_series_while_the_high_watermarks_are_stale() {
         let (monitor, topic) = (Monitor::default(), "t".into());
         let source = Source { topic: "t".into(), cluster_id: "c".into(), topic_id: None };
-        let committed = Some(Offsets { source, positions: [(0, 2.into())].into(), committed_ms: None });
+        let committed = Some(Offsets::new(source, [(0, 2.into())].into()));
         *monitor.of(&topic) = TopicState {
             ends: [(0, 5)].into(),
             listed: Some(Instant::now()),

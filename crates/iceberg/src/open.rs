@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_client::consumer::EncodedBatch;
-use ottla_tables::{NewTable, Offsets, TableMetadata, TableSchema, table_name};
+use ottla_tables::{History, NewTable, Offsets, TableMetadata, TableSchema, table_name};
 use tracing::{info, warn};
 
 use crate::cluster::{ByPartition, Topic};
@@ -11,12 +11,17 @@ use crate::config::Mode;
 use crate::context::{Context, Until};
 use crate::decoder::{Decoder, Obstacle, Upcoming, payload_budget};
 use crate::error::{Error, Result};
+use crate::position;
 use crate::reader::{Reader, distance};
-use crate::table::Table;
+use crate::table::{Table, warn_of_time};
 
 /// Returns the offsets of a table, or `None` for one that another tool has created and that has no snapshot.
 pub fn stored_offsets(table: &TableMetadata, topic: &str) -> Result<Option<Offsets>> {
     match table.offsets()? {
+        None if matches!(History::of(table)?, History::EndsAt(_)) => Err(Error::Permanent(format!(
+            "the table has no property ottla.offsets; {}",
+            History::error(topic)
+        ))),
         None if !table.snapshots.is_empty() => Err(Error::Permanent(format!(
             "the table has snapshots, but no property ottla.offsets, so its records are unknown. Use another \
              iceberg.namespace, or add the whole topic to it with `ottla iceberg adopt FILE {topic} --to-earliest`"
@@ -35,6 +40,9 @@ pub async fn open(context: &Context, topic: &Topic) -> Result<Option<Table>> {
         let earliest = cluster.earliest(topic).await?;
         context.monitor.of(&topic.source.topic.as_str().into()).committed = Some(earliest.clone());
         let Some(schema) = first_schema(context, topic, earliest.clone()).await? else { return Ok(None) };
+        if schema.time_columns() > 0 {
+            warn_of_time(&name);
+        }
         let new = NewTable::new(schema, &config.of_topic(&topic.source.topic).partitioning, &earliest);
         let new = new.map_err(|cause| Error::Permanent(format!("iceberg.partition.spec: {cause}")))?;
         let version = catalog.create(&name, &new).await?;
@@ -45,7 +53,8 @@ pub async fn open(context: &Context, topic: &Topic) -> Result<Option<Table>> {
         Some(offsets) => offsets,
         None => cluster.earliest(topic).await?,
     };
-    cluster.check(topic, &offsets).await?;
+    let log_ends = cluster.check(topic, &offsets).await?;
+    position::check(&catalog.files, &version.metadata, &offsets, &log_ends).await?;
     // Brokers that have been upgraded report a topic id for the first time.
     offsets.source = topic.source.clone();
     info!(topic = topic.source.topic, "copying to {}", version.metadata.location);

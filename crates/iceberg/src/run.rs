@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::catalog::Catalog;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Unlisted};
 use crate::config::Config;
 use crate::context::{Context, Until};
 use crate::decoder::Registry;
@@ -93,8 +93,9 @@ impl Tables {
     /// Starts the tables, and returns when none is left.
     async fn supervise(&mut self, background: &mut JoinSet<()>) -> Result<()> {
         let context = Arc::clone(&self.context);
-        let (internal, denied) = connect(&context).await?;
-        for topic in denied {
+        let (internal, unlisted) = connect(&context).await?;
+        unlisted.warnings().for_each(|it| warn!("{it}"));
+        for topic in unlisted.denied {
             let cause = format!("{topic} is not copied: {}", Error::denied());
             warn!("{cause}");
             // Without an end, the topic starts as soon as it is allowed.
@@ -116,6 +117,13 @@ impl Tables {
                 }
                 Ok(()) => return Ok(()),
                 Err(_) => {}
+            }
+            // Tables that have never worked probably have a wrong config, which a supervisor should see.
+            let refused = Vec::from_iter(
+                self.started.iter().filter_map(|it| context.monitor.of(it).first_refusal.clone()),
+            );
+            if !refused.is_empty() && refused.len() == self.tasks.len() {
+                return Err(Error::Permanent([&self.failures[..], &refused].concat().join("\n")));
             }
             if context.until == Until::Stopped {
                 self.start_new(&internal)?;
@@ -164,15 +172,15 @@ impl Tables {
     }
 }
 
-/// Waits until the catalog and the brokers work, and returns the internal and the denied topics. A login that is
+/// Waits until the catalog and the brokers work, and returns the internal and the unlisted topics. A login that is
 /// rejected now is taken for a wrong config.
-async fn connect(context: &Context) -> Result<(InternalTopics, Vec<String>)> {
+async fn connect(context: &Context) -> Result<(InternalTopics, Unlisted)> {
     let mut retries = Retries::default();
     loop {
         let attempt = async {
             let internal = context.cluster.internal_topics().await?;
-            let denied = context.cluster.denied(&context.config.topics).await?;
-            context.catalog.prepare().await.map(|()| (internal, denied))
+            let unlisted = context.cluster.unlisted(&context.config.topics).await?;
+            context.catalog.prepare().await.map(|()| (internal, unlisted))
         };
         match attempt.await {
             Err(Error::Client(error)) if error.is_authentication() => return Err(error.into()),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_tables::{
     Append, Commit, Expiry, Layout, Manifest, ManifestWriter, OWN_MANIFEST_PREFIX, Offsets, Snapshot,
-    TableMetadata, expired_snapshots,
+    TableMetadata, expired_snapshots, unused_schemas,
 };
 use tracing::debug;
 
@@ -24,7 +24,7 @@ pub async fn store_manifest(
     files.put(&manifest.path, file.into()).await.map(|()| manifest)
 }
 
-async fn read_list(files: &Files, snapshot: &Snapshot) -> Result<Vec<Manifest>> {
+pub async fn read_list(files: &Files, snapshot: &Snapshot) -> Result<Vec<Manifest>> {
     let url = &snapshot.manifest_list;
     Manifest::read_list(&files.get(url).await?, snapshot).map_err(|cause| Error::damaged(url, cause))
 }
@@ -57,7 +57,7 @@ pub async fn append(
     }
     let manifest_list = &format!("{}/metadata/snap-{id}-1-{}.avro", metadata.location, uuid());
     files.put(manifest_list, Manifest::write_list(&manifests, metadata, id).into()).await?;
-    catalog.commit(table, base, &Commit::Append { append, manifest_list, offsets }).await
+    catalog.commit(table, base, &Commit::Append { append, manifest_list, listed: &manifests, offsets }).await
 }
 
 /// Removes the snapshots that are too old, and then deletes the manifests and lists that only they have used.
@@ -65,6 +65,7 @@ pub async fn expire(catalog: &Catalog, table: &str, base: &Version, retention_ms
     let now_ms = now_ms();
     let (expired, files) = (expired_snapshots(&base.metadata, now_ms, retention_ms), &catalog.files);
     if expired.is_empty() {
+        remove_schemas(catalog, table, base).await;
         return Ok(());
     }
     let mut expiry = Expiry::default();
@@ -82,14 +83,26 @@ pub async fn expire(catalog: &Catalog, table: &str, base: &Version, retention_ms
     }
     let committed = catalog.commit(table, &latest, &Commit::Expire(&expired)).await.map(drop);
     // Whatever the response was, only the table shows which snapshots are left.
-    let current = catalog.reload(table).await?.metadata;
+    let version = catalog.reload(table).await?;
+    let current = &version.metadata;
     if current.uuid == base.metadata.uuid {
+        remove_schemas(catalog, table, &version).await;
         for snapshot in current.snapshots.values() {
             expiry.add_retained(snapshot, &read_list(files, snapshot).await?);
         }
-        for url in expiry.unused(&current)? {
+        for url in expiry.unused(current)? {
             files.delete(&url).await?;
         }
     }
     committed
+}
+
+/// Removes the schemas that no snapshot needs. It is a commit of its own, because older catalogs reject it.
+async fn remove_schemas(catalog: &Catalog, table: &str, base: &Version) {
+    let unused = unused_schemas(&base.metadata);
+    if !unused.is_empty()
+        && let Err(error) = catalog.commit(table, base, &Commit::RemoveSchemas(&unused)).await
+    {
+        debug!(table, "cannot remove unused schemas: {error}");
+    }
 }

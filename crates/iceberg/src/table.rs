@@ -4,6 +4,7 @@
 //! [`Pending`]. A call that fails leaves them there, or discards all of them and returns to the table's offsets.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use ottla_schemas::shape::Shape;
@@ -25,6 +26,8 @@ pub struct Table {
     pub committed: Offsets,
     pub layout: Arc<Layout>,
     pub encoder: RowEncoder,
+    /// When [`Self::reload`] was last called.
+    pub reloaded: Instant,
     name: String,
     catalog: Arc<Catalog>,
     version: Version,
@@ -41,6 +44,9 @@ struct Pending {
     upload: Option<(DataFile, Bytes)>,
     manifest: ManifestWriter,
     append: Append,
+    /// The URLs of the data files and manifests, and the partition specs of those.
+    stored: Vec<String>,
+    specs: Vec<serde_json::Value>,
     /// The offsets of a commit that may have been sent.
     sent: Option<Offsets>,
 }
@@ -49,7 +55,17 @@ impl Pending {
     fn new(layout: &Arc<Layout>) -> Self {
         let append = Append { snapshot_id: snapshot_id(), ..Append::default() };
         let manifest = ManifestWriter::new(Arc::clone(layout), append.snapshot_id);
-        Self { buffers: Buffers::default(), rest: None, upload: None, manifest, append, sent: None }
+        let (stored, specs) = (Vec::new(), vec![layout.spec.clone()]);
+        Self {
+            buffers: Buffers::default(),
+            rest: None,
+            upload: None,
+            manifest,
+            append,
+            stored,
+            specs,
+            sent: None,
+        }
     }
 
     #[inline]
@@ -65,8 +81,10 @@ impl Table {
     pub fn new(catalog: Arc<Catalog>, version: Version, offsets: Offsets, share: Share) -> Result<Self> {
         catalog.files.locate(&format!("{}/data", version.metadata.location))?;
         let layout = Arc::new(Layout::of(&version.metadata)?);
+        let name = table_name(&offsets.source.topic);
+        warn_of_ignored(&name, &layout);
         Ok(Self {
-            name: table_name(&offsets.source.topic),
+            name,
             committed: offsets.clone(),
             offsets,
             encoder: RowEncoder::new(Arc::clone(&layout)),
@@ -75,6 +93,7 @@ impl Table {
             catalog,
             version,
             share,
+            reloaded: Instant::now(),
             superseded: Warned::default(),
         })
     }
@@ -130,6 +149,7 @@ impl Table {
         let Some((file, bytes)) = &self.pending.upload else { return Ok(false) };
         self.catalog.files.put(&file.path, bytes.clone()).await?;
         self.pending.manifest.add(file);
+        self.pending.stored.push(file.path.clone());
         self.pending.append.bytes += file.bytes;
         self.pending.upload = None;
         self.share.set(self.pending.bytes());
@@ -156,10 +176,10 @@ impl Table {
     }
 
     async fn write_manifest(&mut self) -> Result<()> {
-        let Pending { manifest, append, .. } = &mut self.pending;
-        append
-            .manifests
-            .push(snapshots::store_manifest(&self.catalog.files, &self.version.metadata, manifest).await?);
+        let Pending { manifest, append, stored, .. } = &mut self.pending;
+        let listed = snapshots::store_manifest(&self.catalog.files, &self.version.metadata, manifest).await?;
+        stored.push(listed.path.clone());
+        append.manifests.push(listed);
         *manifest = ManifestWriter::new(Arc::clone(&self.layout), append.snapshot_id);
         Ok(())
     }
@@ -171,7 +191,7 @@ impl Table {
         self.share.set(0);
     }
 
-    /// Takes a newer version as the base. Fails with [`Error::Changed`] if the offsets are now another writer's.
+    /// Takes a newer version as the base. Fails with [`Error::Changed`] if the pending rows must be read again.
     async fn rebase(&mut self, version: Version) -> Result<()> {
         let outcome = Outcome::decide(&self.version.metadata, &version.metadata, self.pending.sent.as_ref())?;
         self.version = version;
@@ -196,17 +216,42 @@ impl Table {
             }
         }
         let layout = Layout::of(&self.version.metadata)?;
+        let fits = self.layout.is_extended_by(&layout)
+            && self.pending.specs.iter().all(|it| self.version.metadata.has_spec(it));
+        let forgotten = match fits {
+            false if self.has_changes() => {
+                Err(self.forget("another tool has changed the columns or the partition specs"))
+            }
+            _ => Ok(()),
+        };
         if layout != *self.layout {
             self.flush().await?;
+            if layout.ignored != self.layout.ignored {
+                warn_of_ignored(&self.name, &layout);
+            }
             self.layout = Arc::new(layout);
             self.encoder = RowEncoder::new(Arc::clone(&self.layout));
             self.pending.manifest =
                 ManifestWriter::new(Arc::clone(&self.layout), self.pending.append.snapshot_id);
+            if self.pending.stored.is_empty() {
+                self.pending.specs.clear();
+            }
+            self.pending.specs.push(self.layout.spec.clone());
+            self.pending.specs.dedup();
         }
-        Ok(())
+        forgotten
     }
 
-    async fn reload(&mut self) -> Result<()> {
+    /// Returns to the table's offsets, and returns the error that makes the caller read from there.
+    fn forget(&mut self, cause: &str) -> Error {
+        info!(table = self.name, "{cause}; reading the uncommitted records again");
+        self.restart_at(self.committed.clone());
+        Error::Changed(cause.into())
+    }
+
+    /// Checks the pending rows against the table as it is now.
+    pub async fn reload(&mut self) -> Result<()> {
+        self.reloaded = Instant::now();
         let version = self.catalog.reload(&self.name).await?;
         self.rebase(version).await
     }
@@ -223,8 +268,19 @@ impl Table {
     }
 
     async fn attempt(&mut self) -> Result<()> {
+        // Another tool's removal of orphans cannot tell these files from those of a crash.
+        let mut missing = None;
+        for url in &self.pending.stored {
+            if !self.catalog.files.exists(url).await? {
+                missing = Some(format!("{url} has been deleted before its commit"));
+                break;
+            }
+        }
         self.reload().await?;
         let Pending { append, sent: Some(offsets), .. } = &self.pending else { return Ok(()) };
+        if let Some(cause) = missing {
+            return Err(self.forget(&cause));
+        }
         let version =
             snapshots::append(&self.catalog, &self.name, &self.version, &self.layout, append, offsets)
                 .await?;
@@ -250,7 +306,10 @@ impl Table {
             Ok(Some(schema)) => {
                 let version =
                     self.catalog.commit(&self.name, &self.version, &Commit::Schema(&schema)).await?;
-                info!(table = self.name, "added or widened columns");
+                info!(table = self.name, "added, widened or began to use columns");
+                if schema.time_columns() > self.layout.schema.time_columns() {
+                    warn_of_time(&self.name);
+                }
                 self.rebase(version).await?;
             }
         }
@@ -260,4 +319,18 @@ impl Table {
     pub async fn expire(&self, retention_ms: i64) -> Result<()> {
         snapshots::expire(&self.catalog, &self.name, &self.version, retention_ms).await
     }
+}
+
+fn warn_of_ignored(table: &str, layout: &Layout) {
+    if !layout.ignored.is_empty() {
+        warn!(table, "new files do not follow these settings of the table: {}", layout.ignored.join(", "));
+    }
+}
+
+pub fn warn_of_time(table: &str) {
+    warn!(
+        table,
+        "added a column of the type time, with which Spark cannot read the table; for Spark, drop it and set \
+         iceberg.time.type=long"
+    );
 }

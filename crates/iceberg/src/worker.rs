@@ -6,15 +6,17 @@ use std::time::{Duration, Instant};
 
 use ottla_client::consumer::OffsetSpec;
 use ottla_model::ErrorCode;
+use ottla_tables::Offsets;
+use ottla_timers::Timer;
 use tokio::time::sleep;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 use crate::cluster::{ByPartition, Topic};
 use crate::context::{Context, Until};
 use crate::convert::Converter;
 use crate::error::{Error, Result};
 use crate::open::open;
-use crate::reader::{Reader, TICK, distance};
+use crate::reader::{Reader, TICK, distance, end_of};
 use crate::system::{Retries, Warned};
 use crate::table::Table;
 
@@ -25,6 +27,12 @@ const REST_MAX: Duration = Duration::from_secs(30);
 /// How often expiry runs within `snapshot.retention.ms`. It reads the manifest lists of all snapshots.
 const EXPIRIES_PER_RETENTION: u32 = 4;
 
+/// The time after which a request that a server has refused is repeated.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
+/// The age at which a table without pending rows is reloaded: before new rows, and at the least while it has none.
+const FRESH: Duration = Duration::from_millis(500);
+const QUIET_RELOAD_MIN: Duration = Duration::from_secs(10);
+
 /// Copies a topic until the run ends. After a permanent error, commits the rows before it if it can, and returns it.
 pub async fn copy(context: &Context, name: &Arc<str>) -> Result<()> {
     let (mut worker, mut table) = (Worker::new(context, name), None);
@@ -32,7 +40,10 @@ pub async fn copy(context: &Context, name: &Arc<str>) -> Result<()> {
         let stepped = worker.step(&mut table).await;
         worker.publish(table.as_ref());
         let error = match stepped {
-            Ok(Continue(())) => continue,
+            Ok(Continue(())) => {
+                table.iter().for_each(|it| worker.note_recovery(it));
+                continue;
+            }
             Ok(Break(())) => return worker.failure.map_or(Ok(()), Err),
             Err(error) => error,
         };
@@ -43,6 +54,8 @@ pub async fn copy(context: &Context, name: &Arc<str>) -> Result<()> {
             worker.retries.failed(Some(name), &Error::Changed(error.to_string())).await;
         } else if !error.is_permanent() {
             worker.retries.failed(Some(name), &error).await;
+        } else if matches!(error, Error::Refused(_)) && worker.may_wait() {
+            worker.await_permission(table.as_ref(), &error).await;
         } else if let Some(first) = worker.failure {
             if first.to_string() != error.to_string() {
                 warn!(topic = &**name, "cannot commit the records before the error: {error}");
@@ -72,6 +85,10 @@ struct Worker<'a> {
     /// When the metadata last had the topic, or `None` after its absence has been logged.
     last_seen: Option<Instant>,
     failure: Option<Error>,
+    /// The sum of the positions at a refusal that the table has not got past.
+    refused_at: Option<i64>,
+    /// Whether the table has committed, or has had nothing to copy.
+    has_worked: bool,
     retries: Retries,
     group_warning: Warned,
 }
@@ -92,6 +109,8 @@ impl<'a> Worker<'a> {
             rests_until: Instant::now(),
             last_seen: Some(Instant::now()),
             failure: None,
+            refused_at: None,
+            has_worked: false,
             retries: Retries::default(),
             group_warning: Warned::default(),
         }
@@ -111,6 +130,7 @@ impl<'a> Worker<'a> {
                 || table.is_committing()
                 || self.last_commit.elapsed() >= self.target_lag
                 || self.last_seen.is_none()
+                || self.refused_at.is_some()
             {
                 self.commit(table).await?;
             }
@@ -135,9 +155,48 @@ impl<'a> Worker<'a> {
         }
     }
 
+    fn may_wait(&self) -> bool {
+        self.context.until == Until::Stopped && self.failure.is_none() && !*self.context.shutdown.borrow()
+    }
+
+    /// Reports the table as stopped, and waits before its next attempt.
+    async fn await_permission(&mut self, table: Option<&Table>, error: &Error) {
+        let pause = Timer::IcebergRefusal.or(REFUSAL_PAUSE);
+        error!(
+            topic = &**self.name,
+            "stopping the table, and trying again in {} s: {error}",
+            pause.as_secs()
+        );
+        self.refused_at = Some(table.map_or(-1, |it| sum(&it.committed).max(sum(&it.offsets) - 1)));
+        {
+            let mut state = self.context.monitor.of(self.name);
+            state.is_stopped = true;
+            state.first_refusal =
+                (!self.has_worked).then(|| format!("the table of {} has stopped: {error}", self.name));
+        }
+        let mut shutdown = self.context.shutdown.subscribe();
+        let _ = tokio::time::timeout(pause, shutdown.wait_for(|it| *it)).await;
+    }
+
+    fn note_recovery(&mut self, table: &Table) {
+        let mut state = self.context.monitor.of(self.name);
+        let is_idle = !table.has_changes()
+            && (self.reader.is_at_end()
+                || (!state.ends.is_empty() && distance(&table.offsets, &state.ends) == 0));
+        self.has_worked |= is_idle;
+        if self.refused_at.take_if(|at| is_idle || sum(&table.committed) > *at).is_some() {
+            (state.is_stopped, state.first_refusal) = (false, None);
+            info!(topic = &**self.name, "the table continues");
+        }
+    }
+
     async fn open(&mut self, topic: &Topic) -> Result<Option<Table>> {
         if self.context.until == Until::End && self.ends.is_none() {
-            self.ends = Some(self.context.cluster.last_stable_offsets(topic).await?);
+            let mut ends = self.context.cluster.last_stable_offsets(topic).await?;
+            ends.iter_mut().for_each(|(partition, end)| {
+                *end = end_of(self.context.config.ends.as_ref(), *partition).min(*end)
+            });
+            self.ends = Some(ends);
         }
         let ends = self.context.monitor.of(self.name).ends.clone();
         let table = open(self.context, topic).await?;
@@ -168,12 +227,18 @@ impl<'a> Worker<'a> {
         if self.must_check_range {
             context.interruptible(self.check_range(table, topic)).await?;
         }
+        let age_max =
+            if self.refused_at.is_some() { Duration::ZERO } else { self.target_lag.max(QUIET_RELOAD_MIN) };
+        refresh(context, table, age_max).await?;
         if !self.wants_turn(table) {
             sleep(TICK).await;
             return Ok(());
         }
         let ends = self.ends.as_ref();
         let batches = self.reader.poll(&context.turns, &context.cluster, topic, &table.offsets, ends).await?;
+        if !batches.is_empty() {
+            refresh(context, table, FRESH).await?;
+        }
         self.converter.add(&batches, ends, table).await?;
         self.reader.advance(&mut table.offsets, ends);
         let is_following = self.reader.is_at_end() && ends.is_none();
@@ -214,6 +279,7 @@ impl<'a> Worker<'a> {
                 );
                 self.context.monitor.of(self.name).skipped_offsets += count;
                 table.offsets.positions.insert(partition, start.into());
+                *table.offsets.skipped.entry(partition).or_default() += count;
             }
         }
         self.must_check_range = false;
@@ -222,7 +288,7 @@ impl<'a> Worker<'a> {
 
     async fn commit(&mut self, table: &mut Table) -> Result<()> {
         table.commit().await?;
-        self.last_commit = Instant::now();
+        (self.last_commit, self.has_worked) = (Instant::now(), true);
         self.retries.succeeded(Some(self.name));
         self.publish(Some(table));
         let (cluster, topic) = (&self.context.cluster, &**self.name);
@@ -251,10 +317,26 @@ impl<'a> Worker<'a> {
         if state.committed.as_ref() != Some(&table.committed) {
             state.committed = Some(table.committed.clone());
         }
-        let positions = table.offsets.positions.values().fold(0_i64, |sum, it| sum.saturating_add(it.offset));
+        let positions = sum(&table.offsets);
         let read = positions - *self.first_positions.get_or_insert(positions);
         state.progress =
             (read.max(0) as u64, distance(&table.offsets, self.ends.as_ref().unwrap_or(&state.ends)) as u64);
         state.has_changes = table.has_changes();
+    }
+}
+
+fn sum(offsets: &Offsets) -> i64 {
+    offsets.positions.values().fold(0, |sum, it| sum.saturating_add(it.offset))
+}
+
+/// Reloads a table without pending rows, so that new ones fit it and a rollback is noticed. Reading continues
+/// during an outage of the catalog.
+async fn refresh(context: &Context, table: &mut Table, age_max: Duration) -> Result<()> {
+    if table.has_changes() || table.reloaded.elapsed() < age_max {
+        return Ok(());
+    }
+    match context.interruptible(table.reload()).await {
+        Err(Error::Outage(_)) => Ok(()),
+        result => result,
     }
 }

@@ -63,6 +63,20 @@ tieredStorage:
   # The time between the backups from which `ottla restore` rebuilds a cluster. Default: no backups.
   backupIntervalMs: 0
 
+# A Deployment of `ottla iceberg run`, which copies topics into Apache Iceberg tables. Its metrics are on port 9405.
+iceberg:
+  enabled: false
+  # Its configs, with at least iceberg.topics and remote.storage.url. With SASL, add the login of a user of its own.
+  # They go into a ConfigMap: take a password from the Secret below, as ${env:NAME}.
+  config: {}
+  # A Secret whose entries become variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  secretName: ""
+  # An existing ServiceAccount with a cloud identity.
+  serviceAccountName: ""
+  podAnnotations: {}
+  # Default: 200m of a CPU, and 768Mi of memory, which suits the default iceberg.buffer.bytes.
+  resources: {}
+
 # TLS on every listener, including HTTP. Without SASL, the nodes authenticate each other by their certificate,
 # but clients are anonymous and may do anything.
 tls:

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use ottla_poll::until;
 use ottla_schemas::container::Container;
 use ottla_tables::{Manifest, TableMetadata};
 use parquet::file::reader::SerializedFileReader;
@@ -124,6 +125,31 @@ impl Lake {
         }));
         values.sort();
         values.join(" ")
+    }
+
+    /// Changes the table `orders` as another engine would.
+    fn edit(&self, change: impl FnOnce(&mut Value)) {
+        let (file, mut json) = (self.metadata_file("orders"), self.metadata("orders").json().clone());
+        change(&mut json);
+        let next = file.with_extension("next");
+        fs::write(&next, json.to_string()).unwrap();
+        fs::rename(next, file).unwrap();
+    }
+
+    fn copy_each(&self, batches: &[&str]) {
+        for values in batches {
+            self.send("orders", values);
+            self.copy(0, "committed");
+        }
+    }
+
+    /// Checks that the table is stopped, and runs the repair that `status` names.
+    #[track_caller]
+    fn repair(&self) {
+        self.copy(1, "ottla iceberg repair FILE orders");
+        self.expect("status FILE", 1, "`ottla iceberg repair FILE orders`");
+        self.expect("repair FILE orders --yes", 0, "corrected the offsets");
+        self.expect("status FILE", 0, "");
     }
 
     fn values(&self) -> String {
@@ -255,6 +281,12 @@ fn writer_continues_past_deleted_records_an_outage_and_new_partitions() {
     writer.wait_for("records=1");
     assert!(writer.stop(Signal::TERM).success());
     assert_eq!(lake.values(), "a b c");
+    assert_eq!(lake.first_row("status FILE", 0)["skipped_offsets"], 2);
+    for rule in include_str!("../../../../packaging/monitoring/alerts.yml")
+        .split(|it: char| it != '_' && !it.is_alphabetic())
+    {
+        assert!(!rule.starts_with("ottla_iceberg_") || page.contains(&format!("# TYPE {rule} ")), "{rule}");
+    }
 }
 
 #[test]
@@ -310,6 +342,7 @@ fn table_of_another_topic_or_with_lost_files_is_not_written() {
     fs::remove_file(&lake.metadata("orders").current_snapshot().unwrap().manifest_list["file://".len()..])
         .unwrap();
     lake.copy(1, ".avro: it does not exist");
+    lake.expect("status FILE", 1, ".avro: it does not exist");
     replace(&lake.metadata_file("orders"), "ottla.offsets", "other");
     lake.copy(1, "no property ottla.offsets");
     assert!(
@@ -360,4 +393,120 @@ fn until_end_waits_for_the_records_of_a_delayed_topic() {
     prints(&lake.address, "topics set orders delivery.delay.ms=1 --yes");
     writer.wait_for("records=2");
     assert_eq!(lake.values(), "a b");
+}
+
+fn set_main(json: &mut Value, index: usize) {
+    let id = json["snapshots"][index]["snapshot-id"].clone();
+    (json["current-snapshot-id"], json["refs"]["main"]["snapshot-id"]) = (id.clone(), id);
+}
+
+/// Leaves only the snapshot at `index`, as one of another engine.
+fn expire_all_but(json: &mut Value, index: usize) {
+    set_main(json, index);
+    json["snapshots"] = json!([json["snapshots"][index]]);
+    json["snapshots"][0]["summary"] = json!({"operation": "replace", "total-data-files": "99"});
+}
+
+#[test]
+fn rollback_stops_the_table_until_the_repair_has_copied_the_missing_records_once() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a", "b c"]);
+    lake.edit(|json| set_main(json, 0));
+    lake.send("orders", "d");
+    lake.repair();
+    assert_eq!(lake.values(), "a b c");
+    lake.copy(0, "records=1");
+
+    // Without a snapshot of the writer, the rows show where the table ends.
+    lake.edit(|json| expire_all_but(json, 0));
+    lake.repair();
+    assert_eq!(lake.values(), "a b c d");
+}
+
+#[test]
+fn restored_properties_stop_the_table_but_the_expiry_of_all_own_snapshots_does_not() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a"]);
+    let old = lake.metadata("orders").json()["properties"].clone();
+    lake.copy_each(&["b"]);
+    lake.edit(|json| json["properties"] = old.clone());
+    lake.repair();
+    lake.edit(|json| expire_all_but(json, 2));
+    lake.copy_each(&["c"]);
+    lake.edit(|json| expire_all_but(json, 1));
+    lake.edit(|json| json["properties"] = old);
+    lake.repair();
+    lake.copy_each(&["d"]);
+    assert_eq!(lake.values(), "a b c d");
+}
+
+#[test]
+fn buffered_rows_are_read_again_if_the_table_no_longer_fits_them() {
+    let lake = Lake::start("iceberg.buffer.bytes=1024");
+    lake.copy_each(&["a"]);
+    let data = || Vec::from_iter(lake.path("orders/data").read_dir().unwrap().map(|it| it.unwrap().path()));
+    let bucket = json!({"name": "b", "transform": "bucket[4]", "source-id": 2, "field-id": 1001});
+    for (value, change) in [("b", "spec"), ("c", "column"), ("d", "file")] {
+        let (before, mut writer) = (data(), lake.follow());
+        lake.send("orders", &value.repeat(2000));
+        let is_new = |it: &PathBuf| !before.contains(it) && it.extension().is_some_and(|it| it == "parquet");
+        until(|| data().iter().any(is_new));
+        match change {
+            "spec" => lake.edit(|json| {
+                (json["partition-specs"], json["default-spec-id"]) =
+                    (json!([{"spec-id": 1, "fields": [bucket]}]), 1.into());
+            }),
+            "column" => lake.edit(|json| {
+                (json["schemas"][0]["fields"][7]["id"], json["last-column-id"]) = (12.into(), 12.into())
+            }),
+            _ => data().into_iter().filter(is_new).for_each(|it| fs::remove_file(it).unwrap()),
+        }
+        assert!(
+            writer.stop(Signal::TERM).success() && writer.log.contains("records again"),
+            "{}",
+            writer.log
+        );
+        lake.copy(0, "records=1");
+    }
+    assert_eq!(lake.column("orders", "kafka_offset"), "0 1 2 3");
+}
+
+#[test]
+fn settings_of_the_table_are_followed_or_named_and_status_makes_the_checks_of_a_run() {
+    let mut lake = Lake::start("iceberg.topics=orders|paymnets");
+    lake.copy_each(&["first"]);
+    lake.expect("status FILE", 0, "names the topic paymnets, which does not exist");
+    lake.copy(0, "names the topic paymnets");
+    lake.edit(|json| {
+        json["properties"]["write.metadata.metrics.default"] = "none".into();
+        json["properties"]["write.data.path"] = "/elsewhere".into();
+    });
+    lake.send("orders", "secret");
+    lake.copy(0, "do not follow these settings of the table: write.data.path");
+    let has = |text: &str| {
+        lake.home.shell(&format!("grep -rq {text} lake/kafka/orders/metadata")).status().unwrap().success()
+    };
+    assert!(has("first") && !has("secret"));
+    lake.edit(|json| drop(json["schemas"][0]["fields"].as_array_mut().unwrap().remove(4)));
+    lake.configs.clear();
+    lake.expect("status FILE", 1, "kafka_headers is missing");
+}
+
+#[test]
+fn value_with_a_field_that_has_no_column_keeps_its_bytes_and_a_time_can_be_a_long() {
+    let lake = Lake::start("iceberg.mode=value_schema_latest\niceberg.topic.long.time.type=long");
+    let time = r#"{"type": "int", "logicalType": "time-millis"}"#;
+    let object = r#"{"type": "object", "properties": {"id": {"type": "integer"}}}"#;
+    for (topic, schema, value) in [
+        ("orders-value --type json", object, r#"{"id":1} {"id":2,"city":3}"#),
+        ("long-value", time, "\x02"),
+        ("time-value", time, "\x02"),
+    ] {
+        produce(&lake.address, &format!("schemas register {topic} - --registry {}", lake.registry), schema);
+        lake.send(&format!("{} --create", topic.split('-').next().unwrap()), value);
+    }
+    let output = lake.expect("run FILE --until-end", 0, "its bytes are kept in kafka_value");
+    assert_eq!(stderr(&output).matches("Spark cannot read").count(), 1);
+    assert_eq!((&*lake.column("orders", "id"), &*lake.values()), ("1 2", r#"{\"id\":2,\"city\":3}"#));
+    assert_eq!(lake.column("long", "value"), "1000");
 }

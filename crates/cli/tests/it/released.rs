@@ -65,6 +65,39 @@ fn node_of_79aac3f_is_healthy_and_has_its_schemas() {
 }
 
 #[test]
+fn iceberg_table_of_79aac3f_is_continued() {
+    const FOLDER: &str = "ottla-lake-000000";
+    let (home, _) = unpack_tiered("79aac3f");
+    let (node, lake) =
+        (start(&home), tempfile::Builder::new().prefix("ottla-lake-").tempdir_in("/tmp").unwrap());
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/released/79aac3f-iceberg.tar.gz");
+    tar::Archive::new(GzDecoder::new(File::open(archive).unwrap())).unpack(lake.path()).unwrap();
+    // The files have absolute paths, whose length must stay.
+    let (own, metadata) =
+        (lake.path().file_name().unwrap().as_encoded_bytes(), lake.path().join("lake/kafka/jobs/metadata"));
+    for path in metadata.read_dir().unwrap().map(|it| it.unwrap().path()) {
+        let mut bytes = fs::read(&path).unwrap();
+        for at in (0..bytes.len()).rev() {
+            if bytes[at..].starts_with(FOLDER.as_bytes()) {
+                bytes[at..at + FOLDER.len()].copy_from_slice(own);
+            }
+        }
+        fs::write(path, bytes).unwrap();
+    }
+    let (address, folder) = (node.address(), lake.path().display());
+    let script = format!(
+        "set -e; printf '%s\\n' bootstrap.servers={address} iceberg.topics=jobs remote.storage.url=file://{folder}/lake \
+         iceberg.snapshot.retention.ms=-1 > FILE
+         ottla produce jobs -b {address} --value one --value two; ottla iceberg status FILE; ottla iceberg run FILE --until-end"
+    );
+    let output = home.shell(&script).output().unwrap();
+    assert!(output.status.success() && stderr(&output).contains("records=1 "), "{output:?}");
+    let table: Value = fs::read_to_string(metadata.join("v4.metadata.json")).unwrap().parse().unwrap();
+    assert_eq!(table["snapshots"][2]["summary"]["total-records"], "32");
+}
+
+#[test]
 fn node_of_43a12a8_continues_its_tier_and_its_backup() {
     let (home, expected) = unpack_tiered("43a12a8");
     let mut node = start(&home);

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use ottla_schemas::container::{Container, Encoded};
 use ottla_schemas::{Budget, Payload};
 use ottla_tables::{
-    Append, Buffers, Commit, Envelope, Layout, Manifest, ManifestWriter, NewTable, Offsets, Plan, RowEncoder,
-    RowGroup, Snapshot, Source, TableMetadata, TableSchema, expired_snapshots,
+    Append, Buffers, Commit, Envelope, History, Layout, Manifest, ManifestWriter, NewTable, Offsets, Plan,
+    RowEncoder, RowGroup, Snapshot, Source, TableMetadata, TableSchema, expired_snapshots,
 };
 
 /// Files that decompress to more are left out, so that memory which the input does not justify is noticed.
@@ -17,7 +17,7 @@ const FILE_BYTES_MAX: usize = 16 << 10;
 
 fn offsets() -> Offsets {
     let source = Source { topic: "t".into(), cluster_id: "c".into(), topic_id: None };
-    Offsets { source, positions: [(0, 1.into())].into(), committed_ms: None }
+    Offsets::new(source, [(0, 1.into())].into())
 }
 
 fn table(schema: TableSchema) -> (TableMetadata, Arc<Layout>) {
@@ -48,6 +48,7 @@ pub fn check(input: &[u8]) {
             Ok(all)
         );
     }
+    let _ = manifest.data_files(&file, 2, 0);
     manifest.files[0] = count;
     if writer.merge(&manifest, &file).is_ok() && selector % 4 == 2 {
         Container::read(&writer.finish("m".into()).1, FILE_BYTES_MAX)
@@ -59,8 +60,9 @@ pub fn check(input: &[u8]) {
 
 fn check_metadata(text: &[u8]) {
     let Ok(Ok(table)) = serde_json::from_slice(text).map(TableMetadata::parse) else { return };
-    let (Ok(layout), Ok(_)) = (Layout::of(&table), table.offsets()) else { return };
-    let append = Commit::Append { append: &Append::default(), manifest_list: "l", offsets: &offsets() };
+    let (Ok(layout), Ok(_)) = (Layout::of(&table), History::of(&table)) else { return };
+    let append =
+        Commit::Append { append: &Append::default(), manifest_list: "l", listed: &[], offsets: &offsets() };
     for commit in
         [append, Commit::Schema(&layout.schema), Commit::Expire(&expired_snapshots(&table, i64::MAX, 0))]
     {
@@ -80,7 +82,10 @@ pub fn check_row(payload: &Payload<'_>, budget: &Budget) {
         return;
     };
     let (layout, mut buffers) = (table(schema).1, Buffers::default());
-    assert_eq!(layout.schema.evolved(&shape), Ok(None));
+    // A new table does not have the encodings of its strings yet.
+    assert!(
+        layout.schema.evolved(&shape).unwrap().is_none_or(|it| it.to_json(0) == layout.schema.to_json(0))
+    );
     let mut encoder = RowEncoder::new(Arc::clone(&layout));
     encoder.start(Envelope::default(), std::iter::empty()).unwrap();
     if let Err(cause) = encoder.decoded("1", &Plan::new(shape, &layout).unwrap(), payload, 0, budget) {

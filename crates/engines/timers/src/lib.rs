@@ -52,6 +52,8 @@ pub enum Timer {
     HeartbeatSilence,
     /// The time between two checks of the Iceberg writer for new topics.
     IcebergSurvey,
+    /// The time after which the Iceberg writer repeats a request that a server has refused.
+    IcebergRefusal,
     /// The wait of the Iceberg writer before it queries a missing schema again.
     SchemaConfirmation,
     /// The time for which a mirror's source must get no records before a planned stop.

@@ -42,25 +42,31 @@ pub struct Response {
 }
 
 impl Response {
+    /// Returns whether the catalog states that the table or its namespace does not exist.
+    pub fn is_absent(&self) -> bool {
+        let kind = self.json["error"]["type"].as_str().unwrap_or_default();
+        self.status == 404
+            && (kind.ends_with("NoSuchTableException") || kind.ends_with("NoSuchNamespaceException"))
+    }
+
     /// Returns the body of a successful response.
     pub fn into_json(self) -> Result<Value> {
-        let text = self.description;
+        let (is_absent, text) = (self.is_absent(), self.description);
         Err(match self.status {
             200..=299 if self.json.is_object() => return Ok(self.json),
             200..=299 => Error::Outage(format!("{text}, but the body is not a JSON object")),
             300..=399 => {
-                Error::Permanent(format!("{text}; redirects are not followed, so configure the target"))
+                Error::Refused(format!("{text}; redirects are not followed, so configure the target"))
             }
             401 | 419 => {
-                Error::Permanent(format!("{text}; check iceberg.catalog.token or iceberg.catalog.credential"))
+                Error::Refused(format!("{text}; check iceberg.catalog.token or iceberg.catalog.credential"))
             }
             409 => Error::Changed(text),
             // A proxy responds like this while it has no catalog behind it.
-            404 if !self.json["error"].is_object() => {
-                Error::Outage(format!("{text}; check iceberg.catalog.uri"))
-            }
+            404 if !is_absent => Error::Outage(format!("{text}; check iceberg.catalog.uri")),
+            404 => Error::Permanent(text),
             408 | 425 | 429 | 500.. => Error::Outage(text),
-            _ => Error::Permanent(text),
+            _ => Error::Refused(text),
         })
     }
 }
@@ -85,7 +91,7 @@ impl Http {
     pub async fn call(&self, url: &str, body: Option<&Value>) -> Result<Response> {
         let body = body.map_or_else(Bytes::new, |it| it.to_string().into());
         let response = self.call_once(url, body.clone()).await?;
-        if self.config.credential.is_none() || !matches!(response.status, 401 | 419) {
+        if self.config.credential.is_none() || !matches!(response.status, 401 | 403 | 419) {
             return Ok(response);
         }
         *self.token.lock().await = None;
@@ -124,10 +130,8 @@ impl Http {
                 .await?
                 .into_json()?;
             let text = json["access_token"].as_str().and_then(|it| word(it).ok());
-            let text =
-                text.ok_or_else(|| Error::Permanent(format!("{what} has returned no access_token")))?;
-            let due = json["expires_in"]
-                .as_u64()
+            let text = text.ok_or_else(|| Error::Refused(format!("{what} has returned no access_token")))?;
+            let due = (json["expires_in"].as_u64().or_else(|| json["expires_in"].as_str()?.parse().ok()))
                 .and_then(|it| Instant::now().checked_add(Duration::from_secs(it) / 5 * 4));
             *token = Some((text.into(), due));
         }
@@ -184,7 +188,7 @@ async fn exchange(
                 (error.to_string(), matches!(error, ureq::Error::BodyExceedsLimit(_) | ureq::Error::Http(_)))
             }
         };
-        (if is_permanent { Error::Permanent } else { Error::Outage })(format!("{what} failed: {cause}"))
+        (if is_permanent { Error::Refused } else { Error::Outage })(format!("{what} failed: {cause}"))
     })?;
     // The catalog's form, OAuth's two, and that of AWS.
     let places = [&json["error"]["message"], &json["error_description"], &json["error"], &json["message"]];

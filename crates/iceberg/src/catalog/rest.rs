@@ -63,11 +63,7 @@ impl Rest {
 
     pub async fn load(&self, table: &str) -> Result<Option<Version>> {
         let response = self.http.call(&format!("{}/{table}", self.tables_url().await?), None).await?;
-        if response.status == 404 && response.json["error"].is_object() {
-            Ok(None)
-        } else {
-            version(response).map(Some)
-        }
+        if response.is_absent() { Ok(None) } else { version(response).map(Some) }
     }
 
     pub async fn create(&self, table: &str, new: &NewTable) -> Result<Version> {

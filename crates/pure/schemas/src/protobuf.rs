@@ -183,7 +183,11 @@ impl ProtobufSchema {
         budget: &Budget,
     ) -> Result<(), PayloadError> {
         let mut visit = visit::Visit { decoder: decoder::Decoder::new(&self.types, budget), visitor };
-        visit.value(Kind::Message(id), &[decoder::Occurrence::of(wire::Item::Bytes(payload))], shape)
+        visit.value(Kind::Message(id), &[decoder::Occurrence::of(wire::Item::Bytes(payload))], shape)?;
+        if visit.decoder.has_skipped.get() {
+            visit.visitor.skip();
+        }
+        Ok(())
     }
 
     /// Returns the message that a valid payload is. If a stored text hides entries, some of its writers count those,

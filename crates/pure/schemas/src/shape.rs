@@ -95,6 +95,8 @@ pub trait Visitor {
     fn begin(&mut self, shape: &Shape) -> Result<(), PayloadError>;
     /// Ends a struct, a list or a map.
     fn end(&mut self, shape: &Shape);
+    /// Reports that the payload has a field which its schema does not name.
+    fn skip(&mut self);
 }
 
 /// How an encoded value becomes that of its shape.
@@ -196,6 +198,19 @@ impl<'a> Builder<'a> {
 }
 
 impl Shape {
+    /// Returns whether this is a string of JSON, in which a text has quotes.
+    pub fn is_json(&self) -> bool {
+        self.conversion == Conversion::Json
+    }
+
+    /// Makes every time of day a long, with its microseconds.
+    pub fn convert_times(&mut self) {
+        if self.kind == Kind::Scalar(Scalar::Time) {
+            self.kind = Kind::Scalar(Scalar::Long);
+        }
+        self.children.iter_mut().for_each(Self::convert_times);
+    }
+
     /// Returns the error for a valid value that this type cannot hold.
     #[cold]
     pub(crate) fn misfit(&self, reason: impl std::fmt::Display) -> PayloadError {

@@ -56,7 +56,7 @@ fn encode(scalar: Scalar, value: Value<'_>) -> Vec<u8> {
     }
 }
 
-fn signed_bytes(value: i128) -> usize {
+pub(crate) fn signed_bytes(value: i128) -> usize {
     (128 - value.max(!value).leading_zeros() as usize) / 8 + 1
 }
 

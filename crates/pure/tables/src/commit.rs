@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Result, as_id, items};
+use crate::history::History;
 use crate::manifest_list::Manifest;
-use crate::metadata::{MAIN, TableMetadata};
+use crate::metadata::{ENCODINGS, ENGINE, LISTED_FILES, MAIN, TableMetadata};
 use crate::offsets::{Offsets, PROPERTY};
 use crate::schema::TableSchema;
 
@@ -19,6 +20,8 @@ pub enum Commit<'a> {
         append: &'a Append,
         /// The URL of the list of all manifests.
         manifest_list: &'a str,
+        /// The content of that list.
+        listed: &'a [Manifest],
         /// The offsets after the records of those files.
         offsets: &'a Offsets,
     },
@@ -26,6 +29,8 @@ pub enum Commit<'a> {
     Schema(&'a TableSchema),
     /// Removes snapshots.
     Expire(&'a BTreeSet<i64>),
+    /// Removes schemas that nothing uses.
+    RemoveSchemas(&'a BTreeSet<i64>),
 }
 
 /// The stored files that the next snapshot will add.
@@ -58,12 +63,21 @@ impl Outcome {
         if base.uuid != current.uuid {
             return Err(Error("the table has been replaced by another of the same name".into()));
         }
-        match current.offsets()? {
-            offsets if offsets == base.offsets()? => Ok(Self::Pending),
-            None => Err(Error(format!("the table property {PROPERTY} has been removed"))),
-            offsets if offsets.as_ref() == sent => Ok(Self::Committed),
-            Some(offsets) => Ok(Self::Superseded(offsets)),
+        let (before, history) = (base.offsets()?, History::of(current)?);
+        let Some(offsets) = current.offsets()?.filter(|it| Some(it) != before.as_ref()) else {
+            return match (current.offsets()?, before) {
+                (None, Some(_)) => Err(Error(format!("the table property {PROPERTY} has been removed"))),
+                // A repair starts from a table that differs.
+                (_, Some(it)) if history.differs() && history != History::of(base)? => {
+                    Err(History::error(&it.source.topic))
+                }
+                _ => Ok(Self::Pending),
+            };
+        };
+        if history.differs() || offsets.committed_ms < before.and_then(|it| it.committed_ms) {
+            return Err(History::error(&offsets.source.topic));
         }
+        Ok(if Some(&offsets) == sent { Self::Committed } else { Self::Superseded(offsets) })
     }
 }
 
@@ -72,27 +86,36 @@ impl Commit<'_> {
     pub fn request(&self, base: &TableMetadata, now_ms: i64) -> Value {
         let assert_ref = |name: &str| json!({"type": "assert-ref-snapshot-id", "ref": name, "snapshot-id": base.refs.get(name)});
         let mut requirements = vec![json!({"type": "assert-table-uuid", "uuid": base.uuid})];
+        let assert_schema = json!({"type": "assert-current-schema-id", "current-schema-id": base.schema_id});
         let updates = match self {
-            Self::Append { append, manifest_list, offsets } => {
-                requirements.push(assert_ref(MAIN));
+            Self::Append { append, manifest_list, listed, offsets } => {
+                let assert_spec = json!({"type": "assert-default-spec-id", "default-spec-id": base.json["default-spec-id"]});
+                requirements.extend([assert_ref(MAIN), assert_schema, assert_spec]);
                 let mut main = main_at(base, append.snapshot_id);
                 (main["action"], main["ref-name"]) = ("set-snapshot-ref".into(), MAIN.into());
                 json!([
-                    {"action": "add-snapshot", "snapshot": append.snapshot(base, manifest_list, now_ms)},
+                    {"action": "add-snapshot", "snapshot": append.snapshot(base, (manifest_list, listed), offsets, now_ms)},
                     main,
-                    {"action": "set-properties", "updates": {PROPERTY: offsets.text()}},
+                    {"action": "set-properties", "updates": {PROPERTY: append.property(base, offsets)}},
                 ])
             }
             Self::Schema(schema) => {
                 requirements.extend([
-                    json!({"type": "assert-current-schema-id", "current-schema-id": base.schema_id}),
+                    assert_schema,
                     json!({"type": "assert-last-assigned-field-id", "last-assigned-field-id": base.json["last-column-id"]}),
                 ]);
                 let json = schema.to_json(next_schema_id(base));
-                json!([
-                    {"action": "add-schema", "schema": json, "last-column-id": schema.last_column_id},
-                    {"action": "set-current-schema", "schema-id": -1},
-                ])
+                let columns = [
+                    json!({"action": "add-schema", "schema": json, "last-column-id": schema.last_column_id}),
+                    json!({"action": "set-current-schema", "schema-id": -1}),
+                ];
+                let encodings = encodings(schema)
+                    .map(|it| json!({"action": "set-properties", "updates": {ENCODINGS: it}}));
+                columns.into_iter().filter(|_| has_new_columns(base, schema)).chain(encodings).collect()
+            }
+            Self::RemoveSchemas(ids) => {
+                requirements.extend(base.refs.keys().map(|name| assert_ref(name)).chain([assert_schema]));
+                json!([{"action": "remove-schemas", "schema-ids": ids}])
             }
             Self::Expire(ids) => {
                 requirements.extend(base.refs.keys().map(|name| assert_ref(name)));
@@ -113,19 +136,31 @@ impl Commit<'_> {
     ) -> Result<TableMetadata> {
         let (mut json, now_ms) = (base.json.clone(), not_before(base, now_ms));
         match self {
-            Self::Append { append, manifest_list, offsets } => {
+            Self::Append { append, manifest_list, listed, offsets } => {
                 let id = append.snapshot_id;
-                list(&mut json["snapshots"]).push(append.snapshot(base, manifest_list, now_ms));
+                list(&mut json["snapshots"]).push(append.snapshot(
+                    base,
+                    (manifest_list, listed),
+                    offsets,
+                    now_ms,
+                ));
                 list(&mut json["snapshot-log"]).push(json!({"timestamp-ms": now_ms, "snapshot-id": id}));
                 json["refs"][MAIN] = main_at(base, id);
                 json["current-snapshot-id"] = id.into();
                 json["last-sequence-number"] = base.next_sequence_number.into();
-                json["properties"][PROPERTY] = offsets.text().into();
+                json["properties"][PROPERTY] = append.property(base, offsets).into();
             }
             Self::Schema(schema) => {
-                list(&mut json["schemas"]).push(schema.to_json(next_schema_id(base)));
-                json["current-schema-id"] = next_schema_id(base).into();
-                json["last-column-id"] = schema.last_column_id.into();
+                if has_new_columns(base, schema) {
+                    list(&mut json["schemas"]).push(schema.to_json(next_schema_id(base)));
+                    json["current-schema-id"] = next_schema_id(base).into();
+                    json["last-column-id"] = schema.last_column_id.into();
+                }
+                encodings(schema).into_iter().for_each(|it| json["properties"][ENCODINGS] = it.into());
+            }
+            Self::RemoveSchemas(ids) => {
+                list(&mut json["schemas"])
+                    .retain(|it| it["schema-id"].as_i64().is_none_or(|id| !ids.contains(&id)));
             }
             Self::Expire(ids) => {
                 let is_expired = |it: &Value| it["snapshot-id"].as_i64().is_some_and(|id| ids.contains(&id));
@@ -151,11 +186,25 @@ impl Append {
         self.manifests.iter().fold((0, 0), |(files, rows), it| (files + it.files[0], rows + it.rows[0]))
     }
 
-    fn snapshot(&self, base: &TableMetadata, manifest_list: &str, now_ms: i64) -> Value {
+    /// Returns the table property, which names the snapshot that it belongs to.
+    fn property(&self, base: &TableMetadata, offsets: &Offsets) -> String {
+        let mut json = offsets.to_json();
+        (json["snapshot_id"], json["sequence_number"]) =
+            (self.snapshot_id.into(), base.next_sequence_number.into());
+        json.to_string()
+    }
+
+    fn snapshot(
+        &self,
+        base: &TableMetadata,
+        (manifest_list, listed): (&str, &[Manifest]),
+        offsets: &Offsets,
+        now_ms: i64,
+    ) -> Value {
         let parent_id = base.refs.get(MAIN).copied();
         let parent = items(&base.json["snapshots"]).iter().find(|it| it["snapshot-id"].as_i64() == parent_id);
         let (mut summary, (files, rows)) =
-            (json!({"operation": "append", "engine-name": "ottla"}), self.counts());
+            (json!({"operation": "append", "engine-name": ENGINE}), self.counts());
         let data = [("data-files", files), ("records", rows), ("files-size", self.bytes)];
         for (name, added) in data {
             summary[format!("added-{name}")] = added.to_string().into();
@@ -169,6 +218,18 @@ impl Append {
                 summary[name] = total.to_string().into();
             }
         }
+        // The parent's totals may be wrong.
+        let count = |content: &[i64], numbers: fn(&Manifest) -> [i64; 3]| -> Value {
+            let live = listed
+                .iter()
+                .filter(|it| content.contains(&it.content))
+                .flat_map(|it| numbers(it).into_iter().take(2));
+            live.fold(0, i64::saturating_add).to_string().into()
+        };
+        (summary["total-data-files"], summary["total-records"]) =
+            (count(&[0], |it| it.files), count(&[0], |it| it.rows));
+        (summary[LISTED_FILES], summary[PROPERTY]) =
+            (count(&[0, 1], |it| it.files), offsets.to_json().to_string().into());
         let mut snapshot = json!({
             "snapshot-id": self.snapshot_id, "sequence-number": base.next_sequence_number,
             "timestamp-ms": not_before(base, now_ms), "manifest-list": manifest_list, "summary": summary,
@@ -179,6 +240,15 @@ impl Append {
         }
         snapshot
     }
+}
+
+fn has_new_columns(base: &TableMetadata, schema: &TableSchema) -> bool {
+    base.schema().is_ok_and(|it| it.fields != schema.fields)
+}
+
+fn encodings(schema: &TableSchema) -> Option<String> {
+    let ids = |is_json| Vec::from_iter(schema.is_json.iter().filter(|it| *it.1 == is_json).map(|it| *it.0));
+    (!schema.is_json.is_empty()).then(|| json!({"json": ids(true), "text": ids(false)}).to_string())
 }
 
 /// Readers reject a table whose times go backwards.

@@ -9,7 +9,7 @@ use ottla_schemas::shape::{Kind, Shape, Value, Visitor};
 use ottla_schemas::{Budget, Payload, PayloadError};
 
 use crate::error::{Error, Result};
-use crate::evolution::{Named, children, holds, top_level};
+use crate::evolution::{Named, children, top_level};
 use crate::layout::{Column, Layout};
 use crate::row::{self, END, Items};
 
@@ -67,7 +67,11 @@ impl Plan {
     /// Finds the columns of a shape. Fails unless the layout's schema has been evolved for it.
     pub fn new(shape: Shape, layout: &Arc<Layout>) -> Result<Self> {
         let mut targets = vec![Target::default(); shape.index + 1];
-        bind(top_level(&shape), &layout.columns, None, &mut targets)?;
+        let (schema, ids) = layout.schema.merged(&shape)?;
+        if schema.fields != layout.schema.fields {
+            return Err(Error("the table lacks columns for the value".into()));
+        }
+        bind(top_level(&shape), &layout.columns, None, &ids, &mut targets)?;
         Ok(Self { shape, targets, layout: Arc::clone(layout) })
     }
 }
@@ -76,12 +80,12 @@ fn bind(
     wanted: Vec<Named<'_>>,
     columns: &[Column],
     parent: Option<Kind>,
+    ids: &[i64],
     targets: &mut [Target],
 ) -> Result<()> {
-    let by_name: BTreeMap<_, _> =
-        columns.iter().enumerate().map(|it| (it.1.name.to_lowercase(), it)).collect();
+    let by_id: BTreeMap<_, _> = columns.iter().enumerate().map(|it| (i64::from(it.1.id), it)).collect();
     for (name, shape) in wanted {
-        let found = by_name.get(&name.to_lowercase()).filter(|it| holds(it.1.kind, shape.kind));
+        let found = by_id.get(&ids[shape.index]);
         let &(position, column) =
             found.ok_or_else(|| Error(format!("the table has no column for {name}")))?;
         let (role, cells) = match parent {
@@ -91,7 +95,7 @@ fn bind(
             Some(_) => (Role::Element, column.leaves.len()),
         };
         targets[shape.index] = Target { position: position as u16, role, cells };
-        bind(children(shape), &column.children, Some(column.kind), targets)?;
+        bind(children(shape), &column.children, Some(column.kind), ids, targets)?;
     }
     Ok(())
 }
@@ -152,7 +156,8 @@ impl RowEncoder {
         self.put(position, value.map_or(Value::Null, Value::Bytes));
     }
 
-    /// Sets `kafka_schema`, and the columns of a value of `value_bytes`. After an error, call [`Self::invalid`].
+    /// Sets `kafka_schema`, and the columns of a value of `value_bytes`. Returns whether all of its fields are in them.
+    /// After an error, call [`Self::invalid`].
     pub fn decoded(
         &mut self,
         schema: &str,
@@ -160,15 +165,17 @@ impl RowEncoder {
         payload: &Payload<'_>,
         value_bytes: usize,
         budget: &Budget,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         assert!(Arc::ptr_eq(&plan.layout, &self.layout), "invariant: a plan is used with its own layout");
         let [.., position, _, _] = self.layout.kafka;
         self.put(position, Value::Bytes(schema.as_bytes()));
         self.map_keys.clear();
         self.maps.clear();
         let bytes_max = self.row.len() + value_bytes + GROWTH_BYTES_MAX;
-        let mut values = Values { encoder: self, targets: &plan.targets, cells: 0, bytes_max };
-        Ok(payload.visit(&plan.shape, &mut values, budget)?)
+        let mut values =
+            Values { encoder: self, targets: &plan.targets, cells: 0, bytes_max, is_complete: true };
+        payload.visit(&plan.shape, &mut values, budget)?;
+        Ok(values.is_complete)
     }
 
     /// Replaces all that was added since [`Self::start`] with `kafka_schema`, `kafka_error` and `kafka_value`.
@@ -242,6 +249,7 @@ struct Values<'a> {
     targets: &'a [Target],
     cells: usize,
     bytes_max: usize,
+    is_complete: bool,
 }
 
 impl Values<'_> {
@@ -284,6 +292,10 @@ impl Visitor for Values<'_> {
             self.encoder.maps.push(self.encoder.map_keys.len());
         }
         Ok(())
+    }
+
+    fn skip(&mut self) {
+        self.is_complete = false;
     }
 
     fn end(&mut self, shape: &Shape) {

@@ -1,5 +1,5 @@
 //! The columns that a value's schema needs. They are matched by name without regard to case, added and widened, and
-//! never dropped.
+//! never dropped. A field that does not fit the column of its name gets a further one, such as `amount__double`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,66 +47,107 @@ impl TableSchema {
     /// Returns the schema that holds values of this shape too, or `None` if this one does.
     ///
     /// # Errors
-    /// Fails if that needs another change than adding or widening columns, or too many columns.
+    /// Fails if two fields would share a column, or if there would be too many columns.
     pub fn evolved(&self, shape: &Shape) -> Result<Option<Self>> {
-        let mut next = self.clone();
-        merge(&mut next.fields, Kind::Struct, top_level(shape), "", &mut next.last_column_id)?;
+        let (next, _) = self.merged(shape)?;
         if next == *self {
             return Ok(None);
-        }
-        let is_reserved =
-            |it: &&Field| self.reserved_names.iter().any(|name| name.eq_ignore_ascii_case(&it.name));
-        if let Some(field) = next.fields[self.fields.len()..].iter().find(is_reserved) {
-            return Err(Error(format!(
-                "the field {} has the name of a current or former partition field; rename the field, or copy the topic to \
-                 a new table",
-                field.name
-            )));
         }
         if count_columns(&next.fields, "", &mut BTreeSet::new())? > SHAPE_SCALARS_MAX {
             return Err(Error(format!("the table would have more than {SHAPE_SCALARS_MAX} columns")));
         }
         Ok(Some(next))
     }
-}
 
-fn merge(
-    fields: &mut Vec<Field>,
-    parent: Kind,
-    wanted: Vec<Named<'_>>,
-    path: &str,
-    last_id: &mut i64,
-) -> Result<()> {
-    let positions: BTreeMap<_, _> = fields.iter().map(|it| it.name.to_lowercase()).zip(0..).collect();
-    let mut used = BTreeSet::new();
-    for (name, shape) in wanted {
-        let (lower, is_key) = (name.to_lowercase(), parent == Kind::Map && name == "key");
-        let position = positions.get(&lower).copied().unwrap_or_else(|| {
-            *last_id += 1;
-            fields.push(Field { is_required: is_key, ..Field::new(*last_id, &name, shape.kind) });
-            fields.len() - 1
-        });
-        if !used.insert(lower) {
+    /// Returns the schema that holds a shape, and the id of the column for each [`Shape::index`].
+    pub(crate) fn merged(&self, shape: &Shape) -> Result<(Self, Vec<i64>)> {
+        let (mut next, mut ids) = (self.clone(), vec![0; shape.index + 1]);
+        let mut fields = std::mem::take(&mut next.fields);
+        next.merge_fields(&mut fields, top_level(shape), "", &mut ids)?;
+        next.fields = fields;
+        Ok((next, ids))
+    }
+
+    fn merge_fields(
+        &mut self,
+        fields: &mut Vec<Field>,
+        wanted: Vec<Named<'_>>,
+        path: &str,
+        ids: &mut [i64],
+    ) -> Result<()> {
+        let positions: BTreeMap<_, _> = fields.iter().map(|it| it.name.to_lowercase()).zip(0..).collect();
+        let mut taken = BTreeSet::new();
+        if let Some((name, _)) = wanted.iter().find(|it| !taken.insert(it.0.to_lowercase())) {
             return Err(ambiguous(&format!("{path}{name}")));
         }
-        let field = &mut fields[position];
-        match &field.kind {
-            Ok(kind) if holds(*kind, shape.kind) => {}
-            // Iceberg allows no change of a map's key.
-            Ok(kind) if holds(shape.kind, *kind) && !is_key => field.kind = Ok(shape.kind),
-            other => {
-                let has = other.as_ref().map_or_else(ToString::to_string, |it| type_name(*it));
-                return Err(Error(format!(
-                    "the column {path}{} has the type {has}, and cannot be changed to {}; if you rename it in the \
-                     table, later records get a new column",
-                    field.name,
-                    type_name(shape.kind)
-                )));
+        for (name, shape) in wanted {
+            let is_reserved = |name: &str| {
+                path.is_empty() && self.reserved_names.iter().any(|it| it.eq_ignore_ascii_case(name))
+            };
+            let is_usable = |name: &str| match positions.get(&name.to_lowercase()) {
+                Some(position) => self.suits(&fields[*position], shape, false),
+                None => !is_reserved(name),
+            };
+            let (mut chosen, mut number) = (name.clone(), 0);
+            while !is_usable(&chosen) || (number > 0 && !taken.insert(chosen.to_lowercase())) {
+                number += 1;
+                let suffix = if number == 1 { String::new() } else { format!("_{number}") };
+                chosen = format!("{name}__{}{suffix}", label(shape));
             }
+            let position = positions.get(&chosen.to_lowercase()).copied().unwrap_or_else(|| {
+                fields.push(self.new_field(&chosen, shape));
+                fields.len() - 1
+            });
+            self.merge(&mut fields[position], shape, &format!("{path}{chosen}."), ids)?;
         }
-        merge(&mut field.children, shape.kind, children(shape), &format!("{path}{name}."), last_id)?;
+        Ok(())
     }
-    Ok(())
+
+    fn new_field(&mut self, name: &str, shape: &Shape) -> Field {
+        self.last_column_id += 1;
+        Field::new(self.last_column_id, name, shape.kind)
+    }
+
+    /// Returns whether a column can be made to hold a shape. A struct always can, through further fields.
+    fn suits(&self, field: &Field, shape: &Shape, is_key: bool) -> bool {
+        let Ok(kind) = field.kind else { return false };
+        let mut parts = field.children.iter().zip(&shape.children).filter(|_| kind != Kind::Struct);
+        // Iceberg allows no change of a map's key.
+        (holds(kind, shape.kind) || (holds(shape.kind, kind) && !is_key))
+            && self.is_json.get(&field.id).is_none_or(|it| *it == shape.is_json())
+            && parts.all(|(field, shape)| self.suits(field, shape, field.name == "key"))
+    }
+
+    /// Extends a column that [suits](Self::suits) the shape.
+    fn merge(&mut self, field: &mut Field, shape: &Shape, path: &str, ids: &mut [i64]) -> Result<()> {
+        ids[shape.index] = field.id;
+        if field.kind.as_ref().is_ok_and(|it| !holds(*it, shape.kind)) {
+            field.kind = Ok(shape.kind);
+        }
+        match shape.kind {
+            Kind::Struct => return self.merge_fields(&mut field.children, children(shape), path, ids),
+            Kind::Scalar(Scalar::String) => drop(self.is_json.insert(field.id, shape.is_json())),
+            _ => {}
+        }
+        for (position, part) in shape.children.iter().enumerate() {
+            if position == field.children.len() {
+                field
+                    .children
+                    .push(Field { is_required: part.name == "key", ..self.new_field(&part.name, part) });
+            }
+            self.merge(&mut field.children[position], part, &format!("{path}{}.", part.name), ids)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the word by which a further column differs from the first.
+fn label(shape: &Shape) -> String {
+    match shape.kind {
+        Kind::Scalar(Scalar::Decimal { .. }) => "decimal".to_owned(),
+        _ if shape.is_json() => "json".to_owned(),
+        kind => type_name(kind),
+    }
 }
 
 /// Counts the scalars. Fails for a field `a.b` beside a struct `a` with a field `b`: Iceberg's Java library cannot load

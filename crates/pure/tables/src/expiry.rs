@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::iter::successors;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, items};
 use crate::manifest_list::Manifest;
 use crate::metadata::{Snapshot, TableMetadata};
 
@@ -37,6 +37,13 @@ pub fn expired_snapshots(table: &TableMetadata, now_ms: i64, retention_ms: i64) 
         }
     }
     expired
+}
+
+/// Returns the schemas that are neither current nor that of a snapshot.
+pub fn unused_schemas(table: &TableMetadata) -> BTreeSet<i64> {
+    let used: Option<BTreeSet<_>> = table.snapshots.values().map(|it| it.schema_id).collect();
+    let all = items(&table.json["schemas"]).iter().filter_map(|it| it["schema-id"].as_i64());
+    all.filter(|id| *id != table.schema_id && used.as_ref().is_some_and(|it| !it.contains(id))).collect()
 }
 
 /// The files of expired snapshots, and those that other snapshots use.

@@ -1,14 +1,17 @@
 //! The columns and the partition fields of the data files that are written for one version of a table.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_schemas::shape::{Kind, Scalar};
 use serde_json::Value;
 
 use crate::error::{Error, Result, as_id, items};
+use crate::evolution::holds;
 use crate::metadata::TableMetadata;
 use crate::partition::{Partitioning, Transform};
 use crate::schema::{Field, KAFKA_COLUMNS, TableSchema};
+use crate::settings::{self, Metrics};
 
 /// The form of a table's data files.
 #[derive(Debug, PartialEq)]
@@ -20,7 +23,10 @@ pub struct Layout {
     /// The table's schema.
     pub schema: TableSchema,
     pub(crate) schema_id: i64,
-    pub(crate) spec: Value,
+    /// The partition spec, as the table has it.
+    pub spec: Value,
+    /// The table's settings that the files do not follow.
+    pub ignored: Vec<String>,
     pub(crate) partition_fields: Vec<PartitionField>,
     /// The positions of the [`KAFKA_COLUMNS`].
     pub(crate) kafka: [u16; KAFKA_COLUMNS.len()],
@@ -43,6 +49,8 @@ pub struct Column {
     pub definition: i16,
     /// The number of lists and maps around it.
     pub repetition: i16,
+    /// What manifests may say about it.
+    pub metrics: Metrics,
     /// Its part of [`Layout::leaves`].
     pub(crate) leaves: Range<usize>,
 }
@@ -58,14 +66,14 @@ pub(crate) struct PartitionField {
 }
 
 impl Layout {
-    /// Returns the layout for a table's current schema. If its default partition spec has a transform such as `bucket`,
-    /// the newest spec without one is used, which Iceberg allows.
+    /// Returns the layout for a table's current schema. If its default partition spec has a nested or a floating-point
+    /// column, the newest spec without one is used, which Iceberg allows.
     ///
     /// # Errors
     /// Fails if another tool has changed the table so that it cannot hold every record.
     pub fn of(table: &TableMetadata) -> Result<Self> {
         let (schema, mut leaves, mut kafka) = (table.schema()?, Vec::new(), [0; KAFKA_COLUMNS.len()]);
-        let columns = columns(&schema.fields, 0, 0, &mut leaves);
+        let columns = columns(&schema.fields, (&table.json["properties"], ""), 0, 0, &mut leaves);
         if leaves.len() > usize::from(u16::MAX) {
             return Err(Error(format!("the table has more than {} columns", u16::MAX)));
         }
@@ -90,12 +98,43 @@ impl Layout {
             .filter_map(|spec| Option::zip(Some(spec.clone()), bind(spec)))
             .max_by_key(|(spec, _)| spec["spec-id"] == table.json["default-spec-id"])
             .ok_or_else(|| {
-                Error(
-                    "the table has no partition spec of only top-level columns, year, month, day and hour"
-                        .into(),
-                )
+                Error("every partition spec of the table has a nested or a floating-point column".into())
             })?;
-        Ok(Self { columns, leaves, schema, schema_id: table.schema_id, spec, partition_fields, kafka })
+        let mut ignored = settings::ignored(&table.json);
+        if spec["spec-id"] != table.json["default-spec-id"] {
+            ignored.push(format!("the partition spec {}", table.json["default-spec-id"]));
+        }
+        Ok(Self {
+            columns,
+            leaves,
+            schema,
+            schema_id: table.schema_id,
+            spec,
+            ignored,
+            partition_fields,
+            kafka,
+        })
+    }
+
+    /// Returns whether rows of this layout mean the same in a later one: no column has been dropped or renamed, or has
+    /// other rules.
+    pub fn is_extended_by(&self, later: &Self) -> bool {
+        fn are_kept(own: &[Column], later: &[Column]) -> bool {
+            let by_id = BTreeMap::from_iter(later.iter().map(|it| (it.id, it)));
+            own.iter().all(|own| {
+                by_id.get(&own.id).is_some_and(|it| {
+                    (&it.name, it.metrics) == (&own.name, own.metrics)
+                        && holds(it.kind, own.kind)
+                        && are_kept(&own.children, &it.children)
+                })
+            })
+        }
+        are_kept(&self.columns, &later.columns)
+    }
+
+    /// Returns the field ids of `kafka_partition` and `kafka_offset`.
+    pub fn position_ids(&self) -> [i32; 2] {
+        [0, 1].map(|it| self.columns[usize::from(self.kafka[it])].id)
     }
 
     /// Returns whether the table has other columns than those of every table.
@@ -142,7 +181,13 @@ fn is_writable(field: &Field) -> bool {
     }
 }
 
-fn columns(fields: &[Field], definition: i16, repetition: i16, leaves: &mut Vec<Column>) -> Vec<Column> {
+fn columns(
+    fields: &[Field],
+    (properties, path): (&Value, &str),
+    definition: i16,
+    repetition: i16,
+    leaves: &mut Vec<Column>,
+) -> Vec<Column> {
     let column = |field: &Field| {
         let (kind, first) = (*field.kind.as_ref().ok().filter(|_| is_writable(field))?, leaves.len());
         let definition = definition + i16::from(!field.is_required);
@@ -152,9 +197,16 @@ fn columns(fields: &[Field], definition: i16, repetition: i16, leaves: &mut Vec<
             name: field.name.clone(),
             kind,
             is_required: field.is_required,
-            children: columns(&field.children, definition + repeats, repetition + repeats, leaves),
+            children: columns(
+                &field.children,
+                (properties, &format!("{path}{}.", field.name)),
+                definition + repeats,
+                repetition + repeats,
+                leaves,
+            ),
             definition,
             repetition,
+            metrics: Metrics::of(properties, &format!("{path}{}", field.name)),
             leaves: first..leaves.len().max(first + 1),
         };
         if column.children.is_empty() {
@@ -167,7 +219,7 @@ fn columns(fields: &[Field], definition: i16, repetition: i16, leaves: &mut Vec<
 
 fn partition_field(json: &Value, columns: &[Column]) -> Option<PartitionField> {
     let source = columns.iter().position(|it| json["source-id"] == it.id)?;
-    let transform = Transform::named(json["transform"].as_str()?)?;
+    let transform = Transform::stored(json["transform"].as_str()?)?;
     let (id, name) = (as_id(&json["field-id"])?, json["name"].as_str()?.to_owned());
     Some(PartitionField { id, name, source, transform, result: transform.result(columns[source].kind)? })
 }

@@ -3,10 +3,11 @@
 //! | module | job |
 //! |---|---|
 //! | `schema`, `evolution` | the columns of a table; those that a value's schema adds or widens |
-//! | `row`, `partition`, `layout` | the form of buffered rows; partition specs; both bound to one version of a table |
+//! | `row`, `partition`, `settings`, `layout` | the form of buffered rows; partition specs; a table's properties; all bound to one version of it |
 //! | `encoder`, `buffer`, `shred` | a record to a row; the rows of each partition; rows to Parquet's columns |
 //! | `bounds`, `manifest_list`, `manifest` | the files that list a snapshot's data files |
 //! | `offsets`, `metadata` | the position in the topic; a table's JSON, whose unknown fields are kept |
+//! | `history` | whether the rows end at the position |
 //! | `commit`, `expiry` | the changes of a table, and the decision after one; the files that may be deleted |
 //!
 //! Invariants: offsets and data files change in one commit; a row is complete or absent; nothing here proposes the
@@ -21,6 +22,7 @@ mod encoder;
 mod error;
 mod evolution;
 mod expiry;
+mod history;
 mod layout;
 mod manifest;
 mod manifest_list;
@@ -29,6 +31,7 @@ mod offsets;
 mod partition;
 mod row;
 mod schema;
+mod settings;
 mod shred;
 
 pub use bounds::{Bounds, decimal_bytes};
@@ -36,7 +39,8 @@ pub use buffer::{Buffers, Rows};
 pub use commit::{Append, Commit, Outcome};
 pub use encoder::{Envelope, Plan, RowEncoder};
 pub use error::{Error, Result};
-pub use expiry::{Expiry, expired_snapshots};
+pub use expiry::{Expiry, expired_snapshots, unused_schemas};
+pub use history::History;
 pub use layout::{Column, Layout};
 pub use manifest::{ColumnMetrics, DataFile, ManifestWriter};
 pub use manifest_list::{Manifest, OWN_MANIFEST_PREFIX};
@@ -44,4 +48,5 @@ pub use metadata::{NewTable, Snapshot, TableMetadata, table_name};
 pub use offsets::{Offsets, Position, Source};
 pub use partition::{PartitionKey, Partitioning};
 pub use schema::TableSchema;
+pub use settings::{BOUND_BYTES_MAX, Metrics};
 pub use shred::{Cells, RowGroup};

@@ -1,7 +1,10 @@
 //! The list of a snapshot's manifests. Those of other tools are read by field ids, and carried over unchanged.
 
+use std::ops::RangeInclusive;
+
 use ottla_schemas::PayloadError;
 use ottla_schemas::container::{Container, Datum, Encoded, Header, SCHEMA};
+use ottla_schemas::shape::{Scalar, Value};
 
 use crate::bounds::Bounds;
 use crate::error::{Error, Result};
@@ -16,6 +19,8 @@ pub(crate) const FULL_BYTES: usize = 2 << 20;
 pub(crate) const FILE_BYTES_MAX: usize = 64 << 20;
 /// The number of this writer's small manifests at which they are merged.
 const MERGE_COUNT: usize = 100;
+/// The status of an entry whose file is no longer part of the table.
+const DELETED: i64 = 2;
 
 /// An entry of a manifest list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,7 +63,7 @@ impl Manifest {
         })?;
         // A file that is cut off between two blocks is still valid Avro.
         let listed: i128 = all.iter().flat_map(|it| &it.files[..2]).map(|it| i128::from(*it)).sum();
-        match snapshot.data_files.filter(|stated| listed < i128::from(*stated)) {
+        match snapshot.listed_files.filter(|stated| listed < i128::from(*stated)) {
             Some(stated) => Err(Error(format!("it lists {listed} files, but its snapshot has {stated}"))),
             None => Ok(all),
         }
@@ -88,6 +93,40 @@ impl Manifest {
             },
             key_metadata: entry.field(519).bytes().map(Vec::from),
         })
+    }
+
+    /// Returns whether it may list data files with a higher sequence number.
+    pub fn has_data_after(&self, sequence_number: i64) -> bool {
+        self.content == 0 && self.sequence_number > Some(sequence_number)
+    }
+
+    /// Returns the URLs of those data files in this manifest's `file`, each with the bounds of a column of longs.
+    pub fn data_files(
+        &self,
+        file: &[u8],
+        column: i32,
+        after: i64,
+    ) -> Result<Vec<(String, RangeInclusive<i64>)>> {
+        let mut all = Vec::new();
+        Container::read(file, FILE_BYTES_MAX)?.for_each(|entry, _| {
+            let file = entry.field(2);
+            let bound = |id: i64| {
+                let Datum::Items(bounds) = file.field(id) else { return None };
+                let own = bounds.iter().find(|it| it.field(id + 1).integer() == Some(column.into()))?;
+                let Value::Integer(bound) = Bounds::decode(Scalar::Long, own.field(id + 2).bytes()?) else {
+                    return None;
+                };
+                Some(bound)
+            };
+            if entry.field(0).integer() != Some(DELETED)
+                && entry.field(3).integer().is_none_or(|it| it > after)
+            {
+                let url = String::from_utf8_lossy(file.field(100).bytes().unwrap_or_default()).into_owned();
+                all.push((url, bound(125).unwrap_or(i64::MIN)..=bound(128).unwrap_or(i64::MAX)));
+            }
+            Ok(())
+        })?;
+        Ok(all)
     }
 
     /// Returns the manifest list of the snapshot that follows a table's current one.

@@ -1,6 +1,7 @@
 //! A table's metadata. The JSON is kept whole, and the parts that decisions depend on are checked when it is read.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 
 use serde_json::{Value, json};
 
@@ -10,6 +11,12 @@ use crate::partition::{FIRST_FIELD_ID, Partitioning};
 use crate::schema::TableSchema;
 
 pub(crate) const MAIN: &str = "main";
+/// The `engine-name` in the summaries of this writer's snapshots.
+pub(crate) const ENGINE: &str = "ottla";
+/// The key of a summary for the number of files in the manifest list.
+pub(crate) const LISTED_FILES: &str = "ottla.listed-files";
+/// The table property with the ids of the string columns that have JSON, and of those that have plain text.
+pub(crate) const ENCODINGS: &str = "ottla.encodings";
 
 /// Returns the name of a topic's table.
 pub fn table_name(topic: &str) -> String {
@@ -41,8 +48,16 @@ pub struct Snapshot {
     pub manifest_list: String,
     pub(crate) parent_id: Option<i64>,
     pub(crate) timestamp_ms: i64,
-    /// The number of its data files, if its summary states that.
-    pub(crate) data_files: Option<i64>,
+    pub(crate) sequence_number: i64,
+    pub(crate) schema_id: Option<i64>,
+    /// Whether this program has written it.
+    pub(crate) is_own: bool,
+    /// Whether it has added all of its data files, and removed none.
+    pub(crate) has_only_own_files: bool,
+    /// The number of files in its list, if this program has counted them. Other writers' totals can be wrong.
+    pub(crate) listed_files: Option<i64>,
+    /// The offsets at which its rows end.
+    pub(crate) offsets: Option<String>,
 }
 
 impl TableMetadata {
@@ -60,12 +75,22 @@ impl TableMetadata {
         }
         let mut snapshots = BTreeMap::new();
         for it in items(&json["snapshots"]) {
+            let (summary, is_own) = (&it["summary"], it["summary"]["engine-name"] == ENGINE);
             let snapshot = Snapshot {
                 id: member(it, "snapshot-id", Value::as_i64)?,
                 manifest_list: member(it, "manifest-list", Value::as_str)?.to_owned(),
                 parent_id: it["parent-snapshot-id"].as_i64(),
                 timestamp_ms: member(it, "timestamp-ms", Value::as_i64)?,
-                data_files: it["summary"]["total-data-files"].as_str().and_then(|it| it.parse().ok()),
+                sequence_number: it["sequence-number"].as_i64().unwrap_or(0),
+                schema_id: it["schema-id"].as_i64(),
+                is_own,
+                has_only_own_files: summary["operation"] == "append"
+                    && summary["added-data-files"] == summary["total-data-files"],
+                listed_files: summary[LISTED_FILES]
+                    .as_str()
+                    .filter(|_| is_own)
+                    .and_then(|it| it.parse().ok()),
+                offsets: summary[PROPERTY].as_str().map(String::from),
             };
             snapshots.insert(snapshot.id, snapshot);
         }
@@ -98,6 +123,27 @@ impl TableMetadata {
         self.snapshots.get(self.refs.get(MAIN)?)
     }
 
+    /// Returns that snapshot and its ancestors, as far as they have not expired.
+    pub(crate) fn ancestors(&self) -> impl Iterator<Item = &Snapshot> {
+        successors(self.current_snapshot(), |it| self.snapshots.get(&it.parent_id?))
+            .take(self.snapshots.len())
+    }
+
+    /// Returns the id and the sequence number of the snapshot with which `ottla.offsets` was committed.
+    pub fn anchor(&self) -> Option<(i64, i64)> {
+        let json = self.json_property(PROPERTY);
+        json["snapshot_id"].as_i64().zip(json["sequence_number"].as_i64())
+    }
+
+    fn json_property(&self, name: &str) -> Value {
+        self.json["properties"][name].as_str().and_then(|it| it.parse().ok()).unwrap_or_default()
+    }
+
+    /// Returns whether the table still has a partition spec of [`Layout::spec`](crate::Layout::spec).
+    pub fn has_spec(&self, spec: &Value) -> bool {
+        items(&self.json["partition-specs"]).contains(spec)
+    }
+
     /// Returns the property `ottla.offsets`, or `None` if the table does not have it.
     pub fn offsets(&self) -> Result<Option<Offsets>> {
         let parsed =
@@ -113,7 +159,14 @@ impl TableMetadata {
         })?;
         let fields = items(&self.json["partition-specs"]).iter().flat_map(|spec| items(&spec["fields"]));
         let reserved = fields.filter_map(|it| it["name"].as_str().map(String::from)).collect();
-        TableSchema::parse(json, member(&self.json, "last-column-id", as_id)?, reserved)
+        let mut schema = TableSchema::parse(json, member(&self.json, "last-column-id", as_id)?, reserved)?;
+        let encodings = self.json_property(ENCODINGS);
+        for (name, is_json) in [("text", false), ("json", true)] {
+            schema.is_json.extend(items(&encodings[name]).iter().filter_map(as_id).map(|id| (id, is_json)));
+        }
+        // Properties that were copied from another table may name ids that new columns will get.
+        schema.is_json.retain(|id, _| *id <= schema.last_column_id);
+        Ok(schema)
     }
 }
 
@@ -129,7 +182,7 @@ impl NewTable {
     /// Describes a table that will start at `offsets`. Fails if the schema does not allow the partitioning.
     pub fn new(schema: TableSchema, partitioning: &Partitioning, offsets: &Offsets) -> Result<Self> {
         let properties = json!({
-            PROPERTY: offsets.text(),
+            PROPERTY: offsets.to_json().to_string(),
             "write.parquet.compression-codec": "zstd",
             "write.metadata.delete-after-commit.enabled": "true",
         });

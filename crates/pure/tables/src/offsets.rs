@@ -1,4 +1,4 @@
-//! The table property `ottla.offsets`, which is the only source of a table's position in its topic.
+//! The table property `ottla.offsets`, which is a table's position in its topic. Each snapshot has a copy.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,10 @@ pub struct Offsets {
     pub positions: BTreeMap<i32, Position>,
     /// The time of the commit, or `None` for a new table. It always grows, so no value of the property recurs.
     pub committed_ms: Option<i64>,
+    /// By partition, the number of offsets that were deleted before they were copied.
+    pub skipped: BTreeMap<i32, i64>,
+    /// Whether the table may have rows past its positions, because it has started again with another log.
+    pub has_restarted: bool,
 }
 
 /// The identity of a topic.
@@ -71,6 +75,11 @@ impl Source {
 }
 
 impl Offsets {
+    /// Returns the offsets of a new table.
+    pub fn new(source: Source, positions: BTreeMap<i32, Position>) -> Self {
+        Self { source, positions, committed_ms: None, skipped: BTreeMap::new(), has_restarted: false }
+    }
+
     /// Returns the position in a partition.
     pub fn position(&self, partition: i32) -> Position {
         self.positions.get(&partition).copied().unwrap_or_default()
@@ -113,10 +122,14 @@ impl Offsets {
             source: Source { topic: text("topic")?, cluster_id: text("cluster_id")?, topic_id },
             positions: member(&json, "offsets", |it| it.as_object()?.iter().map(position).collect())?,
             committed_ms: json["committed_ms"].as_i64(),
+            skipped: (json["skipped"].as_object().into_iter().flatten())
+                .filter_map(|(partition, count)| partition.parse().ok().zip(count.as_i64()))
+                .collect(),
+            has_restarted: json["restarted"] != false,
         })
     }
 
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn to_json(&self) -> Value {
         let by_partition = |value: fn(&Position) -> Option<i64>| -> Value {
             self.positions
                 .iter()
@@ -124,12 +137,11 @@ impl Offsets {
                 .collect()
         };
         let Source { topic, cluster_id, topic_id } = &self.source;
-        let json = json!({
+        json!({
             "version": 1, "cluster_id": cluster_id, "topic": topic, "topic_id": topic_id,
             "offsets": by_partition(|it| Some(it.offset)),
             "leader_epochs": by_partition(|it| it.leader_epoch.map(i64::from)),
-            "committed_ms": self.committed_ms,
-        });
-        json.to_string()
+            "committed_ms": self.committed_ms, "skipped": self.skipped, "restarted": self.has_restarted,
+        })
     }
 }

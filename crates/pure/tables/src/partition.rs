@@ -5,6 +5,7 @@ use std::str::FromStr;
 use ottla_schemas::shape::{Kind, Scalar, Value};
 use serde_json::json;
 
+use crate::bounds::signed_bytes;
 use crate::error::{Error, Result};
 use crate::row::Items;
 use crate::schema::{TableSchema, type_name};
@@ -36,14 +37,38 @@ pub(crate) enum Transform {
     Month,
     Day,
     Hour,
+    /// Only other tools add these three.
+    Bucket(i64),
+    Truncate(i64),
+    Void,
 }
 
 impl Transform {
     fn name(self) -> &'static str {
-        ["identity", "year", "month", "day", "hour"][self as usize]
+        match self {
+            Self::Identity => "identity",
+            Self::Year => "year",
+            Self::Month => "month",
+            Self::Day => "day",
+            Self::Hour => "hour",
+            Self::Bucket(_) => "bucket",
+            Self::Truncate(_) => "truncate",
+            Self::Void => "void",
+        }
     }
 
-    pub fn named(name: &str) -> Option<Self> {
+    /// Reads the transform of a table's spec.
+    pub fn stored(text: &str) -> Option<Self> {
+        let argument = |name: &str| {
+            let digits = text.strip_prefix(name)?.strip_prefix('[')?.strip_suffix(']')?;
+            digits.parse().ok().filter(|it: &i32| *it > 0).map(i64::from)
+        };
+        (argument("bucket").map(Self::Bucket).or(argument("truncate").map(Self::Truncate)))
+            .or((text == "void").then_some(Self::Void))
+            .or(Self::named(text))
+    }
+
+    fn named(name: &str) -> Option<Self> {
         [Self::Identity, Self::Year, Self::Month, Self::Day, Self::Hour]
             .into_iter()
             .find(|it| it.name().eq_ignore_ascii_case(name))
@@ -54,7 +79,13 @@ impl Transform {
         let Kind::Scalar(source) = source else { return None };
         match (self, source) {
             (_, Scalar::Float | Scalar::Double) | (Self::Hour, Scalar::Date) => None,
-            (Self::Identity, _) => Some(source),
+            (Self::Identity | Self::Void, _) => Some(source),
+            (Self::Bucket(_), _) => (source != Scalar::Boolean).then_some(Scalar::Int),
+            (
+                Self::Truncate(_),
+                Scalar::Int | Scalar::Long | Scalar::Decimal { .. } | Scalar::String | Scalar::Binary,
+            ) => Some(source),
+            (Self::Truncate(_), _) => None,
             (_, Scalar::Date | Scalar::Timestamp | Scalar::LocalTimestamp) => {
                 Some(if self == Self::Day { Scalar::Date } else { Scalar::Int })
             }
@@ -64,17 +95,41 @@ impl Transform {
 
     #[inline]
     pub fn apply(self, source: Kind, value: Value<'_>) -> Value<'_> {
-        let Value::Integer(time) = value else { return value };
-        let hours =
-            if source == Kind::Scalar(Scalar::Date) { time * 24 } else { time.div_euclid(MICROS_PER_HOUR) };
-        Value::Integer(match self {
-            Self::Identity => time,
-            Self::Year => months(hours.div_euclid(24)).div_euclid(12),
-            Self::Month => months(hours.div_euclid(24)),
-            Self::Day => hours.div_euclid(24),
-            Self::Hour => hours.clamp(i32::MIN.into(), i32::MAX.into()),
+        let hours = |time: i64| {
+            if source == Kind::Scalar(Scalar::Date) { time * 24 } else { time.div_euclid(MICROS_PER_HOUR) }
+        };
+        Value::Integer(match (self, value) {
+            (Self::Void, _) => return Value::Null,
+            (Self::Year, Value::Integer(time)) => months(hours(time).div_euclid(24)).div_euclid(12),
+            (Self::Month, Value::Integer(time)) => months(hours(time).div_euclid(24)),
+            (Self::Day, Value::Integer(time)) => hours(time).div_euclid(24),
+            (Self::Hour, Value::Integer(time)) => hours(time).clamp(i32::MIN.into(), i32::MAX.into()),
+            (Self::Bucket(count), Value::Integer(it)) => hash(&it.to_le_bytes()) % count,
+            (Self::Bucket(count), Value::Decimal(it)) => {
+                hash(&it.to_be_bytes()[16 - signed_bytes(it)..]) % count
+            }
+            (Self::Bucket(count), Value::Bytes(it)) => hash(it) % count,
+            // Java wraps at the lower end of the type.
+            (Self::Truncate(width), Value::Integer(it)) => match it.wrapping_sub(it.rem_euclid(width)) {
+                floor if source == Kind::Scalar(Scalar::Int) => (floor as i32).into(),
+                floor => floor,
+            },
+            (Self::Truncate(width), Value::Decimal(it)) => {
+                return Value::Decimal(it - it.rem_euclid(width.into()));
+            }
+            (Self::Truncate(width), Value::Bytes(it)) => {
+                let is_start = |at: &usize| source != Kind::Scalar(Scalar::String) || it[*at] & 0xc0 != 0x80;
+                return Value::Bytes(
+                    &it[..(0..it.len()).filter(is_start).nth(width as usize).unwrap_or(it.len())],
+                );
+            }
+            _ => return value,
         })
     }
+}
+
+fn hash(mut bytes: &[u8]) -> i64 {
+    (murmur3::murmur3_32(&mut bytes, 0).expect("invariant: a slice can be read") & i32::MAX as u32).into()
 }
 
 /// Converts days since 1970 to months since 1970. Years are counted from March, which puts the leap day last.
@@ -178,6 +233,32 @@ mod tests {
                     && apply(i64::MIN) >= Value::Integer(i32::MIN.into())
             );
         }
+    }
+
+    /// The hashes are the examples of Iceberg's specification.
+    #[test]
+    fn bucket_and_truncate_follow_the_specification() {
+        let apply = |name, scalar, value| Transform::stored(name).unwrap().apply(Kind::Scalar(scalar), value);
+        let decimal = Scalar::Decimal { precision: 9, scale: 2 };
+        for (scalar, value, hash) in [
+            (Scalar::Int, Value::Integer(34), 2_017_239_379_i32),
+            (decimal, Value::Decimal(1420), -500_754_589),
+            (Scalar::String, Value::Bytes(b"iceberg"), 1_210_000_089),
+            (Scalar::Binary, Value::Bytes(&[0, 1, 2, 3]), -188_683_207),
+        ] {
+            assert_eq!(apply("bucket[2147483647]", scalar, value), Value::Integer((hash & i32::MAX).into()));
+        }
+        assert_eq!(apply("truncate[10]", Scalar::Long, Value::Integer(-1)), Value::Integer(-10));
+        assert_eq!(apply("truncate[50]", decimal, Value::Decimal(1065)), Value::Decimal(1050));
+        let (text, start) = (Value::Bytes("äöü".as_bytes()), Value::Bytes("äö".as_bytes()));
+        assert_eq!(
+            [Scalar::String, Scalar::Binary].map(|it| apply("truncate[2]", it, text) == start),
+            [true, false]
+        );
+        assert_eq!(
+            [apply("void", Scalar::String, text), apply("bucket[4]", Scalar::Int, Value::Null)],
+            [Value::Null; 2]
+        );
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The schema of a table and its JSON. Attributes and types that other tools have added are kept.
 
+use std::collections::BTreeMap;
+
 use ottla_schemas::shape::{Kind, Scalar};
 use serde_json::{Value, json};
 
@@ -42,6 +44,8 @@ pub struct TableSchema {
     pub(crate) last_column_id: i64,
     /// The names of the partition fields, which no new column may have.
     pub(crate) reserved_names: Vec<String>,
+    /// For each string column that has been used, whether it has JSON instead of plain text.
+    pub(crate) is_json: BTreeMap<i64, bool>,
     /// The other members of its JSON.
     attributes: Value,
 }
@@ -68,14 +72,37 @@ impl Default for TableSchema {
             field((11, ("value", Kind::Scalar(Scalar::Binary), false))),
         ];
         fields[4].children.push(Field { children, ..field((9, ("element", Kind::Struct, true))) });
-        Self { fields, last_column_id: 11, reserved_names: Vec::new(), attributes: json!({"type": "struct"}) }
+        Self {
+            fields,
+            last_column_id: 11,
+            reserved_names: Vec::new(),
+            is_json: BTreeMap::new(),
+            attributes: json!({"type": "struct"}),
+        }
     }
 }
 
 impl TableSchema {
     pub(crate) fn parse(json: &Value, last_column_id: i64, reserved_names: Vec<String>) -> Result<Self> {
         let attributes = without(json, &["fields", "schema-id"]);
-        Ok(Self { fields: parse_fields(json)?, last_column_id, reserved_names, attributes })
+        Ok(Self {
+            fields: parse_fields(json)?,
+            last_column_id,
+            reserved_names,
+            is_json: BTreeMap::new(),
+            attributes,
+        })
+    }
+
+    /// Returns the number of columns with a time of day.
+    pub fn time_columns(&self) -> usize {
+        fn count(fields: &[Field]) -> usize {
+            fields
+                .iter()
+                .map(|it| usize::from(it.kind == Ok(Kind::Scalar(Scalar::Time))) + count(&it.children))
+                .sum()
+        }
+        count(&self.fields)
     }
 
     /// Returns the JSON of the schema with this id.

@@ -23,8 +23,13 @@
 config.providers=dir,env
 config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
 config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
+{{- include "ottla.properties" . }}
+{{ end -}}
+{{- end -}}
+
+{{/* A line of a properties file for each entry, after a line break. */}}
+{{- define "ottla.properties" -}}
 {{- range $name, $value := . }}
 {{ $name }}={{ kindIs "string" $value | ternary $value (toJson $value) | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" }}
 {{- end }}
-{{ end -}}
 {{- end -}}

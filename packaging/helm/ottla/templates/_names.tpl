@@ -45,3 +45,9 @@ metadata:
     helm.sh/hook-weight: "{{ eq (index . 1) "validation" | ternary -2 -1 }}"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end -}}
+
+{{/* The labels of the Iceberg writer's pod. No selector of the nodes matches them. */}}
+{{- define "ottla.icebergSelector" -}}
+app.kubernetes.io/name: ottla-iceberg
+ottla/release: {{ .Release.Name | quote }}
+{{- end -}}

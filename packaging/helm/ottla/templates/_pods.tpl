@@ -69,7 +69,7 @@ envFrom:
 {{- end -}}
 
 {{/* Fields of every container. */}}
-{{- define "ottla.container" -}}
+{{- define "ottla.image" -}}
 image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
@@ -78,6 +78,11 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities:
     drop: [ALL]
+{{- end -}}
+
+{{/* Fields of the containers of the nodes and of the Jobs. */}}
+{{- define "ottla.container" -}}
+{{ include "ottla.image" . }}
 volumeMounts:
   - {name: data, mountPath: /var/lib/kafka/data}
   {{- range $kind, $_ := include "ottla.secrets" . | fromYaml }}

@@ -29,6 +29,13 @@ spec:
             matchLabels:
               {{- include "ottla.jobSelector" . | nindent 14 }}
     {{- end }}
+    {{- if and .Values.networkPolicy.clients (.Values.iceberg).enabled }}
+    - ports: [{port: 9092}]
+      from:
+        - podSelector:
+            matchLabels:
+              {{- include "ottla.icebergSelector" . | nindent 14 }}
+    {{- end }}
     - ports: [{port: 9404}]
       {{- with .Values.networkPolicy.http }}
       from: {{ toJson . }}

@@ -12,7 +12,7 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from lake import http, until
-from proxy import CATALOG, STORE, error, intercept, reply
+from proxy import CATALOG, REGISTRY, STORE, error, intercept, reply
 from readers import KEY, SECRET
 
 
@@ -167,4 +167,32 @@ def signatures(lake):
         | {f"iceberg.catalog.{key}": it for key, it in configs.items()}
     )
     assert methods == {"GET", "POST"}
+    lake.check()
+
+
+def short_refusals(lake):
+    """Each server refuses the only table for a while. The process continues without a restart."""
+    refusing = None
+
+    def react(request):
+        if request.server.config != refusing:
+            return request.forward()
+        refusals.append(request.path)
+        return response
+
+    os.environ["OTTLA_TEST_TIMERS"] = "IcebergRefusal=500"
+    lake.numbers("orders", 3)
+    writer = lake.start(intercept(lake, react, CATALOG, STORE, REGISTRY))
+    lake.await_commit("orders")
+    gateway = reply(404, {"error": {"code": 404}})
+    cases = [(it, error(403, "no")) for it in [CATALOG, STORE, REGISTRY]]
+    for version, (service, response) in enumerate([*cases, (CATALOG, gateway)]):
+        refusals, refusing = [], service
+        lake.numbers("orders", 3, f"column{version}")
+        until(lambda refusals=refusals: len(refusals) > 2)
+        assert writer.metric("stopped", "orders") == (response != gateway)
+        refusing = None
+        lake.await_commit("orders")
+        until(lambda: writer.metric("stopped", "orders") == 0)
+    assert "no longer exists" not in writer.stop()
     lake.check()

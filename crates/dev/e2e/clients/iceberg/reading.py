@@ -16,8 +16,8 @@ from samples import MOMENT, decimal, logical
 PAGE = (Path(__file__).parents[5] / "docs/operations/iceberg.md").read_text()
 
 
-def block(language):
-    return PAGE.split(f"```{language}\n")[1].split("```")[0]
+def block(language, index=0):
+    return PAGE.split(f"```{language}\n")[index + 1].split("```")[0]
 
 
 def page(lake):
@@ -203,7 +203,7 @@ def maintenance(lake):
 
     feeder = threading.Thread(target=feed, daemon=True)
     feeder.start()
-    rewrite, expire, orphans = block("sql").splitlines()
+    rewrite, expire, orphans = block("sql", 1).splitlines()
     assert sql(rewrite).first().rewritten_data_files_count >= 99
     assert (
         sql(expire.replace(")", f", older_than => TIMESTAMP '{datetime.now(UTC)}')"))
@@ -260,3 +260,36 @@ def compacted_topic(lake):
     until(lambda: len(ottla("consume", "state", "--until-end").split()) == 3)
     assert "skipped" not in lake.copy()
     lake.check()
+
+
+def latest_rows(lake):
+    """The page's view, in a table with times as longs that is partitioned by other tools' transforms."""
+    encode = avro("orders", record("R", n="int", at=logical("int", "time-millis")))
+    lake.config["iceberg.topic.orders.time.type"] = "long"
+
+    def send(key, n):
+        row = {"n": n, "at": n * 1000} if n else {}
+        value = encode({"n": n, "at": n}) if n else None
+        lake.send("orders", value, row | {"kafka_key": key}, key=key)
+
+    for key, n in [(b"a", 1), (b"b", 2), (b"c", 3)]:
+        send(key, n)
+    lake.copy()
+    sql = lake.readers.spark.sql
+    for field in ["bucket(4, kafka_key)", "truncate(10, n)"]:
+        sql(f"ALTER TABLE lake.kafka.orders ADD PARTITION FIELD {field}")
+    for key, n in [(b"a", 14), (b"b", None), (b"d", 25), (None, 6)]:
+        send(key, n)
+    lake.copy()
+    lake.check(spark=True)
+    specs = sql("SELECT count(*) FROM lake.kafka.orders.files WHERE spec_id = 2")
+    assert specs.first()[0] == 4
+    # Spark skips the files of other buckets.
+    found = sql("SELECT n FROM lake.kafka.orders WHERE kafka_key = X'61' AND n = 14")
+    assert found.count() == 1
+    sql(block("sql"))
+    assert sorted(it.n for it in sql("SELECT n FROM latest_orders").collect()) == [
+        3,
+        14,
+        25,
+    ]

@@ -204,12 +204,8 @@ def avro_evolution(lake):
         lake.send(
             "evolved", value, second | {"Count": 2**40, "part": {"a": 2**41, "b": "y"}}
         )
-    invalid(
-        lake,
-        "evolved",
-        avro("evolved", record("R", count="string"))({"count": "1"}),
-        "Count has the type long",
-    )
+    text = avro("evolved", record("R", count="string"))({"count": "1"})
+    lake.send("evolved", text, {"count__string": "1"})
 
 
 PROTO = """syntax = "proto3";
@@ -317,7 +313,9 @@ def json_types(lake, version):
     }
     value = json.dumps({key: it[1] for key, it in cases.items()}).encode()
     for topic, start in both_modes(lake, "json", "JSON", schema, b""):
-        lake.send(topic, start + value, {key: it[-1] for key, it in cases.items()})
+        # The schema does not name `part.other`.
+        row = {key: it[-1] for key, it in cases.items()}
+        lake.send(topic, start + value, row | {"kafka_value": start + value})
         lake.send(topic, start + b'{"flag":null}', {})
         invalid(lake, topic, start + b'{"count":"1"}', "count")
         invalid(

@@ -108,6 +108,7 @@ fn scrapes_and_alerts() -> Result<()> {
             "mirror-alerts.yml",
             "remote-replication-alerts.yml",
             "scrub-alerts.yml",
+            "iceberg-alerts.yml",
         ]
         .map(|name| testdata.join(name)),
     );
@@ -283,8 +284,11 @@ fn check_dashboard(prometheus: &Prometheus, nodes: &[Monitored]) -> Result<()> {
     // A rule that reads a misspelled series would never fire.
     let rules = fs::read_to_string(packaged("alerts.yml"))?;
     // The series of mirrors need a second cluster. The test of `ottla mirrors` checks their names.
+    // So does that of `ottla iceberg` for its own.
     // That of signing keys needs an identity provider, and `security::user_groups` checks it.
-    let is_elsewhere = |name: &str| name.starts_with("ottla_mirror_") || name == "ottla_jwks_usable";
+    let is_elsewhere = |name: &str| {
+        name.starts_with("ottla_mirror_") || name.starts_with("ottla_iceberg_") || name == "ottla_jwks_usable"
+    };
     let names = Regex::new(r"\b(kafka|ottla)_\w+")?;
     for name in names.find_iter(&rules).filter(|name| !is_elsewhere(name.as_str())) {
         // The share group's consumer has stopped.

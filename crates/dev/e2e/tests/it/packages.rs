@@ -147,6 +147,9 @@ fn deb() -> Result<()> {
     let remarks = machine.shell(&format!("systemd-analyze verify --man=no {UNIT} 2>&1"))?;
     ensure!(!remarks.contains("ottla"), "{remarks}");
     machine.shell(&format!("systemd-analyze security --offline=true --threshold=20 {UNIT}"))?;
+    let writer = UNIT.replace("ottla.service", "ottla-iceberg.service");
+    ensure!(!machine.shell(&format!("systemd-analyze verify --man=no {writer} 2>&1"))?.contains("ottla"));
+    machine.shell(&format!("systemd-analyze security --offline=true --threshold=20 {writer}"))?;
     machine.shell(&format!("! runuser -u nobody -- cat {PROPERTIES}"))?;
 
     machine.write(PROPERTIES, remap(&fs::read_to_string(machine.path(PROPERTIES))?))?;

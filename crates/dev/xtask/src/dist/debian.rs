@@ -19,6 +19,7 @@ pub fn build(contents: &Contents, scratch: &Path) -> Result<(String, Vec<u8>)> {
     contents.add_scripts(&mut tree, "usr/lib/ottla/bin", "../../../bin/ottla");
     tree.link("usr/share/doc/ottla/copyright", "LICENSE");
     tree.file("usr/lib/systemd/system/ottla.service", source("ottla.service")?);
+    tree.file("usr/lib/systemd/system/ottla-iceberg.service", source("ottla-iceberg.service")?);
     tree.file("etc/ottla/server.properties", source("server.properties")?);
 
     let Contents { version, architecture, .. } = contents;

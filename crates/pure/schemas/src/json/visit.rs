@@ -132,8 +132,13 @@ pub fn visit(
         (tree::Kind::Object, Kind::Struct) | (tree::Kind::Array, Kind::List) => {
             visitor.begin(shape)?;
             json.items().try_for_each(|item| visit(item, &shape.children[0], visitor, budget))?;
+            let mut visited = 0;
             for (child, member) in shape.children.iter().filter_map(|it| Some((it, json.get(&it.name)?))) {
                 visit(member, child, visitor, budget)?;
+                visited += 1;
+            }
+            if shape.kind == Kind::Struct && visited < json.count() {
+                visitor.skip();
             }
             visitor.end(shape);
             return Ok(());

@@ -1,6 +1,7 @@
 //! Writes a payload as JSON, by Protobuf's mapping. Fields have the names of the `.proto` file, default values are
 //! shown, 64-bit integers are numbers, and the keys of maps are sorted.
 
+use std::cell::Cell;
 use std::ops::Range;
 
 use base64::display::Base64Display;
@@ -61,11 +62,13 @@ pub struct Decoder<'a> {
     pub budget: &'a Budget,
     out: Buffer<'a, u8>,
     values: usize,
+    /// Whether a field has been left out, because the schema does not have it.
+    pub has_skipped: Cell<bool>,
 }
 
 impl<'a> Decoder<'a> {
     pub fn new(types: &'a Types, budget: &'a Budget) -> Self {
-        Self { types, budget, out: Buffer::new(budget), values: 0 }
+        Self { types, budget, out: Buffer::new(budget), values: 0, has_skipped: Cell::new(false) }
     }
 
     /// Returns the JSON of one value, in place of any earlier output.
@@ -88,7 +91,10 @@ impl<'a> Decoder<'a> {
         for mut rest in parts.iter().map(|it| it.item.bytes()) {
             while let Some((number, item)) = wire::next_field(&mut rest, self.budget)? {
                 self.budget.spend(2 * message.field_steps)?;
-                let Some(field) = message.field(number) else { continue };
+                let Some(field) = message.field(number) else {
+                    self.has_skipped.set(true);
+                    continue;
+                };
                 if self.is_unknown(field.kind, item)? && !message.is_map_entry {
                     continue;
                 }
@@ -118,7 +124,9 @@ impl<'a> Decoder<'a> {
     pub fn is_unknown(&self, kind: Kind, item: Item<'_>) -> Result<bool, PayloadError> {
         Ok(match (kind, item) {
             (Kind::Enum(id), Item::Number(number)) if self.types.enums[id].is_closed => {
-                self.types.enums[id].name_of(number as i32, self.budget)?.is_none()
+                let is_unknown = self.types.enums[id].name_of(number as i32, self.budget)?.is_none();
+                self.has_skipped.update(|it| it || is_unknown);
+                is_unknown
             }
             _ => false,
         })

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use ottla_schemas::container::Container;
 use ottla_tables::{
-    Append, Commit, DataFile, Expiry, Manifest, ManifestWriter, Outcome, Source, expired_snapshots,
+    Append, Commit, DataFile, Expiry, History, Manifest, ManifestWriter, Outcome, Source, expired_snapshots,
+    unused_schemas,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::table::{LOCATION, Table, fails, offsets};
+use crate::table::{LOCATION, Table, avro, fails, offsets};
 
 type Files = BTreeMap<String, Vec<u8>>;
 
@@ -43,7 +44,7 @@ fn history(snapshots: i64) -> (Table, Files) {
         let all = [append.manifests.clone(), manifests(&table, &files, id - 1)].concat();
         let manifest_list = &format!("{LOCATION}/metadata/snap-{id}.avro");
         files.insert(manifest_list.clone(), Manifest::write_list(&all, &table.metadata, id));
-        table.commit(&Commit::Append { append, manifest_list, offsets: &offsets(id) });
+        table.commit(&Commit::Append { append, manifest_list, listed: &all, offsets: &offsets(id) });
     }
     (table, files)
 }
@@ -57,12 +58,14 @@ fn offsets_move_with_a_snapshot_in_one_fenced_commit_that_keeps_unknown_fields()
     let commit = Commit::Append {
         append: &Append { snapshot_id: 9, ..Append::default() },
         manifest_list: "l",
+        listed: &manifests(&table, &history(1).1, 1),
         offsets: &offsets(5),
     };
     let request = commit.request(&table.metadata, 0);
     assert_eq!(
         request["requirements"],
-        json!([{"type": "assert-table-uuid", "uuid": "uuid"}, {"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": 1}])
+        json!([{"type": "assert-table-uuid", "uuid": "uuid"}, {"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": 1},
+            {"type": "assert-current-schema-id", "current-schema-id": 0}, {"type": "assert-default-spec-id", "default-spec-id": 0}])
     );
     let actions = Vec::from_iter(request["updates"].as_array().unwrap().iter().map(|it| &it["action"]));
     assert_eq!(actions, ["add-snapshot", "set-snapshot-ref", "set-properties"]);
@@ -80,9 +83,10 @@ fn offsets_move_with_a_snapshot_in_one_fenced_commit_that_keeps_unknown_fields()
 fn only_the_stored_offsets_decide_what_a_commit_has_done() {
     let base = history(1).0;
     let decide = |current: &Table| Outcome::decide(&base.metadata, &current.metadata, Some(&offsets(2)));
-    let rewritten =
+    assert_eq!(decide(&base.edited(|json| add_foreign(json, 7, 1)).unwrap()), Ok(Outcome::Pending));
+    let restored =
         history(3).0.edited(|json| json["properties"] = base.metadata.json()["properties"].clone());
-    assert_eq!(decide(&rewritten.unwrap()), Ok(Outcome::Pending));
+    fails(decide(&restored.unwrap()), "ottla iceberg repair FILE orders");
     assert_eq!(decide(&history(2).0), Ok(Outcome::Committed));
     assert_eq!(decide(&history(3).0), Ok(Outcome::Superseded(offsets(3))));
     fails(decide(&base.edited(|json| json["table-uuid"] = "other".into()).unwrap()), "replaced");
@@ -169,7 +173,7 @@ fn expiry_deletes_only_own_files_that_no_remaining_snapshot_uses() {
 
 #[test]
 fn expiry_honours_the_retention_of_the_table_and_of_a_branch() {
-    let expired = |place: &str, name: &str, value: serde_json::Value| {
+    let expired = |place: &str, name: &str, value: Value| {
         let table = history(6).0.edited(|json| json[place][name] = value).unwrap();
         Vec::from_iter(expired_snapshots(&table.metadata, 10, 0))
     };
@@ -184,4 +188,75 @@ fn expiry_honours_the_retention_of_the_table_and_of_a_branch() {
         expired("refs", "b", json!({"type": "branch", "snapshot-id": 3, "max-snapshot-age-ms": 9})),
         [4, 5]
     );
+}
+
+fn set_main(json: &mut Value, id: i64) {
+    (json["current-snapshot-id"], json["refs"]["main"]["snapshot-id"]) = (id.into(), id.into());
+}
+
+/// Adds another tool's snapshot, which becomes the current one.
+fn add_foreign(json: &mut Value, id: i64, parent: impl Into<Value>) {
+    let number = json["last-sequence-number"].as_i64().unwrap() + 1;
+    let snapshot = json!({
+        "snapshot-id": id, "parent-snapshot-id": parent.into(), "sequence-number": number, "timestamp-ms": 9,
+        "manifest-list": "l", "summary": {"operation": "append", "total-data-files": "7", "added-data-files": "7"},
+    });
+    json["snapshots"].as_array_mut().unwrap().push(snapshot);
+    json["last-sequence-number"] = number.into();
+    set_main(json, id);
+}
+
+#[test]
+fn history_tells_rollbacks_and_replacements_from_expiry() {
+    // Each case has other tools' snapshots with their parents, the current snapshot, and those that have expired.
+    let ends_at = |next| History::EndsAt(offsets(next));
+    for (foreign, current, expired, expected) in [
+        (&[][..], 3, &[1, 2][..], History::Agrees),
+        (&[(4, Some(3))], 4, &[], History::Agrees),
+        (&[(4, Some(3))], 4, &[1, 2, 3], History::Unknown),
+        (&[(4, None)], 4, &[1, 2, 3], History::Unknown),
+        (&[(4, Some(3)), (5, Some(4))], 5, &[4], History::Unknown),
+        (&[], 1, &[], ends_at(1)),
+        (&[], 2, &[1, 3], ends_at(2)),
+        (&[(4, Some(2))], 4, &[], ends_at(2)),
+        (&[(4, Some(2))], 4, &[1, 2], History::Behind),
+        (&[(4, Some(2))], 4, &[1, 2, 3], History::Behind),
+        (&[(4, None)], 4, &[], History::Behind),
+        (&[(4, Some(3)), (5, None)], 5, &[4], History::Behind),
+    ] {
+        let table = history(3).0.edited(|json| {
+            foreign.iter().for_each(|(id, parent)| add_foreign(json, *id, *parent));
+            set_main(json, current);
+            json["snapshots"]
+                .as_array_mut()
+                .unwrap()
+                .retain(|it| !expired.iter().any(|id| it["snapshot-id"] == *id));
+        });
+        assert_eq!(History::of(&table.unwrap().metadata), Ok(expected), "{foreign:?} {current} {expired:?}");
+    }
+    let emptied =
+        history(3).0.edited(|json| (json["refs"], json["current-snapshot-id"]) = (json!({}), json!(-1)));
+    assert_eq!(History::of(&emptied.unwrap().metadata), Ok(History::Behind));
+}
+
+#[test]
+fn only_a_count_of_this_writer_proves_a_list_incomplete() {
+    let (table, files) = history(2);
+    for (key, is_valid) in [("total-data-files", true), ("ottla.listed-files", false)] {
+        let table = table.edited(|json| json["snapshots"][1]["summary"][key] = "3".into()).unwrap();
+        let snapshot = table.metadata.current_snapshot().unwrap();
+        assert_eq!(Manifest::read_list(&files[&snapshot.manifest_list], snapshot).is_ok(), is_valid);
+    }
+}
+
+#[test]
+fn schemas_are_removed_unless_they_are_current_or_those_of_a_snapshot() {
+    let mut table = history(1).0;
+    for name in ["a", "b", "c"] {
+        table.add(&avro(json!({name: "int"})), &[0]).unwrap();
+    }
+    assert_eq!(unused_schemas(&table.edited(|json| add_foreign(json, 2, 1)).unwrap().metadata), [].into());
+    table.commit(&Commit::RemoveSchemas(&unused_schemas(&table.metadata)));
+    let ids = table.metadata.json()["schemas"].as_array().unwrap().iter().map(|it| it["schema-id"].clone());
+    assert_eq!(Value::from_iter(ids), json!([0, 3]));
 }

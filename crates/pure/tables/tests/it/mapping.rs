@@ -85,7 +85,7 @@ fn json_schemas_have_their_columns() {
 }
 
 #[test]
-fn evolution_adds_and_widens_in_any_order_and_rejects_other_changes() {
+fn evolution_adds_and_widens_in_any_order_and_rejects_ambiguous_names() {
     let old = (avro(json!({"N": "int", "d": decimal(4, 1), "old": "int"})), [0; 3]);
     let new = (avro(json!({"n": "long", "d": decimal(20, 1), "new": "int"})), [0; 3]);
     for (order, expected) in [
@@ -93,12 +93,7 @@ fn evolution_adds_and_widens_in_any_order_and_rejects_other_changes() {
         ([&new, &old, &new], "n:long d:decimal(20, 1) new:int old:int"),
     ] {
         let mut table = Table::new();
-        order.iter().for_each(|(schema, payload)| table.add(schema, payload).unwrap());
-        fails(
-            table.add(&avro(json!({"other": "int", "n": "string"})), &[0; 2]),
-            "type long, and cannot be changed to string",
-        );
-        fails(table.add(&avro(json!({"d": decimal(30, 2)})), &[0]), "decimal(30, 2)");
+        order.iter().for_each(|(schema, payload)| assert!(table.add(schema, payload).unwrap()));
         fails(table.add(&avro(json!({"n": "int", "N": "int"})), &[0; 2]), "two fields");
         fails(table.add(&avro(json!({"kafka_a": "int", "value_kafka_a": "int"})), &[0; 2]), "two fields");
         assert_eq!(table.columns(), expected);
@@ -161,4 +156,46 @@ fn json_members_of_branches_and_refinements_have_columns() {
         "value__deleted:long a:long b:string card:long iban:string id:string n:{x:long y:long} t:string"
     );
     fails(table.add(&schema, br#"{"card": 1.5}"#), "card: 1.5");
+}
+
+#[test]
+fn field_that_does_not_fit_its_column_gets_a_further_one() {
+    let list = |of| json!({"type": "array", "items": of});
+    let old =
+        json!({"n": "int", "d": decimal(4, 1), "e": record("E", json!({})), "l": list("int"), "same": "int"});
+    let new = json!({"n": "double", "d": decimal(4, 2), "e": record("E", json!({"a": "int"})), "l": list("string"), "same": "int"});
+    let mut table = Table::new();
+    for _ in 0..2 {
+        table.add(&avro(old.clone()), &[2, 0, 0, 2]).unwrap();
+        table.add(&avro(new.clone()), &[0, 0, 0, 0, 0, 0, 0, 0, 0, 6, 0, 4]).unwrap();
+        table.add(&avro(json!({"n__double": "string", "n": "double", "kafka": "int"})), &[0; 10]).unwrap();
+    }
+    assert_eq!(
+        table.columns(),
+        "n:int d:decimal(4, 1) e:string l:[int] same:int n__double:double d__decimal:decimal(4, 2) e__struct:{a:int} \
+         l__list:[string] n__double__string:string n__double_2:double kafka:int"
+    );
+    let cells = table.cells();
+    assert_eq!([&cells[9].integers[..], &cells[13].integers, &cells[16].integers], [&[1][..], &[1, 2], &[3]]);
+}
+
+#[test]
+fn text_and_json_never_share_a_column() {
+    let schema = |of| parse(Format::Json, json!({"properties": {"v": {"type": of}}}));
+    let (mut table, text, mixed) =
+        (Table::new(), schema(json!("string")), schema(json!(["string", "integer"])));
+    for schema in [&text, &mixed, &text] {
+        table.add(schema, br#"{"v": "abc"}"#).unwrap();
+    }
+    assert_eq!(table.columns(), "v:string v__json:string");
+    let cells = table.cells();
+    assert_eq!([&cells[9].bytes, &cells[10].bytes], [&["abc"], &["\"abc\""]]);
+
+    // The first use decides about a column whose encoding is not recorded.
+    let mut table = table.edited(|json| json["properties"]["ottla.encodings"] = "".into()).unwrap();
+    table.add(&mixed, br#"{"v": 1}"#).unwrap();
+    assert_eq!(
+        (table.cells()[9].bytes.len(), table.metadata.json()["current-schema-id"].as_i64()),
+        (1, Some(2))
+    );
 }

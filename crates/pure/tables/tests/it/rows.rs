@@ -126,3 +126,19 @@ fn avro_record_needs_no_allocation_of_its_own() {
     });
     assert!(measured.count_total < 100, "{measured:?}");
 }
+
+#[test]
+fn field_that_the_schema_does_not_name_makes_a_row_incomplete() {
+    let json = parse(Format::Json, json!({"properties": {"a": {"properties": {"b": {}}}}}));
+    let protobuf = parse(Format::Protobuf, r#"syntax = "proto3"; message M { E e = 1; } message E {}"#);
+    for (schema, complete, others) in [
+        (json, &br#"{"a": {"b": {"c": 1}}}"#[..], [&br#"{"x": 1}"#[..], br#"{"a": {"x": 1}}"#]),
+        (protobuf, &[10, 0], [&[16, 1], &[10, 2, 8, 1]]),
+    ] {
+        let mut table = Table::new();
+        assert_eq!(
+            [complete, others[0], others[1]].map(|it| table.add(&schema, it)),
+            [true, false, false].map(Ok)
+        );
+    }
+}

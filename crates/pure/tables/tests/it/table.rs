@@ -13,7 +13,10 @@ pub const LOCATION: &str = "s3://lake/kafka/orders";
 
 pub fn offsets(next: i64) -> Offsets {
     let source = Source { topic: "orders".into(), cluster_id: "c".into(), topic_id: Some("t".into()) };
-    Offsets { source, positions: [(0, next.into())].into(), committed_ms: None }
+    Offsets {
+        committed_ms: Some(next).filter(|it| *it > 0),
+        ..Offsets::new(source, [(0, next.into())].into())
+    }
 }
 
 pub fn parse(format: Format, text: impl ToString) -> Schema {
@@ -61,7 +64,7 @@ impl Table {
     }
 
     /// Evolves the table for a payload, and buffers its row. One that fails halfway becomes an invalid row.
-    pub fn add(&mut self, schema: &Schema, bytes: &[u8]) -> Result<()> {
+    pub fn add(&mut self, schema: &Schema, bytes: &[u8]) -> Result<bool> {
         let budget = Budget::default();
         let payload = schema.validated(&Framed::bare(SchemaKey::Id(1), bytes), &budget).unwrap();
         let shape = payload.shape(&budget)?;
@@ -79,7 +82,7 @@ impl Table {
     }
 
     /// Like [`Self::add`], for an Avro value.
-    pub fn add_json(&mut self, schema: &Schema, value: Value) -> Result<()> {
+    pub fn add_json(&mut self, schema: &Schema, value: Value) -> Result<bool> {
         self.add(schema, &schema.encode(1, &value.to_string(), &Budget::default()).unwrap()[5..])
     }
 
