@@ -172,6 +172,11 @@ impl Inspector {
         if restart == Restart::Kept
             && let Some(kept) = stored_offsets(&version.metadata, name)?
         {
+            // Restored properties would make it copy records twice.
+            if matches!(History::of(&version.metadata)?, History::EndsAt(it) if it.committed_ms > kept.committed_ms)
+            {
+                return Err(History::error(name).into());
+            }
             kept.positions
                 .keys()
                 .filter(|it| !after.positions.contains_key(it))
@@ -187,15 +192,18 @@ impl Inspector {
             .filter(|_| restart == Restart::Kept)
             .map(|it| it.skipped.clone())
             .unwrap_or_default();
-        after.has_restarted =
-            restart == Restart::Earliest || before.as_ref().is_some_and(|it| it.has_restarted);
+        after.has_restarted = if restart == Restart::Earliest {
+            Some(true)
+        } else {
+            before.as_ref().map_or(Some(false), |it| it.has_restarted)
+        };
         if restart == Restart::Rows {
             let stored = match (&before, History::of(&version.metadata)?) {
                 (None, History::EndsAt(offsets)) => offsets,
                 _ => stored_offsets(&version.metadata, name)?.unwrap_or(after),
             };
             let access = (&*self.catalog.files, &self.cluster);
-            after = position::actual(access, &version.metadata, &topic, &stored).await?.unwrap_or(stored);
+            after = position::actual(access, &version.metadata, &topic, &stored).await?;
         }
         after.committed_ms = after.committed_ms.max(before.as_ref().and_then(|it| it.committed_ms));
         let status = self.compare(&topic, &after).await?;

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_tables::{History, Layout, Offsets, TableMetadata};
+use ottla_tables::{Commit, History, Layout, Offsets, TableMetadata};
 use parquet::column::reader::ColumnReader;
 use parquet::errors::ParquetError;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use tracing::warn;
 
+use crate::catalog::Catalog;
 use crate::cluster::{ByPartition, Cluster, Topic};
 use crate::error::{Error, Result};
 use crate::files::Files;
@@ -26,39 +27,73 @@ pub async fn check(
     log_ends: &ByPartition,
 ) -> Result<()> {
     let differs = match History::of(table)? {
-        History::Unknown => !rows_past(files, table, stored, log_ends).await?.is_empty(),
+        History::Unknown => match rows_past(files, table, stored, log_ends).await {
+            // Another tool may write any format, and that must not stop the table.
+            Err(Error::Permanent(cause)) => {
+                warn!(
+                    topic = stored.source.topic,
+                    "cannot check that the table's rows end at its offsets: {cause}"
+                );
+                false
+            }
+            found => !found?.is_empty(),
+        },
         history => history.differs(),
     };
     if differs { Err(History::error(&stored.source.topic).into()) } else { Ok(()) }
 }
 
-/// Returns the offsets at which the rows end, or `None` if those are the `stored` ones.
+/// Stores in a table that its rows do not end at its offsets, if so. The snapshots that show it may expire.
+pub async fn record(catalog: &Catalog, name: &str) -> Result<()> {
+    let Some(version) = catalog.load(name).await? else { return Ok(()) };
+    let history = History::of(&version.metadata)?;
+    if history.differs() && !history.is_noted_in(&version.metadata) {
+        catalog.commit(name, &version, &Commit::Finding(&history)).await?;
+    }
+    Ok(())
+}
+
+/// Returns the offsets at which the rows end.
 pub async fn actual(
     (files, cluster): (&Files, &Cluster),
     table: &TableMetadata,
     topic: &Topic,
     stored: &Offsets,
-) -> Result<Option<Offsets>> {
+) -> Result<Offsets> {
+    let up_to_stored = |from: &dyn Fn(i32) -> i64| {
+        let ranges = stored.positions.iter().map(|(partition, it)| (*partition, from(*partition)..it.offset));
+        BTreeMap::from_iter(ranges.filter(|it| !it.1.is_empty()))
+    };
     let (mut actual, found) = match History::of(table)? {
-        History::Agrees => return Ok(None),
-        History::EndsAt(offsets) => return Ok(Some(offsets)),
+        History::Agrees => return Ok(stored.clone()),
+        History::EndsAt(offsets) if stored.has_restarted == Some(true) => return Ok(offsets),
+        // Another tool may have added some of the later files again.
+        History::EndsAt(offsets) => {
+            let found =
+                next_offsets(files, table, up_to_stored(&|it| offsets.position(it).offset), -1).await?;
+            (offsets, found)
+        }
         History::Unknown => {
             (stored.clone(), rows_past(files, table, stored, &cluster.check(topic, stored).await?).await?)
+        }
+        History::Behind if stored.has_restarted == Some(true) => {
+            return Err(Error::Permanent(format!(
+                "the table also has rows of an earlier log, so its rows do not show which records are missing. Copy the \
+                 topic to a new table, with another iceberg.namespace, or add all of it with `ottla iceberg adopt FILE {} \
+                 --to-earliest`",
+                topic.source.topic
+            )));
         }
         History::Behind => {
             let (mut actual, starts) = (stored.clone(), cluster.earliest(topic).await?);
             for (partition, it) in &mut actual.positions {
                 *it = it.offset.min(starts.position(*partition).offset).into();
             }
-            let ranges = stored.positions.iter().map(|(partition, it)| (*partition, 0..it.offset)).collect();
-            (actual, next_offsets(files, table, ranges, -1).await?)
+            (actual, next_offsets(files, table, up_to_stored(&|_| 0), -1).await?)
         }
     };
-    if found.is_empty() && History::of(table)? == History::Unknown {
-        return Ok(None);
-    }
     actual.positions.extend(found.into_iter().map(|(partition, next)| (partition, next.into())));
-    Ok(Some(actual))
+    Ok(actual)
 }
 
 /// Returns the ends of the rows of records that would be copied next.
@@ -70,18 +105,9 @@ async fn rows_past(
 ) -> Result<ByPartition> {
     let ranges =
         log_ends.iter().map(|(partition, end)| (*partition, stored.position(*partition).offset..*end));
-    let ranges = BTreeMap::from_iter(ranges.filter(|it| !it.1.is_empty() && !stored.has_restarted));
-    match next_offsets(files, table, ranges, table.anchor().map_or(-1, |it| it.1)).await {
-        // Another tool may write any format, and that must not stop the table.
-        Err(Error::Permanent(cause)) => {
-            warn!(
-                topic = stored.source.topic,
-                "cannot check that the table's rows end at its offsets: {cause}"
-            );
-            Ok(ByPartition::new())
-        }
-        found => found,
-    }
+    let ranges =
+        BTreeMap::from_iter(ranges.filter(|it| !it.1.is_empty() && stored.has_restarted == Some(false)));
+    next_offsets(files, table, ranges, table.anchor().map_or(-1, |it| it.1)).await
 }
 
 /// Returns the offset after the last row in each of the `ranges` that has any. It reads only the files that have been

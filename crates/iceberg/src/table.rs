@@ -44,9 +44,8 @@ struct Pending {
     upload: Option<(DataFile, Bytes)>,
     manifest: ManifestWriter,
     append: Append,
-    /// The URLs of the data files and manifests, and the partition specs of those.
+    /// The URLs of the data files and manifests.
     stored: Vec<String>,
-    specs: Vec<serde_json::Value>,
     /// The offsets of a commit that may have been sent.
     sent: Option<Offsets>,
 }
@@ -55,17 +54,8 @@ impl Pending {
     fn new(layout: &Arc<Layout>) -> Self {
         let append = Append { snapshot_id: snapshot_id(), ..Append::default() };
         let manifest = ManifestWriter::new(Arc::clone(layout), append.snapshot_id);
-        let (stored, specs) = (Vec::new(), vec![layout.spec.clone()]);
-        Self {
-            buffers: Buffers::default(),
-            rest: None,
-            upload: None,
-            manifest,
-            append,
-            stored,
-            specs,
-            sent: None,
-        }
+        let stored = Vec::new();
+        Self { buffers: Buffers::default(), rest: None, upload: None, manifest, append, stored, sent: None }
     }
 
     #[inline]
@@ -216,11 +206,9 @@ impl Table {
             }
         }
         let layout = Layout::of(&self.version.metadata)?;
-        let fits = self.layout.is_extended_by(&layout)
-            && self.pending.specs.iter().all(|it| self.version.metadata.has_spec(it));
-        let forgotten = match fits {
+        let forgotten = match self.layout.is_extended_by(&layout) {
             false if self.has_changes() => {
-                Err(self.forget("another tool has changed the columns or the partition specs"))
+                Err(self.forget("another tool has changed the columns or the partition spec"))
             }
             _ => Ok(()),
         };
@@ -233,11 +221,6 @@ impl Table {
             self.encoder = RowEncoder::new(Arc::clone(&self.layout));
             self.pending.manifest =
                 ManifestWriter::new(Arc::clone(&self.layout), self.pending.append.snapshot_id);
-            if self.pending.stored.is_empty() {
-                self.pending.specs.clear();
-            }
-            self.pending.specs.push(self.layout.spec.clone());
-            self.pending.specs.dedup();
         }
         forgotten
     }

@@ -6,16 +6,17 @@ use std::time::{Duration, Instant};
 
 use ottla_client::consumer::OffsetSpec;
 use ottla_model::ErrorCode;
-use ottla_tables::Offsets;
+use ottla_tables::{Offsets, table_name};
 use ottla_timers::Timer;
 use tokio::time::sleep;
-use tracing::{error, info, warn};
+use tracing::{debug, error, info, warn};
 
 use crate::cluster::{ByPartition, Topic};
 use crate::context::{Context, Until};
 use crate::convert::Converter;
 use crate::error::{Error, Result};
 use crate::open::open;
+use crate::position;
 use crate::reader::{Reader, TICK, distance, end_of};
 use crate::system::{Retries, Warned};
 use crate::table::Table;
@@ -63,6 +64,11 @@ pub async fn copy(context: &Context, name: &Arc<str>) -> Result<()> {
             return Err(first);
         } else {
             error!(topic = &**name, "stopping the table: {error}");
+            if let Error::Permanent(_) = error
+                && let Err(cause) = position::record(&context.catalog, &table_name(name)).await
+            {
+                debug!(topic = &**name, "cannot record the table's state: {cause}");
+            }
             worker.failure = Some(error);
         }
     }

@@ -430,6 +430,7 @@ fn restored_properties_stop_the_table_but_the_expiry_of_all_own_snapshots_does_n
     let old = lake.metadata("orders").json()["properties"].clone();
     lake.copy_each(&["b"]);
     lake.edit(|json| json["properties"] = old.clone());
+    lake.expect("adopt FILE orders --yes", 1, "ottla iceberg repair");
     lake.repair();
     lake.edit(|json| expire_all_but(json, 2));
     lake.copy_each(&["c"]);
@@ -509,4 +510,16 @@ fn value_with_a_field_that_has_no_column_keeps_its_bytes_and_a_time_can_be_a_lon
     assert_eq!(stderr(&output).matches("Spark cannot read").count(), 1);
     assert_eq!((&*lake.column("orders", "id"), &*lake.values()), ("1 2", r#"{\"id\":2,\"city\":3}"#));
     assert_eq!(lake.column("long", "value"), "1000");
+}
+
+#[test]
+fn repair_copies_no_record_whose_file_is_back_and_does_not_guess_among_two_logs() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a", "b"]);
+    lake.edit(|json| json["snapshots"][1]["summary"] = json!({"operation": "append"}));
+    lake.repair();
+    assert_eq!(lake.values(), "a b");
+    lake.expect("adopt FILE orders --to-earliest --yes", 0, "");
+    lake.edit(|json| expire_all_but(json, 1));
+    lake.expect("repair FILE orders --yes", 1, "rows of an earlier log");
 }

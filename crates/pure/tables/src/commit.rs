@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Result, as_id, items};
-use crate::history::History;
+use crate::history::{FINDING, History};
 use crate::manifest_list::Manifest;
 use crate::metadata::{ENCODINGS, ENGINE, LISTED_FILES, MAIN, TableMetadata};
 use crate::offsets::{Offsets, PROPERTY};
@@ -31,6 +31,8 @@ pub enum Commit<'a> {
     Expire(&'a BTreeSet<i64>),
     /// Removes schemas that nothing uses.
     RemoveSchemas(&'a BTreeSet<i64>),
+    /// Records that the rows do not end at the offsets.
+    Finding(&'a History),
 }
 
 /// The stored files that the next snapshot will add.
@@ -67,10 +69,12 @@ impl Outcome {
         let Some(offsets) = current.offsets()?.filter(|it| Some(it) != before.as_ref()) else {
             return match (current.offsets()?, before) {
                 (None, Some(_)) => Err(Error(format!("the table property {PROPERTY} has been removed"))),
-                // A repair starts from a table that differs.
-                (_, Some(it)) if history.differs() && history != History::of(base)? => {
-                    Err(History::error(&it.source.topic))
-                }
+                // A repair or an adoption starts from a table that differs, and holds only for that state.
+                _ if History::of(base)?.differs() => match base.refs.get(MAIN) == current.refs.get(MAIN) {
+                    true => Ok(Self::Pending),
+                    false => Err(Error("the table has changed meanwhile; run the command again".into())),
+                },
+                (_, Some(it)) if history.differs() => Err(History::error(&it.source.topic)),
                 _ => Ok(Self::Pending),
             };
         };
@@ -112,6 +116,10 @@ impl Commit<'_> {
                 let encodings = encodings(schema)
                     .map(|it| json!({"action": "set-properties", "updates": {ENCODINGS: it}}));
                 columns.into_iter().filter(|_| has_new_columns(base, schema)).chain(encodings).collect()
+            }
+            Self::Finding(history) => {
+                requirements.push(assert_ref(MAIN));
+                json!([{"action": "set-properties", "updates": {FINDING: history.note(base)}}])
             }
             Self::RemoveSchemas(ids) => {
                 requirements.extend(base.refs.keys().map(|name| assert_ref(name)).chain([assert_schema]));
@@ -158,6 +166,7 @@ impl Commit<'_> {
                 }
                 encodings(schema).into_iter().for_each(|it| json["properties"][ENCODINGS] = it.into());
             }
+            Self::Finding(history) => json["properties"][FINDING] = history.note(base).into(),
             Self::RemoveSchemas(ids) => {
                 list(&mut json["schemas"])
                     .retain(|it| it["schema-id"].as_i64().is_none_or(|id| !ids.contains(&id)));

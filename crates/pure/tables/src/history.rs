@@ -1,9 +1,14 @@
 //! Whether a table's rows still end at its offsets. Other tools can change either alone: a rollback or a replacement
 //! takes rows away, and restored properties set the offsets back.
 
+use serde_json::json;
+
 use crate::error::{Error, Result};
 use crate::metadata::{Snapshot, TableMetadata};
 use crate::offsets::Offsets;
+
+/// The table property with the difference that a writer has found.
+pub(crate) const FINDING: &str = "ottla.finding";
 
 /// What the branch `main` says about the property `ottla.offsets`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,8 +43,27 @@ impl History {
             (None, _) => Self::Agrees,
             (Some(oldest), Some((id, _))) if oldest.id == id => Self::Agrees,
             (Some(oldest), Some(anchor)) if bypasses(table, oldest, anchor) => Self::Behind,
-            _ => Self::Unknown,
+            _ => Self::noted(table, committed_ms).unwrap_or(Self::Unknown),
         })
+    }
+
+    /// Returns the value of the property that keeps this finding when its snapshots expire.
+    pub(crate) fn note(&self, table: &TableMetadata) -> String {
+        let committed_ms = table.offsets().ok().flatten().and_then(|it| it.committed_ms);
+        let ends_at = if let Self::EndsAt(offsets) = self { Some(offsets.to_json()) } else { None };
+        json!({"committed_ms": committed_ms, "ends_at": ends_at}).to_string()
+    }
+
+    /// Returns whether a table has that property already.
+    pub fn is_noted_in(&self, table: &TableMetadata) -> bool {
+        table.json()["properties"][FINDING] == self.note(table)
+    }
+
+    /// A finding holds until the next commit of offsets.
+    fn noted(table: &TableMetadata, committed_ms: Option<i64>) -> Option<Self> {
+        let note = table.json_property(FINDING);
+        (*note.get("committed_ms")? == json!(committed_ms))
+            .then(|| Offsets::parse(&note["ends_at"].to_string()).map_or(Self::Behind, Self::EndsAt))
     }
 
     /// Returns whether records would be missing or be copied twice.
@@ -62,12 +86,10 @@ fn bypasses(table: &TableMetadata, oldest: &Snapshot, (id, sequence_number): (i6
         return true;
     }
     let distance = oldest.sequence_number.abs_diff(sequence_number);
-    if !table.snapshots.contains_key(&id) {
-        // Some catalogs clear the parent of a snapshot when that expires.
-        return distance == 1 && oldest.parent_id.is_some_and(|parent| parent != id);
-    }
-    let later = table.snapshots.values().map(|it| it.sequence_number);
-    let between = later.filter(|it| (sequence_number..oldest.sequence_number).contains(it)).count();
-    !oldest.is_own
-        && (between as u64 == distance || (oldest.parent_id.is_none() && oldest.has_only_own_files))
+    let numbers = table.snapshots.values().map(|it| it.sequence_number);
+    let retained = numbers.filter(|it| (sequence_number..oldest.sequence_number).contains(it)).count();
+    // Some catalogs clear the parent of a snapshot when that expires.
+    let follows_another =
+        distance == 1 && oldest.parent_id.map_or(oldest.has_only_own_files, |parent| parent != id);
+    !oldest.is_own && (follows_another || retained as u64 == distance)
 }

@@ -23,8 +23,7 @@ pub struct Layout {
     /// The table's schema.
     pub schema: TableSchema,
     pub(crate) schema_id: i64,
-    /// The partition spec, as the table has it.
-    pub spec: Value,
+    pub(crate) spec: Value,
     /// The table's settings that the files do not follow.
     pub ignored: Vec<String>,
     pub(crate) partition_fields: Vec<PartitionField>,
@@ -116,8 +115,8 @@ impl Layout {
         })
     }
 
-    /// Returns whether rows of this layout mean the same in a later one: no column has been dropped or renamed, or has
-    /// other rules.
+    /// Returns whether rows of this layout mean the same in a later one: it has the same partition spec, and no column
+    /// has been dropped or renamed, or has other rules.
     pub fn is_extended_by(&self, later: &Self) -> bool {
         fn are_kept(own: &[Column], later: &[Column]) -> bool {
             let by_id = BTreeMap::from_iter(later.iter().map(|it| (it.id, it)));
@@ -129,7 +128,7 @@ impl Layout {
                 })
             })
         }
-        are_kept(&self.columns, &later.columns)
+        self.spec == later.spec && are_kept(&self.columns, &later.columns)
     }
 
     /// Returns the field ids of `kafka_partition` and `kafka_offset`.

@@ -3,7 +3,8 @@
 //! | module | job |
 //! |---|---|
 //! | `schema`, `evolution` | the columns of a table; those that a value's schema adds or widens |
-//! | `row`, `partition`, `settings`, `layout` | the form of buffered rows; partition specs; a table's properties; all bound to one version of it |
+//! | `row`, `partition`, `settings` | the form of buffered rows; partition specs; the properties for writers |
+//! | `layout` | those three, bound to one version of a table |
 //! | `encoder`, `buffer`, `shred` | a record to a row; the rows of each partition; rows to Parquet's columns |
 //! | `bounds`, `manifest_list`, `manifest` | the files that list a snapshot's data files |
 //! | `offsets`, `metadata` | the position in the topic; a table's JSON, whose unknown fields are kept |

@@ -135,13 +135,8 @@ impl TableMetadata {
         json["snapshot_id"].as_i64().zip(json["sequence_number"].as_i64())
     }
 
-    fn json_property(&self, name: &str) -> Value {
+    pub(crate) fn json_property(&self, name: &str) -> Value {
         self.json["properties"][name].as_str().and_then(|it| it.parse().ok()).unwrap_or_default()
-    }
-
-    /// Returns whether the table still has a partition spec of [`Layout::spec`](crate::Layout::spec).
-    pub fn has_spec(&self, spec: &Value) -> bool {
-        items(&self.json["partition-specs"]).contains(spec)
     }
 
     /// Returns the property `ottla.offsets`, or `None` if the table does not have it.

@@ -19,8 +19,9 @@ pub struct Offsets {
     pub committed_ms: Option<i64>,
     /// By partition, the number of offsets that were deleted before they were copied.
     pub skipped: BTreeMap<i32, i64>,
-    /// Whether the table may have rows past its positions, because it has started again with another log.
-    pub has_restarted: bool,
+    /// Whether the table may have rows past its positions, because it has started again with another log. Version 0.4.0
+    /// has not recorded that.
+    pub has_restarted: Option<bool>,
 }
 
 /// The identity of a topic.
@@ -77,7 +78,7 @@ impl Source {
 impl Offsets {
     /// Returns the offsets of a new table.
     pub fn new(source: Source, positions: BTreeMap<i32, Position>) -> Self {
-        Self { source, positions, committed_ms: None, skipped: BTreeMap::new(), has_restarted: false }
+        Self { source, positions, committed_ms: None, skipped: BTreeMap::new(), has_restarted: Some(false) }
     }
 
     /// Returns the position in a partition.
@@ -125,7 +126,7 @@ impl Offsets {
             skipped: (json["skipped"].as_object().into_iter().flatten())
                 .filter_map(|(partition, count)| partition.parse().ok().zip(count.as_i64()))
                 .collect(),
-            has_restarted: json["restarted"] != false,
+            has_restarted: json["restarted"].as_bool(),
         })
     }
 

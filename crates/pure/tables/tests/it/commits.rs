@@ -214,7 +214,8 @@ fn history_tells_rollbacks_and_replacements_from_expiry() {
         (&[][..], 3, &[1, 2][..], History::Agrees),
         (&[(4, Some(3))], 4, &[], History::Agrees),
         (&[(4, Some(3))], 4, &[1, 2, 3], History::Unknown),
-        (&[(4, None)], 4, &[1, 2, 3], History::Unknown),
+        (&[(4, Some(3)), (5, None)], 5, &[1, 2, 3, 4], History::Unknown),
+        (&[(4, None)], 4, &[1, 2, 3], History::Behind),
         (&[(4, Some(3)), (5, Some(4))], 5, &[4], History::Unknown),
         (&[], 1, &[], ends_at(1)),
         (&[], 2, &[1, 3], ends_at(2)),
@@ -222,7 +223,7 @@ fn history_tells_rollbacks_and_replacements_from_expiry() {
         (&[(4, Some(2))], 4, &[1, 2], History::Behind),
         (&[(4, Some(2))], 4, &[1, 2, 3], History::Behind),
         (&[(4, None)], 4, &[], History::Behind),
-        (&[(4, Some(3)), (5, None)], 5, &[4], History::Behind),
+        (&[(4, Some(3)), (5, None)], 5, &[4], History::Unknown),
     ] {
         let table = history(3).0.edited(|json| {
             foreign.iter().for_each(|(id, parent)| add_foreign(json, *id, *parent));
@@ -259,4 +260,25 @@ fn schemas_are_removed_unless_they_are_current_or_those_of_a_snapshot() {
     table.commit(&Commit::RemoveSchemas(&unused_schemas(&table.metadata)));
     let ids = table.metadata.json()["schemas"].as_array().unwrap().iter().map(|it| it["schema-id"].clone());
     assert_eq!(Value::from_iter(ids), json!([0, 3]));
+}
+
+#[test]
+fn finding_outlasts_its_snapshots_but_not_the_next_offsets_and_a_repair_holds_for_one_state() {
+    let (mut table, ends_at) =
+        (history(3).0.edited(|json| set_main(json, 1)).unwrap(), History::EndsAt(offsets(1)));
+    table.commit(&Commit::Finding(&ends_at));
+    let maintain = |json: &mut Value| {
+        [7, 8].into_iter().for_each(|id| add_foreign(json, id, Value::Null));
+        json["snapshots"].as_array_mut().unwrap().retain(|it| it["snapshot-id"] == 8);
+    };
+    let mut maintained = table.edited(maintain).unwrap();
+    assert_eq!(History::of(&maintained.metadata), Ok(ends_at));
+    fails(Outcome::decide(&table.metadata, &maintained.metadata, None), "run the command again");
+    let append = &Append { snapshot_id: 6, ..Append::default() };
+    maintained.commit(&Commit::Append { append, manifest_list: "l", listed: &[], offsets: &offsets(4) });
+    let later = maintained.edited(|json| {
+        json["snapshots"].as_array_mut().unwrap().clear();
+        maintain(json);
+    });
+    assert_eq!(History::of(&later.unwrap().metadata), Ok(History::Unknown));
 }
