@@ -39,18 +39,31 @@ pub enum Identity {
 
 /// The listeners at which callers log in, if that is not the one of the service's client for all.
 #[derive(Clone, Debug, Default)]
-pub struct Routes(Option<Vec<(&'static str, ClientConfig)>>);
+pub struct Routes(Option<Vec<Route>>);
+
+/// A listener at which callers log in with one mechanism.
+#[derive(Clone, Debug)]
+pub struct Route {
+    /// The SASL mechanism.
+    pub mechanism: &'static str,
+    /// The way to the listener, without credentials.
+    pub client: ClientConfig,
+    /// The audiences whose tokens belong to another listener.
+    pub excluded_audiences: Vec<String>,
+}
 
 impl Routes {
-    /// Returns the routes with a client config for each mechanism. One may have several, which are tried in order.
-    pub fn new(routes: Vec<(&'static str, ClientConfig)>) -> Self {
+    /// Returns these routes. A mechanism may have several, which are tried in order.
+    pub fn new(routes: Vec<Route>) -> Self {
         Self(Some(routes))
     }
 
-    /// Returns the client configs for a mechanism, in a service whose client has the config `service`.
-    pub fn of<'a>(&'a self, mechanism: &str, service: &'a ClientConfig) -> Vec<&'a ClientConfig> {
-        let Some(routes) = &self.0 else { return vec![service] };
-        routes.iter().filter(|(known, _)| *known == mechanism).map(|(_, config)| config).collect()
+    /// Returns the routes for a mechanism, in a service whose client has the config `service`.
+    pub fn of(&self, mechanism: &'static str, service: &ClientConfig) -> Vec<Route> {
+        match &self.0 {
+            Some(routes) => routes.iter().filter(|it| it.mechanism == mechanism).cloned().collect(),
+            None => vec![Route { mechanism, client: service.clone(), excluded_audiences: Vec::new() }],
+        }
     }
 }
 
@@ -150,6 +163,16 @@ impl Credentials {
     pub fn has_expired(&self) -> bool {
         let expiry = self.is_token.then(|| unverified_expiry(self.secret.expose())).flatten();
         expiry.is_some_and(|expiry| expiry.0 <= crate::utc::Timestamp::now().0)
+    }
+
+    /// Returns whether these credentials may be tried at a route.
+    pub fn may_use(&self, route: &Route) -> bool {
+        let is_excluded = || {
+            let audience = unverified_claims(self.secret.expose()).remove("aud").unwrap_or_default();
+            let named = audience.as_array().map_or(std::slice::from_ref(&audience), Vec::as_slice);
+            route.excluded_audiences.iter().any(|excluded| named.iter().any(|it| it == excluded))
+        };
+        self.suits(route.mechanism) && (route.excluded_audiences.is_empty() || !is_excluded())
     }
 
     /// Returns whether `mechanism` takes credentials of this kind.
@@ -255,7 +278,14 @@ fn check_part(part: &str, bytes_max: usize) -> Result<(), InvalidCredentials> {
 
 /// Returns the subject of a JWT, for display.
 fn token_subject(token: &str) -> String {
-    let claims = token.trim().split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
-    let claims = claims.and_then(|claims| serde_json::from_slice::<Value>(&claims).ok()).unwrap_or_default();
-    claims["sub"].as_str().unwrap_or("token holder").to_owned()
+    unverified_claims(token).get("sub").and_then(Value::as_str).unwrap_or("token holder").to_owned()
+}
+
+fn unverified_claims(token: &str) -> serde_json::Map<String, Value> {
+    let claims = token
+        .trim()
+        .split('.')
+        .nth(1)
+        .and_then(|part| URL_SAFE_NO_PAD.decode(part.trim_end_matches('=')).ok());
+    claims.and_then(|claims| serde_json::from_slice(&claims).ok()).unwrap_or_default()
 }

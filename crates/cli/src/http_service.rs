@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_admin::login::{CallerAddresses, Identity, MECHANISMS, Routes};
+use ottla_admin::login::{CallerAddresses, Identity, MECHANISMS, Route, Routes};
 use ottla_client::admin::AclFilter;
 use ottla_client::{Admin, ClientConfig, Error};
 use ottla_commands::exit::{Usage, usage};
@@ -62,13 +62,11 @@ pub fn identity_at(access: &ClientAccess, logins: &Logins) -> Result<(Identity, 
     let mut routes = Vec::new();
     for mechanism in MECHANISMS {
         for (_, at) in logins.listeners.iter().filter(|(offered, _)| offered == mechanism) {
-            routes.push((
-                mechanism,
-                ClientConfig::from_pairs(at.configs.clone()).map_err(|it| it.to_string())?,
-            ));
+            let client = ClientConfig::from_pairs(at.configs.clone()).map_err(|it| it.to_string())?;
+            routes.push(Route { mechanism, client, excluded_audiences: at.excluded_audiences.clone() });
         }
     }
-    let mut offered = Vec::from_iter(routes.iter().map(|(mechanism, _)| *mechanism));
+    let mut offered = Vec::from_iter(routes.iter().map(|it| it.mechanism));
     offered.dedup();
     match offered.is_empty() && logins.refusal.is_none() {
         true if access.requires_certificate => {

@@ -63,7 +63,7 @@ pub async fn log_in(visit: &Visit) -> Outcome {
 }
 
 /// Verifies the credentials and returns the browser's new id. An id from before the login is never given a session.
-async fn open_session(visit: &Visit, mechanism: Option<&str>) -> Result<Secret, Failure> {
+async fn open_session(visit: &Visit, mechanism: Option<&'static str>) -> Result<Secret, Failure> {
     let console = &visit.console;
     let mechanism = mechanism.ok_or_else(|| Failure::invalid("Choose one of the offered mechanisms."))?;
     let credentials = match (visit.params.get("user").trim(), visit.params.get("password")) {
@@ -80,10 +80,19 @@ async fn open_session(visit: &Visit, mechanism: Option<&str>) -> Result<Secret, 
     let (user, address) = (credentials.user(), visit.address);
     let _place = console.logins.acquire(address, user).await;
     let mut verified = Err(LoginFailure::Rejected);
-    for route in console.config.routes.of(mechanism, &console.config.client) {
+    for route in console
+        .config
+        .routes
+        .of(mechanism, &console.config.client)
+        .iter()
+        .filter(|it| credentials.may_use(it))
+    {
         let verify = async {
-            let config =
-                credentials.client_config(route, mechanism, console.config.limits.session_lifetime)?;
+            let config = credentials.client_config(
+                &route.client,
+                mechanism,
+                console.config.limits.session_lifetime,
+            )?;
             let session =
                 Session::new(Some(user.to_owned()), &config, &console.config.addresses.origin(address))?;
             session.admin.metadata().await.map(|_| session)

@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_admin::login::{CallerAddresses, Identity, Routes, with_defaults};
+use ottla_admin::login::{CallerAddresses, Identity, Route, Routes, with_defaults};
 use ottla_auth::acl::Operation;
 use ottla_client::ClientConfig;
 use ottla_http::origin::{header_text, is_cross_origin, is_forwarded, own_host};
@@ -104,8 +104,10 @@ impl Gate {
         let mut routes = Vec::new();
         if let Identity::Login(mechanisms) = &config.identity {
             for &mechanism in mechanisms {
-                let configs = config.routes.of(mechanism, &config.client).into_iter();
-                routes.extend(configs.map(|it| Arc::new((mechanism, with_defaults(it, "ottla-http")))));
+                let own = config.routes.of(mechanism, &config.client).into_iter();
+                routes.extend(
+                    own.map(|it| Arc::new(Route { client: with_defaults(&it.client, "ottla-http"), ..it })),
+                );
             }
         }
         Self { logins: Logins::new(routes, service), sessions: Sessions::new(client), config }

@@ -336,7 +336,7 @@ impl Security {
                         self.try_opening(&endpoint, &next)?;
                     }
                 }
-                None if is_added => self.try_opening(&endpoint, &next)?,
+                None if is_added || before != configs => self.try_opening(&endpoint, &next)?,
                 _ => {}
             }
         }

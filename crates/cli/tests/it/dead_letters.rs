@@ -41,6 +41,8 @@ fn change_of_a_groups_configs_is_refused_if_an_acl_denies_its_sender_their_effec
         remarks(at, &format!("configs set group {group} {configs} --yes {ann}"), code, remark)
     };
     set("own", &format!("{NAME}=dlq.billing"), 1, "denies you WRITE on the dead-letter topic");
+    set("own", &format!("{NAME}=dlq.billing\x01"), 1, "denies you WRITE");
+    set("g", &format!("{COPY}\x01"), 1, "denies you READ");
     // A missing grant is no denial, and this group has no state in `t`.
     set("own", &format!("{NAME}=dlq.ann {COPY}"), 0, "");
     set("g", &format!("{NAME}=dlq.ann"), 0, "");
@@ -51,11 +53,18 @@ fn change_of_a_groups_configs_is_refused_if_an_acl_denies_its_sender_their_effec
     set("g", &format!("{NAME}=dlq.billing {COPY} share.delivery.count.limit=3"), 0, "");
     set("g", &format!("{NAME}=dlq.ann"), 1, "denies you READ");
 
+    run("configs set broker default balancer.exclude.topics=t --yes");
     run("acls add ann --operation alter-configs --cluster");
     run("acls add ann --deny --operation alter --cluster");
     remarks(
         at,
         &format!("configs set broker default balancer.mode=continuous --yes {ann}"),
+        1,
+        "denies you ALTER",
+    );
+    remarks(
+        at,
+        &format!("configs delete broker default balancer.exclude.topics --yes {ann}"),
         1,
         "denies you ALTER",
     );

@@ -117,7 +117,7 @@ impl PolicyControl<'_> {
         let value_of = |def: &ConfigDef| {
             let [old, new] = [before, after].map(|own| resolve(def.name, |name| layers.topic(own, name)));
             let is_changed = old != new || before.contains_key(def.name) != after.contains_key(def.name);
-            new.filter(|_| is_changed)
+            new.filter(|_| is_changed && !keeps_records(def.name))
         };
         self.check(topic, Subject { configs: Some(&value_of), ..Subject::default() })
     }

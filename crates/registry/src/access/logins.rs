@@ -31,8 +31,7 @@ const LOGINS_MAX: usize = 8;
 
 pub type HeaderDigest = [u8; 32];
 
-/// A mechanism, and the client config for a listener that offers it.
-pub type Route = Arc<(&'static str, ClientConfig)>;
+type Route = Arc<ottla_admin::login::Route>;
 
 pub struct Logins {
     /// In the order in which they are tried.
@@ -75,7 +74,7 @@ impl Login {
 }
 
 fn client_config(credentials: &Credentials, route: &Route) -> Result<ClientConfig, Error> {
-    credentials.client_config(&route.1, route.0, Login::LIFETIME * 2)
+    credentials.client_config(&route.client, route.mechanism, Login::LIFETIME * 2)
 }
 
 fn parse(header: &str) -> Result<Credentials, InvalidCredentials> {
@@ -132,7 +131,7 @@ impl Logins {
         if let Some((route, _)) = remembered().filter(is_fresh) {
             return Ok(Login { digest, route, credentials });
         }
-        let mut routes = Vec::from_iter(self.routes.iter().filter(|it| credentials.suits(it.0)));
+        let mut routes = Vec::from_iter(self.routes.iter().filter(|it| credentials.may_use(it)));
         routes.sort_by_key(|it| !known.as_ref().is_some_and(|(route, _)| Arc::ptr_eq(route, it)));
         let mut last_error = None;
         for route in routes {

@@ -161,7 +161,8 @@ impl Names {
                 }
                 names.add(format!("{prefix}{base}"), matters(base, protocol), aliases);
                 for mechanism in MECHANISMS.iter().filter(|_| is_of_sasl(base)) {
-                    names.add(format!("{prefix}{mechanism}.{base}"), protocol.is_sasl(), []);
+                    let aliases = others.clone().map(|alias| format!("{prefix}{mechanism}.{alias}"));
+                    names.add(format!("{prefix}{mechanism}.{base}"), protocol.is_sasl(), aliases);
                 }
             }
         }

@@ -46,6 +46,8 @@ pub struct ClientAccess {
     pub requires_certificate: bool,
     /// The listener's `sasl.enabled.mechanisms`.
     pub mechanisms: Vec<String>,
+    /// A token for one of these must not log in here, because another listener reads its groups.
+    pub excluded_audiences: Vec<String>,
 }
 
 /// The listeners at which the callers of a service log in.
@@ -96,14 +98,22 @@ impl Logins {
         );
         offering.sort_by_key(|(_, rules)| rules.groups.is_none());
         for (at, (access, rules)) in offering.iter().enumerate() {
-            if offering[..at].iter().any(|(_, earlier)| earlier.share_provider(rules)) {
+            let is_alike = |it: &TokenRules| it.share_provider(rules) && !it.have_other_audiences(rules);
+            if offering[..at].iter().any(|(_, earlier)| is_alike(earlier)) {
                 continue;
             }
             let differs = |it: &TokenRules| {
                 it.share_provider(rules) && it.groups.is_some() && it.groups != rules.groups
             };
-            match tokens.iter().find(|(_, it)| differs(it)) {
-                None => self.listeners.push((OAUTHBEARER.to_owned(), (*access).clone())),
+            match tokens.iter().find(|(_, it)| differs(it) && is_alike(it)) {
+                None => {
+                    let others = tokens.iter().filter(|(_, it)| differs(it));
+                    let excluded_audiences = others.flat_map(|(_, it)| it.audiences.clone()).collect();
+                    self.listeners.push((
+                        OAUTHBEARER.to_owned(),
+                        ClientAccess { excluded_audiences, ..(*access).clone() },
+                    ));
+                }
                 Some((other, _)) => {
                     self.refusal = Some(format!(
                         "the listeners {} and {other} read different groups from them; give both the same \
@@ -144,7 +154,13 @@ impl ClientAccess {
         let requires_certificate =
             tls(broker_key!("ssl.client.auth").name()).is_some_and(|it| it.eq_ignore_ascii_case("required"));
         let mechanisms = own.value(broker_key!("sasl.enabled.mechanisms")).unwrap_or_default();
-        Ok(Self { configs, endpoint: endpoint.clone(), requires_certificate, mechanisms })
+        Ok(Self {
+            configs,
+            endpoint: endpoint.clone(),
+            requires_certificate,
+            mechanisms,
+            excluded_audiences: Vec::new(),
+        })
     }
 }
 

@@ -22,7 +22,7 @@ pub const SUBJECT: &str = "oauth-user";
 /// The clients whose tokens a broker must reject. Every other client gets valid tokens.
 pub const FAULTY_CLIENTS: [&str; 4] = ["expired", "forged", "other-audience", "other-issuer"];
 
-const AUDIENCE: &str = "kafka";
+pub const AUDIENCE: &str = "kafka";
 /// The issuer of every valid token.
 pub const ISSUER: &str = "https://issuer.example";
 

@@ -32,9 +32,17 @@ pub struct TokenRules {
     /// Where the keys come from. `None` if unsigned tokens are accepted.
     pub keys: Option<String>,
     pub groups: Option<GroupsClaim>,
+    /// A token must name one of these, unless there are none.
+    pub audiences: Vec<String>,
 }
 
 impl TokenRules {
+    /// Returns whether two listeners take the tokens of different applications.
+    pub fn have_other_audiences(&self, other: &Self) -> bool {
+        let (own, other) = (&self.audiences, &other.audiences);
+        !own.is_empty() && !other.is_empty() && !own.iter().any(|it| other.contains(it))
+    }
+
     /// Returns whether two listeners may accept the same token.
     pub fn share_provider(&self, other: &Self) -> bool {
         match (self.issuer.as_ref().zip(other.issuer.as_ref()), self.keys.as_ref().zip(other.keys.as_ref())) {
@@ -117,12 +125,17 @@ impl Verifier {
     }
 
     pub fn rules(&self) -> TokenRules {
-        let (issuer, groups, keys) = match self {
-            Self::Signed(it, keys) => (&it.issuer, &it.groups, keys),
-            Self::Strimzi(it, keys) => (&it.issuer, &it.groups, keys),
+        let (issuer, groups, keys, audiences) = match self {
+            Self::Signed(it, keys) => (&it.issuer, &it.groups, keys, it.audiences.clone()),
+            Self::Strimzi(it, keys) => (&it.issuer, &it.groups, keys, Vec::from_iter(it.audience.clone())),
             Self::Unsecured(_) => return TokenRules::default(),
         };
-        TokenRules { issuer: issuer.clone(), keys: Some(keys.source.clone()), groups: groups.clone() }
+        TokenRules {
+            issuer: issuer.clone(),
+            keys: Some(keys.source.clone()),
+            groups: groups.clone(),
+            audiences,
+        }
     }
 
     pub fn has_usable_keys(&self) -> Option<bool> {

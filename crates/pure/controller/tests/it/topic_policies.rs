@@ -308,3 +308,14 @@ fn stopping_mirror_may_keep_its_records_against_a_policy() {
     assert_says(site.alter(TOPIC, "old", "retention.bytes=-1"), "unlimited");
     assert_eq!(site.alter(TOPIC, "old", "retention.bytes=-1 mirror.state=STOPPING->STOPPED"), "");
 }
+
+#[test]
+fn mirror_may_keep_its_records_in_order_to_follow_a_delay() {
+    let mut site = Site::with("p.config.retention.ms=..9");
+    let delay = "delivery.delay.ms=20 message.timestamp.type=LogAppendTime retention.ms";
+    site.store(TOPIC, "old", "mirror.name=east mirror.state=MIRRORING retention.ms=5 cleanup.policy=delete");
+    assert_says(site.alter(TOPIC, "old", &format!("{delay}=-1")), "unlimited");
+    site.store(TOPIC, "old", "mirror.status.unknown.configs=rejected");
+    assert_says(site.alter(TOPIC, "old", &format!("{delay}=30")), "at most 9");
+    assert_eq!(site.alter(TOPIC, "old", &format!("{delay}=-1")), "");
+}

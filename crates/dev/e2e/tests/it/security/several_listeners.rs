@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use anyhow::{Result, ensure};
 use ottla_e2e::cluster::eventually_within;
 use ottla_e2e::node::{Implementation, Node, free_ports};
-use ottla_e2e::security::identity_provider::IdentityProvider;
+use ottla_e2e::security::identity_provider::{AUDIENCE, IdentityProvider};
 use ottla_e2e::security::listener_properties;
 use serde_json::{Value, json};
 
@@ -53,6 +53,7 @@ impl Site {
              listener.name.passwords.plain.sasl.jaas.config=\
              org.apache.kafka.common.security.plain.PlainLoginModule required user_pat=\"p\";\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+             controller.quorum.bootstrap.servers={controller}\n\
              super.users=User:ANONYMOUS\nrest.proxy.listener={proxy}\nhttp.listener={http}\n{oauth}\
              listener.name.staff.sasl.oauthbearer.groups.claim.name=groups\n{extra}"
         ))?;
@@ -101,6 +102,12 @@ impl Site {
     }
 
     fn check_ambiguity(&mut self) -> Result<()> {
+        self.start("listener.name.apps.sasl.oauthbearer.expected.audience=apps")?;
+        self.await_password_login()?;
+        ensure!(self.status(&json!({"aud": "apps"}))? == 200, "a token of the other audience is refused");
+        let for_both = json!({"aud": ["apps", AUDIENCE], "groups": ["temp", 7]});
+        ensure!(self.status(&for_both)? == 401, "a token that STAFF rejects has logged in at APPS");
+
         self.start("listener.name.apps.sasl.oauthbearer.groups.claim.name=roles")?;
         self.await_password_login()?;
         ensure!(self.status(&json!({"groups": ["dev"]}))? == 401, "the proxy has chosen one of two claims");

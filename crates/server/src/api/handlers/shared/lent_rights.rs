@@ -38,44 +38,53 @@ pub async fn check(
     };
     let image = broker.image().clone();
     let stored = image.configs.of(&ConfigResource::new(kind, name));
-    let changes = |is_meant: fn(&str) -> bool| {
-        change.set.iter().any(|(name, value)| {
-            is_meant(name) && stored.get(*name).is_none_or(|it| it.trim() != value.trim())
-        })
+    let before = |name: &str| stored.get(name).map_or("", |it| parsed(it));
+    let is_replaced = |name: &str| change.replaced.as_ref().is_none_or(|all| all.contains(&name));
+    let set = |name: &str| change.set.iter().rfind(|it| it.0 == name).map(|it| parsed(it.1));
+    let after = |name: &str| set(name).unwrap_or(if is_replaced(name) { "" } else { before(name) });
+    // The audit log gets only the denials.
+    let is_denied = |operation, kind, name| {
+        access.is_denied(operation, kind, name) && !access.allows(operation, kind, name)
     };
-    let after = |name: &str| match change.set.iter().rfind(|it| it.0 == name) {
-        Some((_, value)) => value.trim(),
-        None if change.replaced.as_ref().is_none_or(|all| all.contains(&name)) => "",
-        None => stored.get(name).map_or("", |it| it.trim()),
-    };
-    if kind == ConfigResourceType::Broker
-        && changes(is_balancer_config)
-        && access.is_denied(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
-    {
-        let message = "The balancer moves replicas, and an ACL denies you ALTER on the cluster.";
-        return Err((ErrorCode::ClusterAuthorizationFailed, message.to_owned()));
+    if kind == ConfigResourceType::Broker {
+        let named = change.replaced.iter().flatten().copied().chain(change.set.iter().map(|it| it.0));
+        let mut names = named.chain(stored.keys().map(|it| &**it)).filter(|it| is_balancer_config(it));
+        if names.any(|it| is_replaced(it) && set(it) != Some(before(it)))
+            && is_denied(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
+        {
+            let message = "The balancer moves replicas, and an ACL denies you ALTER on the cluster.";
+            return Err((ErrorCode::ClusterAuthorizationFailed, message.to_owned()));
+        }
     }
-    let topic = after(LETTER_TOPIC);
-    if kind != ConfigResourceType::Group
-        || topic.is_empty()
-        || !changes(|it| [LETTER_TOPIC, COPIES].contains(&it))
-    {
+    let is_changed =
+        [LETTER_TOPIC, COPIES].into_iter().any(|name| set(name).is_some_and(|it| it != before(name)));
+    if kind != ConfigResourceType::Group || !is_changed {
         return Ok(());
     }
     let refused =
         |right: &str| Err((ErrorCode::TopicAuthorizationFailed, format!("An ACL denies you {right}.")));
-    let is_denied = |operation| access.is_denied(operation, ResourceType::Topic, topic);
-    if is_denied(Operation::Write) {
+    let topic = after(LETTER_TOPIC);
+    if !topic.is_empty() && is_denied(Operation::Write, ResourceType::Topic, topic) {
         return refused("WRITE on the dead-letter topic");
-    } else if image.topics.by_name(topic).is_none() && is_denied(Operation::Create) {
+    } else if !topic.is_empty()
+        && image.topics.by_name(topic).is_none()
+        && is_denied(Operation::Create, ResourceType::Topic, topic)
+    {
         return refused("CREATE on the dead-letter topic, which does not exist");
     }
+    // A concurrent request may name the topic, so copying is checked also without one.
+    let is_on = |value: &str| value.eq_ignore_ascii_case("true");
+    let copies = is_on(after(COPIES)) && !(topic.is_empty() && is_on(before(COPIES)));
     // Only a broker can ask for a group's state, and the one that has forwarded the request has done so.
-    let copies = after(COPIES).eq_ignore_ascii_case("true") && !context.is_forwarded;
-    match copies && reads_denied_topic(broker, &image, access, name).await? {
+    match copies && !context.is_forwarded && reads_denied_topic(broker, &image, access, name).await? {
         true => refused("READ on a topic of the group, whose records the dead letters would copy"),
         false => Ok(()),
     }
+}
+
+/// Trims a value as the parser of configs does, which includes control characters.
+fn parsed(value: &str) -> &str {
+    value.trim_matches(|it: char| it <= ' ')
 }
 
 async fn reads_denied_topic(

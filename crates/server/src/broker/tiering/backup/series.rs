@@ -35,6 +35,7 @@ pub async fn replace(
     let mut older = versions(shared, series).await?;
     let newest = older.pop();
     for older in &older {
+        tracing::debug!(key = older, "deleting an object of the backup, because a newer one replaces it");
         store.delete(older).await?;
     }
     if let Some(newer) = newest.filter(|newest| *newest > key) {
