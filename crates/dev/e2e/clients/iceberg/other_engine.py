@@ -9,7 +9,7 @@ import time
 
 from lake import OTTLA, TIMEOUT, http, ottla, until
 from proxy import CATALOG, error, intercept
-from pyiceberg.exceptions import CommitFailedException
+from pyiceberg.exceptions import CommitFailedException, ValidationException
 from pyiceberg.transforms import IdentityTransform
 from pyiceberg.types import IntegerType
 from readers import compare
@@ -168,7 +168,7 @@ def one_run(lake, seed):
         lake.numbers(topic, 6, "note")
         time.sleep(chance.random())
         changes.append(chance.choice(HARMLESS + MAY_STOP))
-        with contextlib.suppress(CommitFailedException):
+        with contextlib.suppress(CommitFailedException, ValidationException):
             getattr(engine, changes[-1])()
         status = subprocess.run(
             [OTTLA, "iceberg", "status", file],
