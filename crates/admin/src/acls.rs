@@ -4,12 +4,12 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
 use ottla_auth::acl::{AclIndex, Decision, GROUP_PREFIX, Policy, Requester, WILDCARD};
-use ottla_client::Admin;
 use ottla_client::admin::{
     AclBinding, AclFilter, ConfigEntry, ConfigResourceType, Operation, PatternType, Resource, ResourceType,
 };
+use ottla_client::{Admin, Target};
 use ottla_model::ErrorCode;
-use ottla_protocol::api::diagnose::DiagnoseRequest;
+use ottla_protocol::api::diagnose::ExtendedDiagnoseRequest;
 
 use crate::Result;
 
@@ -213,9 +213,12 @@ fn decide(question: &Question, acls: &[AclBinding], configs: Option<&[ConfigEntr
 
 /// Returns a warning if the denials of groups have no effect on a broker.
 pub async fn ineffective_group_denials(client: &ottla_client::Client) -> Option<String> {
-    let request = DiagnoseRequest { findings: true, ..Default::default() };
+    let request = ExtendedDiagnoseRequest { findings: true, ..Default::default() };
     let brokers = Vec::from_iter(client.metadata().brokers.keys().copied());
-    let calls = brokers.iter().map(|id| crate::load::diagnose(client, *id, &request, Duration::from_secs(2)));
+    let calls = brokers.iter().map(|id| {
+        let call = client.call_private(Target::Node(*id), request.clone());
+        client.within(Duration::from_secs(2), "Diagnose", call)
+    });
     let responses = futures_util::future::join_all(Vec::from_iter(calls)).await.into_iter().flatten();
     responses
         .flat_map(|it| it.findings)

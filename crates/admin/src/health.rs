@@ -19,7 +19,7 @@ use ottla_protocol::api::describe_backup::DescribeBackupRequest;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
-use ottla_protocol::api::diagnose::{DiagnoseRequest, NodeFinding};
+use ottla_protocol::api::diagnose::{DiagnoseRequest, ExtendedDiagnoseRequest, NodeFinding};
 use ottla_protocol::{PrivateKey, Request};
 
 use crate::certificates::ExpiringCertificate;
@@ -467,7 +467,7 @@ impl Probe<'_> {
     }
 
     async fn findings(&self, node: Target) {
-        let request = DiagnoseRequest { findings: true, ..Default::default() };
+        let request = ExtendedDiagnoseRequest { findings: true, ..Default::default() };
         if let Ok(response) = self.client.call_private(node, request).await {
             let findings = &mut self.health().findings;
             findings.extend(response.findings);

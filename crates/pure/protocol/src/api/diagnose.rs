@@ -8,29 +8,51 @@
 use bytes::Bytes;
 use ottla_model::Uuid;
 
-use crate::{Message, Str};
+use crate::{Message, PrivateKey, PrivateRequest, Str};
 
-/// Describes one node's clients, load, history, events, consumer lag, metrics or certificates.
-#[derive(Message, Clone, Debug, PartialEq)]
-#[message(request, key = 20001, versions = "0-1", flexible = "0+")]
-pub struct DiagnoseRequest {
-    pub clients: bool,
-    pub load: bool,
-    pub history: bool,
-    pub events: bool,
-    /// The time of the oldest sample and of the oldest event to return.
-    pub since_ms: i64,
-    pub lag: bool,
-    /// The groups whose lag to return, or null for all that the broker coordinates.
-    pub groups: Option<Vec<Str>>,
-    /// The offsets at which to look up the next record, in partitions that the broker leads.
-    pub next_records: Vec<NextRecordQuery>,
-    pub metrics: bool,
-    pub certificates: bool,
-    #[field(tag = 0)]
-    pub remote_replication: bool,
-    #[field(tag = 1)]
-    pub findings: bool,
+/// Defines a request with further fields. Programs construct the existing struct, so it cannot gain any.
+macro_rules! diagnose_request {
+    ($(#[$doc:meta])* $name:ident { $($more:tt)* }) => {
+        $(#[$doc])*
+        #[derive(Message, Clone, Debug, PartialEq)]
+        #[message(request, key = 20001, versions = "0-1", flexible = "0+")]
+        pub struct $name {
+            pub clients: bool,
+            pub load: bool,
+            pub history: bool,
+            pub events: bool,
+            /// The time of the oldest sample and of the oldest event to return.
+            pub since_ms: i64,
+            pub lag: bool,
+            /// The groups whose lag to return, or null for all that the broker coordinates.
+            pub groups: Option<Vec<Str>>,
+            /// The offsets at which to look up the next record, in partitions that the broker leads.
+            pub next_records: Vec<NextRecordQuery>,
+            pub metrics: bool,
+            pub certificates: bool,
+            #[field(tag = 0)]
+            pub remote_replication: bool,
+            $($more)*
+        }
+    };
+}
+
+diagnose_request! {
+    /// Describes one node's clients, load, history, events, consumer lag, metrics or certificates.
+    DiagnoseRequest {}
+}
+
+diagnose_request! {
+    /// A [`DiagnoseRequest`] with all sections, as a node decodes it.
+    ExtendedDiagnoseRequest {
+        #[field(tag = 1)]
+        pub findings: bool,
+    }
+}
+
+impl PrivateRequest for ExtendedDiagnoseRequest {
+    const KEY: PrivateKey = PrivateKey::Diagnose;
+    type Response = ExtendedDiagnoseResponse;
 }
 
 #[derive(Message, Clone, Debug, PartialEq)]
@@ -40,35 +62,52 @@ pub struct NextRecordQuery {
     pub offset: i64,
 }
 
-/// The response to [`DiagnoseRequest`]. It omits the topics and groups that the sender may not describe.
-#[derive(Message, Clone, Debug, PartialEq)]
-#[message(response, key = 20001, versions = "0-1", flexible = "0+")]
-pub struct DiagnoseResponse {
-    pub throttle_time_ms: i32,
-    /// CLUSTER_AUTHORIZATION_FAILED without DESCRIBE on the cluster.
-    pub error_code: i16,
-    pub node_id: i32,
-    /// When the node started. Its counters began at zero then.
-    pub start_time_ms: i64,
-    /// The time from the start until the counters were read, on a monotonic clock.
-    pub uptime_us: i64,
-    /// The open connections, and the totals of the closed ones.
-    pub clients: Vec<ClientCounters>,
-    pub load: NodeLoad,
-    /// Oldest first.
-    pub history: Vec<LoadSample>,
-    /// Oldest first.
-    pub events: Vec<ClusterEvent>,
-    pub lag: Vec<GroupLag>,
-    /// One for each query, in the order of the request.
-    pub next_records: Vec<NextRecord>,
-    /// The node's metrics in Prometheus's text format, as UTF-8.
-    pub metrics: Bytes,
-    pub certificates: Vec<CertificateExpiry>,
-    #[field(tag = 0)]
-    pub remote_replication: RemoteReplicationTotals,
-    #[field(tag = 1)]
-    pub findings: Vec<NodeFinding>,
+/// Defines a response with further fields. Programs construct the existing struct, so it cannot gain any.
+macro_rules! diagnose_response {
+    ($(#[$doc:meta])* $name:ident { $($more:tt)* }) => {
+        $(#[$doc])*
+        #[derive(Message, Clone, Debug, PartialEq)]
+        #[message(response, key = 20001, versions = "0-1", flexible = "0+")]
+        pub struct $name {
+            pub throttle_time_ms: i32,
+            /// CLUSTER_AUTHORIZATION_FAILED without DESCRIBE on the cluster.
+            pub error_code: i16,
+            pub node_id: i32,
+            /// When the node started. Its counters began at zero then.
+            pub start_time_ms: i64,
+            /// The time from the start until the counters were read, on a monotonic clock.
+            pub uptime_us: i64,
+            /// The open connections, and the totals of the closed ones.
+            pub clients: Vec<ClientCounters>,
+            pub load: NodeLoad,
+            /// Oldest first.
+            pub history: Vec<LoadSample>,
+            /// Oldest first.
+            pub events: Vec<ClusterEvent>,
+            pub lag: Vec<GroupLag>,
+            /// One for each query, in the order of the request.
+            pub next_records: Vec<NextRecord>,
+            /// The node's metrics in Prometheus's text format, as UTF-8.
+            pub metrics: Bytes,
+            pub certificates: Vec<CertificateExpiry>,
+            #[field(tag = 0)]
+            pub remote_replication: RemoteReplicationTotals,
+            $($more)*
+        }
+    };
+}
+
+diagnose_response! {
+    /// The response to [`DiagnoseRequest`]. It omits the topics and groups that the sender may not describe.
+    DiagnoseResponse {}
+}
+
+diagnose_response! {
+    /// The response to [`ExtendedDiagnoseRequest`].
+    ExtendedDiagnoseResponse {
+        #[field(tag = 1)]
+        pub findings: Vec<NodeFinding>,
+    }
 }
 
 /// A condition that only the node knows, for `cluster health`.

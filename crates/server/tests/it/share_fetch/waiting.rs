@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ottla_model::{ErrorCode, Millis, Monotonic, Offset};
 use ottla_protocol::Records;
-use ottla_protocol::api::diagnose::DiagnoseRequest;
+use ottla_protocol::api::diagnose::ExtendedDiagnoseRequest;
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse};
 use ottla_protocol::api::fetch_references::ExtendedFetchRequest;
 use ottla_record::control::TransactionResult::{Abort, Commit};
@@ -384,7 +384,7 @@ async fn failed_records_that_stop_a_partition_are_reported_and_their_deletion_is
     assert_eq!(member.fetch().await, [(0, 99, 1)]);
     member.acknowledge((0, 99), &[RELEASE]).await;
     assert_eq!(queue.metric("full", "").await, 1.0);
-    let request = DiagnoseRequest { findings: true, ..Default::default() };
+    let request = ExtendedDiagnoseRequest { findings: true, ..Default::default() };
     let findings = crate::tiering_state::send(&mut queue.topic.client, &request).await.findings;
     assert!(
         findings.iter().any(|it| it.message.contains("share.partition.max.record.locks")),

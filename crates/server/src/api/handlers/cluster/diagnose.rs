@@ -13,7 +13,7 @@ mod metrics;
 mod remote_replication;
 
 use ottla_model::Millis;
-use ottla_protocol::api::diagnose::{DiagnoseRequest, DiagnoseResponse};
+use ottla_protocol::api::diagnose::{ExtendedDiagnoseRequest, ExtendedDiagnoseResponse};
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
@@ -22,11 +22,11 @@ use crate::api::listener::ListenerContext;
 pub async fn handle(
     listener: &ListenerContext,
     context: &RequestContext,
-    request: DiagnoseRequest,
-) -> DiagnoseResponse {
+    request: ExtendedDiagnoseRequest,
+) -> ExtendedDiagnoseResponse {
     let node = &listener.node;
     let (counters, access) = (&node.broker().context.load, Access::new(node.broker(), context).quiet());
-    let mut response = DiagnoseResponse {
+    let mut response = ExtendedDiagnoseResponse {
         node_id: node.id().0,
         start_time_ms: counters.start_time.0,
         uptime_us: counters.started.elapsed().as_micros() as i64,
