@@ -169,12 +169,12 @@ impl Inspector {
         {
             owner.check(&topic.source)?;
         }
+        let history = position::history(&self.catalog.files, &version.metadata).await?;
         if restart == Restart::Kept
             && let Some(kept) = stored_offsets(&version.metadata, name)?
         {
             // Restored properties would make it copy records twice.
-            if matches!(History::of(&version.metadata)?, History::EndsAt(it) if it.committed_ms > kept.committed_ms)
-            {
+            if matches!(&history, History::EndsAt(it) if it.committed_ms > kept.committed_ms) {
                 return Err(History::error(name).into());
             }
             kept.positions
@@ -198,7 +198,7 @@ impl Inspector {
             before.as_ref().map_or(Some(false), |it| it.has_restarted)
         };
         if restart == Restart::Rows {
-            let stored = match (&before, History::of(&version.metadata)?) {
+            let stored = match (&before, history) {
                 (None, History::EndsAt(offsets)) => offsets,
                 _ => stored_offsets(&version.metadata, name)?.unwrap_or(after),
             };

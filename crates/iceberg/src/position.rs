@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_tables::{Commit, History, Layout, Offsets, TableMetadata};
+use ottla_tables::{Commit, History, Layout, Offsets, Past, TableMetadata};
 use parquet::column::reader::ColumnReader;
 use parquet::errors::ParquetError;
 use parquet::file::reader::{FileReader, SerializedFileReader};
@@ -19,6 +19,22 @@ use crate::system::blocking;
 
 const ROWS_AT_ONCE: usize = 8192;
 
+/// Compares a table's snapshots with its property, together with the expired ones that its earlier versions have.
+pub async fn history(files: &Files, table: &TableMetadata) -> Result<History> {
+    let Some(mut past) = Past::of(table) else { return Ok(History::of(table)?) };
+    for url in past.urls() {
+        let earlier = match files.get(url).await {
+            Err(error) if !error.is_permanent() => return Err(error),
+            // Another tool may delete or compress a version, and that must not stop the table.
+            file => file.ok().and_then(|it| TableMetadata::parse(serde_json::from_slice(&it).ok()?).ok()),
+        };
+        if earlier.is_none_or(|it| !past.add(&it)) {
+            break;
+        }
+    }
+    Ok(past.history()?)
+}
+
 /// Checks that the rows end at the `stored` offsets. Only a table whose snapshots have expired may need its files read.
 pub async fn check(
     files: &Files,
@@ -26,7 +42,7 @@ pub async fn check(
     stored: &Offsets,
     log_ends: &ByPartition,
 ) -> Result<()> {
-    let differs = match History::of(table)? {
+    let differs = match history(files, table).await? {
         History::Unknown => match rows_past(files, table, stored, log_ends).await {
             // Another tool may write any format, and that must not stop the table.
             Err(Error::Permanent(cause)) => {
@@ -46,7 +62,7 @@ pub async fn check(
 /// Stores in a table that its rows do not end at its offsets, if so. The snapshots that show it may expire.
 pub async fn record(catalog: &Catalog, name: &str) -> Result<()> {
     let Some(version) = catalog.load(name).await? else { return Ok(()) };
-    let history = History::of(&version.metadata)?;
+    let history = history(&catalog.files, &version.metadata).await?;
     if history.differs() && !history.is_noted_in(&version.metadata) {
         catalog.commit(name, &version, &Commit::Finding(&history)).await?;
     }
@@ -64,25 +80,32 @@ pub async fn actual(
         let ranges = stored.positions.iter().map(|(partition, it)| (*partition, from(*partition)..it.offset));
         BTreeMap::from_iter(ranges.filter(|it| !it.1.is_empty()))
     };
-    let (mut actual, found) = match History::of(table)? {
+    let has_restarted = stored.has_restarted == Some(true);
+    let (mut actual, found) = match history(files, table).await? {
         History::Agrees => return Ok(stored.clone()),
-        History::EndsAt(offsets) if stored.has_restarted == Some(true) => return Ok(offsets),
-        // Another tool may have added some of the later files again.
-        History::EndsAt(offsets) => {
-            let found =
-                next_offsets(files, table, up_to_stored(&|it| offsets.position(it).offset), -1).await?;
-            (offsets, found)
-        }
-        History::Unknown => {
-            (stored.clone(), rows_past(files, table, stored, &cluster.check(topic, stored).await?).await?)
-        }
-        History::Behind if stored.has_restarted == Some(true) => {
+        History::EndsAt(offsets) if has_restarted && Past::of(table).is_none() => return Ok(offsets),
+        History::EndsAt(_) | History::Behind if has_restarted => {
             return Err(Error::Permanent(format!(
                 "the table also has rows of an earlier log, so its rows do not show which records are missing. Copy the \
                  topic to a new table, with another iceberg.namespace, or add all of it with `ottla iceberg adopt FILE {} \
                  --to-earliest`",
                 topic.source.topic
             )));
+        }
+        // Another tool may have added some of the later files again.
+        History::EndsAt(offsets) => {
+            let mut ranges = up_to_stored(&|it| offsets.position(it).offset);
+            // Restored properties are no upper limit.
+            if stored.has_restarted == Some(false) && stored.committed_ms < offsets.committed_ms {
+                let ends = cluster.check(topic, stored).await?;
+                ranges.extend(ends.into_iter().map(|(it, end)| (it, offsets.position(it).offset..end)));
+                ranges.retain(|_, it| !it.is_empty());
+            }
+            let found = next_offsets(files, table, ranges, -1).await?;
+            (offsets, found)
+        }
+        History::Unknown => {
+            (stored.clone(), rows_past(files, table, stored, &cluster.check(topic, stored).await?).await?)
         }
         History::Behind => {
             let (mut actual, starts) = (stored.clone(), cluster.earliest(topic).await?);

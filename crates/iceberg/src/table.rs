@@ -9,8 +9,8 @@ use std::time::Instant;
 use bytes::Bytes;
 use ottla_schemas::shape::Shape;
 use ottla_tables::{
-    Append, Buffers, Commit, DataFile, Layout, ManifestWriter, Offsets, Outcome, Plan, RowEncoder, Rows,
-    table_name,
+    Append, Buffers, Commit, DataFile, History, Layout, ManifestWriter, Offsets, Outcome, Plan, RowEncoder,
+    Rows, table_name,
 };
 use tracing::{info, warn};
 
@@ -18,7 +18,7 @@ use crate::catalog::{Catalog, Version};
 use crate::error::{Error, Result};
 use crate::memory::Share;
 use crate::system::{Warned, now_ms, snapshot_id, uuid};
-use crate::{data_file, snapshots};
+use crate::{data_file, position, snapshots};
 
 pub struct Table {
     /// The positions after the rows that have been pushed. They must not move while [`Self::is_committing`].
@@ -184,6 +184,16 @@ impl Table {
     /// Takes a newer version as the base. Fails with [`Error::Changed`] if the pending rows must be read again.
     async fn rebase(&mut self, version: Version) -> Result<()> {
         let outcome = Outcome::decide(&self.version.metadata, &version.metadata, self.pending.sent.as_ref())?;
+        // Another tool may have rolled back, and expired the snapshots that show it, since the last reload.
+        // A repair that is pending holds only for the state from which it has started.
+        if version.metadata.current_snapshot() != self.version.metadata.current_snapshot() {
+            let base = (outcome == Outcome::Pending).then_some(&self.version);
+            for it in base.into_iter().chain([&version]) {
+                if position::history(&self.catalog.files, &it.metadata).await?.differs() {
+                    return Err(History::error(&self.offsets.source.topic).into());
+                }
+            }
+        }
         self.version = version;
         match outcome {
             Outcome::Pending => {}

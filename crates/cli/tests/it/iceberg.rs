@@ -136,6 +136,43 @@ impl Lake {
         fs::rename(next, file).unwrap();
     }
 
+    /// Like [`Self::edit`], but adds a version, and keeps the former one in the metadata log.
+    fn commit(&self, change: impl FnOnce(&mut Value)) {
+        let (former, hint) = (self.metadata_file("orders"), self.path("orders/metadata/version-hint.text"));
+        let (mut json, next) = (
+            self.metadata("orders").json().clone(),
+            fs::read_to_string(&hint).unwrap().parse::<u32>().unwrap() + 1,
+        );
+        let entry = json!({"timestamp-ms": json["last-updated-ms"], "metadata-file": format!("file://{}", former.display())});
+        json["metadata-log"].as_array_mut().unwrap().push(entry);
+        change(&mut json);
+        fs::write(former.with_file_name(format!("v{next}.metadata.json")), json.to_string()).unwrap();
+        fs::write(hint, next.to_string()).unwrap();
+    }
+
+    /// Adds a snapshot of another engine with the same rows, and then expires all others.
+    fn compact_and_expire(&self) {
+        for _ in 0..2 {
+            self.commit(|json| {
+                let (id, number) =
+                    (json["current-snapshot-id"].clone(), json["last-sequence-number"].as_i64().unwrap() + 1);
+                let all = json["snapshots"].as_array_mut().unwrap();
+                let (mut added, index) =
+                    (all.iter().find(|it| it["snapshot-id"] == id).unwrap().clone(), all.len());
+                (added["snapshot-id"], added["parent-snapshot-id"]) = (number.into(), id);
+                (added["sequence-number"], added["summary"]) =
+                    (number.into(), json!({"operation": "replace"}));
+                all.push(added);
+                json["last-sequence-number"] = number.into();
+                set_main(json, index);
+            });
+        }
+        self.commit(|json| {
+            expire_all_but(json, json["snapshots"].as_array().unwrap().len() - 1);
+            json["snapshots"][0]["parent-snapshot-id"].take();
+        });
+    }
+
     fn copy_each(&self, batches: &[&str]) {
         for values in batches {
             self.send("orders", values);
@@ -436,6 +473,41 @@ fn restored_properties_stop_the_table_but_the_expiry_of_all_own_snapshots_does_n
     lake.copy_each(&["c"]);
     lake.edit(|json| expire_all_but(json, 1));
     lake.edit(|json| json["properties"] = old);
+    lake.repair();
+    lake.copy_each(&["d"]);
+    assert_eq!(lake.values(), "a b c d");
+}
+
+#[test]
+fn rollback_is_found_in_earlier_versions_after_its_snapshots_have_expired() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a"]);
+    lake.compact_and_expire();
+    lake.copy_each(&["b", "c d"]);
+    lake.commit(|json| set_main(json, 1));
+    lake.compact_and_expire();
+    lake.repair();
+    assert_eq!(lake.values(), "a b c d");
+}
+
+#[test]
+fn restored_properties_of_version_0_4_are_found_in_earlier_versions() {
+    let lake = Lake::start("");
+    // That version has neither offsets in a summary nor a snapshot in the property.
+    let downgrade = |json: &mut Value| {
+        for snapshot in json["snapshots"].as_array_mut().unwrap() {
+            snapshot["summary"].as_object_mut().unwrap().remove("ottla.offsets");
+        }
+        let mut offsets: Value = json["properties"]["ottla.offsets"].as_str().unwrap().parse().unwrap();
+        offsets.as_object_mut().unwrap().retain(|name, _| !["snapshot_id", "restarted"].contains(&&**name));
+        json["properties"]["ottla.offsets"] = offsets.to_string().into();
+    };
+    lake.copy_each(&["a"]);
+    lake.edit(downgrade);
+    let old = lake.metadata("orders").json()["properties"].clone();
+    lake.copy_each(&["b c"]);
+    lake.edit(downgrade);
+    lake.commit(|json| json["properties"] = old);
     lake.repair();
     lake.copy_each(&["d"]);
     assert_eq!(lake.values(), "a b c d");
