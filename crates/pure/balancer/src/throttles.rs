@@ -154,6 +154,12 @@ impl Throttles {
                     self.marks_of(snapshot, **id).is_some_and(|it| it.iter().any(|it| *it != Rate::LogDir))
                 };
                 in_use.extend(partition.replicas.iter().filter(limits_it));
+            } else if !partition.adding.is_empty() {
+                // This may be an earlier instance's move whose entries were deleted. Signed rates limit it alone.
+                let is_signed = |id: &&NodeId| {
+                    self.marks_of(snapshot, **id).is_some_and(|it| it.len() == Rate::ALL.len())
+                };
+                in_use.extend(partition.replicas.iter().filter(is_signed));
             }
         }
         self.proven.extend(&adopted_brokers);

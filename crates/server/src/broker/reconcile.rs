@@ -30,6 +30,7 @@ use super::partition::{
     TopicSettings,
 };
 use super::replication::{IsrChanges, TieredTopics};
+use crate::config::dynamic::overridden;
 use ottla_runtime::clock;
 use parking_lot::Mutex;
 
@@ -535,6 +536,7 @@ impl Reconciler {
         registration: &PartitionRegistration,
         settings: &TopicSettings,
     ) {
+        self.apply_throttles(handle, registration, settings);
         let known = Registration {
             replicas: registration.replicas.clone(),
             isr: registration.isr.clone(),
@@ -557,6 +559,19 @@ impl Reconciler {
             self.report_directory((handle.topic_id, handle.name.partition), registration, handle.dir_id);
         }
         self.notify_role(handle, registration);
+    }
+
+    fn apply_throttles(
+        &self,
+        handle: &PartitionHandle,
+        of: &PartitionRegistration,
+        settings: &TopicSettings,
+    ) {
+        handle.set_throttled(settings.throttles(
+            handle.name.partition,
+            self.broker.node_id,
+            &of.adding_replicas,
+        ));
     }
 
     /// Reports a replica's directory to the controller, unless the metadata names it.
@@ -619,6 +634,9 @@ impl Reconciler {
             if changes.configs.contains(&resource) && !ignored.is_empty() {
                 warn!(broker = %resource.name, "ignoring invalid dynamic configs: {}", ignored.join(", "));
             }
+            if changes.configs.contains(&resource) {
+                overridden(layers, target, self.broker.node_id).iter().for_each(|text| warn!("{text}"));
+            }
         }
         let topics: Vec<&Arc<TopicImage>> = if broker_changed {
             image.topics.iter().collect()
@@ -636,10 +654,10 @@ impl Reconciler {
                 let is_switched = settings.is_replicated_remotely != handle.is_replicated_remotely();
                 handle.run_blocking(move |partition| partition.set_settings(own, clock::steady()));
                 self.tiered_topics.check(handle, &settings);
+                let Some(registration) = topic.partitions.get(&handle.name.partition) else { continue };
+                self.apply_throttles(handle, registration, &settings);
                 // `num.replica.fetchers` or the tier's retention may have changed.
-                if (broker_changed || is_switched || was_tiered || handle.view().is_tiered())
-                    && let Some(registration) = topic.partitions.get(&handle.name.partition)
-                {
+                if broker_changed || is_switched || was_tiered || handle.view().is_tiered() {
                     self.notify_role(handle, registration);
                 }
             }

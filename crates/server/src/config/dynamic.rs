@@ -9,6 +9,7 @@ use ottla_metadata::configs::{
     broker_or_listener, broker_synonyms, split_listener_prefix,
 };
 use ottla_metadata::{broker_key, mirrors};
+use ottla_model::NodeId;
 
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::node::ServerConfig;
@@ -82,6 +83,36 @@ pub fn check_broker_change(
     check_listeners(config, now, &next, is_open)?;
     check_threads(now, &next)?;
     Ok(next)
+}
+
+/// Describes each config in the node's file that a dynamic config of `target` overrides with another value.
+pub fn overridden(layers: &Layers, target: BrokerTarget, node: NodeId) -> Vec<String> {
+    let (dynamic, resource) = match target {
+        BrokerTarget::ThisBroker => (&layers.dynamic_broker, node.to_string()),
+        BrokerTarget::AllBrokers => (&layers.dynamic_default, "default".to_owned()),
+    };
+    let describe = |(name, value): (&str, &str)| {
+        let parse = |text: &str| broker_or_listener(name)?.parse(text).ok();
+        let differs = |own: &&String| {
+            layers.static_broker.get(own.as_str()).is_some_and(|it| *own != name || parse(it) != parse(value))
+        };
+        // A config with a listener's prefix leaves the one without it in effect for the other listeners.
+        let names =
+            if split_listener_prefix(name).0.is_some() { vec![name.into()] } else { broker_synonyms(name) };
+        let own = names.iter().find(differs).filter(|_| parse(value).is_some())?;
+        let remedy = match (name, target) {
+            // The controller sets it at the first start, and rejects its deletion.
+            ("min.insync.replicas", BrokerTarget::AllBrokers) => {
+                format!("set broker default {name}={}", layers.static_broker.get(name)?.trim())
+            }
+            _ => format!("delete broker {resource} {name}"),
+        };
+        Some(format!(
+            "{own} in this node's configuration has no effect, because the dynamic config {name} overrides it; to \
+             apply it, run `ottla configs {remedy}`"
+        ))
+    };
+    dynamic.iter().filter_map(|(name, value)| describe((name, value))).collect()
 }
 
 /// Returns `config` with the dynamic values of [`LISTENER_CONFIGS`], and a message for each invalid entry. A listener
@@ -276,6 +307,24 @@ pub fn apply_change(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn config_in_the_file_is_reported_if_a_dynamic_one_has_another_value() {
+        let mut layers = Layers::default();
+        for (own, dynamic) in [
+            (("min.insync.replicas", "1"), ("min.insync.replicas", "2")),
+            (("log.retention.hours", "48"), ("log.retention.ms", "1000")),
+            (("log.cleaner.min.cleanable.ratio", "0.50"), ("log.cleaner.min.cleanable.ratio", "0.5")),
+        ] {
+            layers.static_broker.insert(own.0.into(), own.1.into());
+            layers.dynamic_default.insert(dynamic.0.into(), dynamic.1.into());
+        }
+        let [retention, min_isr] = &overridden(&layers, BrokerTarget::AllBrokers, NodeId(1))[..] else {
+            panic!()
+        };
+        assert!(retention.ends_with("`ottla configs delete broker default log.retention.ms`"), "{retention}");
+        assert!(min_isr.ends_with("`ottla configs set broker default min.insync.replicas=1`"), "{min_isr}");
+    }
 
     /// The expected messages are Apache Kafka 4.4.0's, except for the rules across configs.
     #[test]

@@ -105,6 +105,23 @@ fn move_with_only_one_mark_is_another_tools() {
 }
 
 #[test]
+fn next_instance_keeps_the_rates_of_a_move_whose_entries_were_deleted() {
+    let mut cluster = Cluster::new("aaaa");
+    cluster.add("slow", &[1, 3], 10 * GIB);
+    cluster.speed = GIB;
+    cluster.round(&mut Balancer::default(), &config("retiring.brokers=1"));
+    cluster.set_lists("slow", "", "");
+    let (mut next, mut rounds) = (Balancer::default(), 0);
+    while cluster.reassignments() > 0 {
+        assert_ne!(cluster.throttles(), [""; 0], "after {rounds} rounds");
+        cluster.round(&mut next, &config(""));
+        rounds += 1;
+    }
+    cluster.settle(&mut next, &config(""));
+    assert!(rounds > 5 && cluster.throttles().is_empty(), "{rounds}");
+}
+
+#[test]
 fn move_with_both_marks_is_adopted() {
     let mut cluster = three_partitions();
     set_rates(&mut cluster, &[1, 2, 4], 50 * MIB);

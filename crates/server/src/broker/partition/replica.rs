@@ -34,7 +34,7 @@ pub use self::mirror::{MirrorWriteError, write_rejection};
 use super::append::{Acks, AppendOutcome, Appended, Completion, Durability, StagedAppend};
 use super::follower_task::{HeldResult, QueuedTask, ShardResults};
 use super::leadership::{LeadershipState, ReplicaSets};
-use super::settings::{Side, TopicSettings};
+use super::settings::TopicSettings;
 use super::shard::{self, ShardedPartition, Slot};
 use super::waiters::{Change, Subscribers};
 use super::{committer, syncer};
@@ -248,13 +248,6 @@ impl Partition {
         self.handle.min_insync_replicas.store(settings.min_insync_replicas, Ordering::Relaxed);
         self.handle.is_replicated_remotely.store(settings.is_replicated_remotely, Ordering::Relaxed);
         self.leader_acks = if settings.is_replicated_remotely { Acks::All } else { Acks::Leader };
-        let (partition, node_id) = (self.handle.name.partition, self.context.node_id);
-        for (side, replicas) in
-            [(Side::Leader, settings.throttled_leaders), (Side::Follower, settings.throttled_followers)]
-        {
-            self.handle.throttled[side as usize]
-                .store(replicas.contains(partition, node_id), Ordering::Relaxed);
-        }
         let config = self.leader_config();
         if let Role::Leads(leader) = &mut self.role {
             let moved = leader.set_config(config, now);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_commit_log::{LogConfig, Tiering};
 use ottla_metadata::configs::delivery::Timing;
-use ottla_metadata::configs::{Layers, TopicConfigs, TopicKey};
+use ottla_metadata::configs::{BrokerKey, Layers, TopicConfigs, TopicKey};
 use ottla_metadata::mirrors::TopicMirror;
 use ottla_metadata::{MetadataImage, broker_key, topic_key};
 use ottla_model::NodeId;
@@ -33,6 +33,9 @@ pub struct TopicSettings {
     pub throttled_leaders: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`
     pub throttled_followers: ThrottledReplicas,
+    /// Whether the broker has the balancer's rates, which apply to every reassignment. Operators of Kubernetes delete
+    /// the two lists above.
+    pub throttles_reassignments: bool,
     /// Takes effect with the leader epoch that the same metadata has, not with the other settings.
     pub mirror: Option<Arc<TopicMirror>>,
 }
@@ -49,7 +52,7 @@ pub enum Side {
 pub struct ThrottledReplicas(Vec<String>);
 
 impl ThrottledReplicas {
-    pub fn contains(&self, partition: i32, broker: NodeId) -> bool {
+    fn contains(&self, partition: i32, broker: NodeId) -> bool {
         let named = |entry: &String| {
             let ids = entry.split_once(':').map(|(index, id)| (index.trim().parse(), id.trim().parse()));
             entry == "*" || ids == Some((Ok(partition), Ok(broker.0)))
@@ -59,6 +62,15 @@ impl ThrottledReplicas {
 }
 
 impl TopicSettings {
+    /// Returns whether a broker's replica is throttled, by [`Side`]. A reassignment is `adding` these replicas.
+    pub fn throttles(&self, partition: i32, broker: NodeId, adding: &[NodeId]) -> [bool; 2] {
+        let adding = if self.throttles_reassignments { adding } else { &[] };
+        [
+            self.throttled_leaders.contains(partition, broker) || !adding.is_empty(),
+            self.throttled_followers.contains(partition, broker) || adding.contains(&broker),
+        ]
+    }
+
     /// Resolves a topic's overrides in `image` against the broker's configs.
     pub fn resolve(layers: &Layers, image: &MetadataImage, topic: &str) -> Self {
         let overrides = image.configs.topic(topic);
@@ -168,9 +180,21 @@ impl TopicSettings {
             throttled_followers: ThrottledReplicas(
                 configs.get(topic_key!("follower.replication.throttled.replicas")),
             ),
+            throttles_reassignments: has_balancer_rates(layers),
             mirror,
         }
     }
+}
+
+/// Returns whether the broker's own rates have the pattern with which the balancer signs them (ADR 16).
+fn has_balancer_rates(layers: &Layers) -> bool {
+    let rate = |key: BrokerKey<i64>| layers.dynamic_broker.get(key.name())?.parse::<u64>().ok();
+    let leader = rate(broker_key!("leader.replication.throttled.rate"));
+    leader.is_some()
+        && rate(broker_key!("follower.replication.throttled.rate")) == leader
+        && rate(broker_key!("replica.alter.log.dirs.io.max.bytes.per.second"))
+            .and_then(|it| it.checked_sub(1))
+            == leader
 }
 
 /// Returns `None` if the topic validates no schemas. `schema.validation.payload` alone validates the values.
@@ -200,4 +224,33 @@ fn compression(configs: TopicConfigs<'_>) -> Option<Compression> {
         "zstd" => with_level(Codec::Zstd, topic_key!("compression.zstd.level")),
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_balancers_rates_throttle_a_reassignment_without_the_lists() {
+        let throttles = |log_dir_rate: &str, broker, adding: &[NodeId]| {
+            let mut layers = Layers::default();
+            for side in ["leader", "follower"] {
+                layers
+                    .dynamic_broker
+                    .insert(format!("{side}.replication.throttled.rate").into(), "70000".into());
+            }
+            layers
+                .dynamic_broker
+                .insert("replica.alter.log.dirs.io.max.bytes.per.second".into(), log_dir_rate.into());
+            TopicSettings::resolve(&layers, &MetadataImage::default(), "t").throttles(
+                0,
+                NodeId(broker),
+                adding,
+            )
+        };
+        assert_eq!(throttles("70001", 1, &[NodeId(2)]), [true, false]);
+        assert_eq!(throttles("70001", 2, &[NodeId(2)]), [true, true]);
+        assert_eq!(throttles("70001", 2, &[]), [false, false]);
+        assert_eq!(throttles("70000", 2, &[NodeId(2)]), [false, false]);
+    }
 }

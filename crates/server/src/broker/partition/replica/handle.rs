@@ -92,6 +92,10 @@ impl PartitionHandle {
     }
 
     /// Returns whether replication to out-of-sync replicas is throttled on `side`.
+    pub fn set_throttled(&self, sides: [bool; 2]) {
+        self.throttled.iter().zip(sides).for_each(|(flag, value)| flag.store(value, Ordering::Relaxed));
+    }
+
     pub fn is_throttled(&self, side: Side) -> bool {
         self.throttled[side as usize].load(Ordering::Relaxed)
     }
