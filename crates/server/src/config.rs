@@ -47,9 +47,9 @@ pub use ignored::{ignored_dynamic_configs, is_ignored_on_broker};
 pub use listeners::{Endpoint, SecurityProtocol};
 pub use loading::{DEFAULT_PROPERTIES, Review, load, load_parsed, parse_file, read_unchecked, unchecked};
 pub use node::{
-    BrokerLifecycleConfig, FetchConfig, GroupCoordinatorConfig, LogManagerConfig, MetadataLogConfig,
-    NetworkConfig, OffsetsConfig, QuorumConfig, QuorumVoter, ReplicationConfig, Roles, ServerConfig,
-    ShareCoordinatorConfig, TopicDefaults, TransactionConfig,
+    BrokerLifecycleConfig, FetchConfig, FirstElection, GroupCoordinatorConfig, LogManagerConfig,
+    MetadataLogConfig, NetworkConfig, OffsetsConfig, QuorumConfig, QuorumVoter, ReplicationConfig, Roles,
+    ServerConfig, ShareCoordinatorConfig, TopicDefaults, TransactionConfig,
 };
 pub use properties::{Properties, Property};
 pub use protections::is_protection;

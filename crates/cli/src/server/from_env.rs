@@ -5,14 +5,22 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use ottla_commit_log::{RealDisk, read_meta_properties};
-use ottla_server::config::{DEFAULT_CLUSTER_ID, ServerConfig, Variables, check_system_properties};
+use ottla_server::config::{
+    DEFAULT_CLUSTER_ID, FirstElection, ServerConfig, Variables, check_system_properties,
+};
 use ottla_server::storage::{self, FormatOptions};
 use ottla_settings::value::unquoted;
 use tracing::{info, warn};
 
+/// The variable through which a pod of the chart learns that its cluster has existed.
+const FORMED: &str = "OTTLA_CLUSTER_FORMED";
+
 pub fn run(file: Option<&Path>, overrides: &[String]) -> Result<()> {
     let variables = Variables::from_env();
-    let (config, warnings) = variables.load(file, overrides)?;
+    let (mut config, warnings) = variables.load(file, overrides)?;
+    if std::env::var(FORMED).is_ok_and(|value| value == "true") {
+        config.quorum.first_election = FirstElection::Never;
+    }
     for warning in warnings.into_iter().chain(check_system_properties(&config, &super::system_properties())?)
     {
         warn!("{warning}");

@@ -14,7 +14,7 @@ use clap::Parser;
 use ottla_commands::exit;
 use ottla_commands::scripts::options::{Exit, Outcome, parsed};
 use ottla_commands::terminal_log;
-use ottla_server::config::{self, HttpConfig, ServerConfig};
+use ottla_server::config::{self, FirstElection, HttpConfig, ServerConfig};
 use ottla_server::environment::Environment;
 use ottla_server::node;
 use tracing::warn;
@@ -87,6 +87,10 @@ fn start(args: &RunArgs) -> Result<()> {
         warn!("{warning}");
     }
     add_metrics_listener(&mut config)?;
+    // Every empty volume is formatted, so an empty log does not show that the cluster is new.
+    if !config.static_broker.contains_key("controller.quorum.first.election") {
+        config.quorum.first_election = FirstElection::All;
+    }
     super::check_security(&config)?;
     serve_state(&agent, args.state_port, &environment, &config)?;
     volumes::prepare(&config, layout)?;

@@ -21,6 +21,18 @@ pub enum Part {
     Broker,
 }
 
+/// What a voter with an empty log needs before it votes. It cannot know whether its cluster is new, or its disk is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FirstElection {
+    /// Nothing, as in Apache Kafka. A majority of empty voters forms a new cluster.
+    #[default]
+    Majority,
+    /// The log end of every other voter. It then votes only for a log that is as recent as all of them.
+    All,
+    /// The same, and it never votes for an empty log, because the cluster has existed.
+    Never,
+}
+
 /// An entry of `controller.quorum.bootstrap.servers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
@@ -45,6 +57,7 @@ pub struct RaftConfig {
     pub fetch_bytes_max: u32,
     pub fetch_snapshot_bytes_max: u32,
     pub auto_join: bool,
+    pub first_election: FirstElection,
     /// Whether the leader's snapshot replaces a longer seed. A seed is a snapshot of epoch 0, which no leader wrote,
     /// such as imported data. Replicas may start from different seeds, and elections prefer the longest.
     pub adopts_leaders_seed: bool,
@@ -95,6 +108,7 @@ impl RaftConfig {
             fetch_bytes_max: 1 << 20,
             fetch_snapshot_bytes_max: 1 << 20,
             auto_join: false,
+            first_election: FirstElection::default(),
             adopts_leaders_seed: false,
             seed: 0,
             #[cfg(test)]

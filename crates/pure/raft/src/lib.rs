@@ -60,7 +60,7 @@ mod quorum_state;
 mod tests;
 mod voters;
 
-pub use config::{Address, Identity, Part, RaftConfig};
+pub use config::{Address, FirstElection, Identity, Part, RaftConfig};
 pub use event::{
     Actions, Append, Body, Event, Fault, Outgoing, RequestId, SnapshotPiece, SnapshotProgress, StartError,
     Token,

@@ -6,7 +6,7 @@ mod follow;
 mod membership;
 mod serve;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_model::random::Random;
@@ -16,9 +16,9 @@ use crate::config::PlantedBug;
 use crate::leader::Leader;
 use crate::peers::{NotReady, Peers, Purpose};
 use crate::{
-    Actions, Append, Body, Destination, Endpoint, Event, Failure, Fault, Identity, Leadership, LogPosition,
-    LogShape, Outgoing, Part, Progress, QuorumState, RaftConfig, ReplicaKey, Replicas, Request, RequestId,
-    Response, ResponseBody, StartError, Token, Voter, VoterHistory, VoterSet,
+    Actions, Append, Body, Destination, Endpoint, Event, Failure, Fault, FirstElection, Identity, Leadership,
+    LogPosition, LogShape, Outgoing, Part, Progress, QuorumState, RaftConfig, ReplicaKey, Replicas, Request,
+    RequestId, Response, ResponseBody, StartError, Token, Voter, VoterHistory, VoterSet,
 };
 use follow::Follower;
 
@@ -104,6 +104,8 @@ pub struct Raft {
     stopping: bool,
     /// Voters whose last request failed as unreachable, since this node last led or learned of a leader.
     unreached: BTreeSet<NodeId>,
+    /// The log end in the latest vote request of each voter. Only a node with an empty log uses them.
+    log_ends: BTreeMap<NodeId, LogPosition>,
     /// Whether no other voter stood for election within an election timeout while this node was stopping.
     left_alone: bool,
     /// The last state that the driver was asked to store. It is current after each step.
@@ -154,6 +156,7 @@ impl Raft {
             random,
             stopping: false,
             unreached: BTreeSet::new(),
+            log_ends: BTreeMap::new(),
             left_alone: false,
             stored,
             storing: 0,
@@ -542,6 +545,15 @@ impl Raft {
             if is_stale || !self.leaves_room(epoch) {
                 return;
             }
+            // This node has lost its disk while it led. The others may need its vote to leave that epoch.
+            if response.leadership.leader == Some(self.me().id)
+                && self.log.end.offset == Offset::ZERO
+                && self.config.first_election != FirstElection::Majority
+                && epoch >= self.epoch
+                && self.leader != Some(self.me().id)
+            {
+                return self.detach(now, LeaderEpoch(epoch.0 + 1), None);
+            }
             if !self.adopt(now, &response.leadership) {
                 let Leadership { epoch, leader, .. } = response.leadership;
                 let (me, other) = (self.me().id, leader.unwrap_or(NodeId::NONE));
@@ -596,7 +608,7 @@ impl Raft {
         match purpose {
             // A peer that does not support pre-votes is sent a real vote request right away (KIP-996).
             Purpose::Vote { kind: crate::Ballot::PreVote, epoch, .. } if epoch == self.epoch => {
-                if matches!(self.state, State::Prospective { .. }) {
+                if matches!(self.state, State::Prospective { .. }) && self.may_vote_for(self.log.end) {
                     self.stand(now);
                 }
             }

@@ -9,6 +9,7 @@ use ottla_controller::TokenConfig;
 use ottla_metadata::broker_key;
 use ottla_metadata::configs::{ConfigMap, Layers, split_host_port};
 use ottla_model::NodeId;
+pub use ottla_raft::FirstElection;
 use ottla_store::StoreConfig;
 
 use super::authorizer::AuthorizerConfig;
@@ -138,6 +139,7 @@ pub struct QuorumConfig {
     /// host and port, for finding the leader.
     pub bootstrap_servers: Vec<(String, u16)>,
     pub auto_join: bool,
+    pub first_election: FirstElection,
     pub election_timeout_ms: i32,
     pub election_backoff_ms_max: i32,
     pub fetch_timeout_ms: i32,
@@ -161,6 +163,11 @@ impl QuorumConfig {
                 .filter_map(|entry| split_host_port(entry).map(|(host, port)| (host.to_owned(), port)))
                 .collect(),
             auto_join: values.get(broker_key!("controller.quorum.auto.join.enable")),
+            first_election: match values.get(broker_key!("controller.quorum.first.election")).as_str() {
+                "all" => FirstElection::All,
+                "never" => FirstElection::Never,
+                _ => FirstElection::Majority,
+            },
             election_timeout_ms: values.get(broker_key!("controller.quorum.election.timeout.ms")),
             election_backoff_ms_max: values.get(broker_key!("controller.quorum.election.backoff.max.ms")),
             fetch_timeout_ms: values.get(broker_key!("controller.quorum.fetch.timeout.ms")),

@@ -12,7 +12,9 @@ use ottla_metadata::ReplayError;
 use ottla_model::{Now, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_quorum::snapshot::SnapshotId;
-use ottla_raft::{Address, Identity, Outgoing, Part, RaftConfig, ReplicaKey, RequestId, VoterSet};
+use ottla_raft::{
+    Address, FirstElection, Identity, Outgoing, Part, RaftConfig, ReplicaKey, RequestId, VoterSet,
+};
 use tokio::sync::{mpsc, watch};
 
 use super::event_loop::{ControllerThread, Fault, RunInBackground};
@@ -163,6 +165,9 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
     let raft = raft_config(options);
     check_not_emptied(log_dir, &raft, &configured_voters)?;
     let log = open_log(log_dir, log_config, &raft, now.wall)?;
+    if config.roles.controller && log.log_end_offset() == Offset::ZERO {
+        report_empty_log(raft.first_election);
+    }
     let listener = raft.listener.clone();
     let (driver, mut recovered) =
         Driver::open(DriverOptions { config: raft, configured_voters, disk, log }, now).map_err(|error| {
@@ -274,6 +279,21 @@ fn check_not_emptied(log_dir: &LogDir, raft: &RaftConfig, voters: &VoterSet) -> 
     Ok(())
 }
 
+/// Logs what a controller with an empty log waits for.
+fn report_empty_log(first_election: FirstElection) {
+    match first_election {
+        FirstElection::Majority => {}
+        FirstElection::All => tracing::info!(
+            "the metadata log is empty, so this voter waits for a leader, or until all voters run; if one is lost \
+             for good, see docs/operations/lost-quorum.md"
+        ),
+        FirstElection::Never => tracing::warn!(
+            "the metadata log is empty, but the cluster has existed, so this voter waits for a leader, or until all \
+             voters run and one has the log; if none has it, see docs/operations/lost-quorum.md"
+        ),
+    }
+}
+
 fn raft_config(options: &Options<'_>) -> RaftConfig {
     let config = options.config;
     let quorum = &config.quorum;
@@ -299,6 +319,7 @@ fn raft_config(options: &Options<'_>) -> RaftConfig {
         fetch_bytes_max: quorum.fetch_bytes_max.max(1) as u32,
         fetch_snapshot_bytes_max: quorum.fetch_snapshot_bytes_max.max(1) as u32,
         auto_join: quorum.auto_join,
+        first_election: quorum.first_election,
         seed: options.seed[0] ^ options.seed[1],
         ..RaftConfig::new(me)
     }

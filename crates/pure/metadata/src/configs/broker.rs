@@ -41,6 +41,7 @@ config_table! {
     Long "balancer.throttle.bytes.per.second" = "52428800", AtLeast(1), ClusterWide, Honoured, "The rate at which a broker sends, and at which it receives, the replicas that the balancer moves.";
     Int "balancer.tolerance.percent" = "10", Between(1, 100), ClusterWide, Honoured, "A broker's distance from the mean at which the balancer starts to even out. It stops at half of that.";
     Boolean "broker.fast.failover.enable" = "true", Any, ReadOnly internal, Honoured, "Whether the controller fences this broker as soon as its process has exited, without waiting for its session to expire.";
+    String "controller.quorum.first.election" = "majority", OneOf(&["majority", "all", "never"]), ReadOnly internal, Honoured, "When a voter with an empty metadata log votes. `majority`: always, as in Apache Kafka. `all`: once it has heard from all voters, and only for the most recent log. `never`: like `all`, but never for an empty log.";
     Long "diagnosis.lag.threshold.ms" = "60000", AtLeast(0), ReadOnly internal, Honoured, "The lag in time from which a group's partition is reported with a cause.";
     Long "diagnosis.sample.interval.ms" = "60000", AtLeast(1), ReadOnly internal, Honoured, "Time between the samples of a node's load. It keeps the last 1440 for `ottla cluster history`.";
     Long "group.share.redelivery.backoff.max.ms" = "900000", Between(0, 43_200_000), ClusterWide, Honoured, "The default of `share.redelivery.backoff.max.ms` for all share groups.";

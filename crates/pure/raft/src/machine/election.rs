@@ -9,8 +9,8 @@ use crate::config::PlantedBug;
 use crate::leader::Leader;
 use crate::peers::Purpose;
 use crate::{
-    Ballot, BeginQuorumEpoch, Body, ControlRecord, EndQuorumEpoch, Leadership, Part, Request, ResponseBody,
-    Token, Vote,
+    Ballot, BeginQuorumEpoch, Body, ControlRecord, EndQuorumEpoch, FirstElection, Leadership, LogPosition,
+    Part, Request, ResponseBody, Token, Vote,
 };
 
 impl Ballots {
@@ -130,6 +130,7 @@ impl Raft {
             }
             _ => return,
         };
+        let won = won && self.may_vote_for(self.log.end);
         match &mut self.state {
             State::Prospective { .. } if won => self.stand(now),
             State::Prospective { .. } if lost => self.give_up(now),
@@ -275,6 +276,9 @@ impl Raft {
         {
             return self.respond(token, ErrorCode::InvalidRequest, rejected);
         }
+        if self.voters().get(candidate.id).is_some() {
+            self.log_ends.insert(candidate.id, log_end);
+        }
         if epoch < self.epoch {
             return self.respond(token, ErrorCode::FencedLeaderEpoch, rejected);
         }
@@ -287,7 +291,7 @@ impl Raft {
         if !self.is_meant(vote.voter) {
             return self.respond(token, ErrorCode::InvalidVoterKey, rejected);
         }
-        let granted = self.grants(&vote);
+        let granted = self.may_vote_for(log_end) && self.grants(&vote);
         if granted && kind == Ballot::Vote {
             self.voted = Some(candidate);
             let next = self.election_time(now);
@@ -304,6 +308,18 @@ impl Raft {
     fn is_meant(&self, voter: Option<crate::ReplicaKey>) -> bool {
         let me = self.me();
         voter.is_none_or(|key| key.id == me.id && (key.directory.is_zero() || key.directory == me.directory))
+    }
+
+    /// Returns whether [`FirstElection`] allows a vote for a log, which may be this node's own. Every voter without a
+    /// leader requests pre-votes, and so reports its log end.
+    pub(super) fn may_vote_for(&self, end: LogPosition) -> bool {
+        let is_most_recent = |id: &NodeId| self.log_ends.get(id).is_some_and(|other| end >= *other);
+        match self.config.first_election {
+            _ if self.log.end.offset > Offset::ZERO => true,
+            FirstElection::Majority => true,
+            FirstElection::Never if end.offset == Offset::ZERO => false,
+            FirstElection::All | FirstElection::Never => self.other_voters().iter().all(is_most_recent),
+        }
     }
 
     fn grants(&self, vote: &Vote) -> bool {

@@ -151,6 +151,7 @@ pub struct World {
     pub random: Random,
     pub planted_bug: Option<PlantedBug>,
     pub auto_join: bool,
+    pub first_election: FirstElection,
     /// Whether leaders reject FetchSnapshot as Apache Kafka 4.4.0 does: without their epoch.
     pub is_apache: bool,
     pub part: BTreeMap<i32, Part>,
@@ -190,6 +191,7 @@ impl World {
             random: Random::new(seed),
             planted_bug: None,
             auto_join: false,
+            first_election: FirstElection::default(),
             is_apache: false,
             part: BTreeMap::new(),
             nodes: BTreeMap::new(),
@@ -241,6 +243,7 @@ impl World {
         config.part = part;
         config.seed = self.random.below(u64::MAX);
         config.auto_join = self.auto_join;
+        config.first_election = self.first_election;
         config.planted_bug = self.planted_bug;
         if disk.configured.is_empty() {
             config.bootstrap =
