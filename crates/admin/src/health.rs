@@ -4,6 +4,7 @@
 //! Brokers keep serving their last metadata when the quorum is lost, so that metadata alone looks healthy. The check
 //! therefore contacts every node and the active controller. It sends each request once, and ends within its timeout.
 
+mod nodes;
 mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
 use ottla_protocol::api::diagnose::{DiagnoseRequest, ExtendedDiagnoseRequest, NodeFinding};
 use ottla_protocol::{PrivateKey, Request};
 
+pub use self::nodes::NodeProblem;
 use crate::certificates::ExpiringCertificate;
 use crate::internal_topics::TIER_METADATA;
 use crate::load::diagnose;
@@ -63,6 +65,8 @@ pub struct Health {
     pub scrub: Reports,
     /// What the nodes have found themselves, without repetitions.
     pub(crate) findings: Vec<NodeFinding>,
+    /// Those of `findings` that are problems, with the nodes that have reported them.
+    reported: Vec<NodeProblem>,
     /// Those of `offline` whose ISR and ELR are both empty.
     recovering: Vec<(TopicPartition, Vec<NodeId>)>,
     /// The brokers without tiered storage, each with a tiered topic of which it has a replica.
@@ -198,6 +202,7 @@ impl Health {
             certificates: Vec::new(),
             scrub: Reports::new(peers),
             findings: Vec::new(),
+            reported: Vec::new(),
             recovering: Vec::new(),
             untiering: BTreeMap::new(),
             tiers_pending: 0,
@@ -310,38 +315,13 @@ impl Health {
 
     /// Describes the outages of the store, failing backups, damaged objects, and the replicas that cannot be tiered.
     fn tier_problems(&self) -> Vec<(Status, String)> {
-        let (Tiers { stores, problems: replicas, .. }, mut problems) = (&self.tiers, Vec::new());
-        for (id, store) in stores {
-            if let Some(cause) = &store.outage {
-                let text = match store.is_split {
-                    true => {
-                        format!("broker {id} leaves the object store {} unchanged: {cause}", store.location)
-                    }
-                    false => {
-                        format!("the object store {} is unavailable to broker {id}: {cause}", store.location)
-                    }
-                };
-                problems.push((Status::Degraded, text));
-            }
-        }
-        for (id, topic) in &self.untiering {
-            let text = format!(
-                "broker {id} has a replica of the tiered topic {topic}, but no remote.log.storage.system.enable"
-            );
-            problems.push((Status::Degraded, text));
-        }
-        for (id, backup) in &self.tiers.backups {
-            // The store's problem is the cause.
-            let is_explained = stores.get(id).is_some_and(|store| store.outage.is_some());
-            if let Some(cause) = backup.problem.as_ref().filter(|_| !is_explained) {
-                problems.push((Status::Degraded, format!("broker {id} cannot write the backup: {cause}")));
-            }
-        }
+        let Tiers { stores, problems: replicas, .. } = &self.tiers;
+        let mut problems =
+            Vec::from_iter(self.store_problems().into_iter().map(|it| (Status::Degraded, it.text)));
         let damages: BTreeSet<_> =
             stores.values().flat_map(|store| &store.damages).map(|it| it.as_str()).collect();
-        let damages = damages.iter().map(|damage| format!("records cannot be read from the tier: {damage}"));
-        let replicas =
-            replicas.iter().map(|((of, id), cause)| format!("{of} cannot be tiered on broker {id}: {cause}"));
+        let damages = damages.into_iter().map(nodes::damage);
+        let replicas = replicas.iter().map(|((of, id), cause)| nodes::untiered(of, *id, cause));
         for (status, mut lines, noun, condition) in [
             (Status::Unavailable, damages.collect::<Vec<_>>(), "more object", "cannot be read from the tier"),
             (Status::Degraded, replicas.collect(), "more replica", "cannot be tiered"),
@@ -468,8 +448,12 @@ impl Probe<'_> {
 
     async fn findings(&self, node: Target) {
         let request = ExtendedDiagnoseRequest { findings: true, ..Default::default() };
-        if let Ok(response) = self.client.call_private(node, request).await {
-            let findings = &mut self.health().findings;
+        if let Ok(response) = self.client.call_private(node.clone(), request).await {
+            let Health { findings, reported, .. } = &mut *self.health();
+            if let Target::Node(node) = node {
+                let problems = response.findings.iter().filter(|it| it.is_problem);
+                reported.extend(problems.map(|it| NodeProblem::new(node, &it.kind, it.message.to_string())));
+            }
             findings.extend(response.findings);
             findings.sort_by(|a, b| a.message.cmp(&b.message));
             findings.dedup();

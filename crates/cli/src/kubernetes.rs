@@ -11,7 +11,7 @@ use ottla_commands::interrupt::Interrupt;
 use ottla_commands::print::labelled;
 use ottla_kubernetes::checks::{self, NodeConfigs};
 use ottla_kubernetes::volumes::{Storage, VolumePlan};
-use ottla_kubernetes::{Error, Job, Quantity, Report, brokers, installation, roll};
+use ottla_kubernetes::{Error, Job, Quantity, Report, brokers, installation, overrides, roll};
 use ottla_server::config::Variables;
 
 use crate::server;
@@ -47,6 +47,12 @@ pub struct Target {
     /// Fail after this long; that stops no pod
     #[arg(long, default_value = "1h", value_name = "PERIOD", value_parser = quantity::period)]
     timeout: Duration,
+    /// The ConfigMap in which the Jobs keep their state [default: none, as with chart 0.4.0]
+    #[arg(long, env = "OTTLA_RECORD", value_name = "NAME")]
+    record: Option<String>,
+    /// The ConfigMap that shows that this Job does not run as a hook; the Job then only fails
+    #[arg(long, env = "OTTLA_NO_HOOK", value_name = "NAME", hide = true)]
+    no_hook: Option<String>,
 }
 
 #[derive(clap::Args)]
@@ -81,18 +87,36 @@ pub fn run(Args { connection, action }: Args) -> Result<()> {
         }
     };
     connection.start_log(None);
+    if let Some(map) = &target.no_hook {
+        return Err(with_hint(
+            anyhow!("this Job does not run as a hook, so it cannot order its steps; nothing was changed"),
+            format!(
+                "render the chart with `helm template --no-hooks`, and retire brokers and replace pods yourself\n\
+                 if Helm or Argo CD manages this release now, run `kubectl delete configmap {map}`"
+            ),
+        ));
+    }
     let outcome = connect::run(async {
-        let (job, mut interrupt) = (Job::in_pod(&target.name, report)?, Interrupt::listen()?);
+        let job = Job::in_pod(&target.name, target.record.as_deref(), report)?;
+        let mut interrupt = Interrupt::listen()?;
         let steps = async {
+            ottla_kubernetes::restore(&job).await?;
             match &action {
                 Action::Prepare(prepare) => prepare.run(&job, &connection).await,
                 Action::Roll(roll) => roll.run(&job, &connection).await,
             }
         };
+        let end = async {
+            let cause = tokio::select! {
+                () = interrupt.received() => "interrupted".to_owned(),
+                () = tokio::time::sleep(target.timeout) => format!("timed out after {} s", target.timeout.as_secs()),
+            };
+            job.may_end().await;
+            cause
+        };
         let ended = tokio::select! {
             biased;
-            () = interrupt.received() => "interrupted".to_owned(),
-            () = tokio::time::sleep(target.timeout) => format!("timed out after {} s", target.timeout.as_secs()),
+            cause = end => cause,
             outcome = Box::pin(steps) => return outcome,
         };
         let obstacle = job.awaited().unwrap_or_else(|| "a request has had no response yet".into());
@@ -115,7 +139,11 @@ impl Prepare {
     /// Runs all checks before the first change.
     async fn run(&self, job: &Job, connection: &Options) -> Result<()> {
         let release = job.release().await?;
-        checks::controllers(&release, self.controllers)?;
+        checks::controllers(job, &release, self.controllers).await?;
+        // Argo CD also runs this Job before the installation, when the Secrets may not exist yet.
+        if release.is_empty() {
+            return Ok(());
+        }
         checks::configs(job, &release, &node_configs()?)?;
         server::check_from_env(&[])?;
         if !self.broker_overrides.is_empty() {
@@ -134,6 +162,7 @@ impl Prepare {
         // The values that are being rolled back may have locked the Job out.
         if !self.rollback {
             checks::access(job, &release, &admin).await?;
+            overrides::check(job, &release, &admin).await?;
         }
         brokers::retire(job, &release, &admin, self.brokers).await?;
         Ok(volumes.apply(job).await?)
@@ -147,10 +176,15 @@ impl Roll {
             brokers::remove_set(job, &admin()?).await?;
         }
         if self.first_revision && installation::is_new(job).await? {
-            return Ok(installation::wait(job, self.target.timeout / 2).await?);
+            installation::wait(job, self.target.timeout / 2).await?;
+            return Ok(job.record_cluster().await?);
         }
         let admin = admin()?;
+        job.record_cluster().await?;
+        overrides::remember(job).await?;
         roll::run(job, &admin).await?;
+        job.record_cluster().await?;
+        overrides::apply(job, &admin).await?;
         Ok(brokers::unregister(job, &admin).await?)
     }
 }

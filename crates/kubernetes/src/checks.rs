@@ -12,10 +12,13 @@ use tokio::time::timeout;
 use crate::error::{Error, Result};
 use crate::job::{Job, Poll};
 use crate::pod::{Pod, State};
-use crate::release::Release;
+use crate::release::{Release, Role};
+use crate::volumes::{CLAIMS, claim_name};
 
 /// The label with the number of static voters. Unlike `replicas`, it does not change with `kubectl scale`.
 const VOTERS: &str = "ottla/voters";
+/// The highest number of controllers that the chart accepts.
+const VOTERS_MAX: i32 = 7;
 /// How long the Job tries to reach a cluster whose pods are ready.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(45);
 
@@ -34,11 +37,17 @@ pub struct NodeConfigs {
     pub between_nodes: Vec<String>,
 }
 
-/// Fails unless the release has this number of controllers.
-pub fn controllers(release: &Release, count: u16) -> Result<()> {
+/// Fails unless the release has this number of controllers, and so had an earlier one that has left its claims.
+pub async fn controllers(job: &Job, release: &Release, count: u16) -> Result<()> {
+    let read = |node| job.find(CLAIMS, &claim_name(job, Role::Controller, node));
+    let claims: Vec<_> =
+        job.until(async || (0..VOTERS_MAX).map(read).collect::<Result<_>>().map(Poll::Ready)).await?;
+    let of_claims = claims.iter().flatten().map(|claim| claim["metadata"]["labels"][VOTERS].as_str());
+    // The claims of a running release prove nothing more, and chart 0.4.0 has accepted other labels on them.
+    let of_claims = of_claims.filter(|_| release.is_empty());
     let of_sets =
         release.sets.iter().map(|set| set.object["spec"]["selector"]["matchLabels"][VOTERS].as_str());
-    let mut numbers = of_sets.chain(release.pods().map(|pod| pod.label(VOTERS))).flatten();
+    let mut numbers = of_sets.chain(release.pods().map(|pod| pod.label(VOTERS))).chain(of_claims).flatten();
     let Some(installed) = numbers.find(|number| number.parse() != Ok(count)) else { return Ok(()) };
     Err(Error::rejected(
         format!(

@@ -1,17 +1,23 @@
 //! What all steps share: the release's objects in the API, the reports, and the loop that waits.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_kubernetes_api::{Api, ApiError, is_name};
 use ottla_timers::Timer;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use crate::error::{Error, Result};
 use crate::release::{Release, Role};
 
 /// The time between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The same while pods lack their StatefulSet.
+const REPLACEMENT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Kubernetes kills a Job 30 seconds after its signal.
+const GRACE_PERIOD: Duration = Duration::from_secs(25);
 
 /// One run of a command for one release.
 pub struct Job {
@@ -19,6 +25,11 @@ pub struct Job {
     /// The prefix of the names of the release's objects.
     pub(crate) name: String,
     namespace: String,
+    /// The ConfigMap of the [record](crate::record). Without one, `memory` has the entries.
+    pub(crate) record: Option<String>,
+    pub(crate) memory: RefCell<BTreeMap<String, String>>,
+    /// Whether pods may lack their StatefulSet until the current step is complete.
+    pub(crate) is_replacing: Cell<bool>,
     sink: fn(Report<'_>),
     awaited: RefCell<Option<String>>,
 }
@@ -43,14 +54,24 @@ pub(crate) enum Poll<T> {
 
 impl Job {
     /// Returns the Job for the release whose objects start with `name`, in the namespace of this pod.
-    pub fn in_pod(name: &str, sink: fn(Report<'_>)) -> Result<Self> {
-        if !is_name(name) {
+    pub fn in_pod(name: &str, record: Option<&str>, sink: fn(Report<'_>)) -> Result<Self> {
+        if let Some(name) = record.into_iter().chain([name]).find(|name| !is_name(name)) {
             let cause = format!("{name:?} is not a name in Kubernetes");
             return Err(Error::rejected(cause, "pass the name of the release's Service"));
         }
         let api = Api::in_pod().map_err(Error::api("use the Kubernetes API"))?;
         let namespace = api.namespace().map_err(Error::api("find the namespace"))?;
-        Ok(Self { api, name: name.to_owned(), namespace, sink, awaited: RefCell::default() })
+        let (name, record) = (name.to_owned(), record.map(str::to_owned));
+        let (memory, is_replacing, awaited) = Default::default();
+        Ok(Self { api, name, namespace, record, memory, is_replacing, sink, awaited })
+    }
+
+    /// Returns once the Job can end without leaving pods that lack their StatefulSet, or after 25 seconds.
+    pub async fn may_end(&self) {
+        let started = Instant::now();
+        while self.is_replacing.get() && started.elapsed() < GRACE_PERIOD {
+            tokio::time::sleep(Timer::JobPoll.or(POLL_INTERVAL)).await;
+        }
     }
 
     /// Returns the obstacle for which the Job is waiting.
@@ -119,7 +140,8 @@ impl Job {
                 Err(error) if error.is_transient() => self.waiting(error.to_string()),
                 Err(error) => return Err(error),
             }
-            tokio::time::sleep(Timer::JobPoll.or(POLL_INTERVAL)).await;
+            let interval = if self.is_replacing.get() { REPLACEMENT_POLL_INTERVAL } else { POLL_INTERVAL };
+            tokio::time::sleep(Timer::JobPoll.or(interval)).await;
         }
     }
 

@@ -1,7 +1,7 @@
 //! The steps of an upgrade of the Helm chart, for its two Jobs.
 //!
-//! No step keeps state: each reads the release and the cluster, so it can be interrupted and repeated. A timeout only
-//! ends a step. Nothing here deletes a claim, and a node that serves stops only after `can-stop` has passed for it.
+//! Each step reads the release, the cluster and the Jobs' record, so it can be interrupted and repeated. A timeout
+//! only ends a step. Nothing here deletes a claim, and a node that serves stops only after `can-stop` has passed for it.
 
 #![warn(missing_docs)]
 
@@ -10,10 +10,14 @@ pub mod checks;
 mod error;
 pub mod installation;
 mod job;
+pub mod overrides;
 mod pod;
+mod problems;
 mod quantity;
+mod record;
 mod release;
 pub mod roll;
+mod sets;
 mod step;
 pub mod volumes;
 
@@ -21,3 +25,4 @@ pub use error::{Error, Result};
 pub use job::{Job, Report};
 pub use quantity::Quantity;
 pub use release::Release;
+pub use sets::restore;

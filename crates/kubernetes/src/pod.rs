@@ -63,8 +63,15 @@ impl Pod {
 
     /// Returns a variable of the node, unless it is not set or comes from another object.
     pub fn variable(&self, name: &str) -> Option<&str> {
-        let container = element(&self.object["spec"]["containers"], "name", CONTAINER);
-        element(&container["env"], "name", name)["value"].as_str()
+        self.definition(name)["value"].as_str()
+    }
+
+    pub fn has_variable(&self, name: &str) -> bool {
+        !self.definition(name).is_null()
+    }
+
+    fn definition(&self, variable: &str) -> &Value {
+        element(&element(&self.object["spec"]["containers"], "name", CONTAINER)["env"], "name", variable)
     }
 
     /// Returns whether the process has joined the cluster, which shows that its configs are the cluster's.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use ottla_model::NodeId;
 use serde_json::Value;
 
-use crate::pod::{Pod, State};
+use crate::pod::Pod;
 
 /// The id of the first node that is only a broker.
 pub(crate) const FIRST_BROKER: i32 = 100;
@@ -53,7 +53,13 @@ impl StatefulSet {
         status["updateRevision"].as_str().filter(|_| is_current && !self.is_terminating())
     }
 
-    fn is_terminating(&self) -> bool {
+    /// Returns whether it has the strategy of chart 0.3.0. Helm cannot remove the defaults of that strategy, and
+    /// Kubernetes rejects them beside `OnDelete`.
+    pub fn rolls_itself(&self) -> bool {
+        self.object["spec"]["updateStrategy"]["type"] == "RollingUpdate"
+    }
+
+    pub fn is_terminating(&self) -> bool {
         self.object["metadata"]["deletionTimestamp"].is_string()
     }
 }
@@ -71,6 +77,11 @@ impl Release {
             |it| Role::ALL.into_iter().find_map(|role| Some((role, Pod::parse(&role.set_name(prefix), it)?)));
         let pods = pods["items"].as_array()?.iter().filter_map(pod).collect();
         Some(Self { sets: sets.iter().map(set).collect::<Option<_>>()?, pods })
+    }
+
+    /// Returns whether there is neither a StatefulSet nor a pod.
+    pub fn is_empty(&self) -> bool {
+        self.sets.is_empty() && self.pods.is_empty()
     }
 
     /// Returns whether the further brokers have a StatefulSet.
@@ -93,19 +104,6 @@ impl Release {
 
     pub(crate) fn pod(&self, node: NodeId) -> Option<&Pod> {
         self.pods().find(|pod| pod.node == node)
-    }
-
-    /// Returns whether Helm could fail to update a StatefulSet, although it can create it.
-    pub(crate) fn blocks_helm(&self, set: &StatefulSet) -> bool {
-        // Helm cannot remove the defaults of this strategy, and Kubernetes rejects them beside `OnDelete`.
-        let rolls_itself = set.object["spec"]["updateStrategy"]["type"] == "RollingUpdate";
-        // With `--wait`, Helm 4 gives up before the roll if a StatefulSet that it has just changed has a failing pod.
-        let fails = |pod: &Pod| {
-            matches!(pod.state, State::Down(_)) || pod.state == State::Starting && pod.restarts > 0
-        };
-        set.is_terminating()
-            || rolls_itself
-            || self.pods.iter().any(|(role, pod)| *role == set.role && fails(pod))
     }
 
     /// Returns whether a StatefulSet should have a pod for this node.

@@ -1,7 +1,7 @@
 //! Replaces the pods whose revision is old.
 //!
 //! Pods that are down come first, and all at once, because the quorum may need several of them. A running node stops
-//! only while all new pods are ready and `can-stop` passes. The active controller comes last.
+//! only while all new pods are ready and add no problem, and `can-stop` passes. The active controller comes last.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use crate::error::{Error, Result};
 use crate::job::{Job, Poll};
 use crate::pod::{Pod, State};
+use crate::problems::{self, Problems};
 use crate::release::{Release, Role};
 use crate::step::{Step, by_revision, next_step};
 
@@ -27,19 +28,23 @@ use crate::step::{Step, by_revision, next_step};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(6);
 /// The number of restarts after which a new pod counts as failed.
 const RESTARTS_MAX: u64 = 3;
+/// The time after which a problem that a new pod adds ends the roll.
+const PROBLEM_TIMEOUT: Duration = Duration::from_secs(45);
 
 struct Roll<'a> {
     job: &'a Job,
     admin: &'a Admin,
     /// Since when all new pods have been ready.
     ready_since: Option<Instant>,
+    /// Since when a new pod has added a problem.
+    problem_since: Option<Instant>,
     /// The restarts of each new pod, by uid, when the roll first saw it.
     restarts: HashMap<String, u64>,
 }
 
 /// Returns once all pods have the current revision and are ready.
 pub async fn run(job: &Job, admin: &Admin) -> Result<()> {
-    let mut roll = Roll { job, admin, ready_since: None, restarts: HashMap::new() };
+    let mut roll = Roll { job, admin, ready_since: None, problem_since: None, restarts: HashMap::new() };
     job.until(async || roll.advance().await).await?;
     job.done("all pods are up to date and in sync");
     Ok(())
@@ -62,25 +67,61 @@ impl Roll<'_> {
             }
             step => step,
         };
-        match step {
-            Step::Finish => Ok(Poll::Ready(())),
-            Step::Wait(obstacle) => self.check_restarts(&new).map(|()| Poll::Pending(obstacle)),
+        let running = match step {
+            Step::Wait(obstacle) => return self.check_restarts(&new).map(|()| Poll::Pending(obstacle)),
             Step::Delete(pods) => {
-                pods.iter().try_for_each(|pod| self.delete(pod))?;
-                Ok(Poll::Pending(format!("pod {} is stopping", pods[0].name)))
-            }
-            Step::Stop(pods) => {
-                let ready_since = *self.ready_since.insert(ready_since.unwrap_or_else(Instant::now));
-                let seconds = controllers.object["spec"]["minReadySeconds"].as_u64().unwrap_or(0);
-                if !new.is_empty() && ready_since.elapsed().as_secs() < seconds {
-                    return Ok(Poll::Pending(format!("the new pods must stay ready for {seconds} s")));
+                for pod in &pods {
+                    // Without a running node, nothing shows which problems the cluster had before.
+                    if release.is_running() {
+                        problems::remember_none(self.job, pod.node)?;
+                    }
+                    self.delete(pod)?;
                 }
-                if let Some(obstacle) = self.check_visibility(&new).await? {
-                    return Ok(Poll::Pending(obstacle));
-                }
-                self.stop_one(pods, controllers.nodes.len()).await.map(Poll::Pending)
+                return Ok(Poll::Pending(format!("pod {} is stopping", pods[0].name)));
             }
+            Step::Stop(pods) => pods,
+            Step::Finish => Vec::new(),
+        };
+        let unchecked = problems::unchecked(self.job, &new)?;
+        if running.is_empty() && unchecked.is_empty() {
+            return problems::finish(self.job).map(Poll::Ready);
         }
+        // The pause also precedes the first stop. Argo CD then sees a healthy StatefulSet, and ends a sync whose roll
+        // fails instead of waiting for the failed pod.
+        let ready_since = *self.ready_since.insert(ready_since.unwrap_or_else(Instant::now));
+        let seconds = controllers.object["spec"]["minReadySeconds"].as_u64().unwrap_or(0);
+        if ready_since.elapsed().as_secs() < seconds {
+            return Ok(Poll::Pending(format!("the pods must stay ready for {seconds} s")));
+        }
+        if let Some(obstacle) = self.check_visibility(&new).await? {
+            return Ok(Poll::Pending(obstacle));
+        }
+        let found = match self.check_problems(&unchecked).await? {
+            Poll::Ready(found) => found,
+            Poll::Pending(obstacle) => return Ok(Poll::Pending(obstacle)),
+        };
+        match running.is_empty() {
+            true => problems::finish(self.job).map(Poll::Ready),
+            false => self.stop_one(running, controllers.nodes.len(), &found).await.map(Poll::Pending),
+        }
+    }
+
+    /// Returns the problems of the nodes, once these new pods add none.
+    async fn check_problems(&mut self, unchecked: &[&Pod]) -> Result<Poll<Problems>> {
+        let found = match Problems::read(self.admin).await? {
+            Poll::Ready(found) => found,
+            pending => return Ok(pending),
+        };
+        if let Some(pod) = unchecked.iter().find(|pod| !found.covers(pod)) {
+            return Ok(Poll::Pending(format!("the new pod {} does not respond", pod.name)));
+        }
+        if let Some(error) = found.added_by(self.job, unchecked)? {
+            let has_lasted = self.problem_since.get_or_insert_with(Instant::now).elapsed() >= PROBLEM_TIMEOUT;
+            return if has_lasted { Err(error) } else { Ok(Poll::Pending(error.to_string())) };
+        }
+        self.problem_since = None;
+        unchecked.iter().try_for_each(|pod| problems::pass(self.job, pod))?;
+        Ok(Poll::Ready(found))
     }
 
     /// Returns whether no node has been in sync since it started, and none responds.
@@ -127,17 +168,22 @@ impl Roll<'_> {
     }
 
     /// Stops the next of these running pods if that is safe, and returns what the roll waits for.
-    async fn stop_one(&mut self, mut pods: Vec<&Pod>, voters: usize) -> Result<String> {
+    async fn stop_one(&mut self, mut pods: Vec<&Pod>, voters: usize, found: &Problems) -> Result<String> {
         let quorum =
             self.admin.client().within(CHECK_TIMEOUT, "DescribeQuorum", self.admin.describe_quorum());
         let leader = NodeId(QuorumView::new(quorum.await?)?.leader.replica_id);
-        pods.sort_by_key(|pod| (pod.state == State::Ready, pod.node == leader, Reverse(pod.node)));
+        // The pod at which an earlier roll has stopped comes first, so that wrong values never reach a second one.
+        let failed = Vec::from_iter(problems::unchecked(self.job, &pods)?.iter().map(|pod| pod.node));
+        pods.sort_by_key(|pod| {
+            (pod.state == State::Ready, !failed.contains(&pod.node), pod.node == leader, Reverse(pod.node))
+        });
         // Any of the pods that are not ready may be the one that the others can spare.
         pods.truncate(pods.iter().filter(|pod| pod.state != State::Ready).count().max(1));
         let mut obstacles = Vec::new();
         for pod in pods {
             let verdict = self.can_stop(pod.node, voters).await?;
             if verdict.obstacles.is_empty() {
+                found.remember(self.job, pod.node)?;
                 return self.stop(pod, &verdict);
             }
             let causes = Vec::from_iter(verdict.obstacles.iter().map(|it| it.text.as_str())).join("; ");

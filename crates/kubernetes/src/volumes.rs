@@ -1,7 +1,6 @@
 //! Enlarges the claims of a release.
 //!
-//! The claim template of a StatefulSet is immutable. The StatefulSet is therefore deleted without its pods and claims,
-//! and Helm creates it again. The same is done for any other StatefulSet that Helm cannot update.
+//! The claim template of a StatefulSet is immutable, so the StatefulSet gets a successor.
 
 use serde_json::{Value, json};
 
@@ -9,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::job::{Job, Poll};
 use crate::quantity::Quantity;
 use crate::release::{Release, Role};
+use crate::sets::Successor;
 
 pub(crate) const CLAIMS: &str = "persistentvolumeclaims";
 
@@ -27,13 +27,12 @@ pub struct Storage {
     pub is_rollback: bool,
 }
 
-/// The changes that lead to a [`Storage`]. Kubernetes has accepted those of the claims in a dry run.
+/// The changes that lead to a [`Storage`]. Kubernetes has accepted them in a dry run.
 #[derive(Debug)]
 pub struct VolumePlan {
     size: Quantity,
     claims: Vec<String>,
-    /// The name and the uid of each StatefulSet that Helm must create again.
-    sets: Vec<(String, Value)>,
+    sets: Vec<Successor>,
 }
 
 /// Returns the name of a node's claim.
@@ -56,8 +55,8 @@ impl VolumePlan {
             let is_resized =
                 set.map(|set| is_other_size(&set.object["spec"]["volumeClaimTemplates"][0], new));
             let is_resized = is_resized.transpose()? == Some(true);
-            if let Some(set) = set.filter(|set| is_resized || release.blocks_helm(set)) {
-                plan.sets.push((set.name.clone(), set.object["metadata"]["uid"].clone()));
+            if let Some(set) = set.filter(|set| is_resized || set.rolls_itself() || set.is_terminating()) {
+                plan.sets.push(Successor::of(job, set, &new.size)?);
             }
             // A broker that returns finds the claim that it once had.
             let returns = |node: &i32| set.is_none_or(|set| !set.nodes.contains(node));
@@ -73,15 +72,14 @@ impl VolumePlan {
         Ok(plan)
     }
 
-    /// Enlarges the claims, and deletes the StatefulSets that Helm cannot update. Their pods keep running.
+    /// Enlarges the claims, and replaces the StatefulSets that Helm cannot update. Their pods keep running.
     pub async fn apply(&self, job: &Job) -> Result<()> {
         for claim in &self.claims {
             job.until(async || self.patch(job, claim, "").map(Poll::Ready)).await?;
             job.done(&format!("requested {} for claim {claim}", self.size));
         }
-        for (name, uid) in &self.sets {
-            job.delete_set(name, uid, "Orphan").await?;
-            job.done(&format!("deleted StatefulSet {name} without its pods; the upgrade creates it again"));
+        for successor in &self.sets {
+            successor.install(job).await?;
         }
         Ok(())
     }

@@ -111,7 +111,7 @@ resources:
   limits:
     memory: 1Gi
 
-# The pause after a restarted broker has rejoined its ISRs, before an upgrade stops the next one.
+# How long all brokers must be in their ISRs before an upgrade stops the next one, or ends.
 minReadySeconds: 10
 terminationGracePeriodSeconds: 300
 # A broker outside one of its ISRs counts as unavailable. An upgrade evicts pods, so 0 blocks it too.

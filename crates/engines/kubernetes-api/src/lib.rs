@@ -18,6 +18,7 @@ use ureq::http::{Method, Request};
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// The variable that names another such directory.
 const ACCOUNT_VARIABLE: &str = "OTTLA_SERVICE_ACCOUNT_DIR";
+const JSON: &str = "application/json";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest response. A pod has about 15 KiB.
 const RESPONSE_BYTES_MAX: u64 = 64 << 20;
@@ -110,31 +111,36 @@ impl Api {
 
     /// Creates an object.
     pub fn post(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
-        self.send(Method::POST, path, Some(object))
+        self.send(Method::POST, path, Some((JSON, object)))
     }
 
     /// Applies a JSON merge patch.
     pub fn patch(&self, path: &str, patch: &Value) -> Result<Value, ApiError> {
-        self.send(Method::PATCH, path, Some(patch))
+        self.send(Method::PATCH, path, Some(("application/merge-patch+json", patch)))
+    }
+
+    /// Creates or updates an object with a server-side apply, as this manager of its fields.
+    pub fn apply(&self, path: &str, manager: &str, object: &Value) -> Result<Value, ApiError> {
+        let manager = String::from_iter(manager.bytes().map(|byte| format!("%{byte:02X}")));
+        let body = ("application/apply-patch+yaml", object);
+        self.send(Method::PATCH, &format!("{path}?fieldManager={manager}"), Some(body))
     }
 
     /// Deletes an object, with these `DeleteOptions`.
     pub fn delete(&self, path: &str, options: &Value) -> Result<Value, ApiError> {
-        self.send(Method::DELETE, path, Some(options))
+        self.send(Method::DELETE, path, Some((JSON, options)))
     }
 
-    fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, ApiError> {
+    fn send(&self, method: Method, path: &str, body: Option<(&str, &Value)>) -> Result<Value, ApiError> {
         let url = &self.url;
-        let content_type =
-            if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
         let request = Request::builder()
             .method(method)
             .uri(format!("{url}{path}"))
             // The kubelet renews the token in its file.
             .header("Authorization", format!("Bearer {}", read(&self.account, "token")?))
-            .header("Accept", "application/json");
+            .header("Accept", JSON);
         let response = match body {
-            Some(body) => request
+            Some((content_type, body)) => request
                 .header("Content-Type", content_type)
                 .body(body.to_string())
                 .map(|it| self.agent.run(it)),

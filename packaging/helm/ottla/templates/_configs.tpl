@@ -12,6 +12,8 @@
 {{- $minIsr := max 1 (sub $replicas 1) -}}
 process.roles: broker{{ if $isController }},controller{{ end }}
 controller.quorum.voters: {{ join "," $voters }}
+{{- /* Every empty volume is formatted, so an empty log does not show that the cluster is new. */}}
+controller.quorum.first.election: all
 listeners: CLIENT://:9092,INTERNAL://:9094{{ if $isController }},CONTROLLER://:9093{{ end }}
 advertised.listeners: CLIENT://$(POD_NAME).{{ $domain }}:9092,INTERNAL://$(POD_NAME).{{ $domain }}:9094
 listener.security.protocol.map: CLIENT:{{ $protocol }},INTERNAL:{{ $protocol }},CONTROLLER:{{ $protocol }}

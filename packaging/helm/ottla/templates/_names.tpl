@@ -12,6 +12,13 @@
 {{ include "ottla.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
+{{/* The addresses of the controllers' pods. Unlike the Service, they let a client skip a pod that is down. */}}
+{{- define "ottla.bootstrap" -}}
+{{- range $index := until (int .Values.controllers) -}}
+{{ if $index }},{{ end }}{{ include "ottla.name" $ }}-controller-{{ $index }}.{{ include "ottla.domain" $ }}:9092
+{{- end -}}
+{{- end -}}
+
 {{- define "ottla.selector" -}}
 app.kubernetes.io/name: ottla
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -44,6 +51,10 @@ metadata:
     helm.sh/hook: {{ last . }}
     helm.sh/hook-weight: "{{ eq (index . 1) "validation" | ternary -2 -1 }}"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- /* Argo CD keeps such an object until the end of the sync. */}}
+    {{- if contains "pre-upgrade" (last .) }}
+    argocd.argoproj.io/hook: PreSync
+    {{- end }}
 {{- end -}}
 
 {{/* The labels of the Iceberg writer's pod. No selector of the nodes matches them. */}}

@@ -54,6 +54,18 @@ spec:
       {{- if ($root.Values.rack).enabled }}
       args: [/etc/kafka/docker/run]
       {{- end }}
+      {{- if or $tiering.secretName (include "ottla.hasJobs" $root) }}
+      envFrom:
+        {{- with $tiering.secretName }}
+        - secretRef:
+            name: {{ quote . }}
+        {{- end }}
+        {{- /* The Job `roll` records there that the cluster has existed. */}}
+        {{- if include "ottla.hasJobs" $root }}
+        - prefix: OTTLA_CLUSTER_
+          configMapRef: {name: {{ $name }}-state, optional: true}
+        {{- end }}
+      {{- end }}
       env:
         - name: POD_NAME
           valueFrom:

@@ -61,11 +61,6 @@ command:
     exit 1
   - sh
 {{- end }}
-{{- with (.Values.tieredStorage).secretName }}
-envFrom:
-  - secretRef:
-      name: {{ quote . }}
-{{- end }}
 {{- end -}}
 
 {{/* Fields of every container. */}}

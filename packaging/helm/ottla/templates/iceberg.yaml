@@ -5,7 +5,7 @@
 {{- range list "iceberg.topics" "remote.storage.url" }}
 {{- $_ := required (printf "iceberg.enabled needs %s in iceberg.config" .) (get ($iceberg.config | default dict) .) }}
 {{- end }}
-{{- $config := dict "bootstrap.servers" (print (include "ottla.name" .) "." .Release.Namespace ".svc." .Values.clusterDomain ":9092") }}
+{{- $config := dict "bootstrap.servers" (include "ottla.bootstrap" .) }}
 {{- $_ := set $config "iceberg.metrics.listener" "0.0.0.0:9405" }}
 {{- $_ := set $config "config.providers" "env" }}
 {{- $_ := set $config "config.providers.env.class" "org.apache.kafka.common.config.provider.EnvVarConfigProvider" }}

@@ -7,6 +7,16 @@
 {{- fail (printf "with upgrade.enabled=false, first run: kubectl patch statefulset %s --namespace %s --patch %s" $set .Release.Namespace $patch) }}
 {{- end }}
 {{- end }}
+{{- /* An uninstalled release leaves its claims. Under Argo CD, where `lookup` finds nothing, `prepare` checks them. */}}
+{{- if .Release.IsInstall }}
+{{- range until 7 }}
+{{- $claim := printf "data-%s-controller-%d" $name . }}
+{{- $voters := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim | dig "metadata" "labels" "ottla/voters" "" }}
+{{- if and $voters (ne $voters (toString $.Values.controllers)) }}
+{{- fail (printf "controllers cannot change from %s to %v: claim %s belongs to such a cluster, and changing static voters can lose metadata. Set controllers=%s, or choose another release name" $voters $.Values.controllers $claim $voters) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- range $role, $replicas := dict "controller" .Values.controllers "broker" .Values.brokers }}
 {{- if $replicas }}
 ---

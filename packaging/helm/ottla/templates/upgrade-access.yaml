@@ -19,7 +19,12 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     resourceNames: [{{ $name }}-controller, {{ $name }}-broker]
-    verbs: [get, delete]
+    verbs: [get, patch, delete]
+  - {apiGroups: [""], resources: [services], resourceNames: [{{ $name }}], verbs: [get]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-state], verbs: [get, patch]}
+  {{- /* Kubernetes cannot limit a creation to a name. */}}
+  - {apiGroups: [""], resources: [configmaps], verbs: [create]}
+  - {apiGroups: [apps], resources: [statefulsets], verbs: [create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -41,6 +46,12 @@ apiVersion: v1
 kind: ConfigMap
 {{ include "ottla.hookMetadata" (list . "rollback" "pre-rollback") }}
 data: {rollback: "true"}
+---
+# No Job runs at this event. A Job finds this object only if the hooks were applied as plain manifests.
+apiVersion: v1
+kind: ConfigMap
+{{ include "ottla.hookMetadata" (list . "no-hook" "post-delete") }}
+data: {name: {{ $name }}-no-hook}
 
 {{- /* `prepare` runs under the former network policy, which may not admit it. This copy of that policy does. */}}
 {{- if (.Values.networkPolicy).clients }}

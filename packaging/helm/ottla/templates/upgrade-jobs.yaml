@@ -6,10 +6,6 @@
 {{- $seconds = add $seconds (mul (regexFind "[0-9]+" . | atoi) (get (dict "h" 3600 "m" 60 "s" 1) (trunc -1 .))) }}
 {{- end }}
 {{- if not $seconds }}{{ fail "upgrade.timeout must not be zero" }}{{ end }}
-{{- $controllers := list }}
-{{- range until (int .Values.controllers) }}
-{{- $controllers = append $controllers (printf "%s-controller-%d.%s:9092" $name . (include "ottla.domain" $)) }}
-{{- end }}
 
 {{- /* The configs in which a further broker differs from a controller, unless the user sets them for both. */}}
 {{- $ofBrokers := pick (include "ottla.configs" (dict "root" . "role" "broker") | fromYaml) "process.roles" "listeners" }}
@@ -29,12 +25,16 @@ metadata:
     helm.sh/hook: {{ $phase }}-upgrade,{{ $phase }}-rollback{{ if eq $step "roll" }},post-install{{ end }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
+    {{- /* Argo CD would run a post-upgrade hook only once all pods are ready, which may need `roll`. */}}
+    argocd.argoproj.io/hook: {{ eq $step "roll" | ternary "Sync" "PreSync" }}
 spec:
-  # The command waits out what may pass, so its failure is final. A Job whose machine is drained starts again.
-  backoffLimit: 0
+  # The command waits out what may pass, so its failure is final. A Job that is killed, or whose machine is drained,
+  # starts again.
+  backoffLimit: 2
   podFailurePolicy:
     rules:
       - {action: Ignore, onPodConditions: [{type: DisruptionTarget, status: "True"}]}
+      - {action: FailJob, onExitCodes: {containerName: {{ $step }}, operator: NotIn, values: [137]}}
   # Ends a Job whose pod cannot start. The command's own timeout comes first, and names what it has waited for.
   activeDeadlineSeconds: {{ add $seconds 30 }}
   ttlSecondsAfterFinished: 86400
@@ -77,13 +77,25 @@ spec:
             {{- else if $.Release.IsInstall }}
             - --first-revision
             {{- end }}
+          {{- with ($.Values.tieredStorage).secretName }}
+          {{- if eq $step "prepare" }}
+          envFrom:
+            {{- /* Argo CD renders every sync as an installation, and may create the Secret after this Job. */}}
+            - secretRef: {name: {{ quote . }}, optional: {{ $.Release.IsInstall }}}
+          {{- end }}
+          {{- end }}
           env:
             - {name: POD_NAME, value: {{ $name }}-controller-0}
             - {name: KAFKA_NODE_ID, value: "0"}
+            {{- /* These are variables, because an older image would reject an option. */}}
+            - {name: OTTLA_RECORD, value: {{ $name }}-state}
+            - name: OTTLA_NO_HOOK
+              valueFrom:
+                configMapKeyRef: {name: {{ $name }}-no-hook, key: name, optional: true}
             - name: OTTLA_ROLLBACK
               valueFrom:
                 configMapKeyRef: {name: {{ $name }}-rollback, key: rollback, optional: true}
-            {{- include "ottla.env" (dict "root" $ "role" "controller" "bootstrap" (join "," $controllers)) | nindent 12 }}
+            {{- include "ottla.env" (dict "root" $ "role" "controller" "bootstrap" (include "ottla.bootstrap" $)) | nindent 12 }}
           {{- with $upgrade.resources }}
           resources: {{ toJson . }}
           {{- else }}

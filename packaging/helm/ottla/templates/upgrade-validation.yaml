@@ -1,5 +1,5 @@
 {{- /*
-Has Kubernetes validate the new pods before `prepare` deletes a StatefulSet that Helm could then not create again.
+Has Kubernetes validate the new pods before `prepare` retires a broker or enlarges a claim.
 This ReplicaSet has no pods, and its selector matches none.
 */ -}}
 {{- if include "ottla.hasJobs" . }}

@@ -98,6 +98,12 @@ async fn respond(state: Arc<Mutex<State>>, request: Request) -> Response {
     response(status, "application/json", object.to_string().into())
 }
 
+/// Applies a JSON merge patch.
+fn merge(target: &mut Value, patch: &Value) {
+    let Some(fields) = patch.as_object() else { return *target = patch.clone() };
+    fields.iter().for_each(|(name, value)| merge(&mut target[name], value));
+}
+
 impl State {
     fn handle(&mut self, method: &str, path: &str, body: &Value) -> Result<Value, u16> {
         let line = format!("{method} {path}");
@@ -108,13 +114,22 @@ impl State {
             let pods = self.objects.iter().filter(|(path, _)| path.starts_with("pods/"));
             return Ok(json!({"items": Vec::from_iter(pods.map(|(_, pod)| pod))}));
         }
-        let key = path.trim_end_matches("/eviction").trim_end_matches("?dryRun=All");
+        let (key, query) = path.split_once('?').unwrap_or((path, ""));
+        let key = key.trim_end_matches("/eviction");
+        if !key.contains('/') || query.starts_with("fieldManager") {
+            let name =
+                format!("{}/{}", key.split('/').next().unwrap(), body["metadata"]["name"].as_str().unwrap());
+            if self.objects.contains_key(&name) {
+                return Err(409);
+            }
+            self.requests.push(format!("CREATE {name}"));
+            self.objects.insert(name, body.clone());
+            return Ok(body.clone());
+        }
         let object = self.objects.get_mut(key).ok_or(404_u16)?;
         let (found, options) = (object.clone(), if method == "POST" { &body["deleteOptions"] } else { body });
         match method {
-            "PATCH" if key == path => {
-                object.as_object_mut().unwrap().extend(body.as_object().unwrap().clone())
-            }
+            "PATCH" if key == path => merge(object, body),
             "GET" | "PATCH" => {}
             _ if options["preconditions"]["uid"] != object["metadata"]["uid"] => return Err(409),
             _ if key.starts_with("pods/") => {

@@ -42,7 +42,7 @@ impl Release {
         let objects = &mut self.api.state().objects;
         let claim = json!({"spec": {"resources": {"requests": {"storage": "10Gi"}}}});
         let set = json!({
-            "metadata": {"uid": role, "generation": 2},
+            "metadata": {"name": format!("demo-{role}"), "uid": role, "generation": 2},
             "spec": {
                 "replicas": nodes.clone().count(),
                 "ordinals": {"start": nodes.start()},
@@ -213,6 +213,72 @@ fn prepare_changes_nothing_before_all_checks_have_passed() {
     release.add_set("controller", 1..=3);
     let changes = release.run(&grow.replace("20Gi", "5Gi"), &[("OTTLA_ROLLBACK", "true")], 0, "");
     assert_eq!(changes, ["DELETE statefulsets/demo-controller"]);
+}
+
+#[test]
+fn statefulset_is_replaced_only_if_kubernetes_accepts_its_successor_and_also_after_a_kill() {
+    let (_cluster, at) = cluster(1);
+    let (release, set) = (Release::new(&at), "statefulsets/demo-controller");
+    let grow = format!("{PREPARE} --brokers 0 --storage-size 20Gi --record demo-state");
+    release.set_status("pods/demo-controller-1", down());
+    assert_eq!(release.run(&grow.replace("20Gi", "10Gi"), &[], 0, ""), NO_CHANGE);
+    release.api.state().failures = vec![("POST statefulsets", 403)];
+    assert_eq!(release.run(&grow, &[], 1, "cannot create StatefulSet demo-controller again"), NO_CHANGE);
+
+    release.api.state().failures = vec![("PATCH statefulsets", 403); 100_000];
+    let mut job = crate::node::Node::spawn(&mut release.command(&grow));
+    job.wait_for("waiting: cannot create StatefulSet");
+    job.stop(rustix::process::Signal::KILL);
+    release.api.state().failures.clear();
+    assert!(
+        release.api.changes().ends_with(&["CREATE configmaps/demo-state".into(), format!("DELETE {set}")])
+    );
+    assert_eq!(release.run(&grow, &[], 0, "kept its pods")[0], format!("CREATE {set}"));
+    let size = "/spec/volumeClaimTemplates/0/spec/resources/requests/storage";
+    assert_eq!(release.api.state().objects[set].pointer(size).unwrap(), "20Gi");
+    assert_eq!(release.run(&grow, &[], 0, ""), NO_CHANGE);
+}
+
+#[test]
+fn job_that_is_no_hook_changes_nothing_and_an_installation_rejects_claims_of_other_voters() {
+    let release = Release::new("127.0.0.1:1");
+    let prepare = format!("{PREPARE} --brokers 0 --storage-size 20Gi");
+    release.set_status("pods/demo-controller-1", down());
+    for words in [&prepare, "roll demo"] {
+        assert_eq!(
+            release.run(words, &[("OTTLA_NO_HOOK", "demo-no-hook")], 1, "does not run as a hook"),
+            NO_CHANGE
+        );
+    }
+    release.api.state().objects.retain(|path, _| path.starts_with("persistentvolumeclaims"));
+    assert_eq!(release.run(&prepare, &[("KAFKA_LOG_RETENTION_HOURS", "${file:absent:a}")], 0, ""), NO_CHANGE);
+    let claim = json!({"metadata": {"labels": {"ottla/voters": "1"}}});
+    release.api.state().objects.insert("persistentvolumeclaims/data-demo-controller-0".into(), claim);
+    assert_eq!(release.run(&prepare, &[], 1, "controllers cannot change from 1 to 3"), NO_CHANGE);
+}
+
+#[test]
+fn changed_config_is_applied_or_rejected_if_a_dynamic_one_overrides_it() {
+    const MIN_ISR: &str = "KAFKA_MIN_INSYNC_REPLICAS";
+    let (_cluster, at) = cluster(3);
+    let (release, prepare) = (Release::new(&at), format!("{PREPARE} --brokers 0 --storage-size 10Gi"));
+    for (_, pod) in release.api.state().objects.iter_mut().filter(|(path, _)| path.starts_with("pods/")) {
+        let variables = pod["spec"]["containers"][0]["env"].as_array_mut().unwrap();
+        variables.push(json!({"name": MIN_ISR, "value": "2"}));
+    }
+    let set = |config: &str| {
+        prints(&at, &format!("configs set broker default {config} --yes"));
+        prints(&at, "cluster health --wait");
+    };
+    set("min.insync.replicas=3 log.retention.ms=7200000");
+    let hours = [("KAFKA_LOG_RETENTION_HOURS", "48")];
+    release.run(&prepare, &hours, 1, "`ottla configs delete broker default log.retention.ms`");
+    release.run(&prepare, &[(MIN_ISR, "2")], 0, "");
+    release.run(&prepare, &[(MIN_ISR, "1")], 1, "`ottla configs set broker default min.insync.replicas=1`");
+    set("min.insync.replicas=2");
+    release.run(&prepare, &[(MIN_ISR, "1")], 0, "");
+    release.run("roll demo --record demo-state", &[(MIN_ISR, "1")], 0, "min.insync.replicas from 2 to 1");
+    assert_eq!(release.api.state().objects["configmaps/demo-state"]["data"], json!({"FORMED": "true"}));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Each test has its own cluster, and a producer whose records are read back. No image is pulled.
 
 mod chart;
+mod mishaps;
 mod release;
 mod strimzi;
 mod strimzi_pods;
@@ -22,6 +23,11 @@ pub const TESTS: &[Named] = &[
     ("chart_security", || on_cluster(chart::secured_release_reloads_passwords_and_rolls)),
     ("chart_racks", || on_cluster(chart::single_node_needs_a_zone_for_its_rack)),
     ("chart_from_last_release", || on_cluster(chart::last_release_upgrades_and_rolls_back)),
+    ("chart_from_0_4", || on_cluster(chart::release_0_4_upgrades_with_its_values)),
+    ("chart_lost_volumes", || on_cluster(mishaps::empty_voters_form_no_quorum)),
+    ("chart_failed_upgrades", || on_cluster(mishaps::failed_upgrades_leave_each_pod_its_statefulset)),
+    ("chart_wrong_store", || on_cluster(mishaps::roll_stops_at_a_pod_that_adds_a_problem)),
+    ("chart_rendered", || on_cluster(mishaps::rendered_manifests_start_a_cluster_but_run_no_job)),
     ("strimzi_with_apache", || on_cluster(strimzi::migrates_and_rolls_back)),
     ("strimzi_mistakes", || on_cluster(strimzi::mistakes_stop_the_start_and_lose_nothing)),
 ];

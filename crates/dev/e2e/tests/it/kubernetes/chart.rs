@@ -1,5 +1,6 @@
 //! Upgrades, rollbacks and evictions under the Helm chart.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -9,11 +10,9 @@ use ottla_e2e::cluster::eventually_within;
 use ottla_e2e::kubernetes::Kubernetes;
 
 use super::IMAGE;
-use super::release::{DOMAIN, Release, SERVICE, VALUES, upgrade};
+use super::release::{DOMAIN, QUICK, Release, SERVICE, VALUES, upgrade};
 use crate::packages::{package, source};
 
-/// Shortens the rolls of the tests that do not report the producer's waits.
-const QUICK: &str = "minReadySeconds=2";
 const RETENTION: &str = r"config.log\.retention\.hours";
 const SIZE: &str = "/spec/resources/requests/storage";
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -104,6 +103,11 @@ pub fn brokers_are_updated_retired_and_unregistered(kube: &Kubernetes) -> Result
     kube.shell("seq 500000 | kubectl exec --stdin demo-ottla-controller-0 -- ottla produce single")?;
     release.ottla("configs set broker default balancer.throttle.bytes.per.second=20000")?;
     release.rejects("brokers=1,upgrade.timeout=10s", "timed out after 10 s")?;
+    // Strimzi's Topic Operator deletes these configs.
+    let lists = "leader.replication.throttled.replicas follower.replication.throttled.replicas";
+    release.ottla(&format!("configs delete topic single {lists}"))?;
+    let moving = kube.shell("sleep 8; kubectl exec demo-ottla-controller-0 -- ottla reassign list")?;
+    ensure!(moving.contains("single"), "the move has lost its throttle");
     release.ottla("configs set broker default balancer.throttle.bytes.per.second=100000000")?;
     for (count, expected) in [(1, &[0, 1, 2, 100][..]), (0, &[0, 1, 2]), (1, &[0, 1, 2, 100])] {
         kube.shell(&upgrade(&format!("brokers={count}")))?;
@@ -215,19 +219,40 @@ pub fn single_node_needs_a_zone_for_its_rack(kube: &Kubernetes) -> Result<()> {
     load.verify()
 }
 
-pub fn last_release_upgrades_and_rolls_back(kube: &Kubernetes) -> Result<()> {
+/// Puts the chart of a commit into the working directory, and imports its binary as the image `ottla:released`.
+fn import_release(kube: &Kubernetes, commit: &str, binary: &Path) -> Result<()> {
     let mut dist = Command::new("cargo");
     dist.current_dir(artifacts::crate_dir()).args(["xtask", "dist", "image", "--output"]).arg(kube.home());
-    artifacts::run(dist.arg("--binary").arg(artifacts::last_release_binary()?))?;
+    artifacts::run(dist.arg("--binary").arg(binary))?;
     kube.shell(&format!(
-        "git -C '{}' archive {} helm | tar -x
+        "git -C '{}' archive {commit} helm | tar -x
          ctr images import ottla-*.oci.tar
          ctr images tag docker.io/library/ottla:$(ls ottla-*.oci.tar | cut -d- -f2) docker.io/library/ottla:released",
         source("").display(),
-        artifacts::LAST_RELEASE,
     ))?;
     // Both images may have the same version.
-    kube.import(&package(".oci.tar")?)?;
+    kube.import(&package(".oci.tar")?)
+}
+
+pub fn release_0_4_upgrades_with_its_values(kube: &Kubernetes) -> Result<()> {
+    import_release(kube, "79aac3f", &artifacts::release_0_4_binary()?)?;
+    create_secrets(kube)?;
+    let values = format!("{QUICK},image.tag=released,brokers=1,sasl.enabled=true,sasl.secretName=passwords");
+    let former = kube.home().join("helm/ottla");
+    let release = Release::install_from(kube, &former, &values)?;
+    let login = "security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN sasl.username=admin sasl.password=admin-secret";
+    let load = release.load("release-0-4", login)?;
+    // The chart and the image may change in either order.
+    release.roll("image.tag=released")?;
+    release.roll("image.tag=,storage.size=20Gi")?;
+    kube.shell(&format!("helm upgrade demo '{}' --reuse-values --set storage.size=30Gi", former.display()))?;
+    kube.shell("helm rollback demo 1")?;
+    release.ottla("cluster health --wait")?;
+    load.verify()
+}
+
+pub fn last_release_upgrades_and_rolls_back(kube: &Kubernetes) -> Result<()> {
+    import_release(kube, artifacts::LAST_RELEASE, &artifacts::last_release_binary()?)?;
     let policy = "networkPolicy.enabled=true,networkPolicy.clients[0].ipBlock.cidr=10.244.0.1/32";
     let values = format!("minReadySeconds=5,{policy},image.tag=released,brokers=1");
     let release = Release::install_from(kube, &kube.home().join("helm/ottla"), &values)?;

@@ -13,6 +13,8 @@ pub const SERVICE: &str = "demo-ottla.default.svc.cluster.local";
 pub const DOMAIN: &str = "demo-ottla-nodes.default.svc.cluster.local";
 /// The values of every release. One machine has to fit all pods.
 pub const VALUES: &str = "image.pullPolicy=Never,resources.requests.cpu=10m,resources.requests.memory=64Mi";
+/// Shortens the rolls of the tests that do not report the producer's waits.
+pub const QUICK: &str = "minReadySeconds=2";
 
 pub struct Release<'a>(pub &'a Kubernetes);
 

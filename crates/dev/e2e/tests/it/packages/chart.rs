@@ -106,6 +106,14 @@ fn check_rolling_update() -> Result<()> {
             "a node has a token"
         );
     }
+    let phase = |name: &str| {
+        let job = objects.iter().find(|it| it["kind"] == "Job" && it["metadata"]["name"] == name);
+        job.map(|job| &job["metadata"]["annotations"]["argocd.argoproj.io/hook"])
+    };
+    ensure!(
+        phase("demo-ottla-roll") == Some(&json!("Sync")),
+        "Argo CD would wait for the pods before the roll"
+    );
     let role = objects.iter().find(|object| object["kind"] == "Role").context("find the Role")?;
     let of_claims = items(&role["rules"]).filter(|rule| rule["resources"].to_string().contains("claims"));
     ensure!(of_claims.map(|rule| &rule["verbs"]).eq([&json!(["get", "patch"])]), "{role}");
@@ -135,7 +143,7 @@ fn check_tiered_storage() -> Result<()> {
         ensure!(json!(values) == expected, "{variables:?}");
         ensure!(pod.spec["serviceAccountName"] == account["metadata"]["name"], "{}", pod.spec);
         ensure!(
-            pod.spec["containers"][0]["envFrom"] == json!([{"secretRef": {"name": "keys"}}]),
+            pod.spec["containers"][0]["envFrom"][0] == json!({"secretRef": {"name": "keys"}}),
             "{}",
             pod.spec
         );
