@@ -178,6 +178,7 @@ async fn status(config: Config, format: Format) -> Result<()> {
         stream::iter(&topics).map(|it| inspector.status(it)).buffered(CONCURRENT_LOADS).collect().await;
     for (topic, state) in topics.iter().zip(states) {
         let Some(state) = failures.check(topic, state) else { continue };
+        state.warning.iter().for_each(|text| warning!("{topic}: {text}"));
         let applies = failures.check(topic, state.problem.map_or(Ok(()), Err));
         for it in state.partitions {
             if let (Some(()), lost @ 1..) = (applies, it.skipped_offsets) {

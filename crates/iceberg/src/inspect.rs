@@ -35,6 +35,8 @@ pub struct TableStatus {
     pub last_commit_ms: Option<i64>,
     /// The reason why a run stops the table. The lag is then unknown.
     pub problem: Option<Error>,
+    /// What could not be checked.
+    pub warning: Option<&'static str>,
 }
 
 /// The position of a table in one partition.
@@ -113,23 +115,26 @@ impl Inspector {
         };
         let mut status = self.compare(&topic, &offsets).await?;
         if let Some(version) = version.filter(|_| status.problem.is_none()) {
-            status.problem = self.check_table(&topic, &version.metadata, &offsets).await.err();
+            let checked = self.check_table(&topic, &version.metadata, &offsets).await;
+            status.warning = matches!(checked, Ok(History::Unknown)).then_some(position::UNVERIFIED);
+            status.problem = checked.err();
         }
         Ok(status)
     }
 
     /// Makes the checks of a run and of its first commit.
-    async fn check_table(&self, topic: &Topic, table: &TableMetadata, offsets: &Offsets) -> Result<()> {
+    async fn check_table(&self, topic: &Topic, table: &TableMetadata, offsets: &Offsets) -> Result<History> {
         let files = &self.catalog.files;
         files.locate(&format!("{}/data", table.location))?;
-        position::check(files, table, offsets, &self.cluster.check(topic, offsets).await?).await?;
+        let history =
+            position::check(files, table, offsets, &self.cluster.check(topic, offsets).await?).await?;
         Layout::of(table)?;
-        let Some(snapshot) = table.current_snapshot() else { return Ok(()) };
-        let Err(error) = snapshots::read_list(files, snapshot).await else { return Ok(()) };
+        let Some(snapshot) = table.current_snapshot() else { return Ok(history) };
+        let Err(error) = snapshots::read_list(files, snapshot).await else { return Ok(history) };
         // The snapshot may have expired meanwhile.
         let latest = self.catalog.load(&table_name(&topic.source.topic)).await?;
         if latest.is_some_and(|it| it.metadata.current_snapshot() != Some(snapshot)) {
-            Ok(())
+            Ok(history)
         } else {
             Err(error)
         }
@@ -150,6 +155,7 @@ impl Inspector {
             partitions: self.cluster.last_stable_offsets(topic).await?.into_iter().map(status).collect(),
             last_commit_ms: offsets.committed_ms,
             problem: self.cluster.check(topic, offsets).await.err(),
+            warning: None,
         })
     }
 
@@ -174,7 +180,8 @@ impl Inspector {
             && let Some(kept) = stored_offsets(&version.metadata, name)?
         {
             // Restored properties would make it copy records twice.
-            if matches!(&history, History::EndsAt(it) if it.committed_ms > kept.committed_ms) {
+            let ends = self.cluster.last_stable_offsets(&topic).await?;
+            if position::is_ahead(&self.catalog.files, &version.metadata, (&history, &kept), &ends).await? {
                 return Err(History::error(name).into());
             }
             kept.positions
@@ -198,7 +205,7 @@ impl Inspector {
             before.as_ref().map_or(Some(false), |it| it.has_restarted)
         };
         if restart == Restart::Rows {
-            let stored = match (&before, history) {
+            let stored = match (&before, history.clone()) {
                 (None, History::EndsAt(offsets)) => offsets,
                 _ => stored_offsets(&version.metadata, name)?.unwrap_or(after),
             };
@@ -211,7 +218,7 @@ impl Inspector {
         status.problem.clone().filter(|_| restart != Restart::Rows).map_or(Ok(()), Err)?;
         let table = Table::new(
             Arc::clone(&self.catalog),
-            version,
+            (version, history),
             after,
             Memory::new(self.config.buffer_bytes).share(),
         )?;

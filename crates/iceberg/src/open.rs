@@ -23,8 +23,9 @@ pub fn stored_offsets(table: &TableMetadata, topic: &str) -> Result<Option<Offse
             History::error(topic)
         ))),
         None if !table.snapshots.is_empty() => Err(Error::Permanent(format!(
-            "the table has snapshots, but no property ottla.offsets, so its records are unknown. Use another \
-             iceberg.namespace, or add the whole topic to it with `ottla iceberg adopt FILE {topic} --to-earliest`"
+            "the table has snapshots, but no property ottla.offsets, so its records are unknown. `ottla iceberg repair \
+             FILE {topic}` may find them in its earlier versions. Otherwise use another iceberg.namespace, or \
+             add the whole topic to it with `ottla iceberg adopt FILE {topic} --to-earliest`"
         ))),
         offsets => Ok(offsets),
     }
@@ -54,11 +55,14 @@ pub async fn open(context: &Context, topic: &Topic) -> Result<Option<Table>> {
         None => cluster.earliest(topic).await?,
     };
     let log_ends = cluster.check(topic, &offsets).await?;
-    position::check(&catalog.files, &version.metadata, &offsets, &log_ends).await?;
+    let history = position::check(&catalog.files, &version.metadata, &offsets, &log_ends).await?;
+    if !history.is_noted_in(&version.metadata) {
+        position::record(catalog, &name).await?;
+    }
     // Brokers that have been upgraded report a topic id for the first time.
     offsets.source = topic.source.clone();
     info!(topic = topic.source.topic, "copying to {}", version.metadata.location);
-    let table = Table::new(Arc::clone(catalog), version, offsets, context.memory.share())?;
+    let table = Table::new(Arc::clone(catalog), (version, history), offsets, context.memory.share())?;
     let wanted = config.of_topic(&topic.source.topic);
     if wanted.mode == Mode::KeyValue && table.layout.has_value_columns() {
         warn!(table = name, "the mode is key_value, so new rows leave the table's other columns null");

@@ -17,17 +17,41 @@ use crate::files::Files;
 use crate::snapshots::read_list;
 use crate::system::blocking;
 
+/// The warning for [`History::Unknown`].
+pub const UNVERIFIED: &str = "cannot rule out a rollback of the table: the writer's last snapshot has expired, and the \
+                              metadata files that had it are gone or compressed";
 const ROWS_AT_ONCE: usize = 8192;
+
+type Found = BTreeMap<i32, Rows>;
+
+/// The rows of one partition in a range of offsets.
+#[derive(Clone, Copy, Default)]
+struct Rows {
+    /// The offset after the last one.
+    next: i64,
+    count: i64,
+}
+
+impl Rows {
+    fn add(&mut self, other: Self) {
+        *self = Self { next: self.next.max(other.next), count: self.count + other.count };
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scan {
+    /// Skips the files below a row that it has found, so the count is too low.
+    Last,
+    All,
+}
 
 /// Compares a table's snapshots with its property, together with the expired ones that its earlier versions have.
 pub async fn history(files: &Files, table: &TableMetadata) -> Result<History> {
     let Some(mut past) = Past::of(table) else { return Ok(History::of(table)?) };
     for url in past.urls() {
-        let earlier = match files.get(url).await {
-            Err(error) if !error.is_permanent() => return Err(error),
-            // Another tool may delete or compress a version, and that must not stop the table.
-            file => file.ok().and_then(|it| TableMetadata::parse(serde_json::from_slice(&it).ok()?).ok()),
-        };
+        // Another tool may delete, move or compress a version, and that must not stop the table.
+        let file = if files.locate(url).is_ok() { files.find(url).await? } else { None };
+        let earlier = file.and_then(|it| TableMetadata::parse(serde_json::from_slice(&it).ok()?).ok());
         if earlier.is_none_or(|it| !past.add(&it)) {
             break;
         }
@@ -35,14 +59,34 @@ pub async fn history(files: &Files, table: &TableMetadata) -> Result<History> {
     Ok(past.history()?)
 }
 
-/// Checks that the rows end at the `stored` offsets. Only a table whose snapshots have expired may need its files read.
+/// Checks that the rows end at the `stored` offsets, and returns the history. Only a table whose snapshots have expired
+/// may need its files read.
 pub async fn check(
     files: &Files,
     table: &TableMetadata,
     stored: &Offsets,
     log_ends: &ByPartition,
-) -> Result<()> {
-    let differs = match history(files, table).await? {
+) -> Result<History> {
+    let (history, topic) = (history(files, table).await?, &stored.source.topic);
+    if history.differs() || is_ahead(files, table, (&history, stored), log_ends).await? {
+        return Err(History::error(topic).into());
+    }
+    if history == History::Unknown {
+        warn!(topic, "{UNVERIFIED}");
+    }
+    Ok(history)
+}
+
+/// Returns whether the rows end after the `stored` offsets, so that records would be copied twice.
+pub async fn is_ahead(
+    files: &Files,
+    table: &TableMetadata,
+    (history, stored): (&History, &Offsets),
+    log_ends: &ByPartition,
+) -> Result<bool> {
+    match history {
+        History::EndsAt(offsets) => Ok(offsets.committed_ms > stored.committed_ms),
+        History::Agrees | History::Behind => Ok(false),
         History::Unknown => match rows_past(files, table, stored, log_ends).await {
             // Another tool may write any format, and that must not stop the table.
             Err(Error::Permanent(cause)) => {
@@ -50,20 +94,18 @@ pub async fn check(
                     topic = stored.source.topic,
                     "cannot check that the table's rows end at its offsets: {cause}"
                 );
-                false
+                Ok(false)
             }
-            found => !found?.is_empty(),
+            found => Ok(!found?.is_empty()),
         },
-        history => history.differs(),
-    };
-    if differs { Err(History::error(&stored.source.topic).into()) } else { Ok(()) }
+    }
 }
 
-/// Stores in a table that its rows do not end at its offsets, if so. The snapshots that show it may expire.
+/// Stores in a table that its rows do not end at its offsets, or withdraws that. The snapshots that show it may expire.
 pub async fn record(catalog: &Catalog, name: &str) -> Result<()> {
     let Some(version) = catalog.load(name).await? else { return Ok(()) };
     let history = history(&catalog.files, &version.metadata).await?;
-    if history.differs() && !history.is_noted_in(&version.metadata) {
+    if history != History::Unknown && !history.is_noted_in(&version.metadata) {
         catalog.commit(name, &version, &Commit::Finding(&history)).await?;
     }
     Ok(())
@@ -80,42 +122,62 @@ pub async fn actual(
         let ranges = stored.positions.iter().map(|(partition, it)| (*partition, from(*partition)..it.offset));
         BTreeMap::from_iter(ranges.filter(|it| !it.1.is_empty()))
     };
-    let has_restarted = stored.has_restarted == Some(true);
+    let topic_name = &topic.source.topic;
+    let ambiguous = || {
+        Error::Permanent(format!(
+            "the table may also have rows of an earlier log, so its rows do not show which records are missing. Copy the \
+             topic to a new table, with another iceberg.namespace, or add all of it with `ottla iceberg adopt FILE \
+             {topic_name} --to-earliest`"
+        ))
+    };
     let (mut actual, found) = match history(files, table).await? {
         History::Agrees => return Ok(stored.clone()),
-        History::EndsAt(offsets) if has_restarted && Past::of(table).is_none() => return Ok(offsets),
-        History::EndsAt(_) | History::Behind if has_restarted => {
-            return Err(Error::Permanent(format!(
-                "the table also has rows of an earlier log, so its rows do not show which records are missing. Copy the \
-                 topic to a new table, with another iceberg.namespace, or add all of it with `ottla iceberg adopt FILE {} \
-                 --to-earliest`",
-                topic.source.topic
-            )));
-        }
+        History::EndsAt(offsets) if table.ends_with_own_snapshot() => return Ok(offsets),
         // Another tool may have added some of the later files again.
         History::EndsAt(offsets) => {
+            let is_restored = stored.committed_ms < offsets.committed_ms;
+            let has_restarted = if is_restored { offsets.has_restarted } else { stored.has_restarted };
+            if has_restarted == Some(true) {
+                return if Past::of(table).is_none() { Ok(offsets) } else { Err(ambiguous()) };
+            }
             let mut ranges = up_to_stored(&|it| offsets.position(it).offset);
-            // Restored properties are no upper limit.
-            if stored.has_restarted == Some(false) && stored.committed_ms < offsets.committed_ms {
-                let ends = cluster.check(topic, stored).await?;
+            if is_restored && has_restarted == Some(false) {
+                let ends = cluster.last_stable_offsets(topic).await?;
                 ranges.extend(ends.into_iter().map(|(it, end)| (it, offsets.position(it).offset..end)));
                 ranges.retain(|_, it| !it.is_empty());
             }
-            let found = next_offsets(files, table, ranges, -1).await?;
+            let found = find_rows(files, table, ranges, -1, Scan::All).await?;
+            if has_restarted.is_none() && !found.is_empty() {
+                return Err(ambiguous());
+            }
+            for (partition, rows) in &found {
+                let first = offsets.position(*partition).offset;
+                if rows.count < rows.next - first {
+                    return Err(Error::Permanent(format!(
+                        "another tool has added rows for only {} of the offsets {first} to {} of partition {partition}. \
+                         Delete its rows from offset {first} on, compact the table, and run the command again",
+                        rows.count,
+                        rows.next - 1
+                    )));
+                }
+            }
             (offsets, found)
         }
         History::Unknown => {
             (stored.clone(), rows_past(files, table, stored, &cluster.check(topic, stored).await?).await?)
         }
+        History::Behind if stored.has_restarted == Some(true) => return Err(ambiguous()),
         History::Behind => {
             let (mut actual, starts) = (stored.clone(), cluster.earliest(topic).await?);
             for (partition, it) in &mut actual.positions {
-                *it = it.offset.min(starts.position(*partition).offset).into();
+                // If the table has had records, the next run counts those that the topic has deleted as skipped.
+                let start = if it.leader_epoch.is_some() { 0 } else { starts.position(*partition).offset };
+                *it = it.offset.min(start).into();
             }
-            (actual, next_offsets(files, table, up_to_stored(&|_| 0), -1).await?)
+            (actual, find_rows(files, table, up_to_stored(&|_| 0), -1, Scan::Last).await?)
         }
     };
-    actual.positions.extend(found.into_iter().map(|(partition, next)| (partition, next.into())));
+    actual.positions.extend(found.into_iter().map(|(partition, rows)| (partition, rows.next.into())));
     Ok(actual)
 }
 
@@ -125,23 +187,24 @@ async fn rows_past(
     table: &TableMetadata,
     stored: &Offsets,
     log_ends: &ByPartition,
-) -> Result<ByPartition> {
+) -> Result<Found> {
     let ranges =
         log_ends.iter().map(|(partition, end)| (*partition, stored.position(*partition).offset..*end));
     let ranges =
         BTreeMap::from_iter(ranges.filter(|it| !it.1.is_empty() && stored.has_restarted == Some(false)));
-    next_offsets(files, table, ranges, table.anchor().map_or(-1, |it| it.1)).await
+    find_rows(files, table, ranges, table.anchor().map_or(-1, |it| it.1), Scan::Last).await
 }
 
-/// Returns the offset after the last row in each of the `ranges` that has any. It reads only the files that have been
-/// written after a sequence number.
-async fn next_offsets(
+/// Returns the rows in each of the `ranges` that has any. It reads only the files that have been written after a
+/// sequence number.
+async fn find_rows(
     files: &Files,
     table: &TableMetadata,
     mut ranges: BTreeMap<i32, Range<i64>>,
     after: i64,
-) -> Result<ByPartition> {
-    let mut found = ByPartition::new();
+    scan: Scan,
+) -> Result<Found> {
+    let mut found = Found::new();
     let Some(snapshot) = table.current_snapshot().filter(|_| !ranges.is_empty()) else { return Ok(found) };
     let ids = Layout::of(table)?.position_ids();
     for manifest in read_list(files, snapshot).await?.iter().filter(|it| it.has_data_after(after)) {
@@ -149,10 +212,12 @@ async fn next_offsets(
         for (url, offsets) in listed.map_err(|cause| Error::damaged(&manifest.path, cause))? {
             if ranges.values().any(|it| it.start <= *offsets.end() && *offsets.start() < it.end) {
                 let (file, wanted) = (files.get(&url).await?, ranges.clone());
-                let read = blocking(move || last_rows(file, ids, &wanted)).await;
-                for (partition, last) in read.map_err(|cause| Error::damaged(&url, cause))? {
-                    found.insert(partition, last + 1);
-                    ranges.entry(partition).and_modify(|it| it.start = last + 1);
+                let read = blocking(move || read_rows(file, ids, &wanted)).await;
+                for (partition, rows) in read.map_err(|cause| Error::damaged(&url, cause))? {
+                    found.entry(partition).or_default().add(rows);
+                    if scan == Scan::Last {
+                        ranges.entry(partition).and_modify(|it| it.start = rows.next);
+                    }
                 }
             }
         }
@@ -160,13 +225,9 @@ async fn next_offsets(
     Ok(found)
 }
 
-/// Returns the highest offset of a Parquet file in each of the `ranges`. `ids` are those of the two columns.
-fn last_rows(
-    file: Bytes,
-    ids: [i32; 2],
-    ranges: &BTreeMap<i32, Range<i64>>,
-) -> Result<ByPartition, ParquetError> {
-    let (reader, mut last) = (SerializedFileReader::new(file)?, ByPartition::new());
+/// Returns the rows of a Parquet file in each of the `ranges`. `ids` are those of the two columns.
+fn read_rows(file: Bytes, ids: [i32; 2], ranges: &BTreeMap<i32, Range<i64>>) -> Result<Found, ParquetError> {
+    let (reader, mut found) = (SerializedFileReader::new(file)?, Found::new());
     let malformed = || ParquetError::General("it lacks kafka_partition or kafka_offset".into());
     let columns = reader.metadata().file_metadata().schema_descr().columns();
     let [partition, offset] = ids.map(|id| {
@@ -195,9 +256,9 @@ fn last_rows(
             for (partition, offset) in
                 rows.filter(|it| ranges.get(&it.0).is_some_and(|range| range.contains(&it.1)))
             {
-                last.entry(partition).and_modify(|it| *it = offset.max(*it)).or_insert(offset);
+                found.entry(partition).or_default().add(Rows { next: offset + 1, count: 1 });
             }
         }
     }
-    Ok(last)
+    Ok(found)
 }

@@ -31,6 +31,7 @@ pub struct Table {
     name: String,
     catalog: Arc<Catalog>,
     version: Version,
+    history: History,
     pending: Pending,
     share: Share,
     superseded: Warned,
@@ -68,7 +69,12 @@ impl Pending {
 
 impl Table {
     /// Opens a table whose rows end at `offsets`.
-    pub fn new(catalog: Arc<Catalog>, version: Version, offsets: Offsets, share: Share) -> Result<Self> {
+    pub fn new(
+        catalog: Arc<Catalog>,
+        (version, history): (Version, History),
+        offsets: Offsets,
+        share: Share,
+    ) -> Result<Self> {
         catalog.files.locate(&format!("{}/data", version.metadata.location))?;
         let layout = Arc::new(Layout::of(&version.metadata)?);
         let name = table_name(&offsets.source.topic);
@@ -82,6 +88,7 @@ impl Table {
             layout,
             catalog,
             version,
+            history,
             share,
             reloaded: Instant::now(),
             superseded: Warned::default(),
@@ -183,18 +190,17 @@ impl Table {
 
     /// Takes a newer version as the base. Fails with [`Error::Changed`] if the pending rows must be read again.
     async fn rebase(&mut self, version: Version) -> Result<()> {
-        let outcome = Outcome::decide(&self.version.metadata, &version.metadata, self.pending.sent.as_ref())?;
-        // Another tool may have rolled back, and expired the snapshots that show it, since the last reload.
-        // A repair that is pending holds only for the state from which it has started.
-        if version.metadata.current_snapshot() != self.version.metadata.current_snapshot() {
-            let base = (outcome == Outcome::Pending).then_some(&self.version);
-            for it in base.into_iter().chain([&version]) {
-                if position::history(&self.catalog.files, &it.metadata).await?.differs() {
-                    return Err(History::error(&self.offsets.source.topic).into());
-                }
-            }
-        }
-        self.version = version;
+        let (base, current) = (&self.version.metadata, &version.metadata);
+        let is_same = base.current_snapshot() == current.current_snapshot()
+            && base.json()["properties"] == current.json()["properties"];
+        let history = if is_same {
+            self.history.clone()
+        } else {
+            position::history(&self.catalog.files, current).await?
+        };
+        let outcome =
+            Outcome::decide((base, &self.history), (current, &history), self.pending.sent.as_ref())?;
+        (self.version, self.history) = (version, history);
         match outcome {
             Outcome::Pending => {}
             Outcome::Committed => {

@@ -491,6 +491,36 @@ fn rollback_is_found_in_earlier_versions_after_its_snapshots_have_expired() {
 }
 
 #[test]
+fn finding_of_a_rollback_that_was_undone_does_not_stop_the_table() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a", "b"]);
+    lake.commit(|json| set_main(json, 0));
+    lake.copy(1, "ottla iceberg repair");
+    lake.commit(|json| set_main(json, 1));
+    lake.compact_and_expire();
+    lake.expect("status FILE", 0, "");
+    lake.copy(0, "");
+    lake.edit(|json| json["metadata-log"] = json!([]));
+    lake.expect("status FILE", 0, "cannot rule out a rollback");
+}
+
+#[test]
+fn repair_trusts_no_row_of_a_table_that_may_have_restarted() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a", "b c"]);
+    // Another engine has added the second commit's file again, in a table that version 0.4.0 has created.
+    lake.edit(|json| {
+        json["snapshots"][1]["summary"] = json!({"operation": "append"});
+        json["properties"]["ottla.offsets"] = json["properties"]["ottla.offsets"]
+            .as_str()
+            .unwrap()
+            .replace(r#""restarted":false"#, r#""restarted":null"#)
+            .into();
+    });
+    lake.expect("repair FILE orders --yes", 1, "rows of an earlier log");
+}
+
+#[test]
 fn restored_properties_of_version_0_4_are_found_in_earlier_versions() {
     let lake = Lake::start("");
     // That version has neither offsets in a summary nor a snapshot in the property.
@@ -511,6 +541,33 @@ fn restored_properties_of_version_0_4_are_found_in_earlier_versions() {
     lake.repair();
     lake.copy_each(&["d"]);
     assert_eq!(lake.values(), "a b c d");
+}
+
+#[test]
+fn repair_rejects_rows_with_a_gap_and_an_unreadable_version_is_not_taken_for_a_deleted_one() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a", "b", "c"]);
+    let list = |json: &Value, index: usize| {
+        json["snapshots"][index]["manifest-list"].as_str().unwrap()[7..].to_owned()
+    };
+    // The third commit's file is added to the first snapshot again.
+    lake.commit(|json| {
+        let table = TableMetadata::parse(json.clone()).unwrap();
+        let (path, snapshot) = (list(json, 2), table.current_snapshot().unwrap());
+        let mut manifests = Manifest::read_list(&fs::read(&path).unwrap(), snapshot).unwrap();
+        manifests.remove(1);
+        fs::write(path, Manifest::write_list(&manifests, &table, snapshot.id)).unwrap();
+        json["snapshots"][2]["summary"] = json!({"operation": "append"});
+        json["snapshots"][2]["parent-snapshot-id"] = json["snapshots"][0]["snapshot-id"].clone();
+    });
+    lake.expect("repair FILE orders --yes", 1, "only 1 of the offsets 1 to 2");
+
+    lake.compact_and_expire();
+    let log = lake.metadata("orders").json()["metadata-log"].clone();
+    let earlier = &log.as_array().unwrap().last().unwrap()["metadata-file"].as_str().unwrap()[7..];
+    fs::remove_file(earlier).unwrap();
+    std::os::unix::fs::symlink(earlier, earlier).unwrap();
+    lake.expect("status FILE", 1, "");
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub enum Commit<'a> {
     Expire(&'a BTreeSet<i64>),
     /// Removes schemas that nothing uses.
     RemoveSchemas(&'a BTreeSet<i64>),
-    /// Records that the rows do not end at the offsets.
+    /// Records that the rows do not end at the offsets, or withdraws that.
     Finding(&'a History),
 }
 
@@ -59,18 +59,22 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Compares the table on which the writer's rows are based with the current one. `sent` are the offsets of a
-    /// commit whose result is unknown.
-    pub fn decide(base: &TableMetadata, current: &TableMetadata, sent: Option<&Offsets>) -> Result<Self> {
+    /// Compares the table on which the writer's rows are based with the current one, each with its history. `sent` are
+    /// the offsets of a commit whose result is unknown.
+    pub fn decide(
+        (base, of_base): (&TableMetadata, &History),
+        (current, history): (&TableMetadata, &History),
+        sent: Option<&Offsets>,
+    ) -> Result<Self> {
         if base.uuid != current.uuid {
             return Err(Error("the table has been replaced by another of the same name".into()));
         }
-        let (before, history) = (base.offsets()?, History::of(current)?);
+        let before = base.offsets()?;
         let Some(offsets) = current.offsets()?.filter(|it| Some(it) != before.as_ref()) else {
             return match (current.offsets()?, before) {
                 (None, Some(_)) => Err(Error(format!("the table property {PROPERTY} has been removed"))),
                 // A repair or an adoption starts from a table that differs, and holds only for that state.
-                _ if History::of(base)?.differs() => match base.refs.get(MAIN) == current.refs.get(MAIN) {
+                _ if of_base.differs() => match base.refs.get(MAIN) == current.refs.get(MAIN) {
                     true => Ok(Self::Pending),
                     false => Err(Error("the table has changed meanwhile; run the command again".into())),
                 },

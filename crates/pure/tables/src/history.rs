@@ -49,14 +49,21 @@ impl History {
 
     /// Returns the value of the property that keeps this finding when its snapshots expire.
     pub(crate) fn note(&self, table: &TableMetadata) -> String {
+        if !self.differs() {
+            return json!({}).to_string();
+        }
         let committed_ms = table.offsets().ok().flatten().and_then(|it| it.committed_ms);
         let ends_at = if let Self::EndsAt(offsets) = self { Some(offsets.to_json()) } else { None };
         json!({"committed_ms": committed_ms, "ends_at": ends_at}).to_string()
     }
 
-    /// Returns whether a table has that property already.
+    /// Returns whether a table has that property already, or has none that contradicts an agreement.
     pub fn is_noted_in(&self, table: &TableMetadata) -> bool {
-        table.json()["properties"][FINDING] == self.note(table)
+        let committed_ms = table.offsets().ok().flatten().and_then(|it| it.committed_ms);
+        match self.differs() {
+            true => table.json()["properties"][FINDING] == self.note(table),
+            false => Self::noted(table, committed_ms).is_none(),
+        }
     }
 
     /// A finding holds until the next commit of offsets.

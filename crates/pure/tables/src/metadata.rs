@@ -123,6 +123,11 @@ impl TableMetadata {
         self.snapshots.get(self.refs.get(MAIN)?)
     }
 
+    /// Returns whether this program has written that snapshot.
+    pub fn ends_with_own_snapshot(&self) -> bool {
+        self.current_snapshot().is_some_and(|it| it.is_own)
+    }
+
     /// Returns that snapshot and its ancestors, as far as they have not expired.
     pub(crate) fn ancestors(&self) -> impl Iterator<Item = &Snapshot> {
         successors(self.current_snapshot(), |it| self.snapshots.get(&it.parent_id?))

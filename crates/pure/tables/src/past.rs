@@ -51,9 +51,7 @@ impl<'a> Past<'a> {
 
     /// Compares all those snapshots with the table's property.
     pub fn history(&self) -> Result<History> {
-        let (own, whole) = (History::of(self.table)?, History::of(&self.whole)?);
-        // A commit sees only the table itself.
-        Ok(if own.differs() && !whole.differs() { own } else { whole })
+        History::of(&self.whole)
     }
 }
 

@@ -79,10 +79,19 @@ fn offsets_move_with_a_snapshot_in_one_fenced_commit_that_keeps_unknown_fields()
     assert_eq!(json["snapshots"][1]["summary"]["total-records"], "2");
 }
 
+fn outcome(
+    base: &Table,
+    current: &Table,
+    sent: Option<&ottla_tables::Offsets>,
+) -> ottla_tables::Result<Outcome> {
+    let (of_base, history) = (History::of(&base.metadata)?, History::of(&current.metadata)?);
+    Outcome::decide((&base.metadata, &of_base), (&current.metadata, &history), sent)
+}
+
 #[test]
 fn only_the_stored_offsets_decide_what_a_commit_has_done() {
     let base = history(1).0;
-    let decide = |current: &Table| Outcome::decide(&base.metadata, &current.metadata, Some(&offsets(2)));
+    let decide = |current: &Table| outcome(&base, current, Some(&offsets(2)));
     assert_eq!(decide(&base.edited(|json| add_foreign(json, 7, 1)).unwrap()), Ok(Outcome::Pending));
     let restored =
         history(3).0.edited(|json| json["properties"] = base.metadata.json()["properties"].clone());
@@ -273,7 +282,7 @@ fn finding_outlasts_its_snapshots_but_not_the_next_offsets_and_a_repair_holds_fo
     };
     let mut maintained = table.edited(maintain).unwrap();
     assert_eq!(History::of(&maintained.metadata), Ok(ends_at));
-    fails(Outcome::decide(&table.metadata, &maintained.metadata, None), "run the command again");
+    fails(outcome(&table, &maintained, None), "run the command again");
     let append = &Append { snapshot_id: 6, ..Append::default() };
     maintained.commit(&Commit::Append { append, manifest_list: "l", listed: &[], offsets: &offsets(4) });
     let later = maintained.edited(|json| {
