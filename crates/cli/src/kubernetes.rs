@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use ottla_admin::quantity;
 use ottla_client::Admin;
 use ottla_commands::connect::{self, Actions, Options};
@@ -11,7 +11,7 @@ use ottla_commands::interrupt::Interrupt;
 use ottla_commands::print::labelled;
 use ottla_kubernetes::checks::{self, NodeConfigs};
 use ottla_kubernetes::volumes::{Storage, VolumePlan};
-use ottla_kubernetes::{Error, Job, Quantity, Report, brokers, installation, overrides, roll};
+use ottla_kubernetes::{Error, Job, Quantity, Report, brokers, installation, overrides, roll, sets};
 use ottla_server::config::Variables;
 
 use crate::server;
@@ -77,6 +77,9 @@ pub struct Prepare {
     /// Accept a smaller size and keep the larger claims, and do not test the access to the cluster first
     #[arg(long, env = "OTTLA_ROLLBACK")]
     rollback: bool,
+    /// The new spec of each StatefulSet by name, as JSON
+    #[arg(long, env = "OTTLA_SPECS", value_name = "JSON", hide = true)]
+    specs: Option<String>,
 }
 
 pub fn run(Args { connection, action }: Args) -> Result<()> {
@@ -100,7 +103,7 @@ pub fn run(Args { connection, action }: Args) -> Result<()> {
         let job = Job::in_pod(&target.name, target.record.as_deref(), report)?;
         let mut interrupt = Interrupt::listen()?;
         let steps = async {
-            ottla_kubernetes::restore(&job).await?;
+            sets::restore(&job).await?;
             match &action {
                 Action::Prepare(prepare) => prepare.run(&job, &connection).await,
                 Action::Roll(roll) => roll.run(&job, &connection).await,
@@ -165,7 +168,11 @@ impl Prepare {
             overrides::check(job, &release, &admin).await?;
         }
         brokers::retire(job, &release, &admin, self.brokers).await?;
-        Ok(volumes.apply(job).await?)
+        volumes.apply(job).await?;
+        if let Some(specs) = &self.specs {
+            sets::apply_early(job, &serde_json::from_str(specs).context("OTTLA_SPECS")?).await?;
+        }
+        Ok(())
     }
 }
 

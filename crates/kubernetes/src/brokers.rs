@@ -86,7 +86,14 @@ pub async fn unregister(job: &Job, admin: &Admin) -> Result<()> {
         let cluster = admin.describe_cluster().await?;
         for broker in &cluster.brokers {
             let id = NodeId(broker.broker_id);
-            if !retiring.contains(&id) || release.includes(id) || !is_of_release(job, id, &broker.host)? {
+            if release.includes(id) || !is_of_release(job, id, &broker.host)? {
+                continue;
+            }
+            if !retiring.contains(&id) {
+                // The cleanup of a failed upgrade deletes the brokers that it has added.
+                if broker.is_fenced {
+                    require_empty(admin, id).await?;
+                }
                 continue;
             }
             if release.pod(id).is_some() || !broker.is_fenced {

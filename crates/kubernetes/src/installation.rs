@@ -42,7 +42,9 @@ pub async fn wait(job: &Job, limit: Duration) -> Result<()> {
         })
     });
     match timeout(limit.min(WAIT_MAX), failure).await.unwrap_or_else(|_| Ok(job.awaited()))? {
-        Some(obstacle) => job.warn(&format!("the cluster is not ready yet: {obstacle}")),
+        Some(obstacle) => job.warn(&format!(
+            "the cluster is not ready yet: {obstacle}. Run an upgrade once it is, which records that it exists"
+        )),
         None => job.done("all pods are ready"),
     }
     Ok(())

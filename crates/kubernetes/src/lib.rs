@@ -17,7 +17,7 @@ mod quantity;
 mod record;
 mod release;
 pub mod roll;
-mod sets;
+pub mod sets;
 mod step;
 pub mod volumes;
 
@@ -25,4 +25,3 @@ pub use error::{Error, Result};
 pub use job::{Job, Report};
 pub use quantity::Quantity;
 pub use release::Release;
-pub use sets::restore;

@@ -48,9 +48,12 @@ impl Problems {
     }
 
     /// Returns the first problem that one of these pods adds, as the error with which the roll ends if it lasts.
-    pub fn added_by(&self, job: &Job, pods: &[&Pod]) -> Result<Option<Error>> {
+    /// A problem that all `witnesses` have too has another cause.
+    pub fn added_by(&self, job: &Job, pods: &[&Pod], witnesses: &BTreeSet<NodeId>) -> Result<Option<Error>> {
         let accepted = job.recall(ACCEPTED)?.unwrap_or_default();
-        let others = Vec::from_iter(self.up.iter().filter(|id| pods.iter().all(|pod| pod.node != **id)));
+        let others = Vec::from_iter(
+            self.up.intersection(witnesses).filter(|id| pods.iter().all(|pod| pod.node != **id)),
+        );
         let has = |node: NodeId, kind: &str| self.found.iter().any(|it| it.node == node && it.kind == kind);
         for pod in pods {
             let before = job.recall(&key(pod.node))?.unwrap_or_default();

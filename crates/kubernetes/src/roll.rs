@@ -4,7 +4,7 @@
 //! only while all new pods are ready and add no problem, and `can-stop` passes. The active controller comes last.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use ottla_admin::Error as AdminError;
@@ -38,13 +38,22 @@ struct Roll<'a> {
     ready_since: Option<Instant>,
     /// Since when a new pod has added a problem.
     problem_since: Option<Instant>,
+    /// The controllers, and the brokers that this roll has seen with old configs, unlike those that the upgrade adds.
+    witnesses: BTreeSet<NodeId>,
     /// The restarts of each new pod, by uid, when the roll first saw it.
     restarts: HashMap<String, u64>,
 }
 
 /// Returns once all pods have the current revision and are ready.
 pub async fn run(job: &Job, admin: &Admin) -> Result<()> {
-    let mut roll = Roll { job, admin, ready_since: None, problem_since: None, restarts: HashMap::new() };
+    let mut roll = Roll {
+        job,
+        admin,
+        ready_since: None,
+        problem_since: None,
+        witnesses: BTreeSet::new(),
+        restarts: HashMap::new(),
+    };
     job.until(async || roll.advance().await).await?;
     job.done("all pods are up to date and in sync");
     Ok(())
@@ -58,6 +67,7 @@ impl Roll<'_> {
             return Err(Error::rejected(cause, "run the upgrade again, which creates it"));
         };
         let (mut old, new) = by_revision(&release).unwrap_or_default();
+        self.witnesses.extend(old.iter().map(|pod| pod.node).chain(controllers.nodes.clone().map(NodeId)));
         old.retain(|pod| pod.state != State::Terminating);
         let ready_since = self.ready_since.take();
         let step = match next_step(&release) {
@@ -115,7 +125,7 @@ impl Roll<'_> {
         if let Some(pod) = unchecked.iter().find(|pod| !found.covers(pod)) {
             return Ok(Poll::Pending(format!("the new pod {} does not respond", pod.name)));
         }
-        if let Some(error) = found.added_by(self.job, unchecked)? {
+        if let Some(error) = found.added_by(self.job, unchecked, &self.witnesses)? {
             let has_lasted = self.problem_since.get_or_insert_with(Instant::now).elapsed() >= PROBLEM_TIMEOUT;
             return if has_lasted { Err(error) } else { Ok(Poll::Pending(error.to_string())) };
         }

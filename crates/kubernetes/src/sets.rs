@@ -1,6 +1,6 @@
-//! Replaces a StatefulSet that Helm cannot update, and keeps its pods.
+//! Changes a StatefulSet that Helm could not update, and keeps its pods.
 //!
-//! Helm must find the StatefulSet afterwards. It would otherwise count it as its own creation, which a failed upgrade
+//! Helm must find a StatefulSet that has been replaced. It would otherwise count it as its own creation, which a failed upgrade
 //! may delete with all pods, or fail before it creates it. So Kubernetes first accepts the successor in a dry run, and
 //! the successor is in the record until it exists. A Job that is killed in between starts again, and creates it.
 
@@ -8,16 +8,18 @@ use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
 use crate::job::{Job, Poll};
+use crate::pod::{Pod, State};
 use crate::quantity::Quantity;
 use crate::release::{Role, StatefulSet};
+use crate::step::by_revision;
 
 const SETS: &str = "statefulsets";
 
 /// A StatefulSet as it runs, but with another size of new claims, and with the strategy `OnDelete`.
 #[derive(Debug)]
-pub struct Successor {
+pub(crate) struct Successor {
     role: Role,
-    /// `object`, the `uid` of the StatefulSet that it replaces, and the `manager` of its fields.
+    /// `object`, the `uid` of the StatefulSet that it replaces, and the `managers` of its fields.
     entry: Value,
 }
 
@@ -27,16 +29,7 @@ impl Successor {
         let (metadata, mut spec) = (&set.object["metadata"], set.object["spec"].clone());
         spec["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = size.to_string().into();
         spec["updateStrategy"] = json!({"type": "OnDelete"});
-        let mut object = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "spec": spec});
-        for field in ["name", "labels", "annotations", "ownerReferences"] {
-            if let Some(value) = metadata.get(field) {
-                object["metadata"][field] = value.clone();
-            }
-        }
-        // A server-side apply conflicts with the fields of any other manager.
-        let mut managers = metadata["managedFields"].as_array().into_iter().flatten();
-        let applier = managers.find(|it| it["operation"] == "Apply" && it["fieldsV1"]["f:spec"].is_object());
-        let manager = applier.and_then(|it| it["manager"].as_str()).unwrap_or("helm");
+        let object = with_spec(set, spec);
         // Kubernetes reports the conflict of the names only after validation and admission.
         if job.record.is_some()
             && let Err(error) = job.api.post(&format!("{}?dryRun=All", job.path(SETS)), &object)
@@ -44,10 +37,8 @@ impl Successor {
         {
             return Err(Error::api(format!("create StatefulSet {} again", set.name))(error));
         }
-        Ok(Self {
-            role: set.role,
-            entry: json!({"object": object, "uid": metadata["uid"], "manager": manager}),
-        })
+        let entry = json!({"object": object, "uid": metadata["uid"], "managers": metadata["managedFields"]});
+        Ok(Self { role: set.role, entry })
     }
 
     /// Replaces the StatefulSet. No signal or timeout ends the Job before that is complete.
@@ -70,14 +61,19 @@ impl Successor {
     /// Waits out every failure, because the pods have no StatefulSet. A quota, for one, is released with a delay.
     async fn create(&self, job: &Job) -> Result<()> {
         let name = self.role.set_name(&job.name);
-        let (path, manager) = (format!("{}/{name}", job.path(SETS)), self.entry["manager"].as_str());
+        let (path, managers) = (format!("{}/{name}", job.path(SETS)), &self.entry["managers"]);
         job.until(async || {
-            Ok(match job.api.apply(&path, manager.unwrap_or_default(), &self.entry["object"]) {
+            Ok(match job.api.apply(&path, applier(managers).unwrap_or("helm"), &self.entry["object"]) {
                 Ok(_) => Poll::Ready(()),
                 Err(error) => Poll::Pending(format!("cannot create StatefulSet {name} again: {error}")),
             })
         })
         .await?;
+        // Helm's next apply would otherwise remove what other programs have added.
+        let patch = json!({"metadata": {"managedFields": managers}});
+        let restore =
+            || job.api.patch(&path, &patch).map_err(Error::api(format!("patch StatefulSet {name}")));
+        job.until(async || restore().map(Poll::Ready)).await?;
         job.until(async || job.forget(&key(self.role)).map(Poll::Ready)).await
     }
 }
@@ -97,6 +93,46 @@ pub async fn restore(job: &Job) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Applies the new specs, by name, to the StatefulSets that have a crashing pod, as Helm will.
+///
+/// With `--wait`, Helm 4 gives up before the roll if it sees such a pod before Kubernetes has processed its change.
+pub async fn apply_early(job: &Job, specs: &Value) -> Result<()> {
+    let release = job.release().await?;
+    for set in release.sets.iter().filter(|set| specs[&set.name].is_object()) {
+        let fails = |pod: &Pod| {
+            matches!(pod.state, State::Down(_)) || pod.state == State::Starting && pod.restarts > 0
+        };
+        let has_failing = release.pods.iter().any(|(role, pod)| *role == set.role && fails(pod));
+        let manager = applier(&set.object["metadata"]["managedFields"]);
+        let Some(manager) = manager.filter(|it| has_failing && it.starts_with("helm")) else { continue };
+        let (path, object) =
+            (format!("{}/{}", job.path(SETS), set.name), with_spec(set, specs[&set.name].clone()));
+        if let Err(error) = job.api.apply(&path, manager, &object) {
+            job.warn(&format!("cannot update StatefulSet {} before Helm does: {error}", set.name));
+        }
+    }
+    job.until(async || Ok(by_revision(&job.read_release()?).map_or_else(Poll::Pending, |_| Poll::Ready(()))))
+        .await
+}
+
+/// Returns a new object with the metadata of a StatefulSet.
+fn with_spec(set: &StatefulSet, spec: Value) -> Value {
+    let mut object = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "spec": spec});
+    for field in ["name", "labels", "annotations", "ownerReferences"] {
+        if let Some(value) = set.object["metadata"].get(field) {
+            object["metadata"][field] = value.clone();
+        }
+    }
+    object
+}
+
+/// Returns the manager that applies the spec on the server's side. Its next apply conflicts with any other's fields.
+fn applier(managers: &Value) -> Option<&str> {
+    let applies =
+        |it: &&Value| it["operation"] == "Apply" && it["fieldsV1"]["f:spec"]["f:selector"].is_object();
+    managers.as_array()?.iter().find(applies)?["manager"].as_str()
 }
 
 fn key(role: Role) -> String {

@@ -16,9 +16,8 @@ metadata:
     {{- include "ottla.podLabels" $root | trim | nindent 4 }}
   annotations: {{ toJson $root.Values.podAnnotations }}
 spec:
-  {{- if $tiering.enabled }}
-  serviceAccountName: {{ $name }}
-  {{- end }}
+  {{- /* Kubernetes would restore a removed name from the deprecated field serviceAccount. */}}
+  serviceAccountName: {{ $tiering.enabled | default false | ternary $name "default" }}
   automountServiceAccountToken: false
   terminationGracePeriodSeconds: {{ $root.Values.terminationGracePeriodSeconds }}
   {{- include "ottla.pod" (dict "root" $root "clientMap" $name) | nindent 2 }}

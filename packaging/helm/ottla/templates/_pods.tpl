@@ -28,7 +28,7 @@
 {{- $volumes = append $volumes (dict "name" $kind "secret" (dict "secretName" $secret "optional" (default false $.isJob))) -}}
 {{- end -}}
 {{- if include "ottla.clientFile" .root -}}
-{{- $volumes = append $volumes (dict "name" "client" "configMap" (dict "name" .clientMap)) -}}
+{{- $volumes = append $volumes (dict "name" "client" "configMap" (dict "name" .clientMap "optional" true)) -}}
 {{- end -}}
 {{- if .isJob -}}
 {{- $volumes = append $volumes (dict "name" "data" "emptyDir" dict) -}}
@@ -101,7 +101,12 @@ volumeMounts:
 {{- range $values.env -}}
 {{- if not (and $.bootstrap (eq .name "OTTLA_BOOTSTRAP")) -}}
 {{- $_ := unset $own .name -}}
-{{- $further = append $further . -}}
+{{- $variable := deepCopy . -}}
+{{- /* Argo CD renders every sync as an installation, and may create a Secret after `prepare`. */ -}}
+{{- if and $.bootstrap $.root.Release.IsInstall -}}
+{{- range pick ($variable.valueFrom | default dict) "secretKeyRef" "configMapKeyRef" }}{{ $_ := set . "optional" true }}{{ end -}}
+{{- end -}}
+{{- $further = append $further $variable -}}
 {{- end -}}
 {{- end -}}
 - name: CLUSTER_ID

@@ -27,36 +27,6 @@ metadata:
   labels:
     {{- include "ottla.labels" $ | nindent 4 }}
 spec:
-  serviceName: {{ $name }}-nodes
-  replicas: {{ $replicas }}
-  {{- if eq $role "broker" }}
-  ordinals:
-    start: 100
-  {{- end }}
-  # A rolling update would stop a node while another is down. The Job `roll` replaces the pods.
-  updateStrategy:
-    type: OnDelete
-  # No pod is ready before a majority of the controllers runs.
-  podManagementPolicy: Parallel
-  minReadySeconds: {{ $.Values.minReadySeconds }}
-  selector:
-    matchLabels:
-      {{- include "ottla.selector" $ | nindent 6 }}
-      app.kubernetes.io/component: {{ $role }}
-      # Changing static voters can lose metadata. A selector is immutable, so Kubernetes rejects such an upgrade.
-      ottla/voters: {{ $.Values.controllers | quote }}
-  template:
-    {{- include "ottla.nodePod" (dict "root" $ "role" $role) | nindent 4 }}
-  volumeClaimTemplates:
-    - metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with $.Values.storage.className }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ quote $.Values.storage.size }}
+  {{- include "ottla.setSpec" (dict "root" $ "role" $role) | nindent 2 }}
 {{- end }}
 {{- end }}

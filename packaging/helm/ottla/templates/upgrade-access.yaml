@@ -47,6 +47,18 @@ kind: ConfigMap
 {{ include "ottla.hookMetadata" (list . "rollback" "pre-rollback") }}
 data: {rollback: "true"}
 ---
+# `prepare` applies the new spec of a StatefulSet that has a crashing pod.
+apiVersion: v1
+kind: ConfigMap
+{{ include "ottla.hookMetadata" (list . "specs" "pre-upgrade,pre-rollback") }}
+{{- $specs := dict }}
+{{- range $role, $replicas := dict "controller" .Values.controllers "broker" .Values.brokers }}
+{{- if $replicas }}
+{{- $_ := set $specs (print $name "-" $role) (include "ottla.setSpec" (dict "root" $ "role" $role) | fromYaml) }}
+{{- end }}
+{{- end }}
+data: {specs: {{ toJson $specs | quote }}}
+---
 # No Job runs at this event. A Job finds this object only if the hooks were applied as plain manifests.
 apiVersion: v1
 kind: ConfigMap

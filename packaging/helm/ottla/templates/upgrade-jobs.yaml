@@ -89,6 +89,9 @@ spec:
             - {name: KAFKA_NODE_ID, value: "0"}
             {{- /* These are variables, because an older image would reject an option. */}}
             - {name: OTTLA_RECORD, value: {{ $name }}-state}
+            - name: OTTLA_SPECS
+              valueFrom:
+                configMapKeyRef: {name: {{ $name }}-specs, key: specs, optional: true}
             - name: OTTLA_NO_HOOK
               valueFrom:
                 configMapKeyRef: {name: {{ $name }}-no-hook, key: name, optional: true}

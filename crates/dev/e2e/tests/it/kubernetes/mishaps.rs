@@ -120,6 +120,9 @@ pub fn roll_stops_at_a_pod_that_adds_a_problem(kube: &Kubernetes) -> Result<()> 
         kube.shell("kubectl exec demo-ottla-controller-0 -- find /tier -name '*.log' | grep tiered")
     })?;
     let (load, before) = (release.load("wrong-store", "")?, release.containers()?);
+    // The successor of the StatefulSet keeps the mount.
+    kube.shell(&upgrade("storage.size=12Gi"))?;
+    ensure!(release.containers()? == before, "a larger size has restarted a node");
     for name in ["dmeo", "dmeo", "deom"] {
         kube.fails(&upgrade(&format!("{},upgrade.timeout=40s", store(name))), "adds a problem")?;
         ensure!(release.restarted_since(&before)? == 1, "{name} has reached a second pod");
@@ -136,6 +139,23 @@ pub fn roll_stops_at_a_pod_that_adds_a_problem(kube: &Kubernetes) -> Result<()> 
     kube.shell(&upgrade("podAnnotations.restart=a"))?;
     ensure!(release.restarted_since(&before)? == 3, "a pod is still old");
     load.verify()
+}
+
+/// The store is a closed port on the pod's loopback address.
+pub fn failed_start_of_tiered_storage_is_rolled_back(kube: &Kubernetes) -> Result<()> {
+    let release = Release::install(kube, &format!("{QUICK},controllers=1"))?;
+    let check = write_and_check(&release)?;
+    kube.shell("kubectl create secret generic keys --from-literal AWS_ACCESS_KEY_ID=a --from-literal AWS_SECRET_ACCESS_KEY=b")?;
+    let store = "tieredStorage.enabled=true,tieredStorage.url=s3://bucket/prefix,\
+                 tieredStorage.endpoint=http://127.0.0.1:1,tieredStorage.secretName=keys";
+    // The added broker has the problem too, which does not excuse it.
+    kube.fails(&upgrade(&format!("{store},brokers=1")), "adds a problem")?;
+    kube.shell("helm rollback demo 1 --wait")?;
+    ensure!(
+        release.field("pods", "/spec/serviceAccountName")?[&0] == "default",
+        "the pod has another account"
+    );
+    check(&release)
 }
 
 pub fn rendered_manifests_start_a_cluster_but_run_no_job(kube: &Kubernetes) -> Result<()> {
