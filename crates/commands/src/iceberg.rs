@@ -224,6 +224,7 @@ async fn adopt(
         ]);
     }
     table.print(format)?;
+    plan.after.warning.iter().for_each(|text| warning!("{text}"));
     for (when, offsets) in [("the table has", plan.before.as_ref()), ("the topic has", Some(plan.offsets()))]
     {
         if let Some(source) = offsets.map(|it| &it.source).filter(|_| restart != Restart::Rows) {

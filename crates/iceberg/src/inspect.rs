@@ -36,7 +36,7 @@ pub struct TableStatus {
     /// The reason why a run stops the table. The lag is then unknown.
     pub problem: Option<Error>,
     /// What could not be checked.
-    pub warning: Option<&'static str>,
+    pub warning: Option<String>,
 }
 
 /// The position of a table in one partition.
@@ -116,7 +116,7 @@ impl Inspector {
         let mut status = self.compare(&topic, &offsets).await?;
         if let Some(version) = version.filter(|_| status.problem.is_none()) {
             let checked = self.check_table(&topic, &version.metadata, &offsets).await;
-            status.warning = matches!(checked, Ok(History::Unknown)).then_some(position::UNVERIFIED);
+            status.warning = matches!(checked, Ok(History::Unknown)).then(|| position::UNVERIFIED.into());
             status.problem = checked.err();
         }
         Ok(status)
@@ -204,16 +204,17 @@ impl Inspector {
         } else {
             before.as_ref().map_or(Some(false), |it| it.has_restarted)
         };
+        let mut warning = None;
         if restart == Restart::Rows {
             let stored = match (&before, history.clone()) {
                 (None, History::EndsAt(offsets)) => offsets,
                 _ => stored_offsets(&version.metadata, name)?.unwrap_or(after),
             };
             let access = (&*self.catalog.files, &self.cluster);
-            after = position::actual(access, &version.metadata, &topic, &stored).await?;
+            (after, warning) = position::actual(access, &version.metadata, &topic, &stored).await?;
         }
         after.committed_ms = after.committed_ms.max(before.as_ref().and_then(|it| it.committed_ms));
-        let status = self.compare(&topic, &after).await?;
+        let status = TableStatus { warning, ..self.compare(&topic, &after).await? };
         // The rows may be those of an earlier topic. The next run then asks for an adoption.
         status.problem.clone().filter(|_| restart != Restart::Rows).map_or(Ok(()), Err)?;
         let table = Table::new(

@@ -29,12 +29,18 @@ type Found = BTreeMap<i32, Rows>;
 struct Rows {
     /// The offset after the last one.
     next: i64,
-    count: i64,
+    count: i128,
+    /// Of their offsets, so that a duplicate does not hide a gap.
+    sum: i128,
 }
 
 impl Rows {
     fn add(&mut self, other: Self) {
-        *self = Self { next: self.next.max(other.next), count: self.count + other.count };
+        *self = Self {
+            next: self.next.max(other.next),
+            count: self.count + other.count,
+            sum: self.sum + other.sum,
+        };
     }
 }
 
@@ -85,7 +91,11 @@ pub async fn is_ahead(
     log_ends: &ByPartition,
 ) -> Result<bool> {
     match history {
-        History::EndsAt(offsets) => Ok(offsets.committed_ms > stored.committed_ms),
+        History::EndsAt(offsets) => {
+            let mut positions = offsets.positions.iter().filter(|_| offsets.source == stored.source);
+            Ok(offsets.committed_ms > stored.committed_ms
+                || positions.any(|(id, it)| it.offset > stored.position(*id).offset))
+        }
         History::Agrees | History::Behind => Ok(false),
         History::Unknown => match rows_past(files, table, stored, log_ends).await {
             // Another tool may write any format, and that must not stop the table.
@@ -111,55 +121,40 @@ pub async fn record(catalog: &Catalog, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the offsets at which the rows end.
+/// Returns the offsets at which the rows end, and a warning if earlier records may be missing too.
 pub async fn actual(
     (files, cluster): (&Files, &Cluster),
     table: &TableMetadata,
     topic: &Topic,
     stored: &Offsets,
-) -> Result<Offsets> {
-    let up_to_stored = |from: &dyn Fn(i32) -> i64| {
-        let ranges = stored.positions.iter().map(|(partition, it)| (*partition, from(*partition)..it.offset));
-        BTreeMap::from_iter(ranges.filter(|it| !it.1.is_empty()))
-    };
-    let topic_name = &topic.source.topic;
+) -> Result<(Offsets, Option<String>)> {
+    let adopt = format!("ottla iceberg adopt FILE {}", topic.source.topic);
     let ambiguous = || {
         Error::Permanent(format!(
             "the table may also have rows of an earlier log, so its rows do not show which records are missing. Copy the \
-             topic to a new table, with another iceberg.namespace, or add all of it with `ottla iceberg adopt FILE \
-             {topic_name} --to-earliest`"
+             topic to a new table, with another iceberg.namespace, or add all of it with `{adopt} --to-earliest`"
         ))
     };
+    let mut warning = None;
     let (mut actual, found) = match history(files, table).await? {
-        History::Agrees => return Ok(stored.clone()),
-        History::EndsAt(offsets) if table.ends_with_own_snapshot() => return Ok(offsets),
+        History::Agrees => return Ok((stored.clone(), None)),
+        History::EndsAt(offsets) if table.has_only_own_rows_added() => return Ok((offsets, None)),
         // Another tool may have added some of the later files again.
         History::EndsAt(offsets) => {
             let is_restored = stored.committed_ms < offsets.committed_ms;
             let has_restarted = if is_restored { offsets.has_restarted } else { stored.has_restarted };
-            if has_restarted == Some(true) {
-                return if Past::of(table).is_none() { Ok(offsets) } else { Err(ambiguous()) };
-            }
-            let mut ranges = up_to_stored(&|it| offsets.position(it).offset);
-            if is_restored && has_restarted == Some(false) {
-                let ends = cluster.last_stable_offsets(topic).await?;
-                ranges.extend(ends.into_iter().map(|(it, end)| (it, offsets.position(it).offset..end)));
-                ranges.retain(|_, it| !it.is_empty());
-            }
+            let ends = cluster.last_stable_offsets(topic).await?.into_iter();
+            let ranges = ends.map(|(it, end)| (it, offsets.position(it).offset..end));
+            let ranges = BTreeMap::from_iter(ranges.filter(|it| !it.1.is_empty()));
             let found = find_rows(files, table, ranges, -1, Scan::All).await?;
-            if has_restarted.is_none() && !found.is_empty() {
+            if has_restarted != Some(false) && !found.is_empty() {
                 return Err(ambiguous());
             }
-            for (partition, rows) in &found {
-                let first = offsets.position(*partition).offset;
-                if rows.count < rows.next - first {
-                    return Err(Error::Permanent(format!(
-                        "another tool has added rows for only {} of the offsets {first} to {} of partition {partition}. \
-                         Delete its rows from offset {first} on, compact the table, and run the command again",
-                        rows.count,
-                        rows.next - 1
-                    )));
-                }
+            if let Some(gap) = describe_gap(&found, |it| offsets.position(it).offset) {
+                return Err(Error::Permanent(format!(
+                    "another tool has added rows, and {gap}. If the topic still has those records, roll that change \
+                     back and repeat this command. `{adopt}` accepts the rows as they are"
+                )));
             }
             (offsets, found)
         }
@@ -174,11 +169,34 @@ pub async fn actual(
                 let start = if it.leader_epoch.is_some() { 0 } else { starts.position(*partition).offset };
                 *it = it.offset.min(start).into();
             }
-            (actual, find_rows(files, table, up_to_stored(&|_| 0), -1, Scan::Last).await?)
+            let ranges = stored.positions.iter().map(|(partition, it)| (*partition, 0..it.offset));
+            let found =
+                find_rows(files, table, ranges.filter(|it| !it.1.is_empty()).collect(), -1, Scan::All)
+                    .await?;
+            // Rows that a user has deleted must not return, and look the same.
+            warning = describe_gap(&found, |_| 0).map(|gap| {
+                format!(
+                    "{gap}. Those without a row count as deleted, and are not copied again; another \
+                     iceberg.namespace gets all records that the topic has"
+                )
+            });
+            (actual, found)
         }
     };
     actual.positions.extend(found.into_iter().map(|(partition, rows)| (partition, rows.next.into())));
-    Ok(actual)
+    Ok((actual, warning))
+}
+
+/// Describes the first partition that does not have one row for each offset from its `first` one to its last row.
+fn describe_gap(found: &Found, first: impl Fn(i32) -> i64) -> Option<String> {
+    found.iter().find_map(|(partition, rows)| {
+        let (first, last) = (first(*partition), rows.next - 1);
+        let count = i128::from(rows.next - first);
+        let is_complete = (rows.count, 2 * rows.sum) == (count, count * (i128::from(first) + i128::from(last)));
+        (!is_complete).then(|| {
+            format!("the offsets {first} to {last} of partition {partition} do not have one row each, but {} in all", rows.count)
+        })
+    })
 }
 
 /// Returns the ends of the rows of records that would be copied next.
@@ -256,7 +274,11 @@ fn read_rows(file: Bytes, ids: [i32; 2], ranges: &BTreeMap<i32, Range<i64>>) -> 
             for (partition, offset) in
                 rows.filter(|it| ranges.get(&it.0).is_some_and(|range| range.contains(&it.1)))
             {
-                found.entry(partition).or_default().add(Rows { next: offset + 1, count: 1 });
+                found.entry(partition).or_default().add(Rows {
+                    next: offset + 1,
+                    count: 1,
+                    sum: offset.into(),
+                });
             }
         }
     }

@@ -200,6 +200,9 @@ impl Table {
         };
         let outcome =
             Outcome::decide((base, &self.history), (current, &history), self.pending.sent.as_ref())?;
+        if history == History::Unknown && self.history != history {
+            warn!(table = self.name, "{}", position::UNVERIFIED);
+        }
         (self.version, self.history) = (version, history);
         match outcome {
             Outcome::Pending => {}

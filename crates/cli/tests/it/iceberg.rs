@@ -505,6 +505,17 @@ fn finding_of_a_rollback_that_was_undone_does_not_stop_the_table() {
 }
 
 #[test]
+fn rollback_of_an_adoption_cannot_be_adopted_because_it_would_copy_all_records_again() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a b"]);
+    lake.expect("adopt FILE orders --to-earliest --yes", 0, "");
+    lake.commit(|json| set_main(json, 0));
+    lake.expect("adopt FILE orders --yes", 1, "ottla iceberg repair");
+    lake.repair();
+    assert_eq!(lake.values(), "a b");
+}
+
+#[test]
 fn repair_trusts_no_row_of_a_table_that_may_have_restarted() {
     let lake = Lake::start("");
     lake.copy_each(&["a", "b c"]);
@@ -560,7 +571,7 @@ fn repair_rejects_rows_with_a_gap_and_an_unreadable_version_is_not_taken_for_a_d
         json["snapshots"][2]["summary"] = json!({"operation": "append"});
         json["snapshots"][2]["parent-snapshot-id"] = json["snapshots"][0]["snapshot-id"].clone();
     });
-    lake.expect("repair FILE orders --yes", 1, "only 1 of the offsets 1 to 2");
+    lake.expect("repair FILE orders --yes", 1, "1 to 2 of partition 0 do not have one row each");
 
     lake.compact_and_expire();
     let log = lake.metadata("orders").json()["metadata-log"].clone();

@@ -54,6 +54,8 @@ pub struct Snapshot {
     pub(crate) is_own: bool,
     /// Whether it has added all of its data files, and removed none.
     pub(crate) has_only_own_files: bool,
+    /// Whether it does more than to compact files or to delete rows.
+    pub(crate) may_add_rows: bool,
     /// The number of files in its list, if this program has counted them. Other writers' totals can be wrong.
     pub(crate) listed_files: Option<i64>,
     /// The offsets at which its rows end.
@@ -86,6 +88,7 @@ impl TableMetadata {
                 is_own,
                 has_only_own_files: summary["operation"] == "append"
                     && summary["added-data-files"] == summary["total-data-files"],
+                may_add_rows: summary["operation"] != "replace" && summary["operation"] != "delete",
                 listed_files: summary[LISTED_FILES]
                     .as_str()
                     .filter(|_| is_own)
@@ -123,9 +126,9 @@ impl TableMetadata {
         self.snapshots.get(self.refs.get(MAIN)?)
     }
 
-    /// Returns whether this program has written that snapshot.
-    pub fn ends_with_own_snapshot(&self) -> bool {
-        self.current_snapshot().is_some_and(|it| it.is_own)
+    /// Returns whether no other tool has added rows since this program's last snapshot, which has not expired.
+    pub fn has_only_own_rows_added(&self) -> bool {
+        self.ancestors().find(|it| it.is_own || it.may_add_rows).is_some_and(|it| it.is_own)
     }
 
     /// Returns that snapshot and its ancestors, as far as they have not expired.
