@@ -82,6 +82,21 @@ fn brokers_log_leader_epochs_above_the_metadata_until_a_recovery_raises_them() {
 }
 
 #[test]
+fn broker_that_stops_for_metadata_that_the_leader_lacks_stops_again_after_a_restart() {
+    const CAUSE: &str = "the quorum's leader lacks this node's committed metadata";
+    let mut cluster = Cluster::with_separate_controllers(1, &["data"]);
+    cluster.shell("cp -r data1 earlier");
+    cluster.run("topics create later --assignment 4");
+    cluster.run("produce later --value x");
+    cluster.kill(&[1]);
+    cluster.shell("rm -r data1 && mv earlier data1");
+    cluster.launch(&[1]);
+    cluster.await_log(4, &format!("error: {CAUSE}"));
+    cluster.kill(&[4]);
+    cluster.shell(&format!("timeout 30 ottla server 4.properties 2>&1 | grep -q \"{CAUSE}\""));
+}
+
+#[test]
 fn voters_at_new_addresses_are_named_by_the_log_the_check_and_health() {
     let mut cluster =
         Cluster::new("bootstrap.servers", &[(1, "controller"), (2, "controller"), (4, "broker")]);

@@ -430,6 +430,11 @@ impl Log {
         })
     }
 
+    /// Raises [`Self::listed_end`] now, instead of at the directory's next checkpoint.
+    pub fn list_end(&self) -> Result<(), StorageError> {
+        self.dir.checkpoint_checks()
+    }
+
     pub(crate) fn files(&self) -> &Arc<FileCache> {
         &self.dir.context.files
     }

@@ -20,6 +20,8 @@ use crate::segment::{Segment, remove_if_there};
 
 /// Kept files give way when less than one in this many bytes of the disk is free.
 const FREE_SHARE_MIN: u64 = 10;
+/// This much is always enough. A large disk is not about to fill up when it reaches that share.
+const FREE_BYTES_ENOUGH: u64 = 4 << 30;
 const JOURNAL: &str = "journal";
 
 /// A file that is kept aside.
@@ -190,7 +192,8 @@ impl DirShared {
     }
 
     fn has_room_to_keep(&self, bytes: u64) -> bool {
-        let is_low = |(total, usable): (u64, u64)| usable < total / FREE_SHARE_MIN + bytes;
+        let is_low =
+            |(total, usable): (u64, u64)| usable < (total / FREE_SHARE_MIN).min(FREE_BYTES_ENOUGH) + bytes;
         !self.reserve.lacks_blocks() && !self.context.files.disk().space(&self.path).is_ok_and(is_low)
     }
 }

@@ -41,6 +41,22 @@ impl<R: LogRecord> Driver<R> {
         &mut self,
         now: Now,
         id: RequestId,
+        result: Result<Reply, Failure>,
+    ) -> Result<(), QuorumError> {
+        let outcome = self.take_response(now, id, result);
+        // A supervisor restarts the node at once, and it must then still know what was committed.
+        if matches!(outcome, Err(QuorumError::Lineage(_)))
+            && let Err(error) = self.sync(SyncKind::Commit).and_then(|()| self.log.list_end())
+        {
+            tracing::error!(%error, "cannot store the committed offset; do not restart this node before the recovery");
+        }
+        outcome
+    }
+
+    fn take_response(
+        &mut self,
+        now: Now,
+        id: RequestId,
         mut result: Result<Reply, Failure>,
     ) -> Result<(), QuorumError> {
         self.lineage.compare(id, result.as_mut().ok(), &self.log)?;
