@@ -147,6 +147,8 @@ impl Prepare {
         if release.is_empty() {
             return Ok(());
         }
+        let specs = serde_json::from_str(self.specs.as_deref().unwrap_or("null")).context("OTTLA_SPECS")?;
+        checks::variables(&specs)?;
         checks::configs(job, &release, &node_configs()?)?;
         server::check_from_env(&[])?;
         if !self.broker_overrides.is_empty() {
@@ -169,10 +171,7 @@ impl Prepare {
         }
         brokers::retire(job, &release, &admin, self.brokers).await?;
         volumes.apply(job).await?;
-        if let Some(specs) = &self.specs {
-            sets::apply_early(job, &serde_json::from_str(specs).context("OTTLA_SPECS")?).await?;
-        }
-        Ok(())
+        Ok(sets::apply_early(job, &specs).await?)
     }
 }
 

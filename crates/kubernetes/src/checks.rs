@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_admin::balancer::{Settings, TIMEOUT};
 use ottla_admin::health::{Health, NodeState};
 use ottla_client::Admin;
+use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::error::{Error, Result};
@@ -72,6 +73,24 @@ pub fn configs(job: &Job, release: &Release, new: &NodeConfigs) -> Result<()> {
             Some(old) => compare_protocols(&old, new)?,
             None => job
                 .warn(&format!("cannot compare the listeners: pod {} does not show its protocols", pod.name)),
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the pods of the new `specs` need a variable from a Secret or a ConfigMap that this Job has not received.
+/// Under Argo CD the Job starts without them, because it also runs before they are first created.
+pub fn variables(specs: &Value) -> Result<()> {
+    let pods = specs.as_object().into_iter().flatten().map(|(_, spec)| &spec["template"]["spec"]);
+    for variable in pods.filter_map(|pod| pod["containers"][0]["env"].as_array()).flatten() {
+        let (name, from) = (variable["name"].as_str().unwrap_or_default(), &variable["valueFrom"]);
+        let source = from.get("secretKeyRef").or(from.get("configMapKeyRef"));
+        if let Some(source) = source.filter(|it| it["optional"] != true && std::env::var_os(name).is_none()) {
+            let cause = format!(
+                "the variable {name} needs the key {} of {}, which does not exist",
+                source["key"], source["name"]
+            );
+            return Err(Error::rejected(cause, "create it first, or correct the value `env`"));
         }
     }
     Ok(())

@@ -17,13 +17,14 @@ use crate::volumes::{CLAIMS, claim_name};
 /// The longest wait. It is well below Helm's default timeout.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// Returns whether no StatefulSet has changed since its creation, no pod is old, and no broker has left. A rollback
-/// to the first revision runs the Job of the installation.
+/// Returns whether the cluster has not formed, no StatefulSet has changed, no pod is old, and no broker has left. A
+/// rollback to the first revision runs the Job of the installation.
 pub async fn is_new(job: &Job) -> Result<bool> {
     job.until(async || {
         let release = job.read_release()?;
         let next_broker = release.set(Role::Broker).map_or(FIRST_BROKER, |set| set.nodes.end);
-        let is_unchanged = release.sets.iter().all(|set| set.object["metadata"]["generation"] == 1)
+        let is_unchanged = !job.has_recorded_cluster()?
+            && release.sets.iter().all(|set| set.object["metadata"]["generation"] == 1)
             && job.find(CLAIMS, &claim_name(job, Role::Broker, next_broker))?.is_none();
         Ok(by_revision(&release)
             .map_or_else(Poll::Pending, |(old, _)| Poll::Ready(is_unchanged && old.is_empty())))

@@ -40,6 +40,12 @@ impl Job {
         .await
     }
 
+    /// Returns whether an earlier Job has recorded that.
+    pub(crate) fn has_recorded_cluster(&self) -> Result<bool> {
+        let Some(name) = &self.record else { return Ok(false) };
+        Ok(self.find(MAPS, name)?.is_some_and(|map| map["data"]["FORMED"].is_string()))
+    }
+
     fn set(&self, key: &str, value: Option<&str>) -> Result<()> {
         if let Some(name) = &self.record {
             return self.write(name, json!({"metadata": {"annotations": {annotation(key): value}}}));

@@ -99,17 +99,30 @@ pub async fn restore(job: &Job) -> Result<()> {
 ///
 /// With `--wait`, Helm 4 gives up before the roll if it sees such a pod before Kubernetes has processed its change.
 pub async fn apply_early(job: &Job, specs: &Value) -> Result<()> {
+    if specs.is_null() {
+        return Ok(());
+    }
     let release = job.release().await?;
     for set in release.sets.iter().filter(|set| specs[&set.name].is_object()) {
         let fails = |pod: &Pod| {
             matches!(pod.state, State::Down(_)) || pod.state == State::Starting && pod.restarts > 0
         };
         let has_failing = release.pods.iter().any(|(role, pod)| *role == set.role && fails(pod));
-        let manager = applier(&set.object["metadata"]["managedFields"]);
-        let Some(manager) = manager.filter(|it| has_failing && it.starts_with("helm")) else { continue };
-        let (path, object) =
-            (format!("{}/{}", job.path(SETS), set.name), with_spec(set, specs[&set.name].clone()));
-        if let Err(error) = job.api.apply(&path, manager, &object) {
+        let (path, spec) = (format!("{}/{}", job.path(SETS), set.name), specs[&set.name].clone());
+        let managers = &set.object["metadata"]["managedFields"];
+        let is_helm = |name: Option<&str>| name.is_some_and(|it| it.starts_with("helm"));
+        let mut of_spec =
+            managers.as_array().into_iter().flatten().filter(|it| it["fieldsV1"]["f:spec"].is_object());
+        let applied = match applier(managers) {
+            _ if !has_failing => continue,
+            Some(manager) if is_helm(Some(manager)) => job.api.apply(&path, manager, &with_spec(set, spec)),
+            // This patch replaces whole lists, to which no other program must have added.
+            None if of_spec.all(|it| is_helm(it["manager"].as_str())) => {
+                job.api.patch(&format!("{path}?fieldManager=helm"), &json!({"spec": spec}))
+            }
+            _ => continue,
+        };
+        if let Err(error) = applied {
             job.warn(&format!("cannot update StatefulSet {} before Helm does: {error}", set.name));
         }
     }

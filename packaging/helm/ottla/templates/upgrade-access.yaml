@@ -42,9 +42,10 @@ data:
 {{- end }}
 ---
 # A rollback runs the Jobs as they were rendered for an upgrade. Only this object tells them the difference.
+# It is named after the revision, because an interrupted rollback leaves it behind.
 apiVersion: v1
 kind: ConfigMap
-{{ include "ottla.hookMetadata" (list . "rollback" "pre-rollback") }}
+{{ include "ottla.hookMetadata" (list . (print "rollback-" .Release.Revision) "pre-rollback") }}
 data: {rollback: "true"}
 ---
 # `prepare` applies the new spec of a StatefulSet that has a crashing pod.

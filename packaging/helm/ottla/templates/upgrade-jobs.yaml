@@ -97,7 +97,7 @@ spec:
                 configMapKeyRef: {name: {{ $name }}-no-hook, key: name, optional: true}
             - name: OTTLA_ROLLBACK
               valueFrom:
-                configMapKeyRef: {name: {{ $name }}-rollback, key: rollback, optional: true}
+                configMapKeyRef: {name: {{ $name }}-rollback-{{ $.Release.Revision }}, key: rollback, optional: true}
             {{- include "ottla.env" (dict "root" $ "role" "controller" "bootstrap" (include "ottla.bootstrap" $)) | nindent 12 }}
           {{- with $upgrade.resources }}
           resources: {{ toJson . }}

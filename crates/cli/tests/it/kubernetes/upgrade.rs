@@ -188,6 +188,8 @@ fn installation_only_warns_of_a_failing_pod_but_a_rollback_to_it_replaces_that_p
 fn prepare_changes_nothing_before_all_checks_have_passed() {
     let (_cluster, at) = cluster(1);
     let (release, grow) = (Release::new(&at), format!("{PREPARE} --brokers 0 --storage-size 20Gi"));
+    let secret = json!({"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "absent", "key": "a"}}});
+    let specs = json!({"demo-controller": {"template": {"spec": {"containers": [{"env": [secret]}]}}}});
     for (words, variable, cause) in [
         (grow.replace('3', "5"), ("A", ""), "controllers cannot change from 3 to 5"),
         (grow.replace("20Gi", "10G"), ("A", ""), "a volume cannot shrink"),
@@ -195,6 +197,7 @@ fn prepare_changes_nothing_before_all_checks_have_passed() {
         (format!("{grow} --broker-override process.roles=broker"), ("A", ""), "controller.listener.names"),
         (grow.clone(), ("KAFKA_LOG_RETENTION_HOURS", "day"), "log.retention.hours=day"),
         (grow.clone(), (PROTOCOLS, "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"), "CONTROLLER from PLAINTEXT to SSL"),
+        (grow.clone(), ("OTTLA_SPECS", &specs.to_string()), "the variable PASSWORD needs the key"),
         (grow.clone(), ("KUBERNETES_SERVICE_HOST", ""), "does not run in a pod"),
     ] {
         assert_eq!(release.run(&words, &[variable], 1, cause), NO_CHANGE);

@@ -105,7 +105,7 @@ pub fn brokers_are_updated_retired_and_unregistered(kube: &Kubernetes) -> Result
     release.rejects("brokers=1,upgrade.timeout=10s", "timed out after 10 s")?;
     // Strimzi's Topic Operator deletes these configs.
     let lists = "leader.replication.throttled.replicas follower.replication.throttled.replicas";
-    release.ottla(&format!("configs delete topic single {lists}"))?;
+    release.ottla(&format!("configs delete topic single {lists} --yes"))?;
     let moving = kube.shell("sleep 8; kubectl exec demo-ottla-controller-0 -- ottla reassign list")?;
     ensure!(moving.contains("single"), "the move has lost its throttle");
     release.ottla("configs set broker default balancer.throttle.bytes.per.second=100000000")?;

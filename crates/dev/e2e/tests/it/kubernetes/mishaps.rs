@@ -158,6 +158,14 @@ pub fn failed_start_of_tiered_storage_is_rolled_back(kube: &Kubernetes) -> Resul
     check(&release)
 }
 
+pub fn rollback_passes_a_crashing_pod_without_server_side_apply(kube: &Kubernetes) -> Result<()> {
+    kube.shell(&helm("install", "--server-side=false --set controllers=1"))?;
+    let check = write_and_check(&Release(kube))?;
+    kube.fails(&upgrade(r"config.rest\.proxy\.listener=10.244.0.1:8082"), "restarts")?;
+    kube.shell("helm rollback demo 1 --wait")?;
+    check(&Release(kube))
+}
+
 pub fn rendered_manifests_start_a_cluster_but_run_no_job(kube: &Kubernetes) -> Result<()> {
     let (release, apply) = (Release(kube), "| kubectl apply --filename -");
     kube.shell(&helm("template", &format!("--set controllers=1,brokers=2 {apply}")))?;
@@ -171,7 +179,7 @@ pub fn rendered_manifests_start_a_cluster_but_run_no_job(kube: &Kubernetes) -> R
     ensure!(release.field("pods", OWNER)?.len() == 3, "a pod has no StatefulSet");
 
     let remove =
-        "kubectl delete all,pdb,configmaps --selector app.kubernetes.io/instance=demo --cascade=foreground
+        "kubectl delete all,pdb,configmaps,sa --selector app.kubernetes.io/instance=demo --cascade=foreground
                   kubectl delete pvc --all";
     for install in [
         helm("template", &format!("--no-hooks {apply}")),
