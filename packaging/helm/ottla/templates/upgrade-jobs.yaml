@@ -34,7 +34,7 @@ spec:
   podFailurePolicy:
     rules:
       - {action: Ignore, onPodConditions: [{type: DisruptionTarget, status: "True"}]}
-      - {action: FailJob, onExitCodes: {containerName: {{ $step }}, operator: NotIn, values: [137]}}
+      - {action: FailJob, onPodConditions: [], onExitCodes: {containerName: {{ $step }}, operator: NotIn, values: [137]}}
   # Ends a Job whose pod cannot start. The command's own timeout comes first, and names what it has waited for.
   activeDeadlineSeconds: {{ add $seconds 30 }}
   ttlSecondsAfterFinished: 86400
