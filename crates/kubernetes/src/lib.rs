@@ -1,7 +1,7 @@
 //! The steps of an upgrade of the Helm chart, for its two Jobs.
 //!
 //! Each step reads the release, the cluster and the Jobs' record, so it can be interrupted and repeated. A timeout
-//! only ends a step. Nothing here deletes a claim, and a node that serves stops only after `can-stop` has passed for it.
+//! only ends a step. Nothing here deletes a claim, and a node that serves stops only after `can-stop` has passed.
 
 #![warn(missing_docs)]
 

@@ -1,8 +1,9 @@
 //! Changes a StatefulSet that Helm could not update, and keeps its pods.
 //!
-//! Helm must find a StatefulSet that has been replaced. It would otherwise count it as its own creation, which a failed upgrade
-//! may delete with all pods, or fail before it creates it. So Kubernetes first accepts the successor in a dry run, and
-//! the successor is in the record until it exists. A Job that is killed in between starts again, and creates it.
+//! Helm must find a StatefulSet that has been replaced. It would otherwise count it as its own creation, which a
+//! failed upgrade may delete with all pods, or fail before it creates it. So Kubernetes first accepts the successor in
+//! a dry run, and the successor is in the record until it exists. A Job that is killed in between starts again, and
+//! creates it.
 
 use serde_json::{Value, json};
 
