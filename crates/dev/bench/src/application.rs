@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use ottla_e2e::{artifacts, process};
 use ottla_record::Codec;
 
@@ -17,7 +17,8 @@ use crate::bench::Bench;
 use crate::cell::{BROKERS, Cell};
 use crate::cluster::Cluster;
 use crate::report::Target;
-use crate::{first_record, sync};
+use crate::subject::Implementation;
+use crate::{first_record, launch, sync};
 
 pub const VALUE_BYTES: usize = 1024;
 /// The time in which the JVMs compile the paths of this load.
@@ -79,16 +80,26 @@ pub const SYNCED: Application = Application { name: "java-fsync-100p", is_synced
 pub const REPLICATED_SYNCED: Application =
     Application { name: "java-fsync-48p", is_synced: true, ..REPLICATED };
 
+/// Returns the cell of [`PLAIN`] on a node with `fetch.coalesce.ms=5`.
+pub fn coalesced() -> Cell {
+    Cell::alone("java-coalesce-100p", &[Implementation::Ottla], |bench| {
+        let mut cluster = Cluster::of(vec![launch::single(bench, "fetch.coalesce.ms=5\n")?])?;
+        PLAIN.measure(bench, &mut cluster, Target::Value(0.09))
+    })
+}
+
 impl Application {
     pub fn topic_configs(self, bench: &Bench<'_>) -> &'static [(&'static str, &'static str)] {
         if self.is_synced { sync::topic_configs(bench) } else { &[] }
     }
 
     pub fn cell(self) -> Cell {
-        Cell::shared(self.name, BROKERS, self.nodes, move |bench, cluster| self.measure(bench, cluster))
+        Cell::shared(self.name, BROKERS, self.nodes, move |bench, cluster| {
+            self.measure(bench, cluster, Target::None)
+        })
     }
 
-    fn measure(self, bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
+    fn measure(self, bench: &Bench<'_>, cluster: &mut Cluster, of_fetches: Target) -> Result<()> {
         let topic = first_record::new_topic(cluster, self.partitions, self.topic_configs(bench))?;
         let log = bench.home.join("java-clients.log");
         let mut java = self.command(bench, cluster, &topic.name)?;
@@ -99,7 +110,7 @@ impl Application {
         let samples: Result<Vec<_>> = lines.map(|line| Sample::take(&line?, cluster)).collect();
         let status = child.wait()?;
         ensure!(status.success(), "the Java clients ended with {status}: {}", fs::read_to_string(&log)?);
-        let (cpu_us, rate) = cheapest_run(&samples?).context("no record was acknowledged during a run")?;
+        let run = cheapest_run(&samples?).context("no record was acknowledged during a run")?;
         let target = if self.is_synced {
             Target::None
         } else if bench.options.baseline.is_some() {
@@ -107,8 +118,10 @@ impl Application {
         } else {
             Target::OfKafka(0.22)
         };
-        bench.note("", "us/rec", target, cpu_us);
-        bench.note("rate", "rec/s", Target::None, rate);
+        bench.note("", "us/rec", target, run.cpu_us);
+        bench.note("rate", "rec/s", Target::None, run.rate);
+        bench.note("fetch responses", "per record", of_fetches, run.fetches);
+        bench.note("consumer p50", "ms", Target::None, run.median_ms);
         cluster.delete(&topic)
     }
 
@@ -148,24 +161,46 @@ fn class_path() -> Result<String> {
 struct Sample {
     at: Instant,
     acknowledged: u64,
+    fetches: u64,
+    /// From producer to consumer, since the previous sample.
+    median_us: u64,
     cpu: Duration,
 }
 
 impl Sample {
     fn take(line: &str, cluster: &Cluster) -> Result<Self> {
-        let acknowledged = line.parse().with_context(|| format!("the Java clients printed {line:?}"))?;
-        Ok(Self { at: Instant::now(), acknowledged, cpu: cluster.cpu()? })
+        let numbers: Option<Vec<u64>> = line.split(' ').map(|word| word.parse().ok()).collect();
+        let Some(&[acknowledged, fetches, median_us]) = numbers.as_deref() else {
+            bail!("the Java clients printed {line:?}")
+        };
+        Ok(Self { at: Instant::now(), acknowledged, fetches, median_us, cpu: cluster.cpu()? })
     }
 }
 
-/// Returns the lowest CPU time per record between two samples, in microseconds, and the records per second of that run.
-fn cheapest_run(samples: &[Sample]) -> Option<(f64, f64)> {
+/// The figures between two samples.
+#[derive(Debug, PartialEq)]
+struct Run {
+    /// Per record.
+    cpu_us: f64,
+    /// Records per second.
+    rate: f64,
+    /// Fetch responses per record.
+    fetches: f64,
+    median_ms: f64,
+}
+
+/// Returns the run with the lowest CPU time per record.
+fn cheapest_run(samples: &[Sample]) -> Option<Run> {
     let runs = samples.iter().zip(samples.iter().skip(1)).filter_map(|(start, end)| {
         let records = (end.acknowledged - start.acknowledged) as f64;
-        let cpu_us = end.cpu.saturating_sub(start.cpu).as_secs_f64() * 1e6;
-        (records > 0.0).then(|| (cpu_us / records, records / (end.at - start.at).as_secs_f64()))
+        (records > 0.0).then(|| Run {
+            cpu_us: end.cpu.saturating_sub(start.cpu).as_secs_f64() * 1e6 / records,
+            rate: records / (end.at - start.at).as_secs_f64(),
+            fetches: (end.fetches - start.fetches) as f64 / records,
+            median_ms: end.median_us as f64 / 1e3,
+        })
     });
-    runs.min_by(|a, b| a.0.total_cmp(&b.0))
+    runs.min_by(|a, b| a.cpu_us.total_cmp(&b.cpu_us))
 }
 
 #[cfg(test)]
@@ -176,9 +211,18 @@ mod tests {
     fn cheapest_run_excludes_the_warm_up_and_runs_without_records() {
         let (begun, second) = (Instant::now(), Duration::from_secs(1));
         let samples = [(10, 900_000, 1), (20, 900_000, 1), (30, 1_000_000, 4), (40, 1_050_000, 6)].map(
-            |(at, acknowledged, cpu)| Sample { at: begun + second * at, acknowledged, cpu: second * cpu },
+            |(at, acknowledged, cpu)| Sample {
+                at: begun + second * at,
+                acknowledged,
+                fetches: acknowledged / 4,
+                median_us: at.into(),
+                cpu: second * cpu,
+            },
         );
-        assert_eq!(cheapest_run(&samples), Some((30.0, 10_000.0)));
+        assert_eq!(
+            cheapest_run(&samples),
+            Some(Run { cpu_us: 30.0, rate: 10_000.0, fetches: 0.25, median_ms: 0.03 })
+        );
         assert_eq!(cheapest_run(&samples[..2]), None);
     }
 }

@@ -41,7 +41,12 @@ fn timed() -> Vec<Cell> {
         latency::cells(1),
         sync::cells(),
         vec![foreign::cell(), startup::memory_cell(), cold_reader::cell()],
-        vec![application::PLAIN.cell(), application::FAN_OUT.cell(), application::SYNCED.cell()],
+        vec![
+            application::PLAIN.cell(),
+            application::FAN_OUT.cell(),
+            application::SYNCED.cell(),
+            application::coalesced(),
+        ],
         transactions::cells(),
         client::cells(),
         scale::cells(),

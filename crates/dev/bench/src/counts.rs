@@ -1,4 +1,4 @@
-//! `--counts`: the nodes' instructions, system calls and allocations per record, which hardly vary between runs.
+//! `--counts`: the nodes' instructions, cache misses, system calls and allocations per record. They hardly vary.
 //!
 //! The nodes run under [`callgrind`], and receive requests with the shapes of the [`crate::application`] cells in
 //! [`lock_step`]. Each figure is the difference between two runs, so the fixed cost of a run cancels out.
@@ -90,9 +90,11 @@ fn measure(shape: Shape, bench: &Bench<'_>) -> Result<()> {
     for file in long.keep(bench)? {
         eprintln!("  profile of {} records: {}", (short_steps + further_steps) * width, file.display());
     }
-    let Counts { instructions, system_calls, allocations, .. } =
+    let Counts { instructions, misses: [of_code, of_data], system_calls, allocations, .. } =
         (long.counts - short).per(further_steps * width);
     bench.note("instructions", "per record", shape.instructions, instructions);
+    bench.note("first-level misses", "per record", Target::None, of_code + of_data);
+    bench.note("first-level misses for code", "per record", Target::None, of_code);
     bench.note("system calls", "per record", Target::None, system_calls);
     bench.note("allocations", "per record", Target::None, allocations.unwrap_or(f64::NAN));
     if application.is_synced {

@@ -4,9 +4,8 @@
 //! intended send time, and its latency counts from then, so a slow node cannot hide a delay by slowing the load.
 
 use std::collections::VecDeque;
-use std::io::{self, IoSlice, Read, Write};
+use std::io::{IoSlice, Read, Write};
 use std::net::TcpStream;
-use std::os::fd::AsFd;
 use std::sync::{Arc, Barrier, OnceLock};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
@@ -14,7 +13,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::net::RecvFlags;
 
 use crate::connection::{Frame, check_produced};
 use crate::percentiles::Percentiles;
@@ -24,21 +22,11 @@ const TIMER_SLACK: Duration = Duration::from_micros(50);
 
 /// The stream of a load thread.
 pub trait Socket: Read + Write + Send {
-    /// Receives at most `buffer.len()` bytes whose content is not needed.
-    fn skip(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.read(buffer)
-    }
-
     /// Returns whether there are bytes to read, after waiting at most `timeout` for them.
     fn is_readable(&mut self, timeout: Duration) -> Result<bool>;
 }
 
 impl Socket for TcpStream {
-    /// The kernel discards the bytes without copying them.
-    fn skip(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        Ok(rustix::net::recv(self.as_fd(), buffer, RecvFlags::TRUNC)?.1)
-    }
-
     fn is_readable(&mut self, timeout: Duration) -> Result<bool> {
         Ok(poll(&mut [PollFd::new(self, PollFlags::IN)], Some(&Timespec::try_from(timeout)?))? > 0)
     }
@@ -253,7 +241,7 @@ fn discard(stream: &mut dyn Socket, bytes_min: usize, buffer: &mut [u8]) -> Resu
     let mut rest = length;
     while rest > 0 {
         let want = rest.min(buffer.len());
-        let received = stream.skip(&mut buffer[..want]).context("receive a response")?;
+        let received = stream.read(&mut buffer[..want]).context("receive a response")?;
         ensure!(received > 0, "the node closed the connection");
         rest -= received;
     }

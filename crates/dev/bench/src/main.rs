@@ -111,6 +111,7 @@ fn measure(options: &Options, report: &mut Report) -> Result<Vec<String>> {
     let base = std::path::absolute(options.dir.clone().unwrap_or_else(std::env::temp_dir))?;
     let home = base.join(format!("ottla-bench-{}", std::process::id()));
     fs::create_dir_all(&home).with_context(|| format!("create {}", home.display()))?;
+    report.describe_machine();
     let outcome = cells::run(options, &home, &ottla, report);
     let _ = fs::remove_dir_all(&home);
     outcome

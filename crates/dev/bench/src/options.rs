@@ -38,7 +38,7 @@ pub struct Options {
     /// Measure only the main cells, which takes about a quarter of an hour
     #[arg(long)]
     pub headline: bool,
-    /// Count Ottla's instructions, system calls and allocations per record with valgrind, for the java-* cells
+    /// Count instructions, cache misses, system calls and allocations per record with valgrind, for the java-* cells
     #[arg(long, conflicts_with_all = ["from", "peer"])]
     pub counts: bool,
     /// Keep the callgrind profiles of --counts in this directory (default: target/bench/counts)

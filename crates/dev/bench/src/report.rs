@@ -23,6 +23,8 @@ pub struct Report {
     saved: Vec<Figure>,
     /// The cell that is being measured.
     cell: String,
+    /// A paragraph about the machine, unless the figures are from a file.
+    machine: String,
 }
 
 impl Report {
@@ -35,6 +37,18 @@ impl Report {
     pub fn load(&mut self, file: &Path) -> Result<()> {
         self.figures = read(file)?;
         Ok(())
+    }
+
+    /// Notes the processor and the congestion control of this machine, on which the fetch cells depend.
+    pub fn describe_machine(&mut self) {
+        let read = |path| fs::read_to_string(path).unwrap_or_default();
+        let (processors, algorithm) =
+            (read("/proc/cpuinfo"), read("/proc/sys/net/ipv4/tcp_congestion_control"));
+        let model = processors.lines().find_map(|line| line.strip_prefix("model name")?.split_once(':'));
+        let known =
+            |text: &str| if text.trim().is_empty() { "unknown".into() } else { text.trim().to_owned() };
+        let (model, algorithm) = (known(model.unwrap_or_default().1), known(&algorithm));
+        self.machine = format!("Processor: {model}. Default congestion control: {algorithm}.\n\n");
     }
 
     /// Sets the cell to which new figures belong.
@@ -93,7 +107,7 @@ impl Report {
     }
 
     pub fn to_text(&self) -> String {
-        tables::text(&self.merged())
+        self.machine.clone() + &tables::text(&self.merged())
     }
 
     /// Saves the figures so far, so that they survive an interrupted run. A pipe or terminal gets only the final ones.
@@ -109,7 +123,7 @@ impl Report {
             write(file, &to_json(&figures))?;
         }
         if let Some(file) = &options.markdown {
-            write(file, &tables::markdown(&figures))?;
+            write(file, &(self.machine.clone() + &tables::markdown(&figures)))?;
         }
         if let Some(dir) = &options.charts {
             for (name, svg) in chart::draw_all(&figures) {

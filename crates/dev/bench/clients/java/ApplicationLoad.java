@@ -1,17 +1,21 @@
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.SplittableRandom;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.AtomicLongArray;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.Metric;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
@@ -19,11 +23,14 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * The load of the java-* cells: producers of keyed records at a fixed rate, and consumer groups at the end of the log.
  * All clients have their default configs, except for the codec.
  *
- * <p>Prints the number of acknowledged records after the warm-up and after each run. Exits with an error unless every
+ * <p>After the warm-up and after each run, prints the numbers of acknowledged records and of fetch responses so far, and
+ * the median microseconds from producer to consumer since the last line. Exits with an error unless every
  * record is acknowledged and every group receives as many records.
  */
 public final class ApplicationLoad {
     private static final int VALUES = 1024;
+    private static final int BUCKETS = 100_000;
+    private static final int BUCKET_MICROS = 20;
     private static final Duration TIMEOUT = Duration.ofSeconds(90);
 
     private final String bootstrap = System.getProperty("load.bootstrap");
@@ -41,6 +48,8 @@ public final class ApplicationLoad {
 
     private final CountDownLatch assigned = new CountDownLatch(groups * members);
     private final AtomicLong acknowledged = new AtomicLong();
+    private final List<Metric> fetchTotals = new CopyOnWriteArrayList<>();
+    private final AtomicLongArray latencies = new AtomicLongArray(BUCKETS);
     private volatile boolean isProducing = true;
     private volatile boolean isConsuming = true;
 
@@ -72,7 +81,8 @@ public final class ApplicationLoad {
         await("a record is acknowledged", () -> acknowledged.get() > 0);
         for (int run = 0; run <= runs; run++) {
             Thread.sleep(run == 0 ? warmUpMs : runMs);
-            System.out.println(acknowledged.get());
+            long fetches = fetchTotals.stream().mapToLong(it -> ((Number) it.metricValue()).longValue()).sum();
+            System.out.println(acknowledged.get() + " " + fetches + " " + takeMedianMicros());
         }
 
         isProducing = false;
@@ -93,7 +103,7 @@ public final class ApplicationLoad {
             long intervalNs = TimeUnit.SECONDS.toNanos(producers) / rate;
             for (long due = System.nanoTime(); isProducing; due += intervalNs) {
                 LockSupport.parkNanos(due - System.nanoTime());
-                byte[] key = ByteBuffer.allocate(Long.BYTES).putLong(random.nextLong()).array();
+                byte[] key = ByteBuffer.allocate(Long.BYTES).putLong(System.nanoTime()).array();
                 producer.send(new ProducerRecord<>(topic, key, values[random.nextInt(VALUES)]), (metadata, error) -> {
                     if (error != null) {
                         fail(error);
@@ -113,11 +123,34 @@ public final class ApplicationLoad {
             }
             // A new group starts at the end of the log, which it must look up before the first record is sent.
             consumer.assignment().forEach(consumer::position);
+            consumer.metrics().values().stream()
+                    .filter(metric -> metric.metricName().name().equals("fetch-total"))
+                    .forEach(fetchTotals::add);
             assigned.countDown();
             while (isConsuming) {
-                received.addAndGet(consumer.poll(Duration.ofMillis(500)).count());
+                var records = consumer.poll(Duration.ofMillis(500));
+                long now = System.nanoTime();
+                for (var record : records) {
+                    long micros = (now - ByteBuffer.wrap(record.key()).getLong()) / 1000;
+                    latencies.incrementAndGet((int) Math.min(micros / BUCKET_MICROS, BUCKETS - 1));
+                }
+                received.addAndGet(records.count());
             }
         }
+    }
+
+    /** Returns the median latency, and empties the histogram. */
+    private long takeMedianMicros() {
+        long[] counts = new long[BUCKETS];
+        Arrays.setAll(counts, bucket -> latencies.getAndSet(bucket, 0));
+        for (int bucket = 1; bucket < BUCKETS; bucket++) {
+            counts[bucket] += counts[bucket - 1];
+        }
+        int bucket = 0;
+        while (2 * counts[bucket] < counts[BUCKETS - 1]) {
+            bucket++;
+        }
+        return (long) bucket * BUCKET_MICROS;
     }
 
     /** Returns values with the alphabet of the benchmark's other payloads. */

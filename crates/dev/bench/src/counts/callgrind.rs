@@ -17,6 +17,8 @@ use crate::load::joined;
 
 /// The name of the profiles in a node's directory. Callgrind appends the number of the dump.
 const PROFILE: &str = "callgrind.out";
+/// The simulated caches, which are the same on every machine.
+const CACHES: [&str; 4] = ["--cache-sim=yes", "--I1=32768,8,64", "--D1=32768,8,64", "--LL=8388608,16,64"];
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The control of callgrind on all nodes of a cluster.
@@ -43,6 +45,7 @@ impl Callgrind {
         let output = format!("--callgrind-out-file={PROFILE}");
         let valgrind =
             ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--collect-systime=yes", &pipes, &output];
+        let valgrind = [&valgrind[..], &CACHES].concat();
         let mut nodes = launch::usual(bench, nodes)?;
         nodes.iter_mut().for_each(|node| node.run_under(&valgrind));
         let cluster = Cluster::of(nodes)?;

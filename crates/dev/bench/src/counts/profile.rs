@@ -15,6 +15,8 @@ const ALLOCATING: [&str; 7] =
 pub struct Counts {
     /// In user space.
     pub instructions: f64,
+    /// The misses of the first-level caches, for code and for data.
+    pub misses: [f64; 2],
     pub system_calls: f64,
     /// The calls of `fdatasync` and `fsync`.
     pub syncs: f64,
@@ -23,9 +25,10 @@ pub struct Counts {
 }
 
 impl Counts {
-    pub const ZERO: Self = Self { instructions: 0.0, system_calls: 0.0, syncs: 0.0, allocations: Some(0.0) };
+    pub const ZERO: Self =
+        Self { instructions: 0.0, misses: [0.0; 2], system_calls: 0.0, syncs: 0.0, allocations: Some(0.0) };
 
-    /// Parses a profile that was recorded with `--collect-systime`.
+    /// Parses a profile that was recorded with `--collect-systime` and `--cache-sim`.
     pub fn parse(profile: &str) -> Result<Self> {
         let events = profile
             .lines()
@@ -49,6 +52,7 @@ impl Counts {
         let clock_reads = calls.count(|_, callee| callee.trim_start_matches('_') == "clock_gettime");
         Ok(Self {
             instructions: total("Ir")?,
+            misses: [total("I1mr")?, total("D1mr")? + total("D1mw")?],
             system_calls: total("sysCount")? - clock_reads,
             syncs: calls.count(|_, callee| matches!(callee.trim_start_matches('_'), "fdatasync" | "fsync")),
             allocations: has_symbols.then_some(allocations),
@@ -63,6 +67,7 @@ impl Counts {
     fn combine(self, other: Self, operation: impl Fn(f64, f64) -> f64) -> Self {
         Self {
             instructions: operation(self.instructions, other.instructions),
+            misses: [0, 1].map(|cache| operation(self.misses[cache], other.misses[cache])),
             system_calls: operation(self.system_calls, other.system_calls),
             syncs: operation(self.syncs, other.syncs),
             allocations: self.allocations.zip(other.allocations).map(|(a, b)| operation(a, b)),
@@ -133,7 +138,7 @@ mod tests {
     use super::*;
 
     const PROFILE: &str = "\
-events: Ir sysCount sysTime
+events: Ir sysCount sysTime I1mr D1mr D1mw
 fn=(1) main
 cfn=(2) ottla_server::produce
 calls=1 0
@@ -167,7 +172,13 @@ totals: 9000 50 7
 ";
 
     fn counts(instructions: f64, system_calls: f64, allocations: Option<f64>) -> Counts {
-        Counts { instructions, system_calls, syncs: 0.0, allocations }
+        Counts { instructions, misses: [0.0; 2], system_calls, syncs: 0.0, allocations }
+    }
+
+    #[test]
+    fn misses_for_data_are_those_of_reads_and_writes() {
+        let profile = PROFILE.replace("totals: 9000 50 7", "totals: 9000 50 7 40 20 10");
+        assert_eq!(Counts::parse(&profile).unwrap().misses, [40.0, 30.0]);
     }
 
     #[test]
@@ -190,7 +201,10 @@ totals: 9000 50 7
 
     #[test]
     fn omitted_total_is_zero_but_an_incomplete_profile_is_rejected() {
-        assert_eq!(Counts::parse("events: Ir sysCount\ntotals: 5").unwrap(), counts(5.0, 0.0, None));
+        assert_eq!(
+            Counts::parse("events: Ir sysCount I1mr D1mr D1mw\ntotals: 5").unwrap(),
+            counts(5.0, 0.0, None)
+        );
         assert!(Counts::parse("events: Ir\ntotals: 5").is_err());
         assert!(Counts::parse(PROFILE.split("totals").next().unwrap()).is_err());
     }
