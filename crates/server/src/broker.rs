@@ -31,6 +31,7 @@ pub(crate) mod session;
 pub(crate) mod share_groups;
 pub(crate) mod share_leader;
 mod share_state;
+pub mod ticks;
 pub mod tiering;
 pub(crate) mod transactions;
 mod verification;

@@ -352,6 +352,7 @@ impl RunningNode {
         if handed_over.is_err() {
             warn!("timed out handing over quorum leadership; continuing the shutdown");
         }
+        self.node.broker().context.ticks.stop();
         self.network.stop().await;
         if let Some(broker) = &mut self.broker {
             broker.stop_background().await;

@@ -31,6 +31,7 @@ pub use buffer::BufferPool;
 pub use connection::{Connection, ConnectionLimits, FrameError, Received};
 pub use fair_semaphore::{FairPermit, FairSemaphore};
 pub use first_message::FirstMessage;
+pub use network::congestion::CongestionControl;
 pub use network::listener::{LISTEN_BACKLOG, ListenError};
 pub use network::{Acceptor, BoundPort, ListenOptions, Network, Pending, Pipe, Stream, Tcp};
 pub use outgoing::{FileRange, FileSource, Outgoing, Segment, SendFromFd};

@@ -1,5 +1,6 @@
 //! The source of connections: TCP, or in-memory pipes when a whole cluster runs in one process.
 
+pub(crate) mod congestion;
 pub(crate) mod listener;
 
 use std::fmt::Debug;

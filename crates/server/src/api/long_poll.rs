@@ -43,6 +43,18 @@ impl<'a> Wait<'a> {
         self.now >= self.deadline
     }
 
+    /// Waits for a tick, but not past the deadline or the peer's next request.
+    pub async fn pause(&mut self, tick: impl Future<Output = ()>) {
+        if let Some(long_poll) = self.long_poll.filter(|_| !self.is_over()) {
+            tokio::select! {
+                biased;
+                _ = long_poll.until(self.deadline, tick) => {}
+                () = long_poll.more_received.notified() => {}
+            }
+            self.now = Instant::now();
+        }
+    }
+
     /// Waits for a change, the deadline or the wall-clock time `due`, after which the caller reads again. Returns
     /// `false` at once if the time was already over. A follower ends its time by sending another request.
     pub async fn for_change(&mut self, waiter: &Waiter, due: Millis) -> bool {
@@ -74,6 +86,8 @@ fn instant_of(due: Millis) -> Instant {
 pub struct LongPoll {
     /// Notified when the peer has sent another request, so that a fetch can stop waiting.
     pub more_received: Notify,
+    /// The tick until which the next fetch of a consumer pauses.
+    pub next_tick: Mutex<Option<Instant>>,
     /// Stays registered between fetches, and is postponed only when it fires too early. A new one would lock the
     /// runtime's timer wheel, and may interrupt its poll with a system call.
     timer: Mutex<Option<Pin<Box<Sleep>>>>,

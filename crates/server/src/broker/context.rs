@@ -9,6 +9,7 @@ use ottla_model::{BrokerEpoch, NodeId};
 use ottla_runtime::threads::Threads;
 
 use super::notices::Notices;
+use super::ticks::Ticks;
 use crate::authorizer::Authorizer;
 use crate::authorizer::commit_budget::CommitBudget;
 use crate::config::ServerConfig;
@@ -35,6 +36,7 @@ pub struct BrokerContext {
     /// Limits the offset commits in the audit log, which needs no authorizer.
     pub(crate) audited_commits: CommitBudget,
     pub(crate) quotas: ClientQuotas,
+    pub(crate) ticks: Ticks,
     pub(crate) network_threads: Arc<NetworkThreads>,
     image: SharedImage,
 }
@@ -56,6 +58,7 @@ impl BrokerContext {
             audited_commits: CommitBudget::default(),
             notices: Notices::default(),
             quotas: ClientQuotas::new(&config.layers()),
+            ticks: Ticks::new(&config.layers()),
             counters: config.http.is_some().then(|| Arc::new(Counters::new(&load))),
             load,
             config,

@@ -78,6 +78,8 @@ pub struct SessionFetch {
     /// The session id for the response. If it is 0, the session ends with the fetch.
     pub id: i32,
     pub waiter: Arc<Waiter>,
+    /// Whether the request opens a session, or adds a partition to one.
+    pub adds_partitions: bool,
     epoch: i32,
     cached: Arc<Cached>,
 }
@@ -159,7 +161,7 @@ impl FetchSessions {
         if !is_full {
             state.advance(follower, epoch, by_topic_id, now)?;
         }
-        state.session.apply(request, by_topic_id, named);
+        let adds_partitions = state.session.apply(request, by_topic_id, named) && epoch != -1;
         // A follower drops partitions from its session while it syncs them, and soon adds them again.
         let is_kept = epoch != -1 && (!state.session.is_empty() || follower.is_some() && !is_full);
         let slots = state.session.slot_count();
@@ -174,7 +176,7 @@ impl FetchSessions {
         }
         let waiter = state.session.waiter.clone();
         drop(state);
-        Ok(SessionFetch { id, waiter, epoch, cached })
+        Ok(SessionFetch { id, waiter, adds_partitions, epoch, cached })
     }
 
     /// Returns the session id for a response without partitions. The consumer does not learn of a new session.

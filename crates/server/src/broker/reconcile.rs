@@ -639,6 +639,7 @@ impl Reconciler {
             }
         }
         let topics: Vec<&Arc<TopicImage>> = if broker_changed {
+            self.broker.ticks.configure(layers);
             image.topics.iter().collect()
         } else {
             let changed =

@@ -11,6 +11,7 @@ use ottla_metadata::configs::{ConfigMap, Layers, split_host_port};
 use ottla_model::NodeId;
 pub use ottla_raft::FirstElection;
 use ottla_store::StoreConfig;
+use ottla_transport::CongestionControl;
 
 use super::authorizer::AuthorizerConfig;
 use super::http::{HTTP_LISTENER, HttpConfig, NodeConsoleConfig, RegistryConfig};
@@ -113,6 +114,7 @@ pub struct NetworkConfig {
     /// -1: left to the system.
     pub receive_buffer_bytes: i32,
     pub listen_backlog: i32,
+    pub congestion_control: CongestionControl,
     pub connections_idle_ms_max: i64,
     pub controller_socket_timeout_ms: i32,
 }
@@ -125,6 +127,7 @@ impl NetworkConfig {
                 .filter(|&n| n > 0),
             send_buffer_bytes: values.get(broker_key!("socket.send.buffer.bytes")),
             receive_buffer_bytes: values.get(broker_key!("socket.receive.buffer.bytes")),
+            congestion_control: values.get(broker_key!("socket.congestion.control")).as_str().into(),
             listen_backlog: values.get(broker_key!("socket.listen.backlog.size")),
             connections_idle_ms_max: values.get(broker_key!("connections.max.idle.ms")),
             controller_socket_timeout_ms: values.get(broker_key!("controller.socket.timeout.ms")),

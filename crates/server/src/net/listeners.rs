@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::threads::Seat;
 use ottla_transport::{
-    Acceptor, BoundPort, Budget, Connection, ConnectionLimits, FirstMessage, Holder, LISTEN_BACKLOG,
-    ListenError, ListenOptions,
+    Acceptor, BoundPort, Budget, CongestionControl, Connection, ConnectionLimits, FirstMessage, Holder,
+    LISTEN_BACKLOG, ListenError, ListenOptions,
 };
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -42,6 +43,8 @@ pub struct Network {
     frame_bytes_max: usize,
     /// `connections.max.idle.ms`
     idle_max: Duration,
+    congestion_control: CongestionControl,
+    has_warned_of_congestion: AtomicBool,
     pub quotas: ConnectionQuotas,
     /// The listeners that are being served, by name.
     served: Mutex<BTreeMap<Arc<str>, Served>>,
@@ -97,6 +100,8 @@ impl Network {
                 ..0 => Duration::MAX / 4,
                 idle_ms => Duration::from_millis(idle_ms as u64),
             },
+            congestion_control: config.congestion_control.clone(),
+            has_warned_of_congestion: false.into(),
             quotas,
             served: Mutex::default(),
             stopping: Stopping::default(),
@@ -236,6 +241,11 @@ impl Network {
                     };
                     // Without a login, a silent peer is a client like any other until it has had its time.
                     admitted.set_evictable(if gate.is_some() { Duration::ZERO } else { LOGIN_PROTECTION });
+                    if let Err(error) = self.congestion_control.apply(&stream, peer.ip())
+                        && !self.has_warned_of_congestion.swap(true, Ordering::Relaxed)
+                    {
+                        warn!(%error, "cannot apply socket.congestion.control; connections keep the system's algorithm");
+                    }
                     let seat = Arc::<Seat>::default();
                     let mut connection = Connection::new(
                         stream,

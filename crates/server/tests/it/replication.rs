@@ -1,5 +1,6 @@
 //! Tests a node that replicates with a fake broker, first as its leader and then as its follower.
 
+mod coalescing;
 mod fake_leader;
 
 use std::time::Duration;

@@ -44,6 +44,7 @@ pub const SERVER_ORDER: &[Order] = &[
         "broker",
         &[
             "notices",
+            "ticks",
             "context",
             "internal_topics",
             "schemas",

@@ -226,13 +226,14 @@ impl Session {
     }
 
     /// Removes, adds and updates the partitions that a request names. If one is listed twice, the last entry wins.
-    /// `named` decides when each of them is read.
+    /// `named` decides when each of them is read. Returns whether any is new.
     pub fn apply(
         &mut self,
         request: FetchRequest,
         by_topic_id: bool,
         mut named: impl FnMut(&mut SessionPartition, &Arc<Waiter>) -> Reread,
-    ) {
+    ) -> bool {
+        let first_rank = self.next_rank;
         let key = |id, name| if by_topic_id { TopicKey::Id(id) } else { TopicKey::Name(name) };
         let is_full = self.slots.is_empty();
         if is_full {
@@ -269,6 +270,7 @@ impl Session {
                 partition.schedule(reread, &mut self.due, &mut self.unsettled);
             }
         }
+        self.next_rank != first_rank
     }
 
     fn add(&mut self, topic: &Arc<TopicKey>, hash: u64) -> u32 {

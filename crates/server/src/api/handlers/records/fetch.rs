@@ -3,6 +3,7 @@
 //! Consumers and followers share the loop in [`passes`]. They differ in what they may read, and in that a follower's
 //! fetch reports its progress. A follower that sends the hash of its object store may get references to it.
 
+mod coalescing;
 mod consumer;
 mod follower;
 mod passes;

@@ -12,6 +12,7 @@ use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData};
 use ottla_runtime::log_limit::explained;
 use tokio::time::Instant;
 
+use super::coalescing;
 use super::passes::{Found, Passes, Reader, diverging_epoch};
 use super::responses::{FetchError, failed_partition};
 use crate::api::access::Access;
@@ -64,11 +65,15 @@ pub async fn fetch(
         leaders: FetchLeaders::default(),
     };
     let budget = broker.read_budget(request.min_bytes, request.max_bytes, Some(context.client()));
-    let wait = Wait::new(context.long_poll.as_deref(), request.max_wait_ms);
+    let mut wait = Wait::new(context.long_poll.as_deref(), request.max_wait_ms);
     let session = broker.consumer_sessions.begin(request, version, wait.now(), |partition, _| {
         if reader.has_nothing_for(partition) { Reread::Never } else { Reread::InNextPass }
     })?;
     reader.end_pass();
+    let ticks = &broker.context.ticks;
+    if ticks.is_enabled() {
+        Box::pin(coalescing::pause(ticks, context, &session, &mut wait)).await;
+    }
     let mut passes = Passes::new((broker, context), session, wait, budget, reader);
     passes.read().await?;
     if !passes.reader.failed.is_empty() && Box::pin(passes.reader.await_logs()).await {
@@ -77,7 +82,10 @@ pub async fn fetch(
     if passes.session.id != 0 || !passes.found.response.is_empty() {
         passes.complete().await?;
     }
-    let Passes { session, reader, found, .. } = &mut passes;
+    let Passes { session, reader, found, wait, .. } = &mut passes;
+    if ticks.is_enabled() {
+        coalescing::responded(ticks, context, found, wait.now());
+    }
     let FetchGrant { is_granted, throttle_time_ms } =
         quotas.record_fetch(context.client(), found.records_bytes as u64);
     if !is_granted {

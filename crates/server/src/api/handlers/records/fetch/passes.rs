@@ -45,7 +45,7 @@ pub trait Reader {
 pub struct Passes<'a, R> {
     broker: &'a Broker,
     pub session: SessionFetch,
-    wait: Wait<'a>,
+    pub wait: Wait<'a>,
     /// The budget with which each pass starts.
     budget: ReadBudget,
     pub reader: R,

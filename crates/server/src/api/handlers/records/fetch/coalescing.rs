@@ -1,0 +1,32 @@
+//! `fetch.coalesce.ms`: a consumer that has just received a few records waits for the next tick, so that one response
+//! carries the records of many appends.
+
+use tokio::time::Instant;
+
+use super::passes::Found;
+use crate::api::context::RequestContext;
+use crate::api::long_poll::Wait;
+use crate::broker::fetch_session::SessionFetch;
+use crate::broker::ticks::Ticks;
+
+/// A consumer whose response has this many bytes is catching up, or gains nothing from a larger one.
+const LARGE_RESPONSE_BYTES: usize = 64 << 10;
+
+/// Pauses a fetch before its first pass, if its connection has received records since the last tick.
+pub async fn pause(ticks: &Ticks, context: &RequestContext, session: &SessionFetch, wait: &mut Wait<'_>) {
+    let tick = context.long_poll.as_ref().and_then(|it| it.next_tick.lock().take());
+    if let Some(tick) = tick.filter(|tick| *tick > wait.now() && !session.adds_partitions) {
+        wait.pause(ticks.wait(tick)).await;
+    }
+}
+
+/// Notes a response, after which the connection's next fetch may pause.
+#[inline(never)]
+pub fn responded(ticks: &Ticks, context: &RequestContext, found: &Found<'_>, now: Instant) {
+    let is_small = (1..LARGE_RESPONSE_BYTES).contains(&found.records_bytes) && !found.budget.is_cut;
+    let is_mirror =
+        || context.client_id.as_ref().is_some_and(|id| id.starts_with("mirror-") && id.contains("-broker-"));
+    if let Some(long_poll) = context.long_poll.as_ref().filter(|_| is_small && !is_mirror()) {
+        *long_poll.next_tick.lock() = Some(ticks.after(now));
+    }
+}
