@@ -632,14 +632,15 @@ pub(super) fn content(node: &Node, topic: Uuid, partition: i32) -> Result<Bytes,
     let mut content = Vec::new();
     while at < end {
         let bytes = handle.read_bytes(at, 1 << 20).map_err(|error| error.to_string())?;
-        let mut next = at;
-        for batch in ottla_record::Batches::new(bytes.clone()) {
+        let (mut next, mut batches) = (at, ottla_record::Batches::new(bytes.clone()));
+        for batch in &mut batches {
             next = Offset(batch.map_err(|error| error.to_string())?.header.last_offset().0 + 1);
         }
         if next == at {
             break;
         }
-        content.extend_from_slice(&bytes);
+        // A read may end inside a batch, which the next one returns whole.
+        content.extend_from_slice(&bytes[..bytes.len() - batches.rest().len()]);
         at = next;
     }
     Ok(content.into())
