@@ -250,6 +250,8 @@ fn discard(stream: &mut dyn Socket, bytes_min: usize, buffer: &mut [u8]) -> Resu
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+
     use super::*;
 
     /// A node that responds to each one-byte request with an empty frame.

@@ -367,6 +367,7 @@ pub fn is_own_config(text: &str) -> bool {
         "confluent.value.",
         "delivery.delay.ms",
         "delivery.mode",
+        "fetch.coalesce.ms",
         "group.share.redelivery.",
         "share.redelivery.",
         "log.remote.replication.",
