@@ -244,7 +244,8 @@ impl Network {
                     if let Err(error) = self.congestion_control.apply(&stream, peer.ip())
                         && !self.has_warned_of_congestion.swap(true, Ordering::Relaxed)
                     {
-                        warn!(%error, "cannot apply socket.congestion.control; connections keep the system's algorithm");
+                        let value = &self.congestion_control;
+                        warn!(%error, ?value, "cannot apply socket.congestion.control, whose algorithm may be unknown or restricted; connections keep the system's");
                     }
                     let seat = Arc::<Seat>::default();
                     let mut connection = Connection::new(

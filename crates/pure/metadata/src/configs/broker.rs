@@ -44,7 +44,7 @@ config_table! {
     String "controller.quorum.first.election" = "majority", OneOf(&["majority", "all", "never"]), ReadOnly internal, Honoured, "When a voter with an empty metadata log votes. `majority`: always, as in Apache Kafka. `all`: once it has heard from all voters, and only for the most recent log. `never`: like `all`, but never for an empty log.";
     Long "diagnosis.lag.threshold.ms" = "60000", AtLeast(0), ReadOnly internal, Honoured, "The lag in time from which a group's partition is reported with a cause.";
     Long "diagnosis.sample.interval.ms" = "60000", AtLeast(1), ReadOnly internal, Honoured, "Time between the samples of a node's load. It keeps the last 1440 for `ottla cluster history`.";
-    Int "fetch.coalesce.ms" = "0", Between(0, 100), ClusterWide, Honoured, "A consumer that has just received a few records gets further ones only at multiples of this interval, which saves CPU time. 5 is a good value; 0 responds at once.";
+    Int "fetch.coalesce.ms" = "0", Between(0, 100), ClusterWide, Honoured, "A consumer that has just received a few records gets further ones only at multiples of this interval, which saves CPU time. 5 is a good value; 0 responds at once. Followers, share groups, mirrors and Ottla's schema registry are never delayed.";
     Long "group.share.redelivery.backoff.max.ms" = "900000", Between(0, 43_200_000), ClusterWide, Honoured, "The default of `share.redelivery.backoff.max.ms` for all share groups.";
     Long "group.share.redelivery.backoff.ms" = "0", Between(0, 43_200_000), ClusterWide, Honoured, "The default of `share.redelivery.backoff.ms` for all share groups.";
     Double "group.share.redelivery.backoff.multiplier" = "2.0", Factor(10.0), ClusterWide, Honoured, "The default of `share.redelivery.backoff.multiplier` for all share groups.";
@@ -83,7 +83,7 @@ config_table! {
     String "schema.registry.listener" = none, Any, ReadOnly internal, Honoured, "Where a broker serves the schema registry: `HOST:PORT` or `https://HOST:PORT`. Default: no listener.";
     Int "schema.registry.max.schema.bytes" = "1048576", Between(1, 16_777_216), ReadOnly internal, Honoured, "The size of the largest schema that can be registered.";
     String "schema.registry.topic" = "_schemas", NonEmptyString, ReadOnly internal, Honoured, "The topic that stores the schemas. Validation and backups read it too.";
-    String "socket.congestion.control" = "auto", Any, ReadOnly internal, Honoured, "The TCP congestion control of accepted connections, on Linux. `auto` replaces BBR with Reno for peers on the same machine, `system` changes nothing, and any other value names an algorithm.";
+    String "socket.congestion.control" = "auto", Any, ReadOnly internal, Honoured, "The TCP congestion control of the connections that Kafka listeners accept, on Linux. `auto` replaces BBR with Reno for peers on the same machine, `system` changes nothing, and any other value names an algorithm.";
     String "ssl.certificate.location" = none, Any, ReadOnly internal, Honoured, "PEM file with the certificate chain for `ssl.key.location`.";
     String "ssl.crl.location" = none, Any, ReadOnly internal, Honoured, "PEM or DER file with the revocation list of each CA in the chains of peers. It is reloaded when it changes.";
     String "ssl.key.location" = none, Any, ReadOnly internal, Honoured, "PEM file with the private key, instead of a key store. It and its chain are reloaded when they change.";

@@ -43,7 +43,7 @@ pub struct ReadBudget {
     pub found_bytes: usize,
     /// Whether the response must not wait for `min_bytes`.
     pub is_urgent: bool,
-    /// Whether a read has reached a size limit.
+    /// Whether a read may have left records behind: at a size limit, at the end of a segment, or in the tier.
     pub is_cut: bool,
     /// Whether records are being loaded from the tier, or repaired.
     /// Their partition's subscribers are notified when that ends.
@@ -206,11 +206,10 @@ impl PartitionHandle {
             records => records?,
         };
         budget.found_bytes += read.records.found_bytes;
-        budget.is_cut |= read.records.found_bytes >= room;
-        if read.records.found_bytes > 0 && !budget.is_ready() {
-            // The remaining records may be in another segment, which only the next fetch can read.
-            budget.is_urgent = self.view.has_segment_between(offset, end);
-        }
+        // The remaining records may be in another segment, which only the next fetch can read.
+        let continues = read.records.found_bytes > 0 && self.view.has_segment_between(offset, end);
+        budget.is_cut |= continues || read.records.found_bytes >= room;
+        budget.is_urgent |= continues && !budget.is_ready();
         Ok(read)
     }
 

@@ -59,6 +59,7 @@ impl PartitionHandle {
             RemoteRead::Ready((records, aborted)) => {
                 budget.found_bytes += records.found_bytes;
                 budget.is_urgent |= !budget.is_ready();
+                budget.is_cut = true;
                 (read.records, read.aborted) = (records, read.aborted.map(|_| aborted));
             }
             RemoteRead::Pending => budget.awaits_records = true,

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_commit_log::{
-    Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget, Tiering,
+    Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, ReadLimit, SimDisk, TailBudget,
+    Tiering,
 };
 use ottla_metadata::configs::ownership::given_up_name;
 use ottla_metadata::{LeaderRecoveryState, MetadataDelta, Provenance};
@@ -18,7 +19,7 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::broker::partition::follower_task::{Correction, Replicated};
-use crate::broker::partition::{ProduceTicket, Subscription};
+use crate::broker::partition::{ProduceTicket, ReadBudget, Subscription};
 
 struct NoController;
 
@@ -389,5 +390,18 @@ async fn leader_truncates_a_lost_tail_unless_it_has_the_only_copy_of_acknowledge
             (partition.log.log_end_offset(), partition.log.unconfirmed_gap())
         });
         assert_eq!(found.await, (Offset(end), None), "{replica_count} replicas, {durability:?}");
+    }
+}
+
+#[tokio::test]
+async fn read_is_cut_at_the_end_of_any_segment_but_the_last() {
+    let config = LogConfig { segment_bytes: built().len() as u32, ..LogConfig::default() };
+    let mut log = log_dir(&SimDisk::new()).create_log(&name(), Uuid::ONE, config, Millis(1)).unwrap();
+    log.append_as_follower([stamped(0, 0), stamped(1, 0)], Millis(1)).unwrap();
+    let handle = handle_of(log).await;
+    for (offset, is_cut) in [(0, true), (1, false)] {
+        let mut budget = ReadBudget::new(1, 1 << 20);
+        handle.read(Offset(offset), ReadLimit::LogEnd, 1 << 20, &mut budget).unwrap();
+        assert_eq!((budget.found_bytes, budget.is_cut), (built().len(), is_cut));
     }
 }

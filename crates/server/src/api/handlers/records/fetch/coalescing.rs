@@ -24,9 +24,25 @@ pub async fn pause(ticks: &Ticks, context: &RequestContext, session: &SessionFet
 #[inline(never)]
 pub fn responded(ticks: &Ticks, context: &RequestContext, found: &Found<'_>, now: Instant) {
     let is_small = (1..LARGE_RESPONSE_BYTES).contains(&found.records_bytes) && !found.budget.is_cut;
-    let is_mirror =
-        || context.client_id.as_ref().is_some_and(|id| id.starts_with("mirror-") && id.contains("-broker-"));
-    if let Some(long_poll) = context.long_poll.as_ref().filter(|_| is_small && !is_mirror()) {
+    let may_pause = is_small && !context.client_id.as_deref().is_some_and(is_exempt);
+    if let Some(long_poll) = context.long_poll.as_ref().filter(|_| may_pause) {
         *long_poll.next_tick.lock() = Some(ticks.after(now));
+    }
+}
+
+/// Returns whether a client is a schema registry, whose writes wait for its reads, or a mirror.
+fn is_exempt(client_id: &str) -> bool {
+    let mirror = client_id.strip_prefix("mirror-").and_then(|rest| rest.rsplit_once("-broker-"));
+    client_id == "ottla-registry" || mirror.is_some_and(|(_, node)| node.parse::<u32>().is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_client_ids_of_registries_and_mirrors_are_exempt() {
+        assert!(is_exempt("ottla-registry") && is_exempt("mirror-eu-broker-west-broker-3"));
+        assert!(!is_exempt("mirror-maker-broker-app") && !is_exempt("ottla"));
     }
 }
