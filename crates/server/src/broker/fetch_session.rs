@@ -80,6 +80,8 @@ pub struct SessionFetch {
     pub waiter: Arc<Waiter>,
     /// Whether the request opens a session, or adds a partition to one.
     pub adds_partitions: bool,
+    /// Whether the fetch has partitions to read before it waits for a change.
+    pub has_due: bool,
     epoch: i32,
     cached: Arc<Cached>,
 }
@@ -174,9 +176,9 @@ impl FetchSessions {
         } else if !is_kept {
             self.remove(std::mem::take(&mut id));
         }
-        let waiter = state.session.waiter.clone();
+        let (waiter, has_due) = (state.session.waiter.clone(), state.session.has_due(now));
         drop(state);
-        Ok(SessionFetch { id, waiter, adds_partitions, epoch, cached })
+        Ok(SessionFetch { id, waiter, adds_partitions, has_due, epoch, cached })
     }
 
     /// Returns the session id for a response without partitions. The consumer does not learn of a new session.

@@ -305,6 +305,13 @@ impl Session {
         }
     }
 
+    /// Returns whether a pass would read more than the partitions that are listed with the waiter.
+    pub(super) fn has_due(&mut self, now: Instant) -> bool {
+        let is_due = |index: &mut u32| self.slots[*index as usize].as_ref().is_some_and(|it| it.is_due);
+        while self.due.pop_if(|index| !is_due(index)).is_some() {}
+        !self.due.is_empty() || !self.last_pass.is_empty() || now >= self.recheck_at
+    }
+
     /// Selects the partitions of a pass: those that are due or have changed, and those of a recheck if it is time for
     /// one. Returns whether a change is urgent.
     pub fn begin_pass(&mut self, now: Instant) -> bool {

@@ -122,6 +122,24 @@ fn incremental_fetch_returns_changes_and_reads_partitions_with_records_last() {
     assert_eq!(harness.fetch(request(id, 3, &[0, 1]))[1], [1], "recovery from an error is a change");
 }
 
+#[test]
+fn first_pass_is_due_for_new_named_unsent_and_rechecked_partitions_only() {
+    let mut harness = Harness::new(10, 100);
+    assert!(harness.begin(request(0, -1, &[0])).unwrap().has_due);
+    let id = harness.open(&[0, 1]);
+    assert!(!harness.begin(request(id, 1, &[])).unwrap().has_due);
+    let named = harness.begin(request(id, 2, &[1])).unwrap();
+    assert!(named.has_due);
+    harness.with_records = Some(1);
+    harness.pass(&named, false);
+    let unsent = harness.begin(request(id, 3, &[])).unwrap();
+    assert!(unsent.has_due);
+    harness.pass(&unsent, true);
+    assert!(!harness.begin(request(id, 4, &[])).unwrap().has_due);
+    harness.now += session::CONSUMER_RECHECK;
+    assert!(harness.begin(request(id, 5, &[])).unwrap().has_due);
+}
+
 #[tokio::test]
 async fn idle_partition_is_read_only_when_it_is_named_or_has_changed() {
     let (mut harness, id) = Harness::subscribed().await;

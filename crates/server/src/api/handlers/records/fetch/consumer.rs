@@ -75,7 +75,10 @@ pub async fn fetch(
         Box::pin(coalescing::pause(ticks, context, &session, &mut wait)).await;
     }
     let mut passes = Passes::new((broker, context), session, wait, budget, reader);
-    passes.read().await?;
+    // A consumer at the end of its partitions waits for a change at once.
+    if passes.session.has_due {
+        passes.read().await?;
+    }
     if !passes.reader.failed.is_empty() && Box::pin(passes.reader.await_logs()).await {
         passes.read().await?;
     }
