@@ -32,6 +32,5 @@ pub use handlers::records::produce::PendingProduce;
 pub(crate) use handlers::shared::{log_offsets, time_lag};
 pub use hook::{Intervention, RequestHook};
 pub use listener::ListenerContext;
-pub use long_poll::LongPoll;
 pub use response::{EncodedResponse, Rejected};
 pub use table::{advertised, required_acl};

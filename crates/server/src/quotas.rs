@@ -110,10 +110,14 @@ impl ClientQuotas {
         }
     }
 
+    #[inline]
     fn find<'a>(&self, kind: Kind, client: Client<'a>) -> Option<Quota<'a>> {
-        self.limits(kind).then(|| {
-            self.limits.load().of_clients(kind).find(client.user, client.client_id.map_or("", Str::as_str))
-        })?
+        self.limits(kind).then(|| self.look_up(kind, client))?
+    }
+
+    #[inline(never)]
+    fn look_up<'a>(&self, kind: Kind, client: Client<'a>) -> Option<Quota<'a>> {
+        self.limits.load().of_clients(kind).find(client.user, client.client_id.map_or("", Str::as_str))
     }
 
     /// Calls `measure` with the client's rate, its limit and the time, if the client has a quota of this kind.

@@ -37,7 +37,6 @@ use super::listener::ListenerContext;
 use super::response::{EncodedResponse, IntoReply, OverLimit, Rejected, Unhandled};
 use super::table::{self, Route};
 use super::{denied, envelope, forwarding, offloaded, stages};
-use crate::counters::ConnectionMeter;
 
 /// The largest request of an `offloaded` API that uses the threads for small requests.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
@@ -66,7 +65,7 @@ impl Admission {
 pub enum Started<'a> {
     Pending(Box<PendingProduce<'a>>),
     /// The request is not Produce, or is too large to be pipelined. It goes to [`handle`].
-    Alone(RequestContext, Decoder),
+    Alone(Decoder),
 }
 
 /// Shows a request to the listener's test hook, if it has one.
@@ -205,23 +204,18 @@ async fn call_offloaded(
 pub fn start<'a>(
     listener: &'a ListenerContext,
     admission: Admission,
-    context: RequestContext,
+    context: &RequestContext,
     body: Decoder,
     completed: &Arc<Notify>,
-    meter: &ConnectionMeter,
 ) -> Result<Started<'a>, Rejected> {
     let Verdict::Allowed(Route::Pipelined, limits) = admission.0 else {
-        return Ok(Started::Alone(context, body));
+        return Ok(Started::Alone(body));
     };
-    match stages::decode(listener, &context, stages::limit_inline(body, limits), Placement::Inline) {
-        Ok(request) => Ok(Started::Pending(produce::start(
-            listener.node.broker(),
-            context,
-            request,
-            completed,
-            Some(meter),
-        ))),
-        Err(Unhandled::Large(body)) => Ok(Started::Alone(context, body)),
+    match stages::decode(listener, context, stages::limit_inline(body, limits), Placement::Inline) {
+        Ok(request) => {
+            Ok(Started::Pending(produce::start(listener.node.broker(), context, request, completed)))
+        }
+        Err(Unhandled::Large(body)) => Ok(Started::Alone(body)),
         Err(Unhandled::Rejected(rejected)) => Err(rejected),
     }
 }
@@ -240,8 +234,7 @@ async fn produce_alone(
     let request = ProduceRequest::decode(&mut body, context.api_version)?;
     drop(body);
     let completed = Arc::new(Notify::new());
-    let meter = context.meter.as_deref();
-    let mut pending = produce::start(listener.node.broker(), context.clone(), request, &completed, meter);
+    let mut pending = produce::start(listener.node.broker(), context, request, &completed);
     continue_produce(listener, &mut pending).await;
     while !pending.is_complete() {
         completed.notified().await;

@@ -23,9 +23,10 @@ use std::time::Duration;
 
 use ottla_controller::WatchEvent;
 use ottla_model::{BrokerEpoch, NodeId};
-use ottla_protocol::{Listener, Str};
+use ottla_protocol::{ApiKey, Listener};
 use ottla_runtime::threads::Seat;
 use ottla_transport::{Connection, FrameError, Received};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -34,7 +35,7 @@ use super::sasl::TLS_ON_PLAINTEXT;
 use super::stopping::Stopping;
 use super::throttle::{Stopwatch, Throttle};
 use super::unsent::{NotReading, Unsent};
-use crate::api::{EncodedResponse, ListenerContext, LongPoll, limits, pipeline};
+use crate::api::{EncodedResponse, ListenerContext, RequestContext, limits, pipeline};
 use crate::counters::{ConnectionMeter, ListedConnection};
 use produce_queue::ProduceQueue;
 use timing::Timing;
@@ -69,23 +70,33 @@ pub async fn serve(
     });
     let mut session = Session {
         connection,
-        id,
-        meter: Arc::clone(&meter),
+        context: RequestContext {
+            api_key: ApiKey::ApiVersions.into(),
+            api_version: 0,
+            correlation_id: 0,
+            client_id: None,
+            peer,
+            connection_id: id,
+            principal: Arc::clone(&credentials.principal),
+            // A copy, so that the requests of different connections do not change the same reference count.
+            listener: Arc::from(&*listener.name),
+            security_protocol: listener.security_protocol,
+            is_forwarded: false,
+            long_poll: Some(Arc::default()),
+            meter: Some(Arc::clone(&meter)),
+        },
+        meter: &meter,
         listed,
         unsent: Unsent::new(&listener.capacity().responses),
-        peer,
-        listener_name: Arc::from(&*listener.name),
         listener: &listener,
         credentials,
         throttle: Throttle::new(quotas, counters, &meter, &stopwatch),
         timing: Timing::new(counters),
-        client_id: None,
         heartbeat_broker: None,
         is_watch: false,
         has_share_fetched: false,
         pending: ProduceQueue::default(),
         turn: Turn::default(),
-        long_poll: Arc::default(),
     };
     let ended = stopwatch.time(quotas, pin!(session.run(idle_max, &stopping, seat))).await;
     match ended {
@@ -99,7 +110,7 @@ pub async fn serve(
             if let Some(cause) = error.get_ref().filter(|cause| is_limit(*cause)) {
                 let is_tls = cause.downcast_ref::<FrameError>().is_some_and(|frame| frame.is_tls());
                 let reason = if is_tls { format!("{error}: {TLS_ON_PLAINTEXT}") } else { error.to_string() };
-                limits::warn(None, peer, session.client_id.as_deref(), &reason);
+                limits::warn(None, peer, session.context.client_id.as_deref(), &reason);
             }
             debug!(%peer, %error, "connection closed");
         }
@@ -108,7 +119,7 @@ pub async fn serve(
         session.listener.node.controller().lost(broker, epoch);
     }
     if session.has_share_fetched {
-        node.broker().share_leader.disconnected(session.id);
+        node.broker().share_leader.disconnected(id);
     }
 }
 
@@ -119,20 +130,16 @@ fn is_limit(error: &(dyn Error + Send + Sync + 'static)) -> bool {
 
 struct Session<'a> {
     connection: Connection,
-    id: u64,
-    meter: Arc<ConnectionMeter>,
+    /// The context of the latest request. The next one changes only what its header has.
+    context: RequestContext,
+    meter: &'a ConnectionMeter,
     /// `None` on a controller listener, whose peers are nodes.
     listed: Option<ListedConnection<'a>>,
     unsent: Unsent,
-    peer: SocketAddr,
     listener: &'a ListenerContext,
-    /// A copy, so that the requests of different connections do not change the same reference count.
-    listener_name: Arc<str>,
     credentials: Credentials,
     throttle: Throttle<'a>,
     timing: Timing<'a>,
-    /// The last client id seen. Clients normally send the same one in every request.
-    client_id: Option<Str>,
     /// The broker that sends its heartbeats on this connection.
     heartbeat_broker: Option<(NodeId, BrokerEpoch)>,
     /// Whether this is a broker's watch connection.
@@ -141,7 +148,6 @@ struct Session<'a> {
     has_share_fetched: bool,
     pending: ProduceQueue<'a>,
     turn: Turn,
-    long_poll: Arc<LongPoll>,
 }
 
 /// The event that woke the connection loop.
@@ -170,8 +176,8 @@ impl Session<'_> {
                 return self.finish().await;
             }
             let wake = {
-                let completed = Arc::clone(&self.pending.completed);
-                let mut completed = pin!(completed.notified());
+                let completed = (!self.pending.is_empty()).then(|| Arc::clone(&self.pending.completed));
+                let mut completed = pin!(completed.as_deref().map(Notify::notified));
                 poll_fn(|cx| {
                     if seat.take_move() {
                         return Poll::Ready(Ok(Wake::Moved));
@@ -187,7 +193,7 @@ impl Session<'_> {
                     if self.turn.has_used_bytes() {
                         return Poll::Ready(Ok(Wake::TurnOver));
                     }
-                    if !self.pending.is_empty() && completed.as_mut().poll(cx).is_ready() {
+                    if completed.as_mut().as_pin_mut().is_some_and(|it| it.poll(cx).is_ready()) {
                         return Poll::Ready(io::Result::Ok(Wake::Completed));
                     }
                     // This is ready immediately if frames were left in the buffer because of backpressure.
@@ -226,7 +232,10 @@ impl Session<'_> {
             match wake {
                 Wake::Received(Received::Closed) => {
                     if self.is_watch {
-                        self.listener.node.controller().observe(WatchEvent::Closed { connection: self.id });
+                        self.listener
+                            .node
+                            .controller()
+                            .observe(WatchEvent::Closed { connection: self.context.connection_id });
                     }
                     // The peer may have closed only its sending side. If it closed in mid-request, it is dead.
                     if !self.connection.is_in_large_frame() {
@@ -240,7 +249,7 @@ impl Session<'_> {
                     self.connection.move_here(self.listener.node.broker().context.network_threads.pool(seat));
                     let renewed = tokio::time::sleep_until(idle_check.deadline());
                     idle_check.set(renewed);
-                    (self.long_poll, stop_is_registered) = (Arc::default(), false);
+                    (self.context.long_poll, stop_is_registered) = (Some(Arc::default()), false);
                 }
                 Wake::TurnOver => {
                     self.turn.reset_bytes();
@@ -259,7 +268,7 @@ impl Session<'_> {
                     }
                     let idle = last_active.elapsed();
                     if idle >= idle_max && self.pending.is_empty() {
-                        debug!(peer = %self.peer, "closing a connection that was idle for {} ms", idle.as_millis());
+                        debug!(peer = %self.context.peer, "closing a connection that was idle for {} ms", idle.as_millis());
                         return Ok(());
                     }
                     let mut rest = idle_max.saturating_sub(idle).max(Duration::from_millis(100));

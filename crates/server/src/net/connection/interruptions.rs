@@ -1,6 +1,7 @@
 //! The two rare events that come between a request and its handler: the end of a SASL session, and the test hook.
 
 use std::io;
+use std::sync::Arc;
 
 use ottla_protocol::{ApiKey, Decoder};
 
@@ -24,20 +25,16 @@ pub fn closed_by_hook() -> io::Error {
 
 impl Session<'_> {
     /// Sends the responses to all earlier requests, and then re-authenticates or ends the SASL session.
-    pub(super) async fn renew_session(
-        &mut self,
-        verdict: Verdict,
-        context: RequestContext,
-        body: Decoder,
-    ) -> io::Result<()> {
+    pub(super) async fn renew_session(&mut self, verdict: Verdict, body: Decoder) -> io::Result<()> {
         let Some(session) = self.credentials.session.take().filter(|_| verdict == Verdict::Reauthenticate)
         else {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the SASL session has expired"));
         };
         self.finish().await?;
-        let RequestContext { api_version: version, correlation_id, .. } = context;
+        let RequestContext { api_version: version, correlation_id, peer, .. } = self.context;
         let handshake = sasl::Request { key: ApiKey::SaslHandshake, version, correlation_id, body };
-        self.credentials = session.renew(&mut self.connection, self.peer, handshake).await?;
+        self.credentials = session.renew(&mut self.connection, peer, handshake).await?;
+        self.context.principal = Arc::clone(&self.credentials.principal);
         Ok(())
     }
 

@@ -3,10 +3,8 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
 use std::task::Poll;
 
-use bytes::Bytes;
 use ottla_protocol::{ApiKey, Decoder, Listener, PrivateKey, RequestKey, Str};
 use ottla_transport::Received;
 use tokio::time::Instant;
@@ -16,7 +14,6 @@ use super::{Session, is_limit};
 use crate::api::pipeline::{self, Admission, Started};
 use crate::api::{self, EncodedResponse, PendingProduce, Rejected, RequestContext, limits};
 use crate::net::gate::Verdict;
-use crate::quotas::Client;
 
 /// The size of a request, and the time at which it was read if the node has metrics.
 type Arrival = (usize, Option<Instant>);
@@ -33,13 +30,15 @@ impl<'a> Session<'a> {
             // Consecutive produce requests from one read share a reading of the clock.
             read_at = read_at.filter(|_| !self.pending.is_empty()).or_else(|| self.timing.now());
             self.turn.count(frame.len() as u64);
-            let (arrival, (context, mut body)) = ((frame.len(), read_at), self.parse(frame)?);
-            let verdict = self.credentials.session.as_ref().map(|it| it.check(context.api_key, self.peer));
+            let (arrival, mut body) = ((frame.len(), read_at), Decoder::new(frame));
+            self.read_header(&mut body)?;
+            let RequestContext { api_key, peer, .. } = self.context;
+            let verdict = self.credentials.session.as_ref().map(|it| it.check(api_key, peer));
             if let Some(verdict) = verdict.filter(|verdict| *verdict != Verdict::Serve) {
-                Box::pin(self.renew_session(verdict, context, body)).await?;
+                Box::pin(self.renew_session(verdict, body)).await?;
                 continue;
             }
-            let fate = match pipeline::intervene(self.listener, &context, &body) {
+            let fate = match pipeline::intervene(self.listener, &self.context, &body) {
                 None => Fate::Handle,
                 Some(intervention) => Box::pin(self.intervene(intervention, &mut body)).await?,
             };
@@ -47,24 +46,15 @@ impl<'a> Session<'a> {
                 continue;
             }
             // A function for one request would be a large future, which is copied for each.
-            let admission = pipeline::admit(self.listener, &context, &body)?;
-            match pipeline::start(
-                self.listener,
-                admission,
-                context,
-                body,
-                &self.pending.completed,
-                &self.meter,
-            )? {
+            let admission = pipeline::admit(self.listener, &self.context, &body)?;
+            match pipeline::start(self.listener, admission, &self.context, body, &self.pending.completed)? {
                 Started::Pending(mut produce) => {
                     if self.turn.has_used_time(produce.began()) || produce.has_deferred() {
                         self.end_turn(&mut produce).await;
                     }
                     self.pipeline(produce, arrival);
                 }
-                Started::Alone(mut context, body) => {
-                    self.serve_alone(admission, &mut context, body, arrival).await?
-                }
+                Started::Alone(body) => self.serve_alone(admission, body, arrival).await?,
             }
             if fate == Fate::HandleAndClose {
                 self.wait_for_pending().await?;
@@ -97,121 +87,95 @@ impl<'a> Session<'a> {
     }
 
     /// Handles a request after all earlier ones, and queues its response.
-    async fn serve_alone(
-        &mut self,
-        admission: Admission,
-        context: &mut RequestContext,
-        body: Decoder,
-        (bytes, read_at): Arrival,
-    ) -> io::Result<()> {
+    ///
+    /// The request is completed even if the peer disconnects. Earlier responses are still sent meanwhile, and it is
+    /// abandoned if the node needs their memory.
+    ///
+    /// A fetch may wait for a long time, so the connection keeps reading during it. A follower that sends another
+    /// request gets its response immediately, and the fetch is abandoned if the peer disconnects.
+    async fn serve_alone(&mut self, admission: Admission, body: Decoder, arrival: Arrival) -> io::Result<()> {
         if !self.pending.is_empty() {
             self.wait_for_pending().await?;
         }
-        if context.api_key == ApiKey::BrokerHeartbeat && admission.is_allowed() {
+        let Self { connection, unsent, listener, context, .. } = self;
+        let key = context.api_key;
+        if key == ApiKey::BrokerHeartbeat && admission.is_allowed() {
             self.heartbeat_broker = api::heartbeat_sender(context, body.rest());
         }
-        self.is_watch |=
-            context.api_key == RequestKey::Private(PrivateKey::WatchBroker) && admission.is_allowed();
-        self.has_share_fetched |= context.api_key == ApiKey::ShareFetch;
-        let api = (context.api_key, context.api_version);
-        let is_exempt =
-            self.throttle.measures_time() && pipeline::is_from_node(self.listener, admission, context);
-        let mut response = self.handle_request(admission, context, body).await?;
-        if api.0 == RequestKey::Private(PrivateKey::CallerAddress)
-            && let Some(caller) = self.meter.caller()
-        {
-            self.peer.set_ip(caller);
-        }
-        self.timing.handled(
-            api,
-            response.is_for_replica() || self.listener.kind == Listener::Controller,
-            read_at,
-        );
-        if is_exempt || response.is_for_replica() {
-            self.throttle.exempt();
-        } else {
-            let client = Client::new(&self.credentials.principal.name, self.client_id.as_ref());
-            self.throttle.respond(client, api, bytes, &mut response);
-        }
-        if response.is_for_replica() {
-            self.meter.set_replica();
-        }
-        // Neither replication nor looking at the load counts as load.
-        if response.is_for_replica() || api.0 == RequestKey::Private(PrivateKey::Diagnose) {
-            self.unsent.queue(&mut self.connection, response);
-        } else {
-            self.meter.received(bytes);
-            self.queue(response);
-        }
+        self.is_watch |= key == RequestKey::Private(PrivateKey::WatchBroker) && admission.is_allowed();
+        self.has_share_fetched |= key == ApiKey::ShareFetch;
+        let is_exempt = self.throttle.measures_time() && pipeline::is_from_node(listener, admission, context);
+        let mut reads_ahead = matches!(key.kafka(), Some(ApiKey::Fetch | ApiKey::ShareFetch));
+        let response = {
+            // In a function of its own, this large future would be copied twice.
+            let mut handling = pin!(pipeline::handle(listener, admission, context, body));
+            poll_fn(|cx| {
+                if let Poll::Ready(response) = handling.as_mut().poll(cx) {
+                    return Poll::Ready(response.map_err(io::Error::from));
+                }
+                // Ignore other errors here. They recur when the response is sent.
+                if let Poll::Ready(Err(error)) = unsent.poll_send(connection, cx)
+                    && error.get_ref().is_some_and(is_limit)
+                {
+                    return Poll::Ready(Err(error));
+                }
+                if reads_ahead && let Poll::Ready(more) = connection.poll_more(cx) {
+                    reads_ahead = false;
+                    if matches!(more, Ok(Received::Closed)) {
+                        return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+                    }
+                    context.long_poll.iter().for_each(|it| it.more_received.notify_one());
+                }
+                Poll::Pending
+            })
+            .await?
+        };
+        self.respond(response, is_exempt, arrival);
         // One read can yield thousands of requests that never wait.
         tokio::task::coop::consume_budget().await;
         Ok(())
     }
 
-    /// Handles a request to completion, even if the peer disconnects. Earlier responses are still sent meanwhile, and
-    /// the request is abandoned if the node needs their memory.
-    ///
-    /// A fetch may wait for a long time, so the connection keeps reading during it. A follower that sends another
-    /// request gets its response immediately, and the fetch is abandoned if the peer disconnects.
-    async fn handle_request(
-        &mut self,
-        admission: Admission,
-        context: &mut RequestContext,
-        body: Decoder,
-    ) -> io::Result<EncodedResponse> {
-        let Self { connection, unsent, listener, long_poll, meter, .. } = self;
-        context.meter = Some(Arc::clone(meter));
-        let mut reads_ahead = matches!(context.api_key.kafka(), Some(ApiKey::Fetch | ApiKey::ShareFetch));
-        if reads_ahead {
-            context.long_poll = Some(Arc::clone(long_poll));
+    /// Charges the latest request to the metrics and the quotas, and queues its response.
+    fn respond(&mut self, mut response: EncodedResponse, is_exempt: bool, (bytes, read_at): Arrival) {
+        let (key, is_for_replica) = (self.context.api_key, response.is_for_replica());
+        let api = (key, self.context.api_version);
+        if key == RequestKey::Private(PrivateKey::CallerAddress)
+            && let Some(caller) = self.meter.caller()
+        {
+            self.context.peer.set_ip(caller);
         }
-        let mut handling = pin!(pipeline::handle(listener, admission, context, body));
-        poll_fn(|cx| {
-            if let Poll::Ready(response) = handling.as_mut().poll(cx) {
-                return Poll::Ready(response.map_err(io::Error::from));
-            }
-            // Ignore other errors here. They recur when the response is sent.
-            if let Poll::Ready(Err(error)) = unsent.poll_send(connection, cx)
-                && error.get_ref().is_some_and(is_limit)
-            {
-                return Poll::Ready(Err(error));
-            }
-            if reads_ahead && let Poll::Ready(more) = connection.poll_more(cx) {
-                reads_ahead = false;
-                if matches!(more, Ok(Received::Closed)) {
-                    return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
-                }
-                long_poll.more_received.notify_one();
-            }
-            Poll::Pending
-        })
-        .await
+        self.timing.handled(api, is_for_replica || self.listener.kind == Listener::Controller, read_at);
+        if is_exempt || is_for_replica {
+            self.throttle.exempt();
+        } else {
+            self.throttle.respond(self.context.client(), api, bytes, &mut response);
+        }
+        if is_for_replica {
+            self.meter.set_replica();
+        }
+        // Neither replication nor looking at the load counts as load.
+        if is_for_replica || key == RequestKey::Private(PrivateKey::Diagnose) {
+            self.unsent.queue(&mut self.connection, response);
+        } else {
+            self.meter.received(bytes);
+            self.queue(response);
+        }
     }
 
-    fn parse(&mut self, frame: Bytes) -> Result<(RequestContext, Decoder), Rejected> {
-        let mut body = Decoder::new(frame);
-        let (api_key, header) = limits::decode_header(&mut body, self.peer)?;
+    /// Reads the header of a request into the context.
+    fn read_header(&mut self, frame: &mut Decoder) -> Result<(), Rejected> {
+        let context = &mut self.context;
+        let (key, header) = limits::decode_header(frame, context.peer)?;
+        (context.api_key, context.api_version) = (key, header.request_api_version);
+        context.correlation_id = header.correlation_id;
         // Keep one copy of the client id instead of a slice that retains the frame.
-        if self.client_id != header.client_id {
-            self.client_id = header.client_id.as_deref().map(Str::from);
+        if context.client_id != header.client_id {
+            context.client_id = header.client_id.as_deref().map(Str::from);
             self.listed
                 .iter()
-                .for_each(|listed| listed.rename(self.client_id.as_deref().unwrap_or_default()));
+                .for_each(|listed| listed.rename(context.client_id.as_deref().unwrap_or_default()));
         }
-        let context = RequestContext {
-            api_key,
-            api_version: header.request_api_version,
-            correlation_id: header.correlation_id,
-            client_id: self.client_id.clone(),
-            peer: self.peer,
-            connection_id: self.id,
-            principal: Arc::clone(&self.credentials.principal),
-            listener: Arc::clone(&self.listener_name),
-            security_protocol: self.listener.security_protocol,
-            is_forwarded: false,
-            long_poll: None,
-            meter: None,
-        };
-        Ok((context, body))
+        Ok(())
     }
 }

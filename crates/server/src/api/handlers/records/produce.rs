@@ -37,7 +37,6 @@ use crate::broker::peers::DEAD_LETTERS;
 use crate::broker::schemas::{Allowance, Attempt, NotValid};
 use crate::broker::share_leader::DEAD_LETTERS_REFUSED;
 use crate::broker::share_leader::takes_dead_letters;
-use crate::counters::ConnectionMeter;
 use crate::roles::Capacity;
 use ottla_runtime::clock;
 use ottla_runtime::log_limit::explained;
@@ -97,15 +96,14 @@ struct Unvalidated {
 /// Validates a request and queues its batches in their shards. [`PendingProduce::enter_shards`] must follow.
 pub fn start<'a>(
     broker: &'a Broker,
-    context: RequestContext,
+    context: &RequestContext,
     mut request: ProduceRequest,
     completed: &Arc<Notify>,
-    meter: Option<&ConnectionMeter>,
 ) -> Box<PendingProduce<'a>> {
     drop_repeated(&mut request.topic_data);
     let (now, began) = (clock::now(), clock::steady());
     let count = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum::<usize>();
-    let (transaction, request_error) = match transaction_of(broker, &context, &request) {
+    let (transaction, request_error) = match transaction_of(broker, context, &request) {
         Ok(transaction) => (transaction, None),
         Err(outcome) => (None, Some(outcome)),
     };
@@ -113,7 +111,7 @@ pub fn start<'a>(
     let acks = Acks::from_wire(request.acks);
     let mut pending = Box::new(PendingProduce {
         broker,
-        context,
+        context: context.clone(),
         acks: acks.unwrap_or(Acks::Leader),
         acks_are_valid: acks.is_some(),
         began,
@@ -140,7 +138,7 @@ pub fn start<'a>(
         broker.partitions.with_topic(pending.topic_ref(id, &topic.name), |hosted| {
             // All partitions of a topic have the same rules.
             let mut rules = None;
-            if let (Some(meter), Some(hosted), None) = (meter, hosted, &error) {
+            if let (Some(meter), Some(hosted), None) = (&context.meter, hosted, &error) {
                 meter.used(hosted.id);
             }
             for data in topic.partition_data {
