@@ -81,39 +81,48 @@ pub use tiering::LocalStart;
 
 /// One partition's log, which has a single owner. The invariants of its fields hold while it is online.
 #[derive(Debug)]
+// The fields up to `config` are those of every append. In this order they share few cache lines.
+#[repr(C, align(64))]
 pub struct Log {
     /// What readers see. It includes no staged batch, only the epochs of such batches.
     view: LogView,
     /// The log directory, whose checkpoints are lowered before a truncation.
     dir: Arc<DirShared>,
+    /// The offset after the last staged batch, or else the log end. Only truncating or discarding batches lowers it.
+    next_offset: Offset,
+    /// Every batch below it is synced. It is between the recovery point and the log end; only a truncation lowers it.
+    synced_offset: Offset,
+    /// When the last batch was staged, or else when the log was loaded.
+    last_append: Millis,
+    /// The position up to which the active segment's file is preallocated, or 0. Appends may pass it.
+    allocated_to: u64,
+    /// `None` unless the log has used the journal.
+    journalling: Option<Box<Journalling>>,
+    /// Whether the log may have had records after its present end.
+    has_unknown_end: bool,
+    /// The epoch of the last [`Self::become_leader`]. Truncation clears it, because only followers truncate.
+    leader_epoch: Option<LeaderEpoch>,
+    /// The state of the last of `segments`.
+    active: Active,
+    /// The batches between the log end and `next_offset`. All belong to the active segment.
+    staged: StagedBatches,
+    /// Where each leader epoch starts. Epochs increase, and start offsets never decrease. `view` has a copy.
+    epochs: EpochCache,
+    visits: maintenance::Visits,
+    /// The producer states as of `next_offset`, so with the staged batches.
+    producers: ProducerStates,
+    /// The topic's current config.
+    config: LogConfig,
     /// The partition's directory. It changes when the directory is renamed.
     path: PathBuf,
     /// `None` while `partition.metadata` is missing or damaged and no id has been set.
     topic_id: Option<Uuid>,
     /// Whether `partition.metadata` has yet to be written, because the disk was full.
     topic_id_dirty: bool,
-    /// The topic's current config.
-    config: LogConfig,
     /// Never empty, and ordered by base offset. The last one is active, and is never compacted. `view` has a copy.
     segments: Vec<Arc<Segment>>,
-    /// Where each leader epoch starts. Epochs increase, and start offsets never decrease. `view` has a copy.
-    epochs: EpochCache,
-    /// The epoch of the last [`Self::become_leader`]. Truncation clears it, because only followers truncate.
-    leader_epoch: Option<LeaderEpoch>,
-    /// The producer states as of `next_offset`, so with the staged batches.
-    producers: ProducerStates,
     /// The part of the log whose batches a producer may still retry.
     retry_window: RetryWindow,
-    /// The state of the last of `segments`.
-    active: Active,
-    /// The batches between the log end and `next_offset`. All belong to the active segment.
-    staged: StagedBatches,
-    /// The offset after the last staged batch, or else the log end. Only truncating or discarding batches lowers it.
-    next_offset: Offset,
-    /// Every batch below it is synced. It is between the recovery point and the log end; only a truncation lowers it.
-    synced_offset: Offset,
-    /// `None` unless the log has used the journal.
-    journalling: Option<Box<Journalling>>,
     /// Every segment that ends at or below it is in the tier. It is 0 until the owner has read the tier's metadata.
     tiered_offset: Offset,
     /// Every segment that ends at or below it is durable with its indexes and its producer snapshot.
@@ -128,8 +137,6 @@ pub struct Log {
     kept_files: Vec<Offset>,
     /// See [`Self::lost_tail`].
     lost_tail: Option<Offset>,
-    /// Whether the log may have had records after its present end.
-    has_unknown_end: bool,
     /// Whether the epoch checkpoint file is out of date.
     epochs_dirty: bool,
     epochs_file: epochs_file::EpochsFile,
@@ -137,15 +144,10 @@ pub struct Log {
     names: NameChanges,
     /// Changes to the name of the log's directory within its log directory.
     own_name: NameChanges,
-    visits: maintenance::Visits,
     /// Incremented by each truncation, which invalidates the outcomes of earlier sync jobs.
     generation: u64,
     /// Segments renamed to `.deleted`, each with the time at which it may be removed, once that is known.
     deleted: Vec<(Option<Monotonic>, Arc<Segment>)>,
-    /// When the last batch was staged, or else when the log was loaded.
-    last_append: Millis,
-    /// The position up to which the active segment's file is preallocated, or 0. Appends may pass it.
-    allocated_to: u64,
 }
 
 /// What is known of the segment that is written, staged batches included.

@@ -38,18 +38,12 @@ const LOSS_BATCHES_MAX: usize = 64;
 /// Between two calls of the writer, `log_start <= last_stable <= high_watermark <= log_end`. A reader loads the
 /// offsets one by one, and may see them out of order.
 #[derive(Debug)]
+// The fields up to `tail` are those of every append. In this order they share few cache lines.
+#[repr(C, align(64))]
 pub struct LogStatus {
-    pub(crate) partition: TopicPartition,
-    /// Never empty, and ordered by base offset.
-    pub(crate) segments: ArcSwap<Vec<Arc<Segment>>>,
-    /// Where each leader epoch starts. The latest one may have no written batch yet.
-    pub(crate) epochs: ArcSwap<EpochCache>,
     /// The first offset that may be read. It can be inside a segment or a batch, and in a tiered log below the first
     /// segment.
     pub(crate) log_start: AtomicI64,
-    /// Set before a tiered log deletes its first segment, and cleared after its log start offset has caught up.
-    pub(crate) is_tiered: AtomicBool,
-    pub(crate) is_start_assumed: AtomicBool,
     /// The offset after the written batches. It rises only after their bytes are readable.
     pub(crate) log_end: AtomicI64,
     /// The offset below which records are committed, as set by the log's owner.
@@ -58,17 +52,25 @@ pub struct LogStatus {
     pub(crate) last_stable: AtomicI64,
     /// Batches and indexes below it are durable. It never passes `log_end`.
     pub(crate) recovery_point: AtomicI64,
-    /// The start of the first gap between segments that may be lost data, or [`Offset::MAX`].
-    pub(crate) unconfirmed_gap: AtomicI64,
     /// The bytes written or recovered that no checkpoint sync has covered.
     pub(crate) dirty_bytes: AtomicU64,
     /// The wall-clock time before which the log needs no maintenance. It may be too early, but never too late.
     pub(crate) maintenance_at: AtomicI64,
     /// Set by a storage error, and never cleared.
     pub(crate) offline: AtomicBool,
-    pub(crate) integrity: Integrity,
+    /// Set before a tiered log deletes its first segment, and cleared after its log start offset has caught up.
+    pub(crate) is_tiered: AtomicBool,
     /// The last written batches of the active segment.
     pub(crate) tail: Mutex<Tail>,
+    pub(crate) partition: TopicPartition,
+    /// Never empty, and ordered by base offset.
+    pub(crate) segments: ArcSwap<Vec<Arc<Segment>>>,
+    /// Where each leader epoch starts. The latest one may have no written batch yet.
+    pub(crate) epochs: ArcSwap<EpochCache>,
+    pub(crate) is_start_assumed: AtomicBool,
+    /// The start of the first gap between segments that may be lost data, or [`Offset::MAX`].
+    pub(crate) unconfirmed_gap: AtomicI64,
+    pub(crate) integrity: Integrity,
 }
 
 /// How far a reader may see.

@@ -118,23 +118,33 @@ enum Role {
 }
 
 /// The state of a partition that its shard owns.
+// The fields up to `log` are those of every append. In this order they share few cache lines.
+#[repr(C, align(64))]
 pub struct Partition {
     pub handle: Arc<PartitionHandle>,
-    pub log: Log,
+    staged: Vec<(Staged, Acks, Monotonic, Completion)>,
+    /// The batches of each producer whose transaction is being verified, in order of arrival.
+    pub(super) unverified: BTreeMap<ProducerId, VecDeque<(StagedAppend, Option<VerificationGuard>)>>,
     pub durability: Durability,
     /// The meaning of `acks=1`. With remote replication, a leader change would lose a whole upload of such records.
     leader_acks: Acks,
+    /// Whether the log conflicts with the store's. Only an operator's decision may then change it.
+    pub is_in_conflict: bool,
+    /// The state of a mirror topic that is not stopped. Only the mirror may then change the log.
+    pub(super) read_only: Option<MirrorState>,
+    /// Wakes the journal's thread. It is set while the log uses the journal.
+    journal: Option<Waker>,
+    context: Arc<ReplicaContext>,
+    /// Written appends that are waiting for a sync before they are acknowledged.
+    unsynced: VecDeque<Written>,
     role: Role,
+    pub log: Log,
     /// The registration by which this replica leads once its log has been compared with the tier.
     awaited: Option<Registration>,
     /// Whether this process has created the log, and no other broker has been the leader since.
     pub is_new: bool,
     /// Whether an unclean election or a conflict makes that comparison necessary.
     may_lack_tier: bool,
-    /// Whether the log conflicts with the store's. Only an operator's decision may then change it.
-    pub is_in_conflict: bool,
-    /// The state of a mirror topic that is not stopped. Only the mirror may then change the log.
-    pub(super) read_only: Option<MirrorState>,
     /// Whether this is an eligible leader replica.
     pub(super) is_eligible: bool,
     pub clean_elections: CleanElections,
@@ -144,11 +154,6 @@ pub struct Partition {
     pub(super) refetched_offset: Offset,
     /// The replicas that the metadata has as offline because their disks are full. They may not join the ISR.
     withdrawn: Vec<NodeId>,
-    /// The batches of each producer whose transaction is being verified, in order of arrival.
-    pub(super) unverified: BTreeMap<ProducerId, VecDeque<(StagedAppend, Option<VerificationGuard>)>>,
-    staged: Vec<(Staged, Acks, Monotonic, Completion)>,
-    /// Written appends that are waiting for a sync before they are acknowledged.
-    unsynced: VecDeque<Written>,
     /// A fetcher's callback that runs once the log is synced up to the offset.
     sync_awaited: Option<(Offset, SyncCallback)>,
     /// Written appends that are waiting for all in-sync replicas before they are acknowledged.
@@ -156,11 +161,8 @@ pub struct Partition {
     /// When the next check for expired acknowledgements is scheduled. In the past if none is scheduled.
     expiry: Monotonic,
     sync: DirSync,
-    /// Wakes the journal's thread. It is set while the log uses the journal.
-    journal: Option<Waker>,
     /// A fetcher's result that waits for the journal's commit.
     pub(super) held_result: Option<HeldResult>,
-    context: Arc<ReplicaContext>,
 }
 
 /// A callback that receives the offset up to which a log is synced. It runs inside the shard and must not block.

@@ -24,40 +24,43 @@ use crate::broker::partition::waiters::{Change, Subscribers};
 use crate::counters::Traffic;
 
 /// The shared state of a partition, which is accessible outside its shard.
+// The fields up to `delivery` are those of every append. In this order they share few cache lines.
+#[repr(C, align(64))]
 pub struct PartitionHandle {
-    pub name: TopicPartition,
-    pub topic_id: Uuid,
-    /// The log directory that stores the partition.
-    pub dir_id: Uuid,
+    pub shard: Arc<Shard>,
+    pub(in crate::broker::partition) view: LogView,
+    pub traffic: Arc<Traffic>,
+    pub(super) leadership: AtomicI64,
+    pub slot: Slot,
     /// Whether only the node's own admin clients may produce to the partition.
     pub is_internal: bool,
-    pub shard: Arc<Shard>,
-    pub slot: Slot,
-    /// The validation rules for produced batches, derived from the topic's configs.
-    pub rules: ArcSwap<ProduceRules>,
+    /// Whether records must be synced before they are committed (`acks.durability=fsync`).
+    pub(super) durable: AtomicBool,
+    /// `remote.replication.enable`
+    pub(in crate::broker::partition) is_replicated_remotely: AtomicBool,
+    pub topic_id: Uuid,
     /// The fetches and tasks that wait for the high watermark.
     pub(in crate::broker::partition) consumers: Subscribers,
     /// The fetch sessions of the followers that replicate from this replica.
     pub(in crate::broker::partition) followers: Subscribers,
+    /// The validation rules for produced batches, derived from the topic's configs.
+    pub rules: ArcSwap<ProduceRules>,
+    pub(in crate::broker::partition) delivery: DeliveryGate,
+    pub name: TopicPartition,
+    /// The log directory that stores the partition.
+    pub dir_id: Uuid,
     /// The followers that consumers may read from. Maintained only if fetching from followers is enabled.
     pub readable: Mutex<Vec<FollowerProgress>>,
     /// The replicas and the ISR, according to the leader state or the metadata log.
     pub replicas: ArcSwap<ReplicaSets>,
-    pub traffic: Arc<Traffic>,
     /// Held from the creation of a checkpoint job until it has run. Two of them would write the same files.
     pub checkpoint_turn: Mutex<()>,
     /// The mirror of the topic in the current leader epoch.
     pub(super) mirror: ArcSwapOption<TopicMirror>,
     pub(super) min_insync_replicas: AtomicUsize,
-    /// Whether records must be synced before they are committed (`acks.durability=fsync`).
-    pub(super) durable: AtomicBool,
     /// Whether replication to out-of-sync replicas is throttled, indexed by [`Side`].
     pub(super) throttled: [AtomicBool; 2],
-    /// `remote.replication.enable`
-    pub(in crate::broker::partition) is_replicated_remotely: AtomicBool,
     pub(in crate::broker::partition) releases: ArcSwapOption<Mutex<Releases>>,
-    pub(in crate::broker::partition) delivery: DeliveryGate,
-    pub(super) leadership: AtomicI64,
     /// See [`Self::leader_since`].
     pub(super) leader_since: AtomicI64,
     /// The start offset of the epoch in which this broker is the leader.
@@ -66,7 +69,6 @@ pub struct PartitionHandle {
     pub(super) is_high_watermark_confirmed: AtomicBool,
     pub(super) is_withdrawn: AtomicBool,
     pub(in crate::broker::partition) is_starved: AtomicBool,
-    pub(in crate::broker::partition) view: LogView,
     /// For each follower, the offset from which it was last sent records that were not copied from the tail.
     pub(in crate::broker::partition) sent_offsets: Mutex<Vec<(NodeId, Offset)>>,
     /// See [`Self::awaited_epoch`].
