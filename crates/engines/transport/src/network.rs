@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
+use self::congestion::CongestionControl;
 use self::listener::{ListenError, TcpPort};
 use crate::platform::{self, More};
 
@@ -47,6 +48,9 @@ pub trait Network: Debug + Send + Sync {
 
 /// A reserved port that does not accept connections yet.
 pub trait BoundPort: Debug + Send + Sync {
+    /// Sets the algorithm with which connections begin. [`CongestionControl::apply`] reports a failure.
+    fn set_congestion_control(&self, _: &CongestionControl) {}
+
     fn local_addr(&self) -> io::Result<SocketAddr>;
 
     /// Starts listening. Incoming connections queue until they are accepted.

@@ -132,6 +132,7 @@ impl Network {
             receive_buffer_bytes: size(config.receive_buffer_bytes),
         };
         let port = machine.bind(options).await?;
+        port.set_congestion_control(&self.congestion_control);
         let address = port
             .local_addr()
             .map_err(|source| ListenError::Bind { address: ([0, 0, 0, 0], endpoint.port).into(), source })?;
@@ -244,8 +245,11 @@ impl Network {
                     if let Err(error) = self.congestion_control.apply(&stream, peer.ip())
                         && !self.has_warned_of_congestion.swap(true, Ordering::Relaxed)
                     {
-                        let value = &self.congestion_control;
-                        warn!(%error, ?value, "cannot apply socket.congestion.control, whose algorithm may be unknown or restricted; connections keep the system's");
+                        let algorithm = match &self.congestion_control {
+                            CongestionControl::Named(name) => name.as_str(),
+                            _ => "reno",
+                        };
+                        warn!(%error, algorithm, "cannot apply socket.congestion.control, whose algorithm may be unknown or restricted; connections keep the system's");
                     }
                     let seat = Arc::<Seat>::default();
                     let mut connection = Connection::new(

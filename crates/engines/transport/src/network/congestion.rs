@@ -1,10 +1,13 @@
 //! The congestion control of accepted connections.
 //!
 //! Without the `fq` queueing discipline, BBR paces with a timer for every few packets. Between two processes on one
-//! machine that only costs CPU time.
+//! machine that only costs CPU time. A connection that began with BBR still paces a little after a change, so the
+//! algorithm is also set on the listening socket if that serves only this machine.
 
 use std::io;
 use std::net::IpAddr;
+
+use socket2::{SockRef, Socket};
 
 use super::Stream;
 
@@ -29,12 +32,14 @@ impl From<&str> for CongestionControl {
 
 impl CongestionControl {
     /// Sets the algorithm of a connection. After an error it keeps the system's.
-    #[cfg(target_os = "linux")]
     pub fn apply(&self, stream: &Stream, peer: IpAddr) -> io::Result<()> {
         let Stream::Tcp(stream) = stream else { return Ok(()) };
-        let socket = socket2::SockRef::from(stream);
-        let is_local =
-            || peer.is_loopback() || stream.local_addr().is_ok_and(|own| own.ip().to_canonical() == peer);
+        let is_own = || stream.local_addr().is_ok_and(|own| own.ip().to_canonical() == peer);
+        self.set(&SockRef::from(stream), || peer.is_loopback() || is_own())
+    }
+
+    #[cfg(target_os = "linux")]
+    pub(super) fn set(&self, socket: &Socket, is_local: impl Fn() -> bool) -> io::Result<()> {
         match self {
             Self::Auto if is_local() && socket.tcp_congestion()?.starts_with(b"bbr") => {
                 socket.set_tcp_congestion(b"reno")
@@ -46,14 +51,13 @@ impl CongestionControl {
 
     /// Fails for a named algorithm, because only Linux has the option.
     #[cfg(not(target_os = "linux"))]
-    pub fn apply(&self, _: &Stream, _: IpAddr) -> io::Result<()> {
+    pub(super) fn set(&self, _: &Socket, _: impl Fn() -> bool) -> io::Result<()> {
         if matches!(self, Self::Named(_)) { Err(io::ErrorKind::Unsupported.into()) } else { Ok(()) }
     }
 }
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use socket2::SockRef;
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;

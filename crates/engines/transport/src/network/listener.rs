@@ -7,7 +7,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use thiserror::Error;
 use tokio::net::{TcpListener, lookup_host};
 
-use crate::network::{Acceptor, BoundPort, ListenOptions, Pending, Stream};
+use crate::network::{Acceptor, BoundPort, CongestionControl, ListenOptions, Pending, Stream};
 use crate::platform;
 
 /// The listen backlog for a port that any peer can reach. With a short one, a burst from one address makes the kernel
@@ -89,6 +89,10 @@ async fn address_of(host: &str, port: u16) -> io::Result<SocketAddr> {
 }
 
 impl BoundPort for TcpPort {
+    fn set_congestion_control(&self, control: &CongestionControl) {
+        let _ = control.set(&self.socket, || self.address.ip().to_canonical().is_loopback());
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()?.as_socket().ok_or_else(|| io::ErrorKind::Unsupported.into())
     }
@@ -185,5 +189,23 @@ mod tests {
     #[tokio::test]
     async fn host_name_resolves_to_ipv4() {
         assert_eq!(listen("localhost").await.0.ip(), IpAddr::from([127, 0, 0, 1]));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn connections_to_a_loopback_port_never_begin_with_bbr() {
+        let options = ListenOptions {
+            host: "127.0.0.1",
+            port: 0,
+            backlog: 1,
+            send_buffer_bytes: None,
+            receive_buffer_bytes: None,
+        };
+        let port = Box::new(TcpPort::bind(options).await.unwrap());
+        port.set_congestion_control(&CongestionControl::Auto);
+        let (address, acceptor) = (port.local_addr().unwrap(), port.listen().unwrap());
+        let _client = tokio::net::TcpStream::connect(address).await.unwrap();
+        let Stream::Tcp(stream) = acceptor.accept().await.unwrap().0 else { unreachable!() };
+        assert!(!socket2::SockRef::from(&stream).tcp_congestion().unwrap().starts_with(b"bbr"));
     }
 }
