@@ -32,7 +32,7 @@ pub struct RequestContext {
     pub security_protocol: SecurityProtocol,
     /// Whether a broker forwarded the request inside an Envelope.
     pub is_forwarded: bool,
-    /// For a fetch to wait with. Not set for a forwarded request.
+    /// For a request to wait with. Not set for a forwarded request.
     pub long_poll: Option<Arc<LongPoll>>,
     /// The counters of the client's connection. Not set for a forwarded request.
     pub meter: Option<Arc<ConnectionMeter>>,

@@ -8,6 +8,7 @@ use ottla_metadata::configs::Layers;
 use ottla_model::{BrokerEpoch, NodeId};
 use ottla_runtime::threads::Threads;
 
+use super::lost_leaders::LostLeaders;
 use super::notices::Notices;
 use super::ticks::Ticks;
 use crate::authorizer::Authorizer;
@@ -37,6 +38,7 @@ pub struct BrokerContext {
     pub(crate) audited_commits: CommitBudget,
     pub(crate) quotas: ClientQuotas,
     pub(crate) ticks: Ticks,
+    pub(crate) lost_leaders: LostLeaders,
     pub(crate) network_threads: Arc<NetworkThreads>,
     image: SharedImage,
 }
@@ -59,6 +61,7 @@ impl BrokerContext {
             notices: Notices::default(),
             quotas: ClientQuotas::new(&config.layers()),
             ticks: Ticks::new(&config.layers()),
+            lost_leaders: LostLeaders::default(),
             counters: config.http.is_some().then(|| Arc::new(Counters::new(&load))),
             load,
             config,

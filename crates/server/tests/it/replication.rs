@@ -2,6 +2,7 @@
 
 mod coalescing;
 mod fake_leader;
+mod lost_leader;
 
 use std::time::Duration;
 

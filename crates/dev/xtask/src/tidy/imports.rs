@@ -45,6 +45,7 @@ pub const SERVER_ORDER: &[Order] = &[
         &[
             "notices",
             "ticks",
+            "lost_leaders",
             "context",
             "internal_topics",
             "schemas",

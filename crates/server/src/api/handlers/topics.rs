@@ -5,3 +5,4 @@ pub mod create_topics;
 pub mod delete_topics;
 pub mod describe_topic_partitions;
 pub mod metadata;
+mod metadata_hold;

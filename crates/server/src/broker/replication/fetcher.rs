@@ -200,7 +200,9 @@ impl Fetcher {
 
     /// Drops the connection and the session after a failed round. Returns the backoff before the next attempt.
     fn failed(&mut self, error: &RoundError) -> Duration {
-        self.client = None;
+        if self.client.take().is_some() && matches!(error, RoundError::Rpc(RpcError::Io(_))) {
+            self.broker.lost_leaders.lose(self.leader);
+        }
         self.session.reset();
         if let RoundError::Rpc(error) = error {
             negotiation::log_if_unsendable(&self.leader, "Fetch", error);
@@ -275,7 +277,11 @@ impl Fetcher {
         let has_moved = self.inbox.seat.take_move() || self.client.is_none();
         let client = match &mut self.client {
             Some(client) => client,
-            empty => empty.insert(connect(&self.broker, self.leader, network).await?),
+            empty => {
+                let client = connect(&self.broker, self.leader, network).await?;
+                self.broker.lost_leaders.reach(self.leader);
+                empty.insert(client)
+            }
         };
         if has_moved {
             client.move_here(self.broker.network_threads.pool(&self.inbox.seat));

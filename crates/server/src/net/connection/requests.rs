@@ -92,7 +92,8 @@ impl<'a> Session<'a> {
     /// abandoned if the node needs their memory.
     ///
     /// A fetch may wait for a long time, so the connection keeps reading during it. A follower that sends another
-    /// request gets its response immediately, and the fetch is abandoned if the peer disconnects.
+    /// request gets its response immediately, and the fetch is abandoned if the peer disconnects. Another request also
+    /// ends the wait of a Metadata request.
     async fn serve_alone(&mut self, admission: Admission, body: Decoder, arrival: Arrival) -> io::Result<()> {
         if !self.pending.is_empty() {
             self.wait_for_pending().await?;
@@ -105,7 +106,8 @@ impl<'a> Session<'a> {
         self.is_watch |= key == RequestKey::Private(PrivateKey::WatchBroker) && admission.is_allowed();
         self.has_share_fetched |= key == ApiKey::ShareFetch;
         let is_exempt = self.throttle.measures_time() && pipeline::is_from_node(listener, admission, context);
-        let mut reads_ahead = matches!(key.kafka(), Some(ApiKey::Fetch | ApiKey::ShareFetch));
+        let mut reads_ahead =
+            matches!(key.kafka(), Some(ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::Metadata));
         let response = {
             // In a function of its own, this large future would be copied twice.
             let mut handling = pin!(pipeline::handle(listener, admission, context, body));
@@ -121,7 +123,7 @@ impl<'a> Session<'a> {
                 }
                 if reads_ahead && let Poll::Ready(more) = connection.poll_more(cx) {
                     reads_ahead = false;
-                    if matches!(more, Ok(Received::Closed)) {
+                    if matches!(more, Ok(Received::Closed)) && key != ApiKey::Metadata {
                         return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
                     }
                     context.long_poll.iter().for_each(|it| it.more_received.notify_one());

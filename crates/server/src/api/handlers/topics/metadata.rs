@@ -15,6 +15,7 @@ use ottla_protocol::api::metadata::{
 use ottla_runtime::log_limit::unknown_error;
 
 use super::create_topics::create_for_client;
+use super::metadata_hold::hold;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::leaders;
@@ -35,6 +36,18 @@ pub async fn handle(
     context: &RequestContext,
     request: MetadataRequest,
 ) -> MetadataResponse {
+    if let Some(long_poll) = &context.long_poll
+        && !broker.context.lost_leaders.recent().is_empty()
+    {
+        let response = respond(broker, context, request.clone());
+        if !hold(&broker.context, &response, long_poll).await {
+            return response;
+        }
+    }
+    respond(broker, context, request)
+}
+
+fn respond(broker: &Arc<Broker>, context: &RequestContext, request: MetadataRequest) -> MetadataResponse {
     let version = context.api_version;
     let (image, access) = (broker.image(), Access::new(broker, context));
     let mut response = MetadataResponse {
