@@ -49,7 +49,7 @@ pub trait Network: Debug + Send + Sync {
 /// A reserved port that does not accept connections yet.
 pub trait BoundPort: Debug + Send + Sync {
     /// Sets the algorithm with which connections begin. [`CongestionControl::apply`] reports a failure.
-    fn set_congestion_control(&self, _: &CongestionControl) {}
+    fn set_congestion_control(&mut self, _: &CongestionControl) {}
 
     fn local_addr(&self) -> io::Result<SocketAddr>;
 

@@ -131,7 +131,7 @@ impl Network {
             send_buffer_bytes: size(config.send_buffer_bytes),
             receive_buffer_bytes: size(config.receive_buffer_bytes),
         };
-        let port = machine.bind(options).await?;
+        let mut port = machine.bind(options).await?;
         port.set_congestion_control(&self.congestion_control);
         let address = port
             .local_addr()

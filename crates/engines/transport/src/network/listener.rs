@@ -7,7 +7,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use thiserror::Error;
 use tokio::net::{TcpListener, lookup_host};
 
-use crate::network::{Acceptor, BoundPort, CongestionControl, ListenOptions, Pending, Stream};
+use crate::network::{Acceptor, BoundPort, CongestionControl, ListenOptions, Pending, Stream, congestion};
 use crate::platform;
 
 /// The listen backlog for a port that any peer can reach. With a short one, a burst from one address makes the kernel
@@ -42,6 +42,7 @@ pub(crate) struct TcpPort {
     backlog: i32,
     send_buffer_bytes: Option<usize>,
     receive_buffer_bytes: Option<usize>,
+    has_replaced_bbr: bool,
 }
 
 impl TcpPort {
@@ -71,7 +72,14 @@ impl TcpPort {
         // with it may be shared, even after the option is cleared.
         let socket =
             bind(false).or_else(|_| bind(true)).map_err(|source| ListenError::of(address, source))?;
-        Ok(Self { socket, address, backlog, send_buffer_bytes, receive_buffer_bytes })
+        Ok(Self {
+            socket,
+            address,
+            backlog,
+            send_buffer_bytes,
+            receive_buffer_bytes,
+            has_replaced_bbr: false,
+        })
     }
 }
 
@@ -89,8 +97,9 @@ async fn address_of(host: &str, port: u16) -> io::Result<SocketAddr> {
 }
 
 impl BoundPort for TcpPort {
-    fn set_congestion_control(&self, control: &CongestionControl) {
-        let _ = control.set(&self.socket, || self.address.ip().to_canonical().is_loopback());
+    fn set_congestion_control(&mut self, control: &CongestionControl) {
+        self.has_replaced_bbr =
+            *control == CongestionControl::Auto && congestion::replace_bbr(&self.socket).unwrap_or(false);
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -98,14 +107,15 @@ impl BoundPort for TcpPort {
     }
 
     fn listen(self: Box<Self>) -> Result<Box<dyn Acceptor>, ListenError> {
-        let Self { socket, address, backlog, send_buffer_bytes, receive_buffer_bytes } = *self;
+        let Self { socket, address, backlog, send_buffer_bytes, receive_buffer_bytes, has_replaced_bbr } =
+            *self;
         // Accepted sockets inherit SO_REUSEADDR, so that recently closed ones do not block the port at the next start.
         let socket = socket
             .set_reuse_address(true)
             .and_then(|()| socket.listen(backlog))
             .and_then(|()| TcpListener::from_std(socket.into()))
             .map_err(|source| ListenError::of(address, source))?;
-        Ok(Box::new(TcpAcceptor { socket, send_buffer_bytes, receive_buffer_bytes }))
+        Ok(Box::new(TcpAcceptor { socket, send_buffer_bytes, receive_buffer_bytes, has_replaced_bbr }))
     }
 }
 
@@ -115,6 +125,7 @@ struct TcpAcceptor {
     socket: TcpListener,
     send_buffer_bytes: Option<usize>,
     receive_buffer_bytes: Option<usize>,
+    has_replaced_bbr: bool,
 }
 
 impl Acceptor for TcpAcceptor {
@@ -130,7 +141,12 @@ impl Acceptor for TcpAcceptor {
                 socket.set_recv_buffer_size(bytes)?;
             }
             // Report an IPv4-mapped IPv6 address as plain IPv4.
-            Ok((Stream::Tcp(stream), SocketAddr::new(peer.ip().to_canonical(), peer.port())))
+            let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+            if self.has_replaced_bbr {
+                // Reno works too.
+                let _ = congestion::restore_if_distant(&stream, peer.ip());
+            }
+            Ok((Stream::Tcp(stream), peer))
         })
     }
 }
@@ -193,7 +209,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn connections_to_a_loopback_port_never_begin_with_bbr() {
+    async fn local_connections_never_begin_with_bbr() {
         let options = ListenOptions {
             host: "127.0.0.1",
             port: 0,
@@ -201,7 +217,7 @@ mod tests {
             send_buffer_bytes: None,
             receive_buffer_bytes: None,
         };
-        let port = Box::new(TcpPort::bind(options).await.unwrap());
+        let mut port = Box::new(TcpPort::bind(options).await.unwrap());
         port.set_congestion_control(&CongestionControl::Auto);
         let (address, acceptor) = (port.local_addr().unwrap(), port.listen().unwrap());
         let _client = tokio::net::TcpStream::connect(address).await.unwrap();
