@@ -5,6 +5,8 @@
 
 mod delayed;
 mod format;
+mod held;
+mod last;
 mod layout;
 mod output;
 mod range;
@@ -72,6 +74,16 @@ pub struct Args {
     /// Stop after N records have been printed
     #[arg(short = 'n', long, aliases = ["max-messages", "num"], value_name = "N")]
     count: Option<u64>,
+    /// Print the N newest records of all partitions together, by timestamp and oldest first, and stop
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(conflicts_with_all = ["offsets", "from_beginning", "group", "count", "latest_per_key"])]
+    last: Option<u32>,
+    /// Read to the end, and print each partition's last record of each key, without deleted keys; holds at most 256 MiB
+    #[arg(long, conflicts_with = "group")]
+    latest_per_key: bool,
+    /// Indent values that are JSON or have a schema. With --output json, add such a value as the field `json` instead
+    #[arg(long, conflicts_with = "fields")]
+    pretty: bool,
     /// The record format: %t topic, %p partition, %o offset, %k key, %s value, %h headers, %T timestamp, %K and %S key
     /// and value length (-1 for null), %R value length as four bytes, %{time} the time in UTC, %{key:hex},
     /// %{value:base64} and so on, %% a percent sign; \n, \r, \t, \\, \xHH
@@ -183,7 +195,7 @@ fn consume(args: Args) -> Result<()> {
             (Output::open(&args, layout, total, reading.until_end)?, !reading.until_end);
         tokio::select! {
             biased;
-            read = reading.run(output, delay_note) => read,
+            read = reading.run(output, delay_note, args.last) => read,
             never = withheld::keep_noting(&admin, &wanted, noted), if is_committed && is_endless => match never {},
         }
     })
@@ -243,7 +255,8 @@ impl Reading {
         mut consumer: Consumer,
         wanted: Vec<TopicPartition>,
     ) -> Result<(Self, Option<u64>)> {
-        let stop = range.stop.or(args.until_end.then_some(Stop::End));
+        let reads_to_end = args.until_end || args.latest_per_key || args.last.is_some();
+        let stop = range.stop.or(reads_to_end.then_some(Stop::End));
         let mut ends = BTreeMap::new();
         let mut total = args.count;
         let assigned = Arc::new(AtomicBool::new(args.group.is_none()));
@@ -273,25 +286,34 @@ impl Reading {
         Ok((Self { admin, consumer, wanted, group, assigned, ends, until_end }, total))
     }
 
-    async fn run(mut self, output: Output, delay_note: DelayNote) -> Result<()> {
-        let read = self.read(output, delay_note).await;
+    async fn run(mut self, mut output: Output, mut delay_note: DelayNote, last: Option<u32>) -> Result<()> {
+        let mut interrupt = Interrupt::listen().context("install signal handlers")?;
+        let read = match last {
+            None => self.read(&mut output, &mut interrupt, &mut delay_note).await,
+            Some(count) => self.read_last(count, &mut output, &mut interrupt, &mut delay_note).await,
+        };
+        let read = read.and_then(|()| output.write_held());
         // Even after an error, commit what was printed and leave the group.
         let closed = self.consumer.close().await;
         read?;
         Ok(closed?)
     }
 
-    async fn read(&mut self, mut output: Output, mut delay_note: DelayNote) -> Result<()> {
-        let mut interrupt = Interrupt::listen().context("install signal handlers")?;
+    async fn read(
+        &mut self,
+        output: &mut Output,
+        interrupt: &mut Interrupt,
+        delay_note: &mut DelayNote,
+    ) -> Result<()> {
         while !output.is_full() && !self.is_at_end().await? {
-            let Some(records) = output.next(&mut interrupt, self.consumer.poll(POLL)).await? else { break };
+            let Some(records) = output.next(interrupt, self.consumer.poll(POLL)).await? else { break };
             if records.is_empty() {
                 delay_note.after_empty_poll(&self.admin, &self.consumer, &self.ends).await;
             }
             if records.is_empty() && !self.until_end {
-                self.note_end(&mut output);
+                self.note_end(output);
             }
-            if let Err(error) = self.print(&records, &mut output) {
+            if let Err(error) = self.print(&records, output) {
                 // It is unknown how many of these records were written, so none is committed.
                 for batch in records.batches().iter().rev() {
                     if let Some(first) = batch.iter().next() {

@@ -2,6 +2,7 @@
 
 mod describe;
 mod list;
+mod offsets_file;
 mod partitions;
 mod reset;
 

@@ -11,6 +11,32 @@ use crate::{connect, help};
 
 /// A tip lists no more commands than this.
 const OWNERS_MAX: usize = 8;
+const PARTITIONS_TIP: &str = "write partitions after the topic, as in `ottla consume orders:0,3-5`";
+
+/// Commands of rpk, in the singular, and what to write instead. The first match counts.
+const EQUIVALENTS: &[(&str, &str)] = &[
+    ("broker", "`ottla cluster brokers`"),
+    ("metadata", "`ottla cluster brokers` or `ottla topics describe`"),
+    ("cluster info", "`ottla cluster brokers`, `ottla cluster health` or `ottla topics list`"),
+    ("cluster metadata", "`ottla cluster brokers` or `ottla topics describe`"),
+    ("cluster config", "`ottla configs`"),
+    ("cluster logdir", "`ottla log-dirs`"),
+    ("cluster partition", "`ottla topics describe` or `ottla reassign`"),
+    ("cluster quota", "`ottla quotas`"),
+    ("cluster txn", "`ottla transactions`"),
+    ("topic add-partition", "`ottla topics grow TOPIC --partitions TOTAL`"),
+    ("topic alter", "`ottla topics set TOPIC NAME=VALUE` or `ottla topics grow TOPIC --partitions TOTAL`"),
+    ("topic alter-config", "`ottla topics set TOPIC NAME=VALUE` or `ottla topics unset TOPIC NAME`"),
+    ("topic describe-storage", "`ottla topics describe`"),
+    ("topic trim", "`ottla records delete TOPIC --before OFFSET`"),
+    ("topic trim-prefix", "`ottla records delete TOPIC --before OFFSET`"),
+    ("group offset-delete", "`ottla groups delete-offsets`"),
+    ("registry schema", "`ottla schemas`"),
+    ("registry subject", "`ottla schemas`"),
+    ("security acl", "`ottla acls`"),
+    ("security user", "`ottla users`"),
+    ("acl user", "`ottla users`"),
+];
 
 /// Adds hidden aliases to all commands: the singular of a plural, and the usual short forms.
 pub fn with_aliases(root: Command) -> Command {
@@ -29,7 +55,11 @@ pub fn with_aliases(root: Command) -> Command {
 pub fn parse(command: &mut Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
     match command.try_get_matches_from_mut(words) {
         Err(error) if error.use_stderr() => {
-            command.try_get_matches_from_mut(rewritten(words)).map_err(|error| with_tip(error, command))
+            let words = rewritten(words);
+            command.try_get_matches_from_mut(&words).map_err(|error| match equivalent(&words[1..]) {
+                Some(own) if error.use_stderr() => with_only_tip(error, format!("use {own}")),
+                _ => with_tip(error, command, &words[1..]),
+            })
         }
         parsed => parsed,
     }
@@ -62,14 +92,38 @@ fn rewritten(words: &[OsString]) -> Vec<OsString> {
     words
 }
 
+/// Returns what to write instead of a command of another tool.
+fn equivalent(words: &[OsString]) -> Option<&'static str> {
+    let singular = |at: usize| Some(words.get(at)?.to_str()?.trim_end_matches('s'));
+    let is_written =
+        |foreign: &str| foreign.split(' ').enumerate().all(|(at, word)| singular(at) == Some(word));
+    EQUIVALENTS.iter().find(|(foreign, _)| is_written(foreign)).map(|(_, own)| *own)
+}
+
+fn with_only_tip(mut error: clap::Error, tip: String) -> clap::Error {
+    error.remove(ContextKind::SuggestedArg);
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    error
+}
+
 /// Replaces clap's tip for an option that other tools or other commands have.
-fn with_tip(mut error: clap::Error, root: &Command) -> clap::Error {
+fn with_tip(error: clap::Error, root: &Command, words: &[OsString]) -> clap::Error {
+    let consumes = words.first().is_some_and(|word| word == "consume");
     let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidArg) else { return error };
     let tip = match word.as_str() {
         _ if error.kind() != ErrorKind::UnknownArgument => return error,
         "--topic" | "-t" => "name the topic without an option, as in `ottla consume orders`",
         "--group" => "name the group without an option, as in `ottla groups describe billing`",
-        "--partition" => "write partitions after the topic, as in `ottla consume orders:0,3-5`",
+        "--partition" => PARTITIONS_TIP,
+        "-p" | "--partitions" if consumes => PARTITIONS_TIP,
+        "-G" => "use `ottla consume TOPIC --group GROUP`",
+        "--to" if words.get(1).is_some_and(|word| word == "seek" || word == "reset") => {
+            "use --to-earliest, --to-latest, --to-time or --to-offset"
+        }
+        "-J" => "use --output json",
+        "-Q" => "use `ottla offsets`",
+        "--pretty-print" => "use `ottla consume --pretty`",
         "--list" | "--describe" | "--create" | "--delete" | "--alter" => {
             "actions are commands, as in `ottla topics list`; `ottla kafka-topics` and the other script names take \
              Apache Kafka's options"
@@ -78,9 +132,7 @@ fn with_tip(mut error: clap::Error, root: &Command) -> clap::Error {
         "--zookeeper" => "connect to a broker instead, with -b HOST:PORT",
         _ => return with_other_commands(error, root),
     };
-    error.remove(ContextKind::SuggestedArg);
-    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-    error
+    with_only_tip(error, tip.into())
 }
 
 /// Names the commands that have an unknown long option. Clap would advise passing it as a value, after `--`.

@@ -1,5 +1,7 @@
 //! Completes the help of all commands: adds examples, and hides options that do not apply.
 
+mod overview;
+
 use clap::{Arg, Command};
 
 /// One shell command per line. A line is an example of the command that it runs.
@@ -25,7 +27,7 @@ pub fn map_commands(root: Command, change: &impl Fn(&[&str], Command) -> Command
 /// Adds the examples to each command that has none of its own.
 pub fn complete(root: Command) -> Command {
     let lines = Vec::from_iter(EXAMPLES.lines().map(|line| (line.rsplit("| ").next().unwrap_or(line), line)));
-    map_commands(root, &|path, command| {
+    map_commands(overview::add(root), &|path, command| {
         let command = hide_controller_option(path, command);
         let examples = examples(path, &command, &lines);
         if command.get_after_help().is_some() || examples.is_empty() {

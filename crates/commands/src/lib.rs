@@ -52,6 +52,7 @@ pub mod interrupt;
 mod moves;
 mod outcomes;
 pub mod password;
+mod plan_file;
 mod progress;
 pub mod registry_option;
 mod select;

@@ -8,9 +8,12 @@ mod invalid;
 mod oldest;
 mod receipts;
 mod schedule;
+mod size_limit;
 mod source;
+mod topic_configs;
 mod transactional;
 
+use std::mem;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
@@ -27,6 +30,7 @@ use self::encode::Encoders;
 use self::input::{OwnedRecord, Text};
 use self::oldest::Oldest;
 use self::receipts::{Echo, Sent};
+use self::size_limit::SizeLimit;
 use self::source::Source;
 use crate::connect::{self, Options};
 use crate::exit::{Reported, Unreachable, usage, with_hint};
@@ -191,15 +195,21 @@ pub fn run(args: Args) -> Result<()> {
     })
 }
 
-async fn send_all(args: &Args, config: &ClientConfig, source: Source) -> Result<()> {
+fn connect_producer(config: &ClientConfig) -> Result<Producer> {
     let producer = Producer::new(config)?;
     waiting::watch(producer.client(), config);
+    Ok(producer)
+}
+
+async fn send_all(args: &Args, config: &ClientConfig, source: Source) -> Result<()> {
+    let (mut producer, limit) = (connect_producer(config)?, Arc::new(SizeLimit::new(config, &args.topic)));
     let (receipts, pending) = mpsc::sync_channel(RECEIPTS_MAX);
     let is_lost = Arc::new(AtomicBool::new(false));
     let (lost, echo) = (Arc::clone(&is_lost), Echo::of(args, &source));
-    let check = std::thread::spawn(move || receipts::check(pending, echo, &lost));
+    let known = Arc::clone(&limit);
+    let check = std::thread::spawn(move || receipts::check(pending, echo, &known, &lost));
     let interrupt = Interrupt::listen().context("install signal handlers")?;
-    let read = read(args, source, &producer, &receipts, interrupt, &is_lost).await;
+    let read = read(args, source, (&mut producer, &limit), &receipts, interrupt, &is_lost).await;
     drop(receipts);
     let flushed = producer.flush().await;
     let tally = check.join().expect("the thread that checks receipts panicked");
@@ -218,12 +228,12 @@ async fn send_all(args: &Args, config: &ClientConfig, source: Source) -> Result<
 async fn read(
     args: &Args,
     source: Source,
-    producer: &Producer,
+    (producer, limit): (&mut Producer, &SizeLimit),
     receipts: &mpsc::SyncSender<Sent>,
     interrupt: Interrupt,
     is_lost: &AtomicBool,
 ) -> Result<()> {
-    let progress = source.progress();
+    let (progress, mut is_raised) = (source.progress(), false);
     for read in source.records(interrupt) {
         let (place, own) = read?;
         if is_lost.load(Ordering::Relaxed) {
@@ -231,7 +241,17 @@ async fn read(
                 Unreachable(format!("stopped before {place}, because the cluster is unreachable")).into()
             );
         }
-        let taken = producer.send(args.record(&own, &args.headers_of(&own))).await;
+        let headers = args.headers_of(&own);
+        let mut taken = producer.send(args.record(&own, &headers)).await;
+        if matches!(taken, Err(Error::RecordTooLarge { .. }))
+            && !mem::replace(&mut is_raised, true)
+            && let Some(raised) = limit.raised()?
+        {
+            // A producer's limits are fixed. The earlier records go first, and their receipts report their failures.
+            let _ = producer.flush().await;
+            let _ = mem::replace(producer, connect_producer(&raised)?).close(Duration::from_secs(5)).await;
+            taken = producer.send(args.record(&own, &headers)).await;
+        }
         // The receiver outlives this sender.
         match taken {
             Err(error) if !matches!(error, Error::RecordTooLarge { .. }) => {

@@ -1,11 +1,23 @@
 //! The option `--registry`, for the commands that use a schema registry.
 
+use std::net::IpAddr;
+
 use anyhow::Result;
 use ottla_client::ClientConfig;
-use ottla_registry_client::{RegistryClient, URL_CONFIG};
+use ottla_registry_client::{RegistryClient, URL_CONFIG, has_credentials};
 
+/// The registry of a node without a config file.
+pub const DEFAULT_URL: &str = "http://localhost:8081";
 /// How to name a registry, for a hint.
 pub const HINT: &str = "name the registry with --registry URL, or with the client config schema.registry.url";
+const PROBE_TIMEOUT_MS: u32 = 3000;
+
+/// The registry for the records of a cluster.
+pub enum Found {
+    Registry(RegistryClient),
+    /// With the reason.
+    Missing(String),
+}
 
 #[derive(clap::Args, Clone)]
 pub struct RegistryOption {
@@ -24,5 +36,53 @@ impl RegistryOption {
     /// Returns a client, unless neither the option nor the config names a registry. It does not connect.
     pub fn client(&self, config: &ClientConfig) -> Result<Option<RegistryClient>> {
         Ok(RegistryClient::from_config(&self.apply(config)?)?)
+    }
+
+    /// Like [`Self::client`], but falls back to the default registry if that responds.
+    ///
+    /// It is tried only for a cluster on this machine, because a schema id means nothing in another cluster. It gets no
+    /// credentials, because any user's program may listen there.
+    pub fn find(&self, config: &ClientConfig) -> Result<Found> {
+        if let Some(client) = self.client(config)? {
+            return Ok(Found::Registry(client));
+        }
+        let default = config.clone().with(URL_CONFIG, DEFAULT_URL)?;
+        let is_local = config.list("bootstrap.servers").into_iter().all(is_loopback);
+        if self.apply(config)?.is_set(URL_CONFIG) || !is_local || has_credentials(&default) {
+            return Ok(Found::Missing("none is configured".into()));
+        }
+        let connect =
+            |config: &_| anyhow::Ok(RegistryClient::from_config(config)?.expect("the config has a URL"));
+        Ok(match connect(&default.clone().with("request.timeout.ms", PROBE_TIMEOUT_MS)?)?.contexts() {
+            Ok(_) => Found::Registry(connect(&default)?),
+            Err(error) => Found::Missing(format!("none is configured, and the default failed: {error}")),
+        })
+    }
+}
+
+/// Returns whether an address such as `PLAINTEXT://[::1]:9092` is on loopback. It resolves no name.
+fn is_loopback(address: &str) -> bool {
+    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_localhost_and_loopback_addresses_are_local() {
+        for local in
+            ["localhost:9092", "127.0.0.2:1", "[::1]:9092", "SSL://LOCALHOST:1", "[::ffff:127.0.0.1]:1"]
+        {
+            assert!(is_loopback(local), "{local}");
+        }
+        for remote in
+            ["localhost.example.com:9092", "10.0.0.1:9092", "127.0.0.1.example.com:1", "[::2]:1", ""]
+        {
+            assert!(!is_loopback(remote), "{remote}");
+        }
     }
 }

@@ -19,11 +19,8 @@ use crate::confirm::Consent;
 use crate::connect::Options;
 use crate::escape;
 use crate::exit::{Reported, with_hint};
-use crate::registry_option::{HINT, RegistryOption};
+use crate::registry_option::{DEFAULT_URL, HINT, RegistryOption};
 use crate::table::{Format, print_json};
-
-/// The registry of a node without a config file.
-const DEFAULT_URL: &str = "http://localhost:8081";
 
 #[derive(clap::Args)]
 pub struct Args {

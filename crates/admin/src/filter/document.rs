@@ -12,6 +12,8 @@ use crate::decode::{Decoded, Source};
 
 /// The most names in a path.
 const PATH_NAMES_MAX: usize = 100;
+/// Deeper levels are not indented, because the spaces would grow with the square of the depth.
+const INDENTED_LEVELS_MAX: usize = 32;
 
 /// Names separated by dots, such as `items.0.price`. A number selects an element of an array. A name in the value may
 /// itself contain dots.
@@ -62,6 +64,11 @@ impl<'a> Document<'a> {
         serde_json::from_str::<IgnoredAny>(text).ok().map(|_| Self(text.into()))
     }
 
+    /// Returns the value itself.
+    pub fn whole(&self) -> Field<'_> {
+        Field(self.0.trim_ascii())
+    }
+
     /// Returns a field. Of members with the same name, the last one counts.
     pub fn get(&self, path: &Path) -> Option<Field<'_>> {
         find(self.0.trim_ascii_start(), &path.0).0
@@ -97,6 +104,23 @@ impl<'a> Field<'a> {
             rest = after;
         }
         json.into()
+    }
+
+    /// Returns the value as JSON with one member or element per line. Strings and numbers stay as they are written.
+    pub fn indented(self) -> String {
+        let (mut json, mut rest, mut depth, mut previous) = (String::new(), self.0, 0, "");
+        while !rest.is_empty() {
+            let (token, after) = split_token(rest);
+            let (is_first, closes) = (matches!(previous, "{" | "["), matches!(token, "}" | "]"));
+            if (is_first != closes || previous == ",") && depth <= INDENTED_LEVELS_MAX {
+                json.push('\n');
+                json.extend(std::iter::repeat_n("  ", depth - usize::from(closes)));
+            }
+            json.push_str(if token == ":" { ": " } else { token });
+            depth = depth + usize::from(matches!(token, "{" | "[")) - usize::from(closes);
+            (previous, rest) = (token, after);
+        }
+        json
     }
 
     /// Returns the digits if the value is a number.
@@ -184,6 +208,17 @@ mod tests {
 
     fn get(json: &str, path: &str) -> Option<String> {
         Some(Document::parse(json.as_bytes())?.get(&path.parse().unwrap())?.json().into())
+    }
+
+    #[test]
+    fn indentation_keeps_digits_and_strings_and_grows_linearly_with_the_depth() {
+        let indented = |json: &str| Document::parse(json.as_bytes()).unwrap().whole().indented();
+        let expected =
+            "{\n  \"a\": [\n    1.50,\n    [],\n    {}\n  ],\n  \"b,:\": 12345678901234567890123\n}";
+        assert_eq!(indented(r#" {"a":[1.50 ,[ ],{}],"b,:":12345678901234567890123} "#), expected);
+        let deep = "[1,".repeat(100_000) + "1" + &"]".repeat(100_000);
+        assert!(indented(&deep).len() < 2 * deep.len());
+        assert_eq!(indented(&deep).replace([' ', '\n'], ""), deep);
     }
 
     #[test]

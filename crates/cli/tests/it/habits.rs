@@ -40,6 +40,12 @@ fn words_that_mean_something_else_keep_that_meaning_and_get_a_hint() {
         ("consume --topic t", "tip: name the topic without an option"),
         ("topics --list", "tip: actions are commands"),
         ("-L", "tip: use `ottla produce`"),
+        ("consume t -p 0", "tip: write partitions after the topic"),
+        ("cluster info", "tip: use `ottla cluster brokers`"),
+        ("-b {bootstrap} brokers", "tip: use `ottla cluster brokers`"),
+        ("topic add-partitions t -n 1", "tip: use `ottla topics grow"),
+        ("topic alter-config t --set a=b", "tip: use `ottla topics set"),
+        ("topics trim-prefix t", "tip: use `ottla records delete"),
     ] {
         remarks(&bootstrap, words, 2, hint);
     }

@@ -5,6 +5,7 @@ mod clusters;
 mod commands;
 mod configs;
 mod console;
+mod copied_offsets;
 mod corruption;
 mod damage;
 mod dead_letters;
@@ -27,15 +28,18 @@ mod internals;
 mod journal;
 mod kubernetes;
 mod lag;
+mod large_records;
 mod load;
 mod logs;
 mod lost_quorum;
 mod maintenance;
 mod mirrors;
 mod node;
+mod platforms;
 mod preflight;
 mod processes;
 mod quorum;
+mod readable;
 mod reassign;
 mod records;
 mod registry;
@@ -77,6 +81,11 @@ fn process(program: &str) -> Command {
     let mut command = Command::new(program);
     command.envs(timers());
     command
+}
+
+/// Returns the program for the nodes of the tests that `cargo xtask cross` runs on another processor.
+fn node_binary() -> String {
+    std::env::var("OTTLA_NODE_BIN").unwrap_or_else(|_| env!("CARGO_BIN_EXE_ottla").into())
 }
 
 /// Runs `ottla` until it exits.

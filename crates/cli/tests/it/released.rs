@@ -275,7 +275,7 @@ fn check_node(home: &Home, mut expected: Value, topic: &str, state: fn(&Node) ->
 
 /// Starts a node from the archive's `server.properties`, but on free ports.
 fn start(home: &Home) -> Node {
-    let mut command = crate::process(env!("CARGO_BIN_EXE_ottla"));
+    let mut command = crate::process(&crate::node_binary());
     command.current_dir(home.path()).env_remove("OTTLA_LOG").args(["server", "server.properties"]);
     for config in [
         "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",

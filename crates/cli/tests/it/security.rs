@@ -291,3 +291,14 @@ fn format_adds_users_without_the_key_store_or_the_jaas_file() {
     let dump = ottla([Path::new("dump"), Path::new("--records"), &home.data()]);
     assert_eq!((stdout(&dump).matches("carol").count(), stdout(&dump).matches("alice").count()), (2, 1));
 }
+
+#[test]
+fn producer_that_may_only_write_keeps_the_default_size_limit() {
+    let (_broker, admin, alice) = secured();
+    admin.exits(0, "topics create t -p 1 --config max.message.bytes=3MB");
+    admin.exits(0, "acls add alice --topic t --operation WRITE");
+    let output = alice.run_with_input("produce t", &format!("a\n{}\nb\n", "x".repeat(2 << 20)));
+    assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
+    assert!(stderr(&output).contains("-X max.request.size="), "{}", stderr(&output));
+    assert_eq!(admin.exits(0, "consume t -e"), "a\nb\n");
+}

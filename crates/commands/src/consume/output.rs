@@ -12,6 +12,7 @@ use rustix::fs::{FileType, fstat};
 
 use super::Args;
 use super::format::Template;
+use super::held::Held;
 use super::layout::Layout;
 use crate::escape::Guarded;
 use crate::exit::Reported;
@@ -28,6 +29,8 @@ pub struct Output {
     is_bounded: bool,
     printed: u64,
     layout: Layout,
+    /// The records that are printed only at the end.
+    pub held: Option<Held>,
     out: Box<dyn Write>,
     /// Whether the output is stdout, which its reader may close.
     to_stdout: bool,
@@ -50,6 +53,7 @@ impl Output {
             }
             None => (Box::new(BufWriter::new(Guarded::new(io::stdout()))), is_file(io::stdout())),
         };
+        let held = args.last.map(Held::newest).or(args.latest_per_key.then(Held::per_key));
         Ok(Self {
             count: args.count,
             is_bounded: has_end || args.count.is_some(),
@@ -57,7 +61,8 @@ impl Output {
             layout,
             out,
             to_stdout: args.to.is_none(),
-            progress: unseen.then(|| progress::bar("records", total)),
+            progress: (unseen && held.is_none()).then(|| progress::bar("records", total)),
+            held,
             notes_end: !unseen && io::stderr().is_terminal(),
         })
     }
@@ -88,11 +93,22 @@ impl Output {
 
     /// Writes a record to the buffer, if it matches the filters.
     pub fn write(&mut self, record: &RecordRef<'_>) -> Result<()> {
+        if let Some(held) = &mut self.held {
+            return held.offer(record, &mut self.layout);
+        }
         if self.layout.search.matches(record)? {
             self.layout.write(record, &mut self.out)?;
             self.printed += 1;
         }
         Ok(())
+    }
+
+    /// Writes the records that were held back.
+    pub fn write_held(&mut self) -> Result<()> {
+        let Some(held) = self.held.take() else { return Ok(()) };
+        let count = self.count.map_or(usize::MAX, |count| count as usize);
+        held.finish().take(count).try_for_each(|text| self.out.write_all(&text))?;
+        self.flush()
     }
 
     /// Writes the buffer, and updates the progress.

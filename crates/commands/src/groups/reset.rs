@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use anyhow::Result;
 use ottla_admin::groups;
@@ -10,10 +11,12 @@ use ottla_admin::reset::{self, ResetPlan, ResetTo, StateFrom};
 use ottla_admin::selection::{self, Selection};
 use ottla_client::Admin;
 use ottla_client::admin::GroupType;
-use ottla_model::Millis;
+use ottla_model::{Millis, TopicPartition};
 
+use super::offsets_file;
 use crate::confirm::Consent;
 use crate::exit::usage;
+use crate::plan_file::Plan;
 use crate::select;
 use crate::table::{Format, Table};
 use crate::utc::Timestamp;
@@ -55,6 +58,13 @@ struct To {
     /// Move the offsets forward by N, or back if N is negative
     #[arg(long, alias = "shift-by", value_name = "N", allow_hyphen_values = true)]
     shift: Option<i64>,
+    /// Copy the offsets of this other group
+    #[arg(long, value_name = "OTHER")]
+    to_group: Option<String>,
+    /// Take the offsets from a file of `ottla groups describe --output json`, or of `kafka-consumer-groups --export`;
+    /// - is stdin
+    #[arg(long, value_name = "FILE")]
+    from_file: Option<PathBuf>,
 }
 
 pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
@@ -63,6 +73,10 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
         To { to_time: Some(Timestamp(ms)), .. } => ResetTo::Time(Millis(ms)),
         To { to_offset: Some(offset), .. } => ResetTo::Offset(offset),
         To { shift: Some(shift), .. } => ResetTo::Shift(shift),
+        To { to_group: Some(ref other), .. } => ResetTo::Offsets(offsets_of(admin, other).await?),
+        To { from_file: Some(ref file), .. } => {
+            ResetTo::Offsets(offsets_file::read(file, &args.group, &args.topics, &*admin.metadata().await?)?)
+        }
         // Clap requires exactly one of the options.
         _ => ResetTo::Latest,
     };
@@ -76,7 +90,9 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
         None => GroupType::Classic,
     };
     reset::require_inactive(admin, &args.group, StateFrom::Listing).await?;
-    let partitions = if args.topics.is_empty() {
+    let partitions = if let ResetTo::Offsets(offsets) = &to {
+        with_offsets(admin, &args.topics, offsets).await?
+    } else if args.topics.is_empty() {
         let metadata = admin.metadata().await?;
         let committed = groups::offsets(admin, &args.group, kind).await?.into_keys();
         committed.filter(|of| metadata.partition(&of.topic, of.partition).is_some()).collect()
@@ -105,6 +121,34 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
     args.consent.confirm(&format!("reset {} in {}", args.group, select::describe(&partitions)))?;
     plan.commit(admin).await?;
     if prompts { Ok(()) } else { table.print(format) }
+}
+
+/// Returns the offsets that a group has in the partitions that exist.
+async fn offsets_of(admin: &Admin, group: &str) -> Result<Plan> {
+    let listed = groups::find(admin, group).await?;
+    let listed = listed.ok_or_else(|| ottla_admin::Error::UnknownGroup(group.to_owned()))?;
+    let offsets = groups::offsets(admin, group, groups::type_of(&listed)).await?.into_iter();
+    let metadata = admin.metadata().await?;
+    let existing = offsets.filter(|(of, _)| metadata.partition(&of.topic, of.partition).is_some());
+    match Plan::from_iter(existing.filter_map(|(of, offset)| Some((of, offset?)))) {
+        none if none.is_empty() => usage(format!("group {group} has no committed offsets")),
+        offsets => Ok(offsets),
+    }
+}
+
+/// Returns those of the selected partitions for which there is an offset. Without a selection, it returns all.
+async fn with_offsets(admin: &Admin, topics: &[Selection], offsets: &Plan) -> Result<Vec<TopicPartition>> {
+    if topics.is_empty() {
+        return Ok(offsets.keys().cloned().collect());
+    }
+    let selected = selection::resolve(admin, topics).await?.into_iter();
+    let (with, without): (Vec<_>, Vec<_>) = selected.partition(|of| offsets.contains_key(of));
+    if with.is_empty() {
+        return usage(format!("there is no offset to copy for {}", select::describe(&without)));
+    } else if !without.is_empty() {
+        note!("there is no offset to copy for {}, so nothing changes there", select::describe(&without));
+    }
+    Ok(with)
 }
 
 /// Says where the new offset is not the requested one. One line covers all partitions with the same reason.

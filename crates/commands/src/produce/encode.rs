@@ -11,7 +11,7 @@ use ottla_schemas::store::Subject;
 use super::Args;
 use super::input::{OwnedRecord, Text};
 use crate::exit::{Usage, with_hint};
-use crate::registry_option::HINT;
+use crate::registry_option::{Found, HINT};
 
 /// The encoders of the key and of the value.
 #[derive(Default)]
@@ -23,8 +23,12 @@ impl Encoders {
         if args.key_schema.is_none() && args.schema.is_none() {
             return Ok(Self::default());
         }
-        let missing = || with_hint(Usage("a schema needs a registry, and none is configured".into()), HINT);
-        let client = args.registry.client(config)?.ok_or_else(missing)?;
+        let client = match args.registry.find(config)? {
+            Found::Registry(client) => client,
+            Found::Missing(why) => {
+                return Err(with_hint(Usage(format!("a schema needs a registry, and {why}")), HINT));
+            }
+        };
         let [key, value] = [&args.key_schema, &args.schema].map(|subject| {
             let fetch = |name: &str| -> Result<_> {
                 let wanted = Subject::new(name);

@@ -1,4 +1,4 @@
-//! Parses a line of JSON as `ottla consume --output json` prints it. The topic, offset and `fields` are ignored.
+//! Parses a line of JSON as `ottla consume --output json` prints it. It ignores the topic, offset, `fields` and `json`.
 
 use anyhow::{Context, Result};
 use base64::Engine;
@@ -24,6 +24,7 @@ const FIELDS: &[&str] = &[
     "value",
     "value_base64",
     "fields",
+    "json",
 ];
 
 /// Returns whether a line has no content.

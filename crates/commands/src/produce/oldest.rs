@@ -1,15 +1,13 @@
 //! The warning about records whose timestamps are older than their topic's retention.
 
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
 
 use ottla_admin::units;
 use ottla_admin::utc::Timestamp;
-use ottla_client::admin::{ConfigResourceType, Resource};
-use ottla_client::{Admin, ClientConfig};
+use ottla_client::ClientConfig;
 use ottla_model::Millis;
 
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+use super::topic_configs;
 
 /// The oldest timestamp that the input or an option has given a record.
 pub struct Oldest(AtomicI64);
@@ -44,14 +42,8 @@ impl Oldest {
 
 /// Returns the retention of a topic that deletes its records by the producers' timestamps.
 async fn retention_ms(config: &ClientConfig, topic: &str) -> Option<i64> {
-    let (admin, resource) =
-        (Admin::new(config).ok()?, Resource { kind: ConfigResourceType::Topic, name: topic.to_owned() });
-    let configs = admin
-        .client()
-        .within(LOOKUP_TIMEOUT, "DescribeConfigs", admin.describe_configs(&resource))
-        .await
-        .ok()?;
-    let value = |name: &str| configs.iter().find(|it| it.name == name)?.value.as_deref();
+    let configs = topic_configs::fetch(config, topic).await?;
+    let value = |name: &str| configs.get(name);
     let applies =
         value("cleanup.policy")?.contains("delete") && value("message.timestamp.type")? == "CreateTime";
     value("retention.ms").filter(|_| applies)?.parse().ok()

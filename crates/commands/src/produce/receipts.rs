@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::Args;
 use super::invalid::{for_input, is_bystander};
+use super::size_limit::SizeLimit;
 use super::source::Source;
 use crate::exit::{self, Reported};
 use crate::print::labelled;
@@ -85,13 +86,17 @@ pub struct Tally {
 }
 
 /// Waits for all receipts in order. Sets `is_lost` as soon as the cluster is unreachable.
-pub fn check(receipts: mpsc::Receiver<Sent>, echo: Echo, is_lost: &AtomicBool) -> Tally {
+pub fn check(receipts: mpsc::Receiver<Sent>, echo: Echo, limit: &SizeLimit, is_lost: &AtomicBool) -> Tally {
     let (mut tally, mut bystanders) = (Tally::default(), 0);
     for sent in receipts {
         let (outcome, is_last) = match sent {
-            Sent::Record(place, receipt) => {
-                (receipt.and_then(Receipt::wait).map_err(for_input).context(place), false)
-            }
+            Sent::Record(place, receipt) => (
+                receipt
+                    .and_then(Receipt::wait)
+                    .map_err(|error| limit.explain(for_input(error)))
+                    .context(place),
+                false,
+            ),
             Sent::Stopped(error) => (Err(error), true),
         };
         match outcome {

@@ -3,21 +3,22 @@
 //! The first failure aborts the open transaction and ends the command, so the committed records are always a prefix of
 //! the input. The last line on stderr says how long that prefix is.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use ottla_client::{ClientConfig, Error, Producer};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::Args;
 use super::invalid::{for_input, is_bystander};
 use super::receipts::Echo;
+use super::size_limit::SizeLimit;
 use super::source::{Placed, Source};
+use super::{Args, connect_producer};
 use crate::exit::{self, Reported, usage};
 use crate::interrupt::Interrupt;
 use crate::print::labelled;
-use crate::waiting;
 
 /// The most records that have been read but not passed to the producer.
 const READ_AHEAD_MAX: usize = 64;
@@ -36,8 +37,9 @@ pub async fn send_all(args: &Args, config: &ClientConfig, source: Source) -> Res
             timeout.as_millis()
         ));
     }
-    let producer = Producer::new(config)?;
-    waiting::watch(producer.client(), config);
+    // A transaction cannot change its producer, so this does not wait for a large record.
+    let limit = Arc::new(SizeLimit::new(config, &args.topic));
+    let producer = connect_producer(limit.raised()?.as_ref().unwrap_or(config))?;
     let id = config.text("transactional.id");
     producer.init_transactions().await.with_context(|| format!("initialize transactional id {id}"))?;
     let interrupt = Interrupt::listen().context("install signal handlers")?;
@@ -47,6 +49,7 @@ pub async fn send_all(args: &Args, config: &ClientConfig, source: Source) -> Res
         args,
         echo,
         producer,
+        limit,
         timeout,
         failed,
         failures,
@@ -69,6 +72,7 @@ struct Sender<'a> {
     args: &'a Args,
     echo: Echo,
     producer: Producer,
+    limit: Arc<SizeLimit>,
     /// The value of `transaction.timeout.ms`.
     timeout: Duration,
     /// Takes the error of the first record that fails. It has room for no other.
@@ -145,11 +149,12 @@ impl Sender<'_> {
             || Transaction { begun: Instant::now(), records: 0, last: String::new(), is_in_doubt: false };
         let open = self.open.get_or_insert_with(begin);
         let (failed, own_place, echo) = (self.failed.clone(), place.clone(), self.echo);
+        let limit = Arc::clone(&self.limit);
         let done = move |result: Result<_, Error>| match result {
             Ok(stored) => echo.delivered(&stored),
             // The invalid record reports the failure, and the transaction cannot commit.
             Err(error) if is_bystander(&error) => {}
-            Err(error) => drop(failed.try_send(anyhow!(for_input(error)).context(own_place))),
+            Err(error) => drop(failed.try_send(limit.explain(for_input(error)).context(own_place))),
         };
         let headers = self.args.headers_of(&own);
         if let Err(error) = self.producer.send_with(self.args.record(&own, &headers), done).await {
@@ -157,7 +162,10 @@ impl Sender<'_> {
             if matches!(error, Error::Abortable(_)) {
                 let _ = self.producer.flush().await;
             }
-            return Err(self.failures.try_recv().unwrap_or_else(|_| self.args.rejection(place, &own, error)));
+            return Err(self.failures.try_recv().unwrap_or_else(|_| match error {
+                Error::RecordTooLarge { .. } => self.limit.explain(error).context(place),
+                _ => self.args.rejection(place, &own, error),
+            }));
         }
         open.records += 1;
         open.last = place;

@@ -7,7 +7,6 @@ mod columns;
 pub mod consumer;
 mod delete;
 pub mod list;
-mod plan_file;
 mod reset;
 pub mod share;
 pub mod streams;

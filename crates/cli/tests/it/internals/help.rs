@@ -24,3 +24,22 @@ fn every_command_has_examples_that_parse_and_help_for_each_argument() {
         own
     });
 }
+
+#[test]
+fn overview_begins_with_the_daily_commands_and_names_all() {
+    let (short, long) = (command().render_help().to_string(), command().render_long_help().to_string());
+    assert!(long.lines().count() <= 70, "{long}");
+    for help in [&short, &long] {
+        let listed = help.lines().skip_while(|line| *line != "Daily use:").skip(1).take(4);
+        let first = Vec::from_iter(listed.filter_map(|line| line.split_whitespace().next()));
+        assert_eq!(first, ["topics", "produce", "consume", "groups"], "{help}");
+    }
+    for name in command().get_subcommands().map(clap::Command::get_name) {
+        assert_eq!(
+            short.lines().filter(|line| line.starts_with(&format!("  {name}  "))).count(),
+            1,
+            "{name}"
+        );
+        assert!(long.split([' ', ',', '\n']).any(|word| word == name), "{name}");
+    }
+}

@@ -44,6 +44,14 @@ fn records_of_each_format_are_encoded_and_decoded_with_references_and_contexts()
     assert_eq!(decoded.to_string(), expected.to_string());
     let unconfigured = shell.prints("ottla consume json -n 1 --decode -X schema.registry.url=");
     assert_eq!(unconfigured.parse::<Value>().unwrap(), plain);
+    shell.fails(
+        "ottla consume json -n 1 --decode -X schema.registry.url=",
+        0,
+        &["note: ", "has a schema id"],
+    );
+    let indented = "{\n  \"item\": \"pear: ü\",\n  \"price\": {\n    \"cents\": 3\n  }\n}\n";
+    assert_eq!(shell.prints("ottla consume avsc -n 1 --pretty"), indented);
+    assert_eq!(shell.consumed("avsc -n 1 --pretty --output json", "json"), json!([expected["value"]]));
 }
 
 #[test]

@@ -13,9 +13,9 @@ use ottla_client::model::{ErrorCode, TopicPartition};
 
 use super::super::options::{Exit, Options, Outcome};
 use super::super::{java, session};
-use super::plan_file::{self, InvalidRow, Plan};
 use super::{Done, Failure, reset};
 use crate::escape;
+use crate::plan_file::{self, InvalidRow, Plan};
 
 pub const OPTIONS: &str = "
     --application-id <id>           The application.id, which is also the group id; required

@@ -12,9 +12,9 @@ use ottla_patterns::{Dialect, Pattern};
 
 use super::super::options::{Exit, Options, Outcome};
 use super::super::table;
-use super::plan_file::Plan;
 use super::{Done, check, connect, delete, list, reset};
 use crate::escape;
+use crate::plan_file::Plan;
 
 pub const OPTIONS: &str = "
     --group <id>                The group; may be repeated

@@ -13,8 +13,8 @@ use ottla_client::model::{Millis, TopicPartition};
 
 use super::super::options::Options;
 use super::super::table;
-use super::plan_file::{self, InvalidRow, Plan};
 use super::{Done, Failure, print_error, selection};
+use crate::plan_file::{self, InvalidRow, Plan};
 use crate::utc::Timestamp;
 
 /// The options that say to which offsets a group is reset.

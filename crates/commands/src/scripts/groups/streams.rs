@@ -14,8 +14,8 @@ use ottla_client::{Admin, Error};
 
 use super::super::java;
 use super::super::options::{Exit, Options, Outcome};
-use super::plan_file::Plan;
 use super::{Done, Failure, check, connect, delete, list, print_error, reset};
+use crate::plan_file::Plan;
 
 pub const OPTIONS: &str = "
     --group <id>                    The streams group; may be repeated

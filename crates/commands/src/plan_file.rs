@@ -18,16 +18,40 @@ pub struct InvalidRow {
     pub text: String,
 }
 
+/// One offset of a file.
+#[derive(Debug)]
+pub struct Entry {
+    /// The position of its first byte in the text.
+    pub start: usize,
+    pub group: String,
+    pub partition: TopicPartition,
+    pub offset: i64,
+}
+
+/// Returns the number of the line that has the byte at `position`, counted from 1.
+pub fn line_at(text: &str, position: usize) -> usize {
+    1 + text[..position].replace("\r\n", "\n").matches(['\r', '\n']).count()
+}
+
 /// Parses the plans of all groups. A row may omit its group if there is an `only_group`.
 pub fn parse(text: &str, only_group: Option<&str>) -> Result<BTreeMap<String, Plan>, InvalidRow> {
+    let mut plans = BTreeMap::<String, Plan>::new();
+    for Entry { group, partition, offset, .. } in entries(text, only_group)? {
+        plans.entry(group).or_default().insert(partition, offset);
+    }
+    Ok(plans)
+}
+
+/// Like [`parse`], but returns the rows in their order.
+pub fn entries(text: &str, only_group: Option<&str>) -> Result<Vec<Entry>, InvalidRow> {
     let with = |delimiter| parse_with(text, delimiter, only_group);
     let mut error = match with(b',') {
-        Ok(plans) => return Ok(plans),
+        Ok(entries) => return Ok(entries),
         Err(error) => error,
     };
     for delimiter in [b';', b'\t'] {
         match with(delimiter) {
-            Ok(plans) => return Ok(plans),
+            Ok(entries) => return Ok(entries),
             // The file's own delimiter gets furthest.
             Err(later) if later.line > error.line => error = later,
             Err(_) => {}
@@ -36,12 +60,8 @@ pub fn parse(text: &str, only_group: Option<&str>) -> Result<BTreeMap<String, Pl
     Err(error)
 }
 
-fn parse_with(
-    text: &str,
-    delimiter: u8,
-    only_group: Option<&str>,
-) -> Result<BTreeMap<String, Plan>, InvalidRow> {
-    let mut plans = BTreeMap::<String, Plan>::new();
+fn parse_with(text: &str, delimiter: u8, only_group: Option<&str>) -> Result<Vec<Entry>, InvalidRow> {
+    let mut entries = Vec::new();
     for (start, written, mut cells) in rows(text, delimiter) {
         // A spreadsheet that expects another delimiter quotes the whole row.
         if let [row] = &cells[..]
@@ -52,16 +72,15 @@ fn parse_with(
         let cells: Vec<&str> = cells.iter().map(String::as_str).collect();
         let is_header = written.starts_with("sep=") && written.len() <= 5
             || matches!(cells[..], [.., partition, _] if partition.eq_ignore_ascii_case("partition"));
-        if cells.is_empty() || is_header && plans.is_empty() {
+        if cells.is_empty() || is_header && entries.is_empty() {
             continue;
         }
         let Some((group, partition, offset)) = entry(&cells, only_group) else {
-            let line = 1 + text[..start].replace("\r\n", "\n").matches(['\r', '\n']).count();
-            return Err(InvalidRow { line, text: written.to_owned() });
+            return Err(InvalidRow { line: line_at(text, start), text: written.to_owned() });
         };
-        plans.entry(group.to_owned()).or_default().insert(partition, offset);
+        entries.push(Entry { start, group: group.to_owned(), partition, offset });
     }
-    Ok(plans)
+    Ok(entries)
 }
 
 /// Returns the start, the text and the cells of each row. Cells are trimmed, except for a quoted first one, which may

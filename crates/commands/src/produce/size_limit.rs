@@ -1,0 +1,85 @@
+//! The topic's limit on the size of a record. `ottla produce` follows it, and names it in errors.
+
+use std::sync::OnceLock;
+
+use anyhow::Result;
+use ottla_client::{ClientConfig, Error};
+use ottla_model::ErrorCode;
+
+use super::topic_configs;
+use crate::exit::{Usage, with_hint};
+
+const REQUEST_CONFIG: &str = "max.request.size";
+const BUFFER_CONFIG: &str = "buffer.memory";
+/// A producer overestimates the size of a record by less than this.
+const ESTIMATE_ERROR_BYTES: i64 = 64;
+
+/// The topic's `max.message.bytes`, which is requested when it is first needed.
+pub struct SizeLimit {
+    config: ClientConfig,
+    topic: String,
+    /// `None` if it cannot be read.
+    bytes: OnceLock<Option<i64>>,
+}
+
+impl SizeLimit {
+    pub fn new(config: &ClientConfig, topic: &str) -> Self {
+        Self { config: config.clone(), topic: topic.to_owned(), bytes: OnceLock::new() }
+    }
+
+    /// The first call blocks. It uses a thread of its own, because the caller's may run a runtime.
+    fn bytes(&self) -> Option<i64> {
+        let fetch = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+            runtime
+                .block_on(topic_configs::fetch(&self.config, &self.topic))?
+                .get("max.message.bytes")?
+                .parse()
+                .ok()
+        };
+        *self.bytes.get_or_init(|| std::thread::scope(|scope| scope.spawn(fetch).join().ok().flatten()))
+    }
+
+    /// Returns the config of a producer that follows the limit. Returns `None` if the limit is unknown or needs no
+    /// change, or if the user has set one.
+    pub fn raised(&self) -> Result<Option<ClientConfig>> {
+        let limit = self.bytes().filter(|_| !self.config.is_set(REQUEST_CONFIG));
+        let Some(limit) = limit.filter(|limit| *limit > self.config.int(REQUEST_CONFIG)) else {
+            return Ok(None);
+        };
+        let size = (limit + ESTIMATE_ERROR_BYTES).min(i32::MAX.into());
+        let mut raised = self.config.clone().with(REQUEST_CONFIG, size)?;
+        if !raised.is_set(BUFFER_CONFIG) {
+            raised.set(BUFFER_CONFIG, size.max(raised.int(BUFFER_CONFIG)))?;
+        }
+        Ok(Some(raised))
+    }
+
+    /// Adds the limit, and how to raise it, to the error of a record that is too large.
+    pub fn explain(&self, error: Error) -> anyhow::Error {
+        let topic = self.topic.escape_debug();
+        let hint = || format!("`ottla topics set {topic} max.message.bytes=SIZE` raises the topic's limit");
+        match error {
+            Error::RecordTooLarge { bytes, setting, .. } => match self.bytes() {
+                Some(limit) if bytes as i64 > limit && !self.config.is_set(setting) => {
+                    let text = format!(
+                        "a record of {bytes} bytes exceeds max.message.bytes of {topic} ({limit} bytes)"
+                    );
+                    with_hint(Usage(text), hint())
+                }
+                _ => with_hint(
+                    error,
+                    format!(
+                        "-X {setting}=BYTES raises that limit; the topic's max.message.bytes applies too"
+                    ),
+                ),
+            },
+            _ if error.code() == Some(ErrorCode::MessageTooLarge) => {
+                let limit = self.bytes().map_or(String::new(), |limit| format!(" ({limit} bytes)"));
+                let text = format!("the record exceeds max.message.bytes of {topic}{limit}");
+                with_hint(anyhow::Error::from(error).context(text), hint())
+            }
+            _ => error.into(),
+        }
+    }
+}
