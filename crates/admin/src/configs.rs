@@ -56,6 +56,7 @@ pub fn description(kind: Kind, name: &str) -> Option<&'static str> {
     let config = match kind {
         Kind::Topic => ottla_metadata::configs::topic(name),
         Kind::Broker => ottla_metadata::configs::broker_or_listener(name),
+        Kind::Group => ottla_metadata::configs::group(name),
         _ => None,
     };
     config.map(|config| config.doc).filter(|doc| !doc.is_empty())

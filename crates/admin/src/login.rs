@@ -289,3 +289,16 @@ fn unverified_claims(token: &str) -> serde_json::Map<String, Value> {
         .and_then(|part| URL_SAFE_NO_PAD.decode(part.trim_end_matches('=')).ok());
     claims.and_then(|claims| serde_json::from_slice(&claims).ok()).unwrap_or_default()
 }
+
+/// A person whom one service of a node has admitted, and for whom it calls another.
+#[derive(Clone)]
+pub struct Visitor {
+    /// The client that acts as this person.
+    pub client: ottla_client::Client,
+    /// `None` without a login.
+    pub user: Option<String>,
+    /// The address of their connection.
+    pub address: IpAddr,
+    /// Whether they are known to be on this machine.
+    pub is_local: bool,
+}

@@ -1,4 +1,4 @@
-// The console's only script: the theme, searching while typing, live figures and the live tail.
+// The console's only script: the theme, local times, searching while typing, live figures and the live tail.
 // Every page works without it. The only HTML that it inserts was rendered and escaped by the server.
 (() => {
   /** The most records that a live tail keeps on the page. */
@@ -7,6 +7,11 @@
   const SEARCH_DELAY_MS = 200;
   /** The parts of a live page that are reloaded after each sample. */
   const LIVE_PARTS = "#warning, #notes, #summary, #state, #figures, #charts, #busiest, #brokers, #quorum, #list-rows";
+  /** The elements whose text has times in UTC, or says so. None has users' text. */
+  const TIME_PARTS = ".time, .times, .chart title, thead, .record-columns > :first-child";
+  /** @type {WeakMap<Node, string>} The text that the server has sent. */
+  const utcTexts = new WeakMap();
+  let isLocalTime = false;
   const root = document.documentElement;
 
   /** @param {string} id */
@@ -16,14 +21,58 @@
   function parse(html) {
     const template = document.createElement("template");
     template.innerHTML = html;
+    showTimes(template.content);
     return template.content;
   }
 
-  function restoreTheme() {
+  /**
+   * Converts the times in a text. One without a date is today's.
+   * @param {string} text
+   */
+  function inLocalTime(text) {
+    const today = new Date().toISOString().slice(0, 10);
+    return text
+      .replace(/(?:(\d{4}-\d\d-\d\d) )?(\d\d:\d\d:\d\d)/g, (_, date, clock) => {
+        const time = new Date(`${date ?? today}T${clock}Z`);
+        const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toISOString();
+        return local.slice(date ? 0 : 11, -5).replace("T", " ");
+      })
+      .replace("UTC", "local");
+  }
+
+  /**
+   * Shows all times in the chosen time zone.
+   * @param {ParentNode} parent
+   */
+  function showTimes(parent) {
+    for (const part of parent.querySelectorAll(TIME_PARTS)) {
+      const texts = document.createTreeWalker(part, NodeFilter.SHOW_TEXT);
+      for (let node = texts.nextNode(); node; node = texts.nextNode()) {
+        const utc = utcTexts.get(node) ?? node.nodeValue ?? "";
+        utcTexts.set(node, utc);
+        node.nodeValue = isLocalTime ? inLocalTime(utc) : utc;
+      }
+    }
+  }
+
+  function showZone() {
+    showTimes(document);
+    const textContent = isLocalTime ? "Show times in UTC" : "Show local times";
+    Object.assign(byId("zone") ?? {}, { textContent, hidden: false });
+  }
+
+  function toggleZone() {
+    isLocalTime = !isLocalTime;
+    showZone();
+    localStorage.setItem("ottla-times", isLocalTime ? "local" : "");
+  }
+
+  function restoreChoices() {
     try {
       root.dataset.theme = localStorage.getItem("ottla-theme") ?? "";
+      isLocalTime = localStorage.getItem("ottla-times") === "local";
     } catch {
-      // Storage is disabled, so the system's theme applies.
+      // Storage is disabled, so the system's theme and UTC apply.
     }
   }
 
@@ -213,11 +262,13 @@
   }
 
   // The script runs before the first paint, so that a dark page never flashes white.
-  restoreTheme();
+  restoreChoices();
   document.addEventListener("keydown", focusSearch);
   document.addEventListener("submit", submitOnce);
   document.addEventListener("DOMContentLoaded", () => {
     byId("theme")?.addEventListener("click", toggleTheme);
+    byId("zone")?.addEventListener("click", toggleZone);
+    showZone();
     const search = document.querySelector("form.search");
     if (search instanceof HTMLFormElement) {
       searchWhileTyping(search);

@@ -1,8 +1,11 @@
 //! How a console reaches its cluster, who may use it, and its limits.
 
+use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_admin::login::Visitor;
 pub use ottla_admin::login::{CallerAddresses, Identity, MECHANISMS};
 use ottla_client::ClientConfig;
 use ottla_registry_client::RegistryClient;
@@ -31,8 +34,20 @@ pub struct ConsoleConfig {
     pub hosts: Vec<String>,
     /// The schema registry, which every visitor may read.
     pub registry: Option<RegistryClient>,
+    /// The way to that registry for changes. Without it, only a console without logins makes any.
+    pub visitor_registry: Option<VisitorRegistry>,
     /// The limits.
     pub limits: Limits,
+}
+
+/// Returns a client of the registry that has the rights of one visitor.
+#[derive(Clone)]
+pub struct VisitorRegistry(pub Arc<dyn Fn(Visitor) -> RegistryClient + Send + Sync>);
+
+impl fmt::Debug for VisitorRegistry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("VisitorRegistry")
+    }
 }
 
 /// Whether the console may change the cluster and show records.
@@ -61,6 +76,7 @@ impl ConsoleConfig {
             is_https: false,
             hosts: Vec::new(),
             registry: None,
+            visitor_registry: None,
             limits,
         }
     }

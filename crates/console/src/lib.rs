@@ -35,7 +35,7 @@ mod session;
 mod ui;
 mod visit;
 
-pub use config::{CallerAddresses, ConsoleConfig, Identity, Limits, MECHANISMS, Mode};
+pub use config::{CallerAddresses, ConsoleConfig, Identity, Limits, MECHANISMS, Mode, VisitorRegistry};
 pub use routes::router;
 
 /// The private items that this crate's tests use.

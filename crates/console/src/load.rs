@@ -1,7 +1,8 @@
 //! A session's readings of the brokers' counters and of their history.
 //!
 //! A rate needs two samples. Each meter keeps its last one, and the session's sampling keeps that recent, so no page
-//! waits for a second sample. The samples are taken with the session's client, and show only what its user may see.
+//! waits for a second sample, and all rates cover the same time. The samples are taken with the session's client, and
+//! show only what its user may see.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,9 @@ use ottla_client::{Admin, Error};
 use ottla_model::ErrorCode;
 use tokio::time::Instant;
 
-/// The age up to which a reading is reused. Rates over a shorter time would be erratic.
+/// The age up to which a page shows the reading of the session's sampling. It exceeds the longest pause of that.
+const SAMPLED_REUSE_MAX: Duration = Duration::from_secs(45);
+/// The age up to which any other reading is reused.
 const REUSE_MAX: Duration = Duration::from_millis(500);
 /// The same for the history, to which a broker adds one sample a minute by default.
 const HISTORY_REUSE_MAX: Duration = Duration::from_secs(30);
@@ -72,14 +75,26 @@ pub struct Load {
 impl Load {
     /// Reads the counters of the partitions from the brokers that have responded to the health check.
     pub async fn top(&self, admin: &Admin, health: &Health, timeout: Duration) -> Reading<TopSample> {
-        let take = async { TopSample::take(admin, Arc::new(health.reachable()), timeout).await };
-        self.top.read(REUSE_MAX, take).await
+        self.top.read(self.reuse_max(&self.top), take_top(admin, health, timeout)).await
     }
 
     /// Reads the counters of the clients, like [`Self::top`].
     pub async fn clients(&self, admin: &Admin, health: &Health, timeout: Duration) -> Reading<ClientSample> {
-        let take = async { ClientSample::take_from(admin, &health.reachable(), timeout).await };
-        self.clients.read(REUSE_MAX, take).await
+        self.clients.read(self.reuse_max(&self.clients), take_clients(admin, health, timeout)).await
+    }
+
+    /// A sample of a page's own would shorten the time that the rates cover.
+    fn reuse_max<T>(&self, meter: &Meter<T>) -> Duration {
+        let is_read = meter.within(SAMPLED_REUSE_MAX).is_some_and(|reading| reading.is_ok());
+        if is_read && self.is_sampled() { SAMPLED_REUSE_MAX } else { REUSE_MAX }
+    }
+
+    /// After a denial, or without Ottla brokers, only a page tries again.
+    fn is_sampled(&self) -> bool {
+        !self.top.within(Duration::MAX).is_some_and(|reading| match reading {
+            Ok(pair) => is_unsupported(&pair.latest.reports),
+            Err(error) => is_denied(&error),
+        })
     }
 
     /// Returns the cluster's past load, if the brokers show it.
@@ -98,17 +113,22 @@ impl Load {
         pair.map(|pair| pair.latest.since(&pair.earlier)).unwrap_or_default()
     }
 
-    /// Takes the samples that the next page needs. After a denial, or without Ottla brokers, only a page tries again.
+    /// Takes the samples that the next page needs.
     pub async fn prepare(&self, admin: &Admin, health: &Health, timeout: Duration) {
-        let is_useless = self.top.within(Duration::MAX).is_some_and(|reading| match reading {
-            Ok(pair) => is_unsupported(&pair.latest.reports),
-            Err(error) => is_denied(&error),
-        });
-        if !is_useless {
+        if self.is_sampled() {
+            let top = self.top.read(REUSE_MAX, take_top(admin, health, timeout));
             // A page reports a failure.
-            let _ = tokio::join!(self.top(admin, health, timeout), self.clients(admin, health, timeout));
+            let _ = tokio::join!(top, self.clients.read(REUSE_MAX, take_clients(admin, health, timeout)));
         }
     }
+}
+
+async fn take_top(admin: &Admin, health: &Health, timeout: Duration) -> Result<TopSample, Error> {
+    TopSample::take(admin, Arc::new(health.reachable()), timeout).await
+}
+
+async fn take_clients(admin: &Admin, health: &Health, timeout: Duration) -> Result<ClientSample, Error> {
+    ClientSample::take_from(admin, &health.reachable(), timeout).await
 }
 
 /// Returns whether no broker has the private API.

@@ -22,6 +22,7 @@ pub mod quotas;
 pub mod reassignments;
 pub mod record_deletion;
 mod remote_replication;
+pub mod schema_changes;
 pub mod schemas;
 pub mod scrub;
 mod selection;

@@ -48,6 +48,11 @@ impl From<RegistryError> for Failure {
     fn from(error: RegistryError) -> Self {
         let (status, title) = match error {
             _ if error.is_absent() => (StatusCode::NOT_FOUND, "Not found"),
+            RegistryError::Rejected { status: 409, .. } => {
+                (StatusCode::CONFLICT, "The schema is not compatible")
+            }
+            RegistryError::Rejected { status: 403, .. } => (StatusCode::FORBIDDEN, "Not allowed"),
+            RegistryError::Rejected { status: 422, .. } => (StatusCode::BAD_REQUEST, "Invalid input"),
             RegistryError::Unreachable(_) => {
                 (StatusCode::GATEWAY_TIMEOUT, "The schema registry does not respond")
             }

@@ -14,8 +14,8 @@ use crate::guard::Access::{self, Change, Public, View};
 use crate::guard::{self, Handler};
 use crate::pages::{
     acls, balancer, broker_changes, brokers, clients, elections, events, group, group_changes, groups,
-    mirrors, overview, quotas, reassignments, record_deletion, schemas, scrub, spread, topic, topic_changes,
-    topics, transactions, users,
+    mirrors, overview, quotas, reassignments, record_deletion, schema_changes, schemas, scrub, spread, topic,
+    topic_changes, topics, transactions, users,
 };
 use crate::records::{browse, produce, tail, transfer};
 use crate::{assets, login};
@@ -63,9 +63,12 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/schema", View, |visit| Box::pin(schemas::version(visit))),
     ("/schema/changes", View, |visit| Box::pin(schemas::changes(visit))),
     ("/schema/id", View, |visit| Box::pin(schemas::by_id(visit))),
+    ("/schema/register", Change, |visit| Box::pin(schema_changes::register(visit))),
     ("/groups", View, |visit| Box::pin(groups::list(visit))),
     ("/group", View, |visit| Box::pin(group::offsets(visit))),
     ("/group/members", View, |visit| Box::pin(group::members(visit))),
+    ("/group/configs", View, |visit| Box::pin(group::configs(visit))),
+    ("/group/configure", Change, |visit| Box::pin(group::configure(visit))),
     ("/group/reset", Change, |visit| Box::pin(group_changes::reset(visit))),
     ("/group/delete", Change, |visit| Box::pin(group_changes::delete(visit))),
     ("/group/delete-offsets", Change, |visit| Box::pin(group_changes::delete_offsets(visit))),

@@ -12,9 +12,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_admin::login::{CallerAddresses, Identity, Route, Routes, with_defaults};
+use ottla_admin::login::{CallerAddresses, Identity, Route, Routes, Visitor, with_defaults};
 use ottla_auth::acl::Operation;
-use ottla_client::ClientConfig;
+use ottla_client::{Client, ClientConfig};
 use ottla_http::origin::{header_text, is_cross_origin, is_forwarded, own_host};
 use ottla_http::{Method, Party};
 use ottla_schemas::limits::SUBJECT_BYTES_MAX;
@@ -68,6 +68,8 @@ pub struct Caller {
 
 enum Trust {
     User(Login),
+    /// A user who has logged in to the console, with their client.
+    Visitor(String, Client),
     /// The cluster has no logins, and the caller is on this machine or anonymous use is allowed.
     Trusted,
     Untrusted,
@@ -79,12 +81,16 @@ impl Caller {
 
     /// Returns the caller's name for the log.
     pub fn name(&self) -> String {
-        self.login().map_or("an anonymous caller".to_owned(), |it| ottla_auth::quote(it.user()).to_string())
+        self.user().map_or("an anonymous caller".to_owned(), |user| ottla_auth::quote(user).to_string())
     }
 
     /// Returns the key of the caller's share of places: its user, or else its address.
     pub fn party(&self) -> Party {
-        self.login().map_or(self.address.into(), Login::party)
+        self.user().map_or(self.address.into(), |user| Party::User(user.into()))
+    }
+
+    fn user(&self) -> Option<&str> {
+        if let Trust::Visitor(user, _) = &self.trust { Some(user) } else { self.login().map(Login::user) }
     }
 
     /// Returns whether the caller has no login, and is not trusted without one.
@@ -137,6 +143,17 @@ impl Gate {
         Ok(Caller { trust, address: call.address })
     }
 
+    /// Returns the caller for a visitor of the console, who gets the same rights as on this service's own port.
+    pub fn admit_visitor(&self, visitor: &Visitor) -> Caller {
+        let is_trusted = visitor.is_local || self.config.allows_anonymous;
+        let trust = match (&visitor.user, &self.config.identity) {
+            (Some(user), _) => Trust::Visitor(user.clone(), visitor.client.clone()),
+            (None, Identity::Shared) if is_trusted => Trust::Trusted,
+            (None, _) => Trust::Untrusted,
+        };
+        Caller { trust, address: visitor.address }
+    }
+
     /// Returns the client that acts as the caller, with its login and its address.
     pub fn session(&self, caller: &Caller) -> Result<Arc<Session>, ApiError> {
         let origin = self.config.addresses.origin(caller.address);
@@ -153,20 +170,27 @@ impl Gate {
                                Set schema.registry.anonymous.writes=true to allow changes";
                 return Err(ApiError::new(FORBIDDEN, message));
             }
-            Trust::User(_) => {}
+            Trust::User(_) | Trust::Visitor(..) => {}
         }
         // A broker closes the connection of a request with a very long name.
         if scope.as_str().len() > SUBJECT_BYTES_MAX {
             let message = format!("The specified subject is longer than {SUBJECT_BYTES_MAX} bytes");
             return Err(StoreError::new(Code::InvalidSubject, message).into());
         }
-        let (session, name) = (self.session(caller)?, scope.name());
+        let session;
+        let client = if let Trust::Visitor(_, client) = &caller.trust {
+            client
+        } else {
+            session = self.session(caller)?;
+            &session.client
+        };
+        let name = scope.name();
         let topic = name.strip_suffix("-key").or(name.strip_suffix("-value")).unwrap_or(name);
         let (operations, needed, right) = if name.is_empty() {
-            (cluster_operations(&session.client).await, Operation::Alter, "ALTER on the cluster".to_owned())
+            (cluster_operations(client).await, Operation::Alter, "ALTER on the cluster".to_owned())
         } else {
             let operations =
-                describe_topic(&session.client, topic, true).await.map(|it| it.topic_authorized_operations);
+                describe_topic(client, topic, true).await.map(|it| it.topic_authorized_operations);
             (operations, Operation::Write, format!("WRITE on the topic {topic:.300}"))
         };
         let operations =

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_admin::login::Visitor;
 use ottla_http::{FairQueue, Handler, Method, Party, Peer, Request, Response, StatusCode, Unsent};
 use ottla_schemas::Budget;
 use ottla_schemas::store::{
@@ -72,10 +73,21 @@ impl Registry {
         Handler::new(move |request| registry.clone().respond(request))
     }
 
-    /// Answers a GET request within this process, for a caller whose login has been checked. Returns the status and
-    /// the body. It must be polled on a tokio runtime.
-    pub async fn read(&self, path_and_query: &str) -> (u16, Bytes) {
-        let served = async { self.serve(Call::get(path_and_query)?, &Caller::READER).await };
+    /// Answers a GET request, or a POST of a body, within this process. Without a visitor it may only read.
+    /// Returns the status and the body. It must be polled on a tokio runtime.
+    pub async fn call(
+        &self,
+        path_and_query: &str,
+        posted: Option<&[u8]>,
+        visitor: Option<&Visitor>,
+    ) -> (u16, Bytes) {
+        let served = async {
+            let mut call = Call::get(path_and_query)?;
+            if let Some(body) = posted {
+                (call.method, call.body) = (Method::POST, Bytes::copy_from_slice(body));
+            }
+            self.serve(call, &visitor.map_or(Caller::READER, |it| self.0.gate.admit_visitor(it))).await
+        };
         let result = call::within(REQUEST_TIMEOUT, served).await;
         let (status, body) =
             result.map_or_else(|error| call::error_body(&error), |body| (StatusCode::OK, body));

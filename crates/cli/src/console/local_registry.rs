@@ -1,7 +1,8 @@
-//! Lets a node's console read the node's own schema registry, without a connection or a login.
+//! Lets a node's console use the node's own schema registry, without a connection or a login.
 
 use std::fmt;
 
+use ottla_admin::login::Visitor;
 use ottla_registry::Registry;
 use ottla_registry_client::{Method, RegistryError, Response, Transport};
 use tokio::runtime::Handle;
@@ -9,15 +10,19 @@ use tokio::time::timeout;
 
 use super::REGISTRY_TIMEOUT;
 
-pub struct LocalRegistry(pub Registry);
+/// A change is made as the visitor, whose rights the registry checks.
+pub struct LocalRegistry(pub Registry, pub Option<Visitor>);
 
 impl Transport for LocalRegistry {
     /// Must be called on a blocking thread of the console's runtime.
-    fn send(&self, method: Method, path: &str, _: &[u8]) -> Result<Response, RegistryError> {
-        if method != Method::Get {
-            return Err(RegistryError::Config("the console cannot change the schema registry".into()));
-        }
-        let read = Handle::current().block_on(async { timeout(REGISTRY_TIMEOUT, self.0.read(path)).await });
+    fn send(&self, method: Method, path: &str, body: &[u8]) -> Result<Response, RegistryError> {
+        let posted = match method {
+            Method::Get => None,
+            Method::Post => Some(body),
+            _ => return Err(RegistryError::Config("the console can only read and register schemas".into())),
+        };
+        let read = Handle::current()
+            .block_on(async { timeout(REGISTRY_TIMEOUT, self.0.call(path, posted, self.1.as_ref())).await });
         let late = |_| RegistryError::Unreachable(format!("{self}: it cannot read its topic in time"));
         read.map(|(status, body)| Response { status, body: body.into() }).map_err(late)
     }

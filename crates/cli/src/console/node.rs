@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use ottla_client::ClientConfig;
+use ottla_console::VisitorRegistry;
 use ottla_console::{ConsoleConfig, Mode};
 use ottla_http::Handler;
 use ottla_registry_client::RegistryClient;
@@ -24,9 +25,17 @@ pub fn service(config: &ServerConfig, registry: NodeRegistry) -> Option<Service>
         // The node has already warned if its optional HTTP port is in use.
         if let Some(http) = context.http {
             let console = configure(context.config, mode, (context.client, &context.logins), http.address())?;
-            let registry = registry.registry().cloned().map(LocalRegistry).map(RegistryClient::new);
+            let as_visitor = |own: ottla_registry::Registry| {
+                VisitorRegistry(std::sync::Arc::new(move |visitor| {
+                    RegistryClient::new(LocalRegistry(own.clone(), Some(visitor)))
+                }))
+            };
+            let visitor_registry = registry.registry().cloned().map(as_visitor);
+            let registry =
+                registry.registry().map(|own| RegistryClient::new(LocalRegistry(own.clone(), None)));
             let addresses = caller_addresses(&context.cluster);
-            let console = ConsoleConfig { is_https: http.is_https(), registry, addresses, ..console };
+            let console =
+                ConsoleConfig { is_https: http.is_https(), registry, visitor_registry, addresses, ..console };
             info!("the console is at {}", http.url());
             warn_of_exposure(&console);
             http.mount(Handler::of_service(ottla_console::router(console)));

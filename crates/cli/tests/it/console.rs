@@ -42,6 +42,60 @@ fn node_serves_the_console_beside_its_metrics_and_with_its_registry() {
     assert!(node.stop(rustix::process::Signal::TERM).success());
 }
 
+/// Sends a request with further header lines, and returns the whole response.
+fn send(url: &str, line: &str, headers: &str, body: &str) -> String {
+    let (host, mut response) = (url.trim().trim_start_matches("http://"), String::new());
+    let (mut socket, length) = (TcpStream::connect(host).unwrap(), body.len());
+    let head = format!("Host: {host}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}");
+    socket.write_all(format!("{line} HTTP/1.1\r\n{head}\r\n{body}").as_bytes()).unwrap();
+    socket.read_to_string(&mut response).unwrap();
+    response
+}
+
+#[test]
+fn user_registers_schemas_in_the_console_with_their_own_rights_also_through_an_alias() {
+    let home = Home::new();
+    let mut node = home.dev(&["--port", "0", "--authorizer", "--user", "alice:pw", "--security-dir", "."]);
+    node.wait_for("the console is at ");
+    let url_of =
+        |service: &str| node.log.split_once(service).unwrap().1.split_whitespace().next().unwrap().to_owned();
+    let (console, registry) = (url_of("the console is at "), url_of("the schema registry is at "));
+    let admin = home.path().join("client.properties");
+    prints(node.address(), &format!("acls add alice --topic own --operation WRITE -c {}", admin.display()));
+    let as_alice = "Authorization: Basic YWxpY2U6cHc=\r\nContent-Type: application/json\r\n";
+    let alias = || send(&registry, "PUT /config/own-key", as_alice, r#"{"alias": "secret-key"}"#);
+    ottla_poll::until(|| alias().starts_with("HTTP/1.1 200"));
+
+    let mut cookie = String::new();
+    let mut exchange = |line: &str, body: &str| {
+        let headers = format!("Cookie: {cookie}\r\nContent-Type: application/x-www-form-urlencoded\r\n");
+        let response = send(&console, line, &headers, body);
+        let mut set =
+            response.lines().filter_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
+        cookie = set.rfind(|it| !it.contains("notice")).map_or(cookie.clone(), str::to_owned);
+        response
+    };
+    let mut submit = |path: &str, fields: &str| {
+        let form = exchange(&format!("GET {path}"), "");
+        let token = form.rsplit_once(r#"name="csrf" value=""#).unwrap().1.split('"').next().unwrap();
+        exchange(&format!("POST {path}"), &format!("csrf={token}&{fields}"))
+    };
+    assert!(submit("/login", "user=alice&password=pw&mechanism=PLAIN").starts_with("HTTP/1.1 303"));
+    for (subject, expected) in [
+        ("other-key", "WRITE on the topic other"),
+        ("own-key", "WRITE on the topic secret"),
+        ("own-value", "HTTP/1.1 303"),
+    ] {
+        let response = submit(
+            "/schema/register",
+            &format!("subject={subject}&type=AVRO&schema=%22int%22&confirmed=yes"),
+        );
+        assert!(response.contains(expected), "{subject}: {response}");
+    }
+    node.wait_for("registered schema");
+    assert!(node.log.lines().last().is_some_and(|line| line.contains("alice") && line.contains("127.0.0.1")));
+}
+
 #[test]
 fn command_asks_for_a_login_even_if_its_config_has_credentials() {
     let broker = block_on(TestBroker::builder().user("alice", "secret").start());

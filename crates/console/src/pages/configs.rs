@@ -1,7 +1,7 @@
-//! The configs of topics and brokers: their list, and the change of one.
+//! The configs of topics, brokers and groups: their list, and the change of one.
 
 use axum::http::StatusCode;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use ottla_admin::configs::{self, ConfigPlan};
 use ottla_admin::{quantity, units};
@@ -20,9 +20,20 @@ use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 
 const OF_TOPIC: &str = "DYNAMIC_TOPIC_CONFIG";
+const OF_GROUP: &str = "DYNAMIC_GROUP_CONFIG";
 const OF_BROKER: &str = "DYNAMIC_BROKER_CONFIG";
 const OF_CLUSTER: &str = "DYNAMIC_DEFAULT_BROKER_CONFIG";
 const ALL_BROKERS: &str = "All brokers without a value of their own";
+/// The configs of a topic that its list begins with.
+const COMMON: [&str; 7] = [
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "min.insync.replicas",
+    "max.message.bytes",
+    "compression.type",
+    "segment.bytes",
+];
 
 /// Returns a config's value with its readable form.
 pub fn config_value(name: &str, value: Option<&str>) -> Cell {
@@ -33,21 +44,37 @@ pub fn config_value(name: &str, value: Option<&str>) -> Cell {
     }
 }
 
+/// Returns the values of a resource's configs, or none if they cannot be read in time.
+pub async fn values(visit: &Visit, resource: Resource) -> HashMap<String, String> {
+    let described =
+        tokio::time::timeout(visit.detail_timeout(), visit.admin().describe_configs(&resource)).await;
+    described.into_iter().flatten().flatten().filter_map(|it| Some((it.name, it.value?))).collect()
+}
+
 fn description(resource: &Resource, name: &str) -> String {
     configs::description(resource.kind, name).unwrap_or_default().replace('`', "")
 }
 
 /// Returns the value that one source has for a config, even if another one takes precedence.
 fn value_from<'a>(config: &'a ConfigEntry, source: &str) -> Option<&'a str> {
-    config.synonyms.iter().find(|(other, name, _)| *other == source && *name == config.name)?.2.as_deref()
+    let synonym = config.synonyms.iter().find(|(other, name, _)| *other == source && *name == config.name);
+    synonym.map_or(config.value.as_deref().filter(|_| config.source == source), |it| it.2.as_deref())
 }
 
-/// Returns the list of a topic's or a broker's configs. `form` is the page that changes one.
+/// Returns the list of a resource's configs. `form` is the page that changes one.
 pub fn list(visit: &Visit, resource: &Resource, configs: &[ConfigEntry], form: Url) -> Table {
     let wants_all = visit.params.get("show") != "set";
-    let rows = configs.iter().filter(|config| wants_all || config.source != "DEFAULT_CONFIG").map(|config| {
+    let mut configs =
+        Vec::from_iter(configs.iter().filter(|config| wants_all || config.source != "DEFAULT_CONFIG"));
+    if resource.kind == ConfigResourceType::Topic {
+        configs.sort_by_key(|config| {
+            COMMON.iter().position(|name| *name == config.name).unwrap_or(COMMON.len())
+        });
+    }
+    let rows = configs.into_iter().map(|config| {
         let source = match config.source {
             OF_TOPIC => Cell::badge("Topic", Tone::Info),
+            OF_GROUP => Cell::badge("Group", Tone::Info),
             OF_BROKER => Cell::badge("Broker", Tone::Info),
             OF_CLUSTER => Cell::badge("Cluster", Tone::Info),
             "STATIC_BROKER_CONFIG" => Cell::badge("Properties file", Tone::Neutral),
@@ -57,7 +84,7 @@ pub fn list(visit: &Visit, resource: &Resource, configs: &[ConfigEntry], form: U
         let edit = form.clone().with("name", name);
         let reset = edit.clone().with("reset", "yes");
         let mut actions = Cell::default();
-        if value_from(config, OF_TOPIC).or(value_from(config, OF_BROKER)).is_some()
+        if [OF_TOPIC, OF_GROUP, OF_BROKER].iter().any(|source| value_from(config, source).is_some())
             && config.is_own(resource.kind)
         {
             actions = actions.and_action("Reset", name, reset.clone());
@@ -84,6 +111,7 @@ pub fn list(visit: &Visit, resource: &Resource, configs: &[ConfigEntry], form: U
     let columns = [Text("Name"), Text("Value"), Text("Source"), Text("Description"), Actions];
     let empty = Empty::new("info", "No configs", "The broker reports no configs.");
     List::new(visit, "config", &columns)
+        .in_given_order()
         .filters(visit, &[("", "All"), ("set", "Not default")])
         .table(rows.collect(), empty)
 }
@@ -112,12 +140,13 @@ fn with_plan<'a>(form: Form<'a>, plan: &ConfigPlan) -> Form<'a> {
     if plan.risks.is_empty() { form } else { form.dangerous() }
 }
 
-/// Sets one config of a topic or a broker, or with `reset` removes it. With `scope=cluster`, the change is to the
+/// Sets one config of a resource, or with `reset` removes it. With `scope=cluster`, the change is to the
 /// default of all brokers. `page` returns the page with a title.
 pub async fn configure(visit: &Visit, shown: Resource, back: Url, page: impl Fn(&str) -> Page) -> Outcome {
     let (admin, name) = (visit.admin(), visit.params.required("name", "The config's name")?);
     let is_broker = shown.kind == ConfigResourceType::Broker;
     let (resource, source, scope) = match (is_broker, visit.params.get("scope")) {
+        (false, _) if shown.kind == ConfigResourceType::Group => (shown.clone(), OF_GROUP, None),
         (false, _) => (shown.clone(), OF_TOPIC, None),
         (true, "cluster") => {
             (Resource { kind: shown.kind, name: String::new() }, OF_CLUSTER, Some(ALL_BROKERS.to_owned()))
@@ -126,7 +155,11 @@ pub async fn configure(visit: &Visit, shown: Resource, back: Url, page: impl Fn(
     };
     let describe = || admin.describe_configs(&shown);
     let described = describe().await?;
-    let kinds = if is_broker { "Brokers" } else { "Topics" };
+    let kinds = match source {
+        OF_TOPIC => "Topics",
+        OF_GROUP => "Groups",
+        _ => "Brokers",
+    };
     let config = described.iter().find(|config| config.name == name);
     let config = config.ok_or_else(|| Failure::not_found(format!("{kinds} have no config {name}.")))?;
     if config.sensitive {
@@ -143,7 +176,7 @@ pub async fn configure(visit: &Visit, shown: Resource, back: Url, page: impl Fn(
             .fact("Config", Cell::code(name))
             .fact("Current value", config_value(name, config.value.as_deref()))
     };
-    let form = |button| facts(Form::new(visit, button, back.clone())).keep(&["name", "reset"]);
+    let form = |button| facts(Form::new(visit, button, back.clone())).keep(&["id", "name", "reset"]);
     let scoped = |form, plan: &ConfigPlan| {
         scope.iter().fold(with_plan(form, plan), |form, scope| form.fact("Applies to", Cell::text(scope)))
     };

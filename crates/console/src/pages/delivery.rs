@@ -31,5 +31,5 @@ pub fn waiting(waiting: Option<&Waiting>) -> [Cell; 2] {
     let count = Cell::count(waiting.map(|it| it.records));
     let count =
         if waiting.is_some_and(|it| it.is_blocked) { count.and_badge("Blocked", Tone::Bad) } else { count };
-    [count, Cell::number(waiting.and_then(|it| it.next_due_ms), units::time)]
+    [count, Cell::number(waiting.and_then(|it| it.next_due_ms), units::time).timed()]
 }

@@ -60,7 +60,7 @@ fn row(event: &Event) -> Vec<Cell> {
         _ => Cell::link(name, Url::topic(name, "/partitions")),
     });
     vec![
-        Cell::text(units::time(event.time.0)).sorted_as(Key::Number(event.time.0)),
+        Cell::text(units::time(event.time.0)).timed().sorted_as(Key::Number(event.time.0)),
         Cell::badge(event.kind.replace('_', " "), tone),
         Cell::text(text::line(&event.message, MESSAGE_CHARS_MAX)),
         topic.unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! One group of any type: its offsets and lag, and its members.
+//! One group of any type: its offsets and lag, its members and its configs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use ottla_admin::groups::{self as views, GroupView, PartitionLag, type_of};
 use ottla_admin::time_lag::{self, GroupTimeLag};
 use ottla_admin::units;
 use ottla_admin::utc::Timestamp;
-use ottla_client::admin::{GroupListing, GroupType, ResourceType, TaskId};
+use ottla_client::admin::{ConfigResourceType, GroupListing, GroupType, Resource, ResourceType, TaskId};
 use ottla_model::{ErrorCode, TopicPartition};
 use tokio::time::timeout;
 
@@ -59,11 +59,34 @@ fn heading(listed: &GroupListing, view: &GroupView, times: &GroupTimeLag, curren
         .button(Button::Change, "Delete offsets", url("/delete-offsets"))
         .button(Button::Primary, "Reset offsets", url("/reset"))
         .tab("Offsets", url(""), current.is_empty())
-        .tab("Members", url("/members"), current == "/members");
+        .tab("Members", url("/members"), current == "/members")
+        .tab("Configs", url("/configs"), current == "/configs");
     if !view.group.assignor.is_empty() {
         page = page.summary(Cell::text(format!("Assignor {}", view.group.assignor)));
     }
     page
+}
+
+fn resource(listed: &GroupListing) -> Resource {
+    Resource { kind: ConfigResourceType::Group, name: listed.id.clone() }
+}
+
+pub async fn configs(visit: &Visit) -> Outcome {
+    let (listed, view) = describe(visit).await?;
+    let (page, resource) = (heading(&listed, &view, &GroupTimeLag::default(), "/configs"), resource(&listed));
+    Ok(match visit.admin().describe_configs(&resource).await {
+        Ok(all) => {
+            page.with(super::configs::list(visit, &resource, &all, Url::group(&listed.id, "/configure")))
+        }
+        Err(error) => Failure::from(error).on(page),
+    }
+    .into())
+}
+
+pub async fn configure(visit: &Visit) -> Outcome {
+    let listed = find(visit).await?;
+    let page = |title: &str| Page::under(GROUPS, title).crumb(&listed.id, Url::group(&listed.id, ""));
+    super::configs::configure(visit, resource(&listed), Url::group(&listed.id, "/configs"), page).await
 }
 
 /// Returns the chart of the samples. It ends with the page's own figure, so that the page shows only one.

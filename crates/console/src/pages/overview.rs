@@ -128,7 +128,7 @@ fn missing_history(totals: &Totals, health: &Health, since_ms: i64) -> Option<St
     let first_ms = totals.rows.iter().map(|(time, _)| time.0).find(|time| *time >= since_ms)?;
     let missing = health.nodes.keys().filter_map(|id| match totals.beginnings.get(id) {
         Some(from) if from.0 < first_ms => None,
-        Some(from) => Some(format!("broker {id} before {:.19}", units::time(from.0))),
+        Some(from) => Some(format!("broker {id} before {:.19} UTC", units::time(from.0))),
         None => Some(format!("broker {id}")),
     });
     let missing = Vec::from_iter(missing).join(", ");

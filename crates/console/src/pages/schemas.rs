@@ -30,7 +30,7 @@ struct Chooser {
     button: &'static str,
 }
 
-fn url(page: &str, subject: &Subject) -> Url {
+pub fn url(page: &str, subject: &Subject) -> Url {
     Url::new(&format!("/schema{page}")).with("subject", subject)
 }
 
@@ -67,6 +67,7 @@ pub async fn list(visit: &Visit) -> Outcome {
     });
     let text = "A serializer registers its schema with its first record. So does ottla schemas register.";
     Ok(with_settings(page, settings)
+        .button(Button::Primary, "Register schema", "/schema/register")
         .with(list.table(rows.await?, Empty::new("schemas", "No subjects", text)))
         .into())
 }
@@ -141,7 +142,8 @@ impl Versions {
     /// Returns the heading and the tabs, which lead to `version`.
     fn page(&self, visit: &Visit, version: i32) -> Page {
         let page = Page::under(SCHEMAS, self.subject.as_str())
-            .summary(Cell::text(units::plural(self.live.len(), "version")));
+            .summary(Cell::text(units::plural(self.live.len(), "version")))
+            .button(Button::Primary, "New version", url("/register", &self.subject));
         let tabs = [("Schema", "", "version"), ("Changes", "/changes", "to")];
         tabs.into_iter().fold(with_settings(page, self.settings.clone()), |page, (label, path, name)| {
             let url = url(path, &self.subject).with(name, version);
@@ -253,7 +255,7 @@ pub async fn changes(visit: &Visit) -> Outcome {
 }
 
 /// Returns the lines by which two versions are compared.
-fn compared(schema: &Definition) -> String {
+pub fn compared(schema: &Definition) -> String {
     let mut text = Code::indented(&schema.text);
     for it in schema.references.iter() {
         text += &format!("Reference {}: {} version {}\n", it.name, it.subject, it.version);

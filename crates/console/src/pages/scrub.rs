@@ -119,7 +119,7 @@ fn broker(id: NodeId) -> Cell {
 }
 
 fn time(ms: i64) -> Cell {
-    Cell::number(Some(ms).filter(|ms| *ms >= 0), |ms| format!("{:.19}", units::time(ms)))
+    Cell::number(Some(ms).filter(|ms| *ms >= 0), |ms| format!("{:.19}", units::time(ms))).timed()
 }
 
 pub async fn run(visit: &Visit) -> Outcome {

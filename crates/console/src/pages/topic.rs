@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures_util::future::join;
 use ottla_admin::load::Rates;
 use ottla_admin::reach::Reach;
 use ottla_admin::selection;
@@ -63,8 +64,9 @@ impl Topic {
             .summary(Cell::text(units::plural(topic.partitions.len(), "partition")))
             .summary(Cell::text(format!("Replication factor {}", topics::replication_factor(topic))))
             .button(Button::Danger, "Delete", self.url("/delete"));
-        let page =
-            delivery::badge(delivery::timing(visit, &self.name).await).into_iter().fold(page, Page::summary);
+        let (configs, timing) =
+            join(super::configs::values(visit, self.resource()), delivery::timing(visit, &self.name)).await;
+        let page = cleanup(&configs).into_iter().chain(delivery::badge(timing)).fold(page, Page::summary);
         let page = match mirrors::topic_notice(visit, &self.name).await {
             Some(notice) => page.with(notice),
             None => page.button(Button::Change, "Add partitions", self.url("/grow")).button(
@@ -82,6 +84,20 @@ impl Topic {
     pub fn subpage(&self, title: &str) -> Page {
         Page::under(TOPICS, title).crumb(&self.name, self.url(""))
     }
+}
+
+/// Returns whether a topic is compacted, and its retention if that applies.
+fn cleanup(configs: &HashMap<String, String>) -> Vec<Cell> {
+    let has = |policy| configs.get("cleanup.policy").is_some_and(|it| it.contains(policy));
+    let limit =
+        |name: &str| configs.get(name)?.parse::<i64>().ok().filter(|limit| (0..i64::MAX).contains(limit));
+    let size = limit("retention.bytes").map(|bytes| format!("{} per partition", units::bytes(bytes as f64)));
+    let limits =
+        Vec::from_iter(limit("retention.ms").map(units::period).into_iter().chain(size)).join(" or ");
+    let retention =
+        Cell::text(format!("Retention {}", if limits.is_empty() { "unlimited" } else { &limits }));
+    let cells = [has("compact").then(|| Cell::text("Compacted")), has("delete").then_some(retention)];
+    cells.into_iter().flatten().collect()
 }
 
 pub async fn partitions(visit: &Visit) -> Outcome {

@@ -4,7 +4,7 @@ use ottla_admin::configs;
 use ottla_admin::internal_topics::GROWTH_LOSS;
 use ottla_admin::quantity;
 use ottla_admin::units;
-use ottla_client::admin::NewTopic;
+use ottla_client::admin::{ConfigResourceType, NewTopic, Resource};
 
 use super::configs::{check, config_value, with_risks};
 use super::propagation::settle;
@@ -20,9 +20,31 @@ use crate::ui::table::Table;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Params, Reply, Visit};
 
+/// Returns the labels of the default partitions, replication factor, cleanup policy and retention. They have the
+/// values of one broker, if the visitor may read those.
+async fn defaults(visit: &Visit) -> [String; 4] {
+    let broker = visit.admin().metadata().await.ok().and_then(|it| it.brokers.keys().next().copied());
+    let values = match broker {
+        Some(id) => {
+            super::configs::values(visit, Resource { kind: ConfigResourceType::Broker, name: id.to_string() })
+                .await
+        }
+        None => Default::default(),
+    };
+    let in_ms = |(unit, ms): (&str, i64)| {
+        Some(values.get(&format!("log.retention.{unit}"))?.parse::<i64>().ok()?.saturating_mul(ms))
+    };
+    let retention = [("ms", 1), ("minutes", 60_000), ("hours", 3_600_000)].into_iter().find_map(in_ms);
+    let retention = retention.map(|ms| if ms < 0 { "forever".to_owned() } else { units::period(ms) });
+    let value = |name: &str| values.get(name).cloned();
+    [value("num.partitions"), value("default.replication.factor"), value("log.cleanup.policy"), retention]
+        .map(|value| value.map_or("Cluster default".to_owned(), |value| format!("Cluster default: {value}")))
+}
+
 pub async fn create(visit: &Visit) -> Outcome {
+    let [partitions, replicas, cleanup, retention] = defaults(visit).await;
     let policies = [
-        ("", "Cluster default"),
+        ("", &*cleanup),
         ("delete", "Delete"),
         ("compact", "Compact"),
         ("compact,delete", "Compact and delete"),
@@ -33,12 +55,12 @@ pub async fn create(visit: &Visit) -> Outcome {
                 .required()
                 .help("Up to 249 letters, digits, dots, underscores and hyphens."),
         )
-        .field(Field::number("partitions", "Partitions").placeholder("Cluster default").half())
-        .field(Field::number("replicas", "Replication factor").placeholder("Cluster default").half())
+        .field(Field::number("partitions", "Partitions").placeholder(&partitions).half())
+        .field(Field::number("replicas", "Replication factor").placeholder(&replicas).half())
         .field(Field::select("cleanup", "Cleanup policy", policies).half())
         .field(
             Field::text("retention", "Retention")
-                .placeholder("Cluster default")
+                .placeholder(retention)
                 .help("Such as 12h or 7d, or forever.")
                 .half(),
         )
@@ -52,7 +74,8 @@ pub async fn create(visit: &Visit) -> Outcome {
         let topic = new_topic(&visit.params)?;
         if !visit.is_confirmed() {
             check(visit.admin().validate_topic(&topic).await)?;
-            let or_default = |number: Option<i64>| number.map_or(Cell::muted("Cluster default"), Cell::count);
+            let or_default =
+                |number: Option<i64>, label: &str| number.map_or(Cell::muted(label), Cell::count);
             let rows = topic
                 .configs
                 .iter()
@@ -61,8 +84,8 @@ pub async fn create(visit: &Visit) -> Outcome {
             let risks = configs::risks_of_new_topic(visit.admin(), &topic).await;
             return Form::review(visit, "Create topic", visit.url().with("csrf", ""))
                 .fact("Name", Cell::code(&topic.name))
-                .fact("Partitions", or_default(topic.partitions.map(i64::from)))
-                .fact("Replication factor", or_default(topic.replication_factor.map(i64::from)))
+                .fact("Partitions", or_default(topic.partitions.map(i64::from), &partitions))
+                .fact("Replication factor", or_default(topic.replication_factor.map(i64::from), &replicas))
                 .confirm_on(with_risks(page(), &risks), (!topic.configs.is_empty()).then_some(configs));
         }
         visit.admin().create_topic(&topic).await?;

@@ -172,7 +172,7 @@ pub async fn record(visit: &Visit) -> Outcome {
     let page = topic
         .subpage(&format!("Offset {offset}"))
         .summary(Cell::text(format!("Partition {partition}")))
-        .summary(Cell::text(format!("{} UTC", units::time(excerpt.record.timestamp.0))));
+        .summary(Cell::text(format!("{} UTC", units::time(excerpt.record.timestamp.0))).timed());
     let page = Format::CHOICES.into_iter().fold(page, |page, (name, label)| {
         page.tab(label, visit.url().with("format", name), params.get("format") == name)
     });

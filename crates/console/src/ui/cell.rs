@@ -155,6 +155,11 @@ impl Cell {
         Self { detail: detail.into(), ..self }
     }
 
+    /// Marks the text as a time in UTC, which the script can show in the browser's time zone.
+    pub fn timed(self) -> Self {
+        Self { class: if self.class.is_empty() { "time" } else { self.class }, ..self }
+    }
+
     pub fn sorted_as(self, key: Key) -> Self {
         Self { key: Some(key), ..self }
     }

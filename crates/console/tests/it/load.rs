@@ -138,7 +138,7 @@ async fn events_are_listed_newest_first_and_filtered() {
     let world = World::start().await;
     world.topic("first", 1).await;
     world.topic("second", 1).await;
-    let mut browser = world.console(|_| {});
+    let mut browser = world.console(|config| config.limits.sample_interval = Duration::from_millis(100));
     browser.fill("/topics/first/delete", &[("confirmation", "first")]).await;
     let rows = browser.until("/events?show=topic", "topic first was deleted").await.rows();
     assert_eq!(
@@ -162,7 +162,10 @@ async fn user_sees_the_load_only_with_describe_on_the_cluster_and_only_of_permit
         world.topic(topic, 1).await;
         producer.send(Record::to(topic).value("v")).await.unwrap().await.unwrap();
     }
-    let mut root = world.console(|config| config.identity = Identity::Login(MECHANISMS[..3].into()));
+    let mut root = world.console(|config| {
+        config.identity = Identity::Login(MECHANISMS[..3].into());
+        config.limits.sample_interval = Duration::from_millis(100);
+    });
     let mut eve = root.other();
     let log_in = async |browser: &mut Browser, user: &str, password: &str| {
         browser.fill("/", &[("user", user), ("password", password), ("mechanism", "PLAIN")]).await

@@ -206,3 +206,46 @@ async fn internal_topics_are_decoded_and_searched_without_a_registry() {
     let page = world.console(|_| {}).get("/topics/__transaction_state?q=54321&in=value").await;
     page.shows(200, r#":"checkout"}"#).shows(200, "Value decoded").shows(200, ": 54321");
 }
+
+#[tokio::test]
+async fn schema_is_registered_only_if_it_is_valid_compatible_and_confirmed() {
+    let (_world, registry, mut browser) = start().await;
+    let url = "/schema/register?subject=t-value";
+    let (client, subject) = (registry.clone(), Subject::new("t-value"));
+    let backward = json!({"compatibility": "BACKWARD"});
+    tokio::task::spawn_blocking(move || client.set_config(&subject, backward.as_object()))
+        .await
+        .unwrap()
+        .unwrap();
+    let mut check = async |schema: &str| {
+        browser.fill(url, &[("subject", "t-value"), ("type", "AVRO"), ("schema", schema)]).await
+    };
+    check(&ORDER.replace("int", "boolean")).await.shows(409, "The schema is not compatible");
+    check("{").await.shows(409, "Invalid schema: invalid JSON");
+    let review = check(&ORDER.replace("int", "long")).await;
+    assert!(
+        !review
+            .shows(200, "Compatible BACKWARD")
+            .shows(200, "Changes since version 1")
+            .html
+            .contains("<script>")
+    );
+    browser.get("/schema?subject=t-value").await.shows(200, "1 version");
+    browser
+        .submit(&review, &[])
+        .await
+        .shows(200, "Registered the schema with id 2.")
+        .shows(200, "2 versions");
+}
+
+#[tokio::test]
+async fn user_does_not_register_schemas_with_the_identity_of_the_console() {
+    let (_world, registry, _) = start().await;
+    let secured = World::of(ottla_testing::TestBroker::builder().user("admin", "root")).await;
+    let mut browser = secured.console(|config| {
+        (config.identity, config.registry) = (Identity::Login(vec!["PLAIN"]), Some(registry.clone()));
+    });
+    browser.fill("/", &[("user", "admin"), ("password", "root"), ("mechanism", "PLAIN")]).await;
+    let fields = [("subject", "new-value"), ("type", "AVRO"), ("schema", ORDER), ("confirmed", "yes")];
+    browser.fill("/schema/register", &fields).await.shows(403, "would see this console instead of you");
+}

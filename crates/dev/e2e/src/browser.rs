@@ -43,6 +43,8 @@ impl Browser {
         let ([address], downloads) = (free_ports()?, tempfile::tempdir()?);
         let mut command = process::bound("chromedriver");
         command.arg(format!("--port={}", address.port())).stdout(Stdio::null()).stderr(Stdio::null());
+        // Local times differ from UTC.
+        command.env("TZ", "Asia/Kolkata");
         let config = ureq::Agent::config_builder()
             .proxy(None)
             .http_status_as_error(false)

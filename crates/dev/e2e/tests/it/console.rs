@@ -138,6 +138,13 @@ fn records(browser: &Browser, config: &ClientConfig) -> Result<()> {
     browser.press(ENTER)?;
     browser.shows(r#"{ "total": 12.50 }"#)?;
     browser.screenshot("records")?;
+    browser.shows("Retention 7 d")?;
+    let time = "document.querySelector('summary .time').innerText.replace(' ', 'T')";
+    let utc = browser.evaluate(&format!("Date.parse({time} + 'Z')"))?;
+    browser.click("Show local times")?;
+    browser.until(&format!("Date.parse({time}) === {utc} && Date.parse({time} + 'Z') !== {utc}"))?;
+    browser.shows("Time (local)")?;
+    browser.click("Show times in UTC")?;
 
     browser.click("Live tail")?;
     browser.until("document.querySelector('#live')?.innerText === 'Live'")?;
@@ -186,6 +193,13 @@ fn groups(browser: &Browser, config: &ClientConfig) -> Result<()> {
     browser.click("<i>billing</i>")?;
     browser.click("Members")?;
     browser.shows("orders: 0")?;
+    browser.click("Configs")?;
+    browser
+        .evaluate("document.querySelector('[aria-label=\"Edit consumer.session.timeout.ms\"]').click()")?;
+    browser.fill("value", &format!("50s{ENTER}"))?;
+    browser.click("Change config")?;
+    browser.shows("consumer.session.timeout.ms 50000 50 s Group")?;
+    inspect(browser, "group-configs")?;
     consumer.close()?;
     browser.click("Reset offsets")?;
     browser.click("Review")?;
@@ -375,7 +389,22 @@ fn walk_schemas(config: &ClientConfig, url: &str, registry: &str) -> Result<()> 
     register("%3Cscript%3E", json!({"schemaType": "JSON", "schema": json!({"title": MARKUP}).to_string()}))?;
     let browser = Browser::start()?;
     let inspect = |name: &str| inspect(&browser, name);
-    browser.open(url)?;
+    browser.open(&format!("{url}/schemas"))?;
+    browser.click("Register schema")?;
+    browser.fill("subject", "counts-value")?;
+    for (schema, verdict) in
+        [("int", "first version"), ("string", "not compatible"), ("long", "Compatible BACKWARD")]
+    {
+        browser.fill("schema", &json!({"type": schema, "doc": MARKUP}).to_string())?;
+        browser.click("Check")?;
+        browser.shows(verdict)?;
+        inspect(&format!("schema-register-{schema}"))?;
+        if schema != "string" {
+            browser.click("Register schema")?;
+            browser.shows("Registered the schema")?;
+            browser.click("New version")?;
+        }
+    }
     create_topics(&browser)?;
     browser.click("Produce")?;
     browser.fill("value", &json!({"item": MARKUP, "count": "two"}).to_string())?;
@@ -409,6 +438,7 @@ fn walk_schemas(config: &ClientConfig, url: &str, registry: &str) -> Result<()> 
     )?;
     inspect("schema-changes")?;
     browser.click("Schemas")?;
+    browser.shows("counts-value AVRO 2 5")?;
     browser.shows("orders-value AVRO 2 2")?;
     inspect("schemas")?;
     browser.click("<script>")?;
