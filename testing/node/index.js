@@ -14,7 +14,22 @@ process.on("exit", () => {
   for (const broker of running) broker.abandon();
 });
 
-/** The program: the one named, else OTTLA_BIN, else `ottla` on the PATH. */
+const PLATFORM = `${process.platform}-${process.arch}`;
+
+/**
+ * Returns where the `ottla` package has its binary: inside it, or in the package of this platform.
+ * @returns {string[]}
+ */
+function packagedBinaries() {
+  const own = path.join(__dirname, "bin", "ottla");
+  try {
+    return [own, require.resolve(`@ottla/${PLATFORM}/bin/ottla`)];
+  } catch {
+    return [own];
+  }
+}
+
+/** The program: the one named, else OTTLA_BIN, else the packaged one, else `ottla` on the PATH. */
 function findBinary(binary) {
   const named = binary || process.env.OTTLA_BIN;
   if (named) {
@@ -25,9 +40,10 @@ function findBinary(binary) {
     return named;
   }
   const places = (process.env.PATH || "").split(path.delimiter).filter(Boolean);
-  const found = places.map((place) => path.join(place, "ottla")).find(isProgram);
-  if (!found) throw new Error("no `ottla` on the PATH: install it, or set OTTLA_BIN to where it is");
-  return found;
+  const found = [...packagedBinaries(), ...places.map((place) => path.join(place, "ottla"))].find(isProgram);
+  if (found) return found;
+  const advice = "install it without --omit=optional, or set OTTLA_BIN to where it is";
+  throw new Error(`no \`ottla\` on the PATH, and no package for ${PLATFORM}: ${advice}`);
 }
 
 function isProgram(file) {

@@ -1,29 +1,50 @@
 """A Kafka broker for each test: `ottla dev` as a context manager and as fixtures of pytest."""
 
+import importlib.metadata
 import os
+import platform
 import shutil
 import subprocess
 import tempfile
 import time
+from typing import Optional
 
-import pytest
+try:
+    import pytest
+except ImportError:
+    pytest = None
 
 
 class BrokerError(Exception):
     """The broker is not there; the message says why, with what it said last."""
 
 
+def _packaged_binary() -> Optional[str]:
+    """Returns the binary of the `ottla` wheel, which is not on the PATH unless its environment is active."""
+    try:
+        files = importlib.metadata.files("ottla") or []
+    except importlib.metadata.PackageNotFoundError:
+        return None
+    paths = [os.path.normpath(file.locate()) for file in files if file.name == "ottla"]
+    # `pip install --target` moves the scripts after it has recorded them.
+    paths += [os.path.join(os.path.dirname(__file__), "bin", "ottla") for _ in paths]
+    return next(filter(os.path.isfile, paths), None)
+
+
 def find_binary(binary=None):
-    """The program: the one named, else OTTLA_BIN, else `ottla` on the PATH."""
+    """The program: the one named, else OTTLA_BIN, else the packaged one, else `ottla` on the PATH."""
     named = binary or os.environ.get("OTTLA_BIN")
     if named:
         if not os.access(named, os.X_OK) or os.path.isdir(named):
             origin = "the broker's binary" if binary else "OTTLA_BIN"
             raise BrokerError(f"{origin} is {named}, which is no program that can be run")
         return os.fspath(named)
-    found = shutil.which("ottla")
+    found = _packaged_binary() or shutil.which("ottla")
     if not found:
-        raise BrokerError("no `ottla` on the PATH: install it, or set OTTLA_BIN to where it is")
+        raise BrokerError(
+            f"no `ottla` on the PATH, and no package for {platform.system()} on {platform.machine()}: "
+            "install it, or set OTTLA_BIN to where it is"
+        )
     return found
 
 
@@ -86,15 +107,16 @@ class Broker:
         self.stop()
 
 
-@pytest.fixture
-def ottla_broker():
-    """A broker of this test's own."""
-    with Broker() as broker:
-        yield broker
+if pytest is not None:
 
+    @pytest.fixture
+    def ottla_broker():
+        """A broker of this test's own."""
+        with Broker() as broker:
+            yield broker
 
-@pytest.fixture(scope="session")
-def ottla_session_broker():
-    """A broker that all tests of the run share."""
-    with Broker() as broker:
-        yield broker
+    @pytest.fixture(scope="session")
+    def ottla_session_broker():
+        """A broker that all tests of the run share."""
+        with Broker() as broker:
+            yield broker

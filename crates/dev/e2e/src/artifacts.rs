@@ -215,6 +215,11 @@ pub fn kubernetes_validate() -> Result<PathBuf> {
     python_programs("kubernetes-validate", "testdata/packages/requirements.txt")
 }
 
+/// Returns the program that checks a wheel as PyPI does.
+pub fn twine() -> Result<PathBuf> {
+    Ok(python_programs("twine", "testdata/twine/requirements.txt")?.join("twine"))
+}
+
 /// Returns the class path and the Python interpreter for the programs of `clients/recipes`.
 pub fn zookeeper_clients() -> Result<(String, PathBuf)> {
     let jars = maven_jars("clients/recipes/pom.xml", "curator")?;

@@ -1,4 +1,5 @@
-//! `cargo xtask dist`: builds the static binary, and packages it as a tarball, a Debian package and an OCI image.
+//! `cargo xtask dist`: builds the static binary, and packages it as a tarball, a Debian package and an OCI image, and
+//! for pip and npm.
 //!
 //! The packages are for the architecture of this machine, and need no root and no container engine.
 
@@ -7,20 +8,27 @@ mod contents;
 mod debian;
 mod image;
 mod licences;
+mod npm;
 mod pgo;
 mod training;
 mod tree;
+mod wheel;
+mod zip;
 
 use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
 
 use self::binary::Binary;
 use self::contents::Contents;
 use self::tree::{Tree, gzip, sha256};
 use crate::ci::prerequisite::{IMAGE, Prerequisite};
 use crate::command;
+
+/// The limit on a package for pip or npm. It leaves room below those of their registries.
+const REGISTRY_BYTES_MAX: usize = 50_000_000;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -46,12 +54,14 @@ enum Kind {
     Tarball,
     Deb,
     Image,
+    Wheel,
+    Npm,
 }
 
 impl Kind {
     fn needs(self) -> &'static [Prerequisite] {
         match self {
-            Kind::Tarball => &[],
+            Kind::Tarball | Kind::Wheel | Kind::Npm => &[],
             Kind::Deb => &[Prerequisite::Program("dpkg-deb")],
             Kind::Image => IMAGE,
         }
@@ -59,8 +69,7 @@ impl Kind {
 }
 
 pub fn run(args: &Args) -> Result<()> {
-    let kinds =
-        if args.kinds.is_empty() { &[Kind::Tarball, Kind::Deb, Kind::Image] } else { &args.kinds[..] };
+    let kinds = if args.kinds.is_empty() { Kind::value_variants() } else { &args.kinds[..] };
     let needs = kinds.iter().flat_map(|kind| kind.needs()).chain(binary::NEEDS);
     let missing: Vec<_> = needs.filter(|need| !need.is_met()).map(|need| need.name()).collect();
     ensure!(missing.is_empty(), "this machine lacks {}", missing.join(", "));
@@ -80,21 +89,31 @@ pub fn run(args: &Args) -> Result<()> {
     };
     let contents = Contents::of(Binary::strip(&path, scratch.path())?, scratch.path())?;
     let output = args.output.clone().unwrap_or_else(|| command::built("packages"));
-    fs::create_dir_all(&output).with_context(|| format!("create {}", output.display()))?;
     let write = |name: &str, bytes: &[u8]| {
         let path = output.join(name);
+        let directory = path.parent().unwrap_or(&output);
+        fs::create_dir_all(directory).with_context(|| format!("create {}", directory.display()))?;
         println!("{} ({} KiB)", path.display(), bytes.len().div_ceil(1024));
         fs::write(&path, bytes).with_context(|| format!("write {}", path.display()))
     };
     let mut checksums = String::new();
     for kind in kinds {
-        let (name, bytes) = match kind {
-            Kind::Tarball => tarball(&contents)?,
-            Kind::Deb => debian::build(&contents, scratch.path())?,
-            Kind::Image => image::build(&contents)?,
+        let (packages, bytes_max) = match kind {
+            Kind::Tarball => (vec![tarball(&contents)?], usize::MAX),
+            Kind::Deb => (vec![debian::build(&contents, scratch.path())?], usize::MAX),
+            Kind::Image => (vec![image::build(&contents)?], usize::MAX),
+            Kind::Wheel => (vec![wheel::build(&contents)?], REGISTRY_BYTES_MAX),
+            Kind::Npm => (npm::build(&contents)?, REGISTRY_BYTES_MAX),
         };
-        write(&name, &bytes)?;
-        checksums += &format!("{}  {name}\n", sha256(&bytes));
+        for (name, bytes) in packages {
+            ensure!(
+                bytes.len() <= bytes_max,
+                "{name} has {} bytes, and the limit is {bytes_max}",
+                bytes.len()
+            );
+            write(&name, &bytes)?;
+            checksums += &format!("{}  {name}\n", sha256(&bytes));
+        }
     }
     write("SHA256SUMS", checksums.as_bytes())
 }

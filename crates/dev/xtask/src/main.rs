@@ -3,6 +3,7 @@
 mod bench;
 mod ci;
 mod command;
+mod cross;
 mod dist;
 mod e2e;
 mod faults;
@@ -26,8 +27,10 @@ enum Task {
     Ci(ci::Args),
     /// Check the project's own rules, such as dependency order, purity and file sizes
     Tidy,
-    /// Build the static binary, and package it as a tarball, a .deb and an OCI image
+    /// Build the static binary, and package it as a tarball, a .deb and an OCI image, and for pip and npm
     Dist(dist::Args),
+    /// Run an ARM build under qemu, and type-check the code for macOS
+    Cross(cross::Args),
     /// Run the black-box tests
     E2e(e2e::Args),
     /// Measure Apache Kafka, Ottla and the machine's limit under the same load (see its --help)
@@ -55,6 +58,7 @@ fn main() -> ExitCode {
         Task::Ci(args) => ci::run(&args),
         Task::Tidy => tidy::run(),
         Task::Bench(args) => bench::run(&args),
+        Task::Cross(args) => cross::run(&args),
         Task::Dist(args) => dist::run(&args),
         Task::E2e(args) => e2e::run(&args),
         Task::Fuzz(args) => fuzz::run(&args),

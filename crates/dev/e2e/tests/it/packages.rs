@@ -102,7 +102,7 @@ fn checksums() -> Result<()> {
     let mut check = process::bound("sha256sum");
     check.args(["--check", "--strict", "SHA256SUMS"]).current_dir(artifacts::packages()?);
     let checked = succeed(check)?;
-    ensure!(checked.lines().count() == 3, "{checked}");
+    ensure!(checked.lines().count() == 7, "{checked}");
     Ok(())
 }
 

@@ -1,5 +1,7 @@
 //! The test brokers of `testing/`: each wrapper's own tests, with a client of its language.
 
+mod packaged;
+
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -20,6 +22,9 @@ pub const TESTS: &[Named] = &[
     ("node", node),
     ("orphans", orphans),
     ("secured", secured),
+    ("packaged_wheel", packaged::wheel),
+    ("packaged_npm", packaged::npm),
+    ("packaged_reproducibly", packaged::reproducible),
 ];
 
 /// How long the tests of one wrapper may take, compilers included.

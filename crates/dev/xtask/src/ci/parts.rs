@@ -222,7 +222,8 @@ fn javac() -> Result<()> {
         .current_dir(command::root().join("crates/dev/bench/clients/java")))
 }
 
-/// Lints the console's script and style sheet, and the registry's JavaScript clients. Checks the script's types.
+/// Lints the console's script and style sheet, the registry's JavaScript clients, and the npm package's own files.
+/// Checks the types of all but the clients.
 fn web_assets() -> Result<()> {
     let console = command::root().join("crates/console");
     for project in [&console, &command::root().join("crates/dev/e2e/clients/registry")] {
@@ -230,6 +231,11 @@ fn web_assets() -> Result<()> {
     }
     let clients = command::root().join("crates/dev/e2e/clients/node");
     run(Command::new("biome").args(["lint", "--error-on-warnings", "reader.js"]).current_dir(clients))?;
+    let npm = ["packaging/npm/launcher.js", "testing/node/index.d.ts"];
+    run(Command::new("biome").args(["lint", "--error-on-warnings"]).args(npm).current_dir(command::root()))?;
+    let options =
+        "--noEmit --strict --allowJs --checkJs --types node --typeRoots target/tools/lib/node_modules/@types";
+    run(Command::new("tsc").args(options.split(' ')).args(npm).current_dir(command::root()))?;
     run(Command::new("tsc").current_dir(console))
 }
 

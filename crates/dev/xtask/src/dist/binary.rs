@@ -46,6 +46,7 @@ pub fn rustc_version(field: &str) -> Result<String> {
 /// A stripped copy of `ottla`.
 pub struct Binary {
     pub path: PathBuf,
+    pub is_static: bool,
 }
 
 impl Binary {
@@ -56,11 +57,11 @@ impl Binary {
         let libraries = libraries(&path)?.join(", ");
         if !libraries.is_empty() {
             eprintln!(
-                "warning: {} is not static; the tarball and the .deb need {libraries}",
+                "warning: {} is not static; all packages but the image need {libraries}",
                 original.display()
             );
         }
-        Ok(Self { path })
+        Ok(Self { path, is_static: libraries.is_empty() })
     }
 
     /// Prepares a call under the name that the installed binary has.

@@ -10,6 +10,8 @@ use super::licences;
 use super::tree::{Tree, gzip, read};
 use crate::command::{self, stdout};
 
+pub const SUMMARY: &str = "Kafka broker, controller and tools in one binary, with a broker for each test";
+
 pub struct Contents {
     pub binary: Binary,
     pub version: String,
@@ -19,7 +21,8 @@ pub struct Contents {
     scripts: Vec<String>,
     /// File names and contents.
     pages: Vec<(String, Vec<u8>)>,
-    documents: Vec<(&'static str, Vec<u8>)>,
+    licences: Vec<(&'static str, Vec<u8>)>,
+    readme: Vec<u8>,
 }
 
 impl Contents {
@@ -32,20 +35,38 @@ impl Contents {
         let printed = stdout(binary.command().arg("--version"))?;
         let version = printed.strip_prefix("ottla ").and_then(|rest| rest.split_whitespace().next());
         let version = version.context("the binary is not ottla")?.to_owned();
-        let documents = vec![
-            ("LICENSE", read(&command::root().join("LICENSE"))?),
+        let licences = vec![
+            ("LICENSE", source("LICENSE")?),
             ("THIRD-PARTY-LICENSES", licences::of_dependencies()?.into_bytes()),
-            ("README.md", read(&command::root().join("README.md"))?),
         ];
         let (program, scripts, pages) = (read(&binary.path)?, scripts(&binary)?, pages(&binary, scratch)?);
-        Ok(Self { binary, version, architecture, program, scripts, pages, documents })
+        Ok(Self {
+            binary,
+            version,
+            architecture,
+            program,
+            scripts,
+            pages,
+            licences,
+            readme: source("README.md")?,
+        })
     }
 
     /// Adds the binary and its licences below a prefix such as `usr`.
     pub fn add_binary(&self, tree: &mut Tree, prefix: &str) {
-        tree.program(&format!("{prefix}/bin/ottla"), self.program.clone());
-        for (name, text) in &self.documents {
-            tree.file(&format!("{prefix}/share/doc/ottla/{name}"), text.clone());
+        self.add_program(tree, &format!("{prefix}/bin/ottla"));
+        let documents = format!("{prefix}/share/doc/ottla");
+        self.add_licences(tree, &documents);
+        tree.file(&[&documents, "README.md"].join("/"), self.readme.clone());
+    }
+
+    pub fn add_program(&self, tree: &mut Tree, path: &str) {
+        tree.program(path, self.program.clone());
+    }
+
+    pub fn add_licences(&self, tree: &mut Tree, directory: &str) {
+        for (name, text) in &self.licences {
+            tree.file(&format!("{directory}/{name}"), text.clone());
         }
     }
 
@@ -77,6 +98,11 @@ impl Contents {
         }
         Ok(())
     }
+}
+
+/// Reads a file of the checkout.
+pub fn source(path: &str) -> Result<Vec<u8>> {
+    read(&command::root().join(path))
 }
 
 /// Returns the names that the binary lists when it is called as a script that it does not know.

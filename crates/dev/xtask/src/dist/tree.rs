@@ -53,6 +53,14 @@ impl Tree {
         self.0.values().map(|entry| if let Entry::File { bytes, .. } = entry { bytes.len() } else { 0 }).sum()
     }
 
+    /// Returns the path, the mode and the bytes of each regular file.
+    pub fn files(&self) -> impl Iterator<Item = (&str, u32, &[u8])> {
+        self.0.iter().filter_map(|(path, entry)| match entry {
+            Entry::File { mode, bytes } => Some((path.as_str(), *mode, &bytes[..])),
+            Entry::Directory { .. } | Entry::Link { .. } => None,
+        })
+    }
+
     pub fn to_tar(&self) -> Result<Vec<u8>> {
         let mut archive = tar::Builder::new(Vec::new());
         for (path, entry) in &self.0 {
