@@ -365,6 +365,12 @@ pub fn run<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
     outcome.map_err(|error| runtime.block_on(hints::with_similar_name(error)))
 }
 
+/// Blocks for an optional lookup. It uses a thread of its own, because the caller's may run a runtime.
+pub(crate) fn run_aside<T: Send>(lookup: impl AsyncFnOnce() -> Option<T> + Send) -> Option<T> {
+    let run = || tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?.block_on(lookup());
+    std::thread::scope(|scope| scope.spawn(run).join().ok().flatten())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

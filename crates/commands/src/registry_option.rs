@@ -1,10 +1,14 @@
 //! The option `--registry`, for the commands that use a schema registry.
 
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::ClientConfig;
+use ottla_client::{Admin, ClientConfig};
 use ottla_registry_client::{RegistryClient, URL_CONFIG, has_credentials};
+
+use crate::connect;
 
 /// The registry of a node without a config file.
 pub const DEFAULT_URL: &str = "http://localhost:8081";
@@ -38,9 +42,10 @@ impl RegistryOption {
         Ok(RegistryClient::from_config(&self.apply(config)?)?)
     }
 
-    /// Like [`Self::client`], but falls back to the default registry if that responds.
+    /// Like [`Self::client`], but falls back to the default registry if that belongs to the same cluster. A schema
+    /// id means something else in another.
     ///
-    /// It is tried only for a cluster on this machine, because a schema id means nothing in another cluster. It gets no
+    /// It is tried only for a cluster on this machine. It gets no
     /// credentials, because any user's program may listen there.
     pub fn find(&self, config: &ClientConfig) -> Result<Found> {
         if let Some(client) = self.client(config)? {
@@ -53,11 +58,23 @@ impl RegistryOption {
         }
         let connect =
             |config: &_| anyhow::Ok(RegistryClient::from_config(config)?.expect("the config has a URL"));
-        Ok(match connect(&default.clone().with("request.timeout.ms", PROBE_TIMEOUT_MS)?)?.contexts() {
-            Ok(_) => Found::Registry(connect(&default)?),
-            Err(error) => Found::Missing(format!("none is configured, and the default failed: {error}")),
-        })
+        let why = match connect(&default.clone().with("request.timeout.ms", PROBE_TIMEOUT_MS)?)?.cluster_id()
+        {
+            Ok(Some(id)) if cluster_id(config).is_some_and(|own| *own == *id) => {
+                return Ok(Found::Registry(connect(&default)?));
+            }
+            Ok(_) => format!("the one at {DEFAULT_URL} is not known to belong to this cluster"),
+            Err(error) => format!("the default failed: {error}"),
+        };
+        Ok(Found::Missing(format!("none is configured, and {why}")))
     }
+}
+
+fn cluster_id(config: &ClientConfig) -> Option<Arc<str>> {
+    let timeout = Duration::from_millis(PROBE_TIMEOUT_MS.into());
+    connect::run_aside(async || {
+        Admin::new(config).ok()?.client().updated_metadata_within(timeout).await.ok()?.cluster_id.clone()
+    })
 }
 
 /// Returns whether an address such as `PLAINTEXT://[::1]:9092` is on loopback. It resolves no name.

@@ -34,7 +34,7 @@ pub struct ConsoleConfig {
     pub hosts: Vec<String>,
     /// The schema registry, which every visitor may read.
     pub registry: Option<RegistryClient>,
-    /// The way to that registry for changes. Without it, only a console without logins makes any.
+    /// The way to that registry for changes. Without it, only a local console without logins makes any.
     pub visitor_registry: Option<VisitorRegistry>,
     /// The limits.
     pub limits: Limits,

@@ -183,6 +183,12 @@ impl RegistryClient {
         Ok(if all.is_empty() { self.list(&path, parse)? } else { all }.into_iter().collect())
     }
 
+    /// Returns the id of the Kafka cluster that stores the schemas, if the registry reveals it.
+    pub fn cluster_id(&self) -> Result<Option<String>> {
+        let found = optional(self.get("/v1/metadata/id"))?;
+        Ok(found.and_then(|it| it.json().field("id").as_str().map(String::from)))
+    }
+
     /// Returns the scopes of the contexts, other than the default one.
     pub fn contexts(&self) -> Result<Vec<Subject>> {
         let parse = |name: Json<'_>| Some(Subject::in_context(&name.as_str()?, ""));

@@ -14,7 +14,7 @@ pub(crate) mod lag;
 pub mod leadership;
 pub mod lifecycle;
 pub mod log_dirs;
-mod lost_leaders;
+pub mod lost_leaders;
 pub mod markers;
 pub mod mirror;
 pub mod notices;

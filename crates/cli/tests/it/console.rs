@@ -53,7 +53,7 @@ fn send(url: &str, line: &str, headers: &str, body: &str) -> String {
 }
 
 #[test]
-fn user_registers_schemas_in_the_console_with_their_own_rights_also_through_an_alias() {
+fn user_registers_schemas_in_the_console_with_their_own_rights_and_not_through_an_alias() {
     let home = Home::new();
     let mut node = home.dev(&["--port", "0", "--authorizer", "--user", "alice:pw", "--security-dir", "."]);
     node.wait_for("the console is at ");
@@ -81,11 +81,9 @@ fn user_registers_schemas_in_the_console_with_their_own_rights_also_through_an_a
         exchange(&format!("POST {path}"), &format!("csrf={token}&{fields}"))
     };
     assert!(submit("/login", "user=alice&password=pw&mechanism=PLAIN").starts_with("HTTP/1.1 303"));
-    for (subject, expected) in [
-        ("other-key", "WRITE on the topic other"),
-        ("own-key", "WRITE on the topic secret"),
-        ("own-value", "HTTP/1.1 303"),
-    ] {
+    for (subject, expected) in
+        [("other-key", "WRITE on the topic other"), ("own-key", "is an alias"), ("own-value", "HTTP/1.1 303")]
+    {
         let response = submit(
             "/schema/register",
             &format!("subject={subject}&type=AVRO&schema=%22int%22&confirmed=yes"),

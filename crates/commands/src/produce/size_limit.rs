@@ -7,6 +7,7 @@ use ottla_client::{ClientConfig, Error};
 use ottla_model::ErrorCode;
 
 use super::topic_configs;
+use crate::connect;
 use crate::exit::{Usage, with_hint};
 
 const REQUEST_CONFIG: &str = "max.request.size";
@@ -27,17 +28,10 @@ impl SizeLimit {
         Self { config: config.clone(), topic: topic.to_owned(), bytes: OnceLock::new() }
     }
 
-    /// The first call blocks. It uses a thread of its own, because the caller's may run a runtime.
+    /// The first call blocks.
     fn bytes(&self) -> Option<i64> {
-        let fetch = || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-            runtime
-                .block_on(topic_configs::fetch(&self.config, &self.topic))?
-                .get("max.message.bytes")?
-                .parse()
-                .ok()
-        };
-        *self.bytes.get_or_init(|| std::thread::scope(|scope| scope.spawn(fetch).join().ok().flatten()))
+        let fetch = || connect::run_aside(async || topic_configs::fetch(&self.config, &self.topic).await);
+        *self.bytes.get_or_init(|| fetch()?.get("max.message.bytes")?.parse().ok())
     }
 
     /// Returns the config of a producer that follows the limit. Returns `None` if the limit is unknown or needs no

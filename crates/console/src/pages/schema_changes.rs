@@ -48,7 +48,15 @@ pub async fn register(visit: &Visit) -> Outcome {
             return Err(Failure::invalid(format!("A subject has a name of 1 to {SUBJECT_BYTES_MAX} bytes.")));
         }
         let schema = definition(&visit.params)?;
-        let own = own_client(visit)?;
+        let (own, named) = (own_client(visit)?, subject.clone());
+        let config = registry.call(visit.party(), move |it| it.config(&named)).await?;
+        if let Some(target) =
+            config.as_ref().and_then(|it| it.get("alias")?.as_str()).filter(|it| !it.is_empty())
+        {
+            return Err(Failure::invalid(format!(
+                "This subject is an alias. Register the schema under {target}."
+            )));
+        }
         let (named, new) = (subject.clone(), schema.clone());
         if visit.is_confirmed() {
             let register = move |shared: &RegistryClient| {
@@ -131,8 +139,8 @@ fn own_client(visit: &Visit) -> Result<Option<RegistryClient>, Failure> {
         (Some(of), _) => {
             Ok(Some(of.0(Visitor { client, user, address: visit.address, is_local: visit.is_local })))
         }
-        (None, None) => Ok(None),
-        (None, Some(_)) => {
+        (None, None) if visit.is_local => Ok(None),
+        (None, _) => {
             let reason = "The registry would see this console instead of you. Use the console of a node that serves \
                           the registry, or ottla schemas register.";
             Err(Failure::new(StatusCode::FORBIDDEN, "Not allowed", reason))

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long a loss counts. The controller needs a little over 100 ms to fence a broker whose process has exited.
-const RECENT: Duration = Duration::from_millis(500);
+pub const RECENT: Duration = Duration::from_millis(500);
 
 /// The time of each leader's first failure since the last connection to it.
 #[derive(Default)]

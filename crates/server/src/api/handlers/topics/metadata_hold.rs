@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use ottla_model::NodeId;
 use ottla_protocol::api::metadata::MetadataResponse;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::api::long_poll::LongPoll;
 use crate::broker::context::BrokerContext;
+use crate::broker::lost_leaders::RECENT;
 
 /// The time between two checks whether a lost leader has been fenced, or has been reached again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -24,7 +25,10 @@ pub async fn hold(broker: &BrokerContext, response: &MetadataResponse, long_poll
         broker.lost_leaders.recent().contains(id)
             && broker.image().cluster.broker(*id).is_some_and(|it| !it.fenced)
     };
-    while named.iter().any(is_awaited)
+    // A leader that keeps accepting and closing connections is lost again and again.
+    let deadline = Instant::now() + RECENT - CHECK_INTERVAL;
+    while Instant::now() < deadline
+        && named.iter().any(is_awaited)
         && timeout(CHECK_INTERVAL, long_poll.more_received.notified()).await.is_err()
     {}
     !named.is_empty()
