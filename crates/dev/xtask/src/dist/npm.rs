@@ -40,7 +40,7 @@ fn pack(contents: &Contents, fields: [Value; 2]) -> Result<Vec<u8>> {
         tree.file(&format!("package/{name}"), source(&format!("testing/node/{name}"))?);
     }
     contents.add_licences(&mut tree, "package");
-    tree.file("package/README.md", source("packaging/README-package.md")?);
+    tree.file(&["package", "README.md"].join("/"), source("packaging/README-package.md")?);
     // The order would otherwise depend on the features with which serde_json was built.
     manifest.sort_all_objects();
     tree.file("package/package.json", format!("{manifest:#}\n"));
