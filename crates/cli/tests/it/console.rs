@@ -55,8 +55,10 @@ fn send(url: &str, line: &str, headers: &str, body: &str) -> String {
 #[test]
 fn user_registers_schemas_in_the_console_with_their_own_rights_and_not_through_an_alias() {
     let home = Home::new();
-    let mut node = home.dev(&["--port", "0", "--authorizer", "--user", "alice:pw", "--security-dir", "."]);
+    let options = "--port 0 --authorizer --user alice:pw --security-dir . --ready-file ready";
+    let mut node = home.dev(&Vec::from_iter(options.split(' ')));
     node.wait_for("the console is at ");
+    ottla_poll::until(|| home.path().join("ready").exists());
     let url_of =
         |service: &str| node.log.split_once(service).unwrap().1.split_whitespace().next().unwrap().to_owned();
     let (console, registry) = (url_of("the console is at "), url_of("the schema registry is at "));

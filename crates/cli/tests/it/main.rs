@@ -111,7 +111,7 @@ fn version_and_help_name_the_commands() {
     let version = ottla(["--version"]);
     assert_eq!(stdout(&version), format!("ottla {}\n", env!("OTTLA_VERSION")));
     assert_eq!(stdout(&version).split_whitespace().nth(1), Some(env!("CARGO_PKG_VERSION")));
-    let help = ottla(["--help"]);
+    let help = ottla(["-h"]);
     assert!(help.status.success());
     for command in ["server", "dev", "format", "info", "random-uuid", "dump"] {
         assert!(stdout(&help).contains(&format!("\n  {command} ")), "{}", stdout(&help));
