@@ -50,6 +50,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("iceberg::*_apache", ApacheKafka),
     ("packages::*", Packages),
     ("packages::*", Root),
+    ("wrappers::packaged_*", Packages),
     ("kubernetes::*", Packages),
     ("kubernetes::*", Root),
     ("kubernetes::*_apache", ApacheKafka),
