@@ -19,3 +19,13 @@ fn record_may_be_as_large_as_its_topic_allows_and_errors_name_the_limit() {
     prints(&at, "topics create u -p 1 --config max.message.bytes=1000");
     remarks(&at, &format!("produce u {small}"), 1, "max.message.bytes of u (1000 bytes)");
 }
+
+#[test]
+fn record_that_the_broker_would_reject_is_not_sent_without_acknowledgements() {
+    let broker = broker();
+    let at = broker.bootstrap_servers();
+    prints(&at, "topics create t -p 1 --config max.message.bytes=3000000");
+    let lines = file(&format!("{}\n{}\nlast\n", "x".repeat(2_999_000), "x".repeat(2_999_960)));
+    remarks(&at, &format!("produce t --acks 0 --lines {}", lines.path().display()), 2, "exceeds");
+    assert_eq!(prints(&at, "consume t -o beginning -n 2 -f %S,"), "2999000,4,");
+}

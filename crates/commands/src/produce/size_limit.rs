@@ -14,6 +14,8 @@ const REQUEST_CONFIG: &str = "max.request.size";
 const BUFFER_CONFIG: &str = "buffer.memory";
 /// A producer overestimates the size of a record by less than this.
 const ESTIMATE_ERROR_BYTES: i64 = 64;
+/// Compression enlarges a record by less than this fraction of it.
+const EXPANSION_DIVISOR: i64 = 64;
 
 /// The topic's `max.message.bytes`, which is requested when it is first needed.
 pub struct SizeLimit {
@@ -38,10 +40,15 @@ impl SizeLimit {
     /// change, or if the user has set one.
     pub fn raised(&self) -> Result<Option<ClientConfig>> {
         let limit = self.bytes().filter(|_| !self.config.is_set(REQUEST_CONFIG));
-        let Some(limit) = limit.filter(|limit| *limit > self.config.int(REQUEST_CONFIG)) else {
-            return Ok(None);
-        };
-        let size = (limit + ESTIMATE_ERROR_BYTES).min(i32::MAX.into());
+        // Without responses, a broker rejects a batch by closing the connection, which also loses the batches after it.
+        let size =
+            limit.map(|limit| match (self.config.text("acks"), self.config.text("compression.type")) {
+                ("0", "none") => limit,
+                ("0", _) => limit - limit / EXPANSION_DIVISOR,
+                _ => (limit + ESTIMATE_ERROR_BYTES).min(i32::MAX.into()),
+            });
+        let size = size.filter(|size| limit.min(Some(*size)) > Some(self.config.int(REQUEST_CONFIG)));
+        let Some(size) = size else { return Ok(None) };
         let mut raised = self.config.clone().with(REQUEST_CONFIG, size)?;
         if !raised.is_set(BUFFER_CONFIG) {
             raised.set(BUFFER_CONFIG, size.max(raised.int(BUFFER_CONFIG)))?;
