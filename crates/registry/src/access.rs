@@ -145,7 +145,7 @@ impl Gate {
 
     /// Returns the caller for a visitor of the console, who gets the same rights as on this service's own port.
     pub fn admit_visitor(&self, visitor: &Visitor) -> Caller {
-        let is_trusted = visitor.is_local || self.config.allows_anonymous;
+        let is_trusted = visitor.is_local && self.config.is_local() || self.config.allows_anonymous;
         let trust = match (&visitor.user, &self.config.identity) {
             (Some(user), _) => Trust::Visitor(user.clone(), visitor.client.clone()),
             (None, Identity::Shared) if is_trusted => Trust::Trusted,

@@ -97,6 +97,24 @@ fn user_registers_schemas_in_the_console_with_their_own_rights_and_not_through_a
 }
 
 #[test]
+fn console_does_not_write_to_a_registry_that_is_read_only_on_its_own_port() {
+    let home = Home::new();
+    let mut node = home.dev(&["--port", "0", "--override", "schema.registry.listener=0.0.0.0:0"]);
+    node.wait_for("the console is at ");
+    let console = node.log.split_once("the console is at ").unwrap().1.split_whitespace().next().unwrap();
+    let form = send(console, "GET /schema/register", "", "");
+    let token = form.rsplit_once(r#"name="csrf" value=""#).unwrap().1.split('"').next().unwrap();
+    let cookies = form.lines().filter_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
+    let headers = format!(
+        "Cookie: {}\r\nContent-Type: application/x-www-form-urlencoded\r\n",
+        Vec::from_iter(cookies).join("; ")
+    );
+    let fields = format!("csrf={token}&subject=s&type=AVRO&schema=%22int%22&confirmed=yes");
+    let response = send(console, "POST /schema/register", &headers, &fields);
+    assert!(response.contains("schema.registry.anonymous.writes"), "{response}");
+}
+
+#[test]
 fn command_asks_for_a_login_even_if_its_config_has_credentials() {
     let broker = block_on(TestBroker::builder().user("alice", "secret").start());
     let (bootstrap, file) = (broker.bootstrap_servers(), broker.client_file("alice"));
