@@ -70,6 +70,11 @@ impl RegistryOption {
     }
 }
 
+/// Returns whether a registry and the cluster of `config` report different ids. Not every registry reports one.
+pub fn is_foreign(registry: &RegistryClient, config: &ClientConfig) -> bool {
+    registry.cluster_id().ok().flatten().is_some_and(|id| cluster_id(config).is_some_and(|own| *own != *id))
+}
+
 fn cluster_id(config: &ClientConfig) -> Option<Arc<str>> {
     let timeout = Duration::from_millis(PROBE_TIMEOUT_MS.into());
     connect::run_aside(async || {

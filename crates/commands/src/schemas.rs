@@ -19,7 +19,7 @@ use crate::confirm::Consent;
 use crate::connect::Options;
 use crate::escape;
 use crate::exit::{Reported, with_hint};
-use crate::registry_option::{DEFAULT_URL, HINT, RegistryOption};
+use crate::registry_option::{DEFAULT_URL, HINT, RegistryOption, is_foreign};
 use crate::table::{Format, print_json};
 
 #[derive(clap::Args)]
@@ -156,6 +156,15 @@ pub fn run(args: Args) -> Result<()> {
     args.connection.start_log(None);
     let ((client, is_default), format) =
         (connect(&args.connection, &args.registry, &[])?, args.connection.output);
+    let only_reads = matches!(
+        args.action,
+        Action::List { .. } | Action::Describe { .. } | Action::Check { .. } | Action::Export { .. }
+    );
+    if is_default && !only_reads && is_foreign(&client, &args.connection.config_anywhere(&[], &[])?) {
+        let error =
+            anyhow::anyhow!("the registry at {DEFAULT_URL} belongs to another cluster; nothing was changed");
+        return Err(with_hint(error, HINT));
+    }
     let outcome = match args.action {
         Action::List { subjects, deleted } => describe::list(
             &client,
