@@ -58,5 +58,7 @@ fn invalid_file_names_its_line_and_changes_nothing() {
         let file = file(text);
         remarks(&at, &format!("groups reset g --from-file {} --yes", file.path().display()), 2, error);
     }
+    let wider = file("t,0,2\nt,9,0\n");
+    remarks(&at, &format!("groups reset g t --from-file {} --yes", wider.path().display()), 2, "line 2");
     assert_eq!(committed(&at, "g"), [Some(1)]);
 }

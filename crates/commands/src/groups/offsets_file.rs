@@ -38,11 +38,23 @@ pub fn read(file: &Path, group: &str, topics: &[Selection], metadata: &Metadata)
         }
         (_, count) => return usage(format!("{path} has the offsets of {count} groups, but not of {group}")),
     };
-    let selected = BTreeSet::from_iter(selection::partitions(metadata, topics)?);
+    if groups.len() > 1 {
+        note!(
+            "{path} also has the offsets of other groups than {}, which are not used",
+            escape::line(source)
+        );
+    }
+    selection::partitions(metadata, topics)?;
+    // A whole topic includes its rows for partitions that do not exist.
+    let is_selected = |of: &TopicPartition| {
+        let mut same = topics.iter().filter(|it| *it.topic == *of.topic);
+        topics.is_empty()
+            || same.any(|it| it.partitions.as_ref().is_none_or(|all| all.contains(&of.partition)))
+    };
     let mut plan = Plan::new();
     for Entry { start, partition, offset, .. } in entries.iter().filter(|entry| entry.group == source) {
         let reason = match () {
-            () if !topics.is_empty() && !selected.contains(partition) => continue,
+            () if !is_selected(partition) => continue,
             () if *offset < 0 => format!("the offset {offset} is negative"),
             () if metadata.partition(&partition.topic, partition.partition).is_none() => {
                 format!("partition {partition} does not exist, or you may not describe it")
