@@ -21,6 +21,12 @@ pub struct DeliveryConfig {
     pub backoff: RedeliveryBackoff,
     /// Whether the topic's `delivery.mode` is `scheduled`.
     pub is_scheduled: bool,
+    /// Whether `share.delivery.order` is `key`.
+    pub is_ordered: bool,
+    /// Whether `paused.partitions` covers the partition now.
+    pub is_paused: bool,
+    /// The group's sessions on this broker, which share the records in key order.
+    pub session_count: usize,
     /// [`SPANS_MAX`], or fewer if the broker lacks the memory. At least 2.
     pub spans_max: usize,
 }
@@ -36,6 +42,9 @@ impl Default for DeliveryConfig {
             has_dead_letter_topic: false,
             backoff: RedeliveryBackoff::OFF,
             is_scheduled: false,
+            is_ordered: false,
+            is_paused: false,
+            session_count: 1,
             spans_max: SPANS_MAX,
         }
     }

@@ -14,7 +14,8 @@
 //! ```
 //!
 //! With a back-off, a failed record is *waiting* before it is available again. So is a record of a scheduled topic
-//! until it is due. Both are stored as available.
+//! until it is due. Both are stored as available. In key order, an available record is *held* while an earlier one with
+//! its key is incomplete.
 //!
 //! Invariants:
 //! - An acknowledgement takes effect only when its write has succeeded. Until then its records cannot be acquired.
@@ -33,8 +34,8 @@ pub use acknowledgement::{AcknowledgeError, Acknowledgements, Renewals};
 pub use backoff::RedeliveryBackoff;
 pub use config::{DeliveryConfig, SPANS_MAX};
 pub use partition::{
-    ACQUIRED_MAX, AcquireMode, Acquired, Acquisition, DeadLetters, NotDue, Pauses, Read, SharePartition,
-    Waiting,
+    ACQUIRED_MAX, AcquireMode, Acquired, Acquisition, DeadLetters, Examined, KeyedRecord, NotDue, Pauses,
+    Read, SharePartition, Waiting,
 };
 pub use stored::{StateBatch, StateWrite, StoredState, StoredStatus};
 pub use window::{Cause, MemberId, SPAN_BYTES};

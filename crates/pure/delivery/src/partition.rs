@@ -1,5 +1,7 @@
 //! The state machine of one share-partition.
 
+mod keys;
+mod ordered;
 mod upkeep;
 mod waiting;
 mod wide;
@@ -9,6 +11,8 @@ use std::slice;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Monotonic, Now, Offset};
 
+use self::keys::Keys;
+pub use self::ordered::{Examined, KeyedRecord};
 pub use self::waiting::{Pauses, Waiting};
 use crate::acknowledgement::{AcknowledgeError, AcknowledgeType, Acknowledgements};
 use crate::config::DeliveryConfig;
@@ -48,6 +52,8 @@ pub struct SharePartition {
     /// The clocks as of [`Self::end_waits`].
     clocks: Now,
     deleted_failures: i64,
+    /// Exists only while the records are delivered in key order.
+    keys: Option<Box<Keys>>,
 }
 
 /// What a member requests in a ShareFetch.
@@ -156,6 +162,7 @@ impl SharePartition {
             is_dead_lettering: false,
             clocks: Now::default(),
             deleted_failures: 0,
+            keys: None,
         }
     }
 
@@ -198,9 +205,15 @@ impl SharePartition {
 /// Acquisition.
 impl SharePartition {
     /// Returns the offsets to read for an acquisition of `records_max` records, or `None` if the window is full and has
-    /// no available record. The log may end before them.
+    /// no available record, or the partition is paused. The log may end before them.
     pub fn next_fetch(&self, records_max: i64, config: &DeliveryConfig) -> Option<Range<Offset>> {
-        if self.is_wide(config) {
+        if config.is_paused {
+            return None;
+        } else if config.is_ordered {
+            let selected = self.select_ordered(records_max, config);
+            let offsets = selected.first().zip(selected.last()).map(|(first, last)| *first..*last + 1);
+            return offsets.or_else(|| self.next_walk(i64::MAX, config));
+        } else if self.is_wide(config) {
             let all = self.window.start()..Offset::MAX;
             let selected = self.select_wide(all, records_max, AcquireMode::RecordLimit, config);
             return Some(selected.first()?.start..selected.last()?.end);
@@ -211,7 +224,7 @@ impl SharePartition {
     /// Locks the available records of `read` for a member, and returns them in ascending order.
     ///
     /// The result is empty if the records of the read are aborted or not due, or if another member has acquired them
-    /// meanwhile. A request for no records only notes the former.
+    /// meanwhile. A request for no records only notes the former. Key order needs [`Self::acquire_ordered`] instead.
     pub fn acquire(
         &mut self,
         now: Monotonic,
@@ -219,6 +232,9 @@ impl SharePartition {
         read: &Read,
         config: &DeliveryConfig,
     ) -> Vec<Acquired> {
+        if config.is_paused || config.is_ordered {
+            return Vec::new();
+        }
         self.skip(now, slice::from_ref(&(read.from..read.batches.start)));
         if self.is_wide(config) || !read.not_due.is_empty() {
             let admitted = read.batches.start..self.admit(now, read, config);
@@ -320,6 +336,7 @@ impl SharePartition {
                 self.deleted_failures +=
                     if state.delivery_count > 0 { offsets.end - offsets.start } else { 0 };
                 state.change(Status::Skipped);
+                self.keys.iter_mut().for_each(|keys| keys.remove(offsets.clone()));
                 is_changed = true;
             }
         });
@@ -488,6 +505,7 @@ impl SharePartition {
 
     /// Commits the acknowledgements of the write in flight.
     pub fn write_succeeded(&mut self) {
+        self.release_written_keys();
         self.complete_write(|state| {
             state.storage = Storage::Current;
             if let Some(status) = state.acknowledged.take() {

@@ -36,6 +36,7 @@ pub(crate) struct Summary {
     pub in_flight: i64,
     /// The records that were delivered and are not complete.
     pub unfinished: i64,
+    pub acquired: i64,
     pub backoff_records: i64,
     pub scheduled_records: i64,
     /// The complete spans that follow another.
@@ -191,6 +192,9 @@ impl Summary {
             sum.in_flight += span.len();
             if span.state.delivery_count > 0 && !span.state.status.is_complete() {
                 sum.unfinished += span.len();
+            }
+            if matches!(span.state.status, Status::Acquired { .. }) {
+                sum.acquired += span.len();
             }
             match (&span.state.status, span.state.lock_deadline()) {
                 (Status::Available, _) => _ = sum.first_available.get_or_insert(span.offsets.start),

@@ -155,6 +155,13 @@ impl BatchBuilder {
         );
     }
 
+    /// Adds an encoded record of the batch that this one is [like](Self::like), whose base timestamp it must have.
+    pub fn append_encoded(&mut self, timestamp: Millis, record: &[u8]) {
+        self.buffer.extend_from_slice(record);
+        self.header.record_count += 1;
+        self.header.max_timestamp = self.header.max_timestamp.max(timestamp);
+    }
+
     /// Adds a control record at the next offset; the batch must be a [`Self::control`] one.
     pub fn append_control(&mut self, timestamp: Millis, control_type: ControlType, value: &[u8]) {
         debug_assert!(self.header.is_control());

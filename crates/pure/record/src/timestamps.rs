@@ -1,4 +1,4 @@
-//! Walks the offsets and timestamps of a batch's records, in bounded memory however far the batch decompresses.
+//! Walks the offsets, timestamps and keys of a batch's records, in bounded memory however far the batch decompresses.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -36,6 +36,19 @@ impl<'a> Timestamps<'a> {
         self.record_end
     }
 
+    /// Passes the key of the last record to `sink`, in pieces, and returns false if it is null. It may be called once
+    /// for each record.
+    pub fn read_key(&mut self, sink: impl FnMut(&[u8])) -> Result<bool, BatchError> {
+        let invalid = BatchError::Record { index: self.index - 1, reason: "Invalid key" };
+        match self.varint(varint::read_i32).map(u64::try_from) {
+            Ok(Err(_)) => Ok(false),
+            Ok(Ok(len)) if self.position + len <= self.record_end => {
+                self.pass(len, sink).map(|()| true).or(Err(invalid))
+            }
+            _ => Err(invalid),
+        }
+    }
+
     fn read(&mut self) -> io::Result<(Offset, Millis)> {
         self.skip(self.record_end.checked_sub(self.position).ok_or(io::ErrorKind::InvalidData)?)?;
         let len = u32::try_from(self.varint(varint::read_i32)?).map_err(|_| io::ErrorKind::InvalidData)?;
@@ -51,10 +64,16 @@ impl<'a> Timestamps<'a> {
         })
     }
 
-    fn skip(&mut self, mut len: u64) -> io::Result<()> {
+    fn skip(&mut self, len: u64) -> io::Result<()> {
+        self.pass(len, |_| ())
+    }
+
+    fn pass(&mut self, mut len: u64, mut sink: impl FnMut(&[u8])) -> io::Result<()> {
         self.position += len;
         while len > 0 {
-            let step = len.min(self.records.fill_buf()?.len() as u64);
+            let buffer = self.records.fill_buf()?;
+            let step = len.min(buffer.len() as u64);
+            sink(&buffer[..step as usize]);
             if step == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }

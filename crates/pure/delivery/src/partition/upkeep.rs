@@ -15,6 +15,7 @@ const MERGEABLE_MAX: usize = 64;
 impl SharePartition {
     /// Must precede each other call while the window [is wide](Self::is_wide). Returns whether it has made room.
     pub fn maintain(&mut self, now: Monotonic, config: &DeliveryConfig) -> bool {
+        let ends_order = self.keys.take_if(|_| !config.is_ordered).is_some();
         // Apache Kafka would not move its start offset past a hole in the stored state while its window is full.
         let new = mem::replace(&mut self.covered_end, self.window.end())..Offset::MAX;
         self.window.edit([(new, ())], |_, state, ()| {
@@ -31,7 +32,7 @@ impl SharePartition {
             self.merge_complete();
             self.changed(now + WRITE_DELAY_MS);
         }
-        merges
+        merges || ends_order
     }
 
     /// Gives consecutive complete records one state. Otherwise the retries, rejections and transaction markers after a

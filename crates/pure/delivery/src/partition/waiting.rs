@@ -16,6 +16,12 @@ pub struct Waiting {
     pub backoff_records: i64,
     /// Only those that a read has found so far.
     pub scheduled_records: i64,
+    /// The records behind another of their key. They count neither as pausing nor as scheduled.
+    pub held_records: i64,
+    /// The record that holds the most others.
+    pub held_by: Option<Offset>,
+    /// Whether the index of keys is full, so that no later record can be delivered.
+    pub is_index_full: bool,
     /// When the first wait ends, on the wall clock.
     pub next_due: Option<Millis>,
     /// Whether the window has too many spans to admit further offsets.
@@ -113,19 +119,32 @@ impl SharePartition {
 
     /// Returns whether records may wait, in which case complete records take no room in the window.
     pub fn is_wide(&self, config: &DeliveryConfig) -> bool {
-        config.backoff.is_on() || config.is_scheduled || self.window.summary().first_waits().next().is_some()
+        config.backoff.is_on()
+            || config.is_scheduled
+            || config.is_ordered
+            || self.keys.is_some()
+            || self.window.summary().first_waits().next().is_some()
     }
 
     /// Describes the records that were waiting at the last call of [`Self::end_waits`].
     pub fn waiting(&self, config: &DeliveryConfig) -> Waiting {
         let summary = self.window.summary();
-        Waiting {
+        let mut waiting = Waiting {
+            held_records: 0,
+            held_by: self.keys.as_ref().and_then(|keys| keys.longest_head()),
+            is_index_full: config.is_ordered && self.index_room(config) == 0,
             backoff_records: summary.backoff_records,
             scheduled_records: summary.scheduled_records,
             next_due: self.next_wait_end().map(|end| self.clocks.wall_of(end)),
             is_blocked: self.is_wide(config) && self.is_blocked(config),
             is_full: summary.backoff_records >= config.in_flight_max,
             end_offset: self.window.end(),
+        };
+        for status in self.held() {
+            waiting.held_records += 1;
+            waiting.backoff_records -= i64::from(matches!(status, Status::Waiting(Wait::Backoff { .. })));
+            waiting.scheduled_records -= i64::from(matches!(status, Status::Waiting(Wait::Schedule { .. })));
         }
+        waiting
     }
 }

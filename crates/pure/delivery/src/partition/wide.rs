@@ -17,7 +17,7 @@ use crate::config::DeliveryConfig;
 use crate::window::{RecordState, Span, Status, Storage, Wait};
 
 /// The most offsets between two records of one selection. A member receives the batches in between too.
-const GAP_MAX: i64 = 100;
+pub(super) const GAP_MAX: i64 = 100;
 /// The most first deliveries of one acquisition in a crowded window.
 const CROWDED_RECORDS_MAX: i64 = 1_000;
 
@@ -25,6 +25,11 @@ impl SharePartition {
     /// Returns the number of spans, which measures the state's memory.
     pub fn span_count(&self) -> usize {
         self.window.spans().len()
+    }
+
+    /// Returns the number of records in the index of keys. Each takes less memory than a span.
+    pub fn key_count(&self) -> usize {
+        self.keys.as_ref().map_or(0, |keys| keys.len())
     }
 
     pub(super) fn is_blocked(&self, config: &DeliveryConfig) -> bool {

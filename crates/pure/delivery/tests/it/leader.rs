@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_delivery::{
-    AcknowledgeError, Acknowledgements, AcquireMode, Acquisition, DeliveryConfig, Pauses, Read, Renewals,
-    SharePartition, StateBatch, StateWrite, StoredState, StoredStatus,
+    AcknowledgeError, Acknowledgements, AcquireMode, Acquisition, DeliveryConfig, Examined, KeyedRecord,
+    Pauses, Read, Renewals, SharePartition, StateBatch, StateWrite, StoredState, StoredStatus,
 };
 use ottla_model::{LeaderEpoch, Millis, Monotonic, Now, Offset};
 
@@ -75,6 +75,8 @@ pub struct Leader {
     leader_since: Monotonic,
     /// The delivery times of a scheduled topic.
     pub timestamps: BTreeMap<i64, Millis>,
+    /// The hashes of the keys that are not null.
+    pub keys: BTreeMap<i64, u64>,
     pub log_start: i64,
     pub batches: Vec<Range<i64>>,
     pub aborted: Vec<Range<i64>>,
@@ -93,6 +95,7 @@ impl Leader {
             wall: Millis(1_700_000_000_000),
             leader_since: Monotonic(1_000),
             timestamps: BTreeMap::new(),
+            keys: BTreeMap::new(),
             log_start: 0,
             batches: (0..count).map(|at| at * len..(at + 1) * len).collect(),
             aborted: Vec::new(),
@@ -139,7 +142,51 @@ impl Leader {
         acquired.iter().map(|it| (it.offsets.start.0, it.offsets.end.0 - 1, it.delivery_count)).collect()
     }
 
+    pub fn is_deliverable(&self, offset: i64) -> bool {
+        let has = |batches: &[Range<i64>]| batches.iter().any(|batch| batch.contains(&offset));
+        offset >= self.log_start && has(&self.batches) && !has(&self.aborted)
+    }
+
+    fn examine(&self, within: Range<Offset>, is_wanted: impl Fn(&Offset) -> bool) -> Examined {
+        let end = within.end.0.min(self.batches.last().map_or(0, |last| last.end));
+        let found = (within.start.0..end).filter(|at| self.is_deliverable(*at)).map(Offset).filter(is_wanted);
+        let records = found.map(|offset| KeyedRecord {
+            offset,
+            key: self.keys.get(&offset.0).copied(),
+            due: self.timestamps.get(&offset.0).copied().filter(|due| *due > self.wall),
+        });
+        Examined { offsets: within.start..Offset(end), records: records.collect() }
+    }
+
+    /// Walks on if necessary, and returns the records that are selected in key order, with what the log holds of them.
+    pub fn select(&mut self, records_max: i64) -> Option<(Vec<Offset>, Examined)> {
+        self.partition.skip_deleted(self.now, Offset(self.log_start));
+        if let Some(walk) = self.partition.next_walk(records_max, &self.config) {
+            self.partition.add_keys(self.now, &self.examine(walk, |_| true), &self.config);
+        }
+        let selected = self.partition.select_ordered(records_max, &self.config);
+        let found =
+            self.examine(*selected.first()?..*selected.last()? + 1, |offset| selected.contains(offset));
+        Some((selected, found))
+    }
+
+    pub fn acquire_selected(
+        &mut self,
+        member: &str,
+        records_max: i64,
+        read: &(Vec<Offset>, Examined),
+    ) -> Vec<Delivery> {
+        let request = Acquisition { member: member.into(), mode: self.mode, records_max };
+        let acquired = self.partition.acquire_ordered(self.now, &request, &read.0, &read.1, &self.config);
+        acquired.iter().map(|it| (it.offsets.start.0, it.offsets.end.0 - 1, it.delivery_count)).collect()
+    }
+
     pub fn fetch(&mut self, member: &str, records_max: i64) -> Vec<Delivery> {
+        if self.config.is_ordered {
+            return self
+                .select(records_max)
+                .map_or_else(Vec::new, |it| self.acquire_selected(member, records_max, &it));
+        }
         self.read(records_max).map_or_else(Vec::new, |read| self.acquire(member, records_max, &read))
     }
 

@@ -3,6 +3,7 @@
 mod acknowledging;
 mod acquiring;
 mod leader;
+mod ordering;
 mod random_walk;
 mod storing;
 mod waiting;

@@ -1,16 +1,17 @@
 //! Random schedules of members, timeouts, compaction, failed and late writes, reloads, resets, and crashes of the
-//! leader. Some have a back-off, scheduled records, or both.
+//! leader. Some have a back-off, scheduled records, key order, or several of these.
 //!
 //! No record is delivered while it is locked, before its time or the end of its pause, or after its acceptance or
 //! rejection was confirmed. No confirmed failure is forgotten, and the window stays within its limits. In the end, each
-//! record is accepted, or was given up for a reason and is in the dead-letter topic if there is one.
+//! record is accepted, or was given up for a reason and is in the dead-letter topic if there is one. In key order, no
+//! record is delivered before the completion of its predecessors is stored, or after a successor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use ottla_delivery::{AcquireMode, DeadLetters, Read, RedeliveryBackoff, StateWrite};
-use ottla_model::Monotonic;
+use ottla_delivery::{AcquireMode, DeadLetters, Examined, Read, RedeliveryBackoff, StateWrite, StoredStatus};
 use ottla_model::random::Random;
+use ottla_model::{Monotonic, Offset};
 
 use crate::leader::{ACCEPT, Delivery, GAP, Leader, REJECT, RELEASE, RENEW};
 
@@ -47,6 +48,13 @@ struct Walk {
     held: Vec<(&'static str, Delivery)>,
     /// A read whose acquisition is delayed.
     read: Option<Read>,
+    selection: Option<(Vec<Offset>, Examined)>,
+    /// The keys, of which several have the same hash.
+    keys: BTreeMap<i64, u64>,
+    /// A planted bug: what an expired lock has changed counts as stored at once.
+    trusts_expiry: bool,
+    /// Such writes, which arrive with the next one.
+    unstored: Vec<StateWrite>,
     /// The offsets and types that wait for the next write.
     staged: Vec<(i64, i8)>,
     in_flight: Option<(StateWrite, Vec<(i64, i8)>)>,
@@ -75,8 +83,32 @@ impl Walk {
             leader.timestamps.insert(offset, leader.wall + after_ms);
         }
         let offsets = (0..end).map(|offset| (offset, History::default())).collect();
-        let (held, staged, late, letters) = Default::default();
-        Self { random, leader, offsets, held, read: None, staged, in_flight: None, late, letters }
+        let (held, staged, late, letters, mut keys): (_, _, _, _, BTreeMap<_, _>) = Default::default();
+        leader.config.is_ordered = seed & 4 != 0;
+        if leader.config.is_ordered {
+            let count = 1 + random.below(30);
+            keys.extend(
+                (0..end).map(|offset| (offset, random.below(count + 1))).filter(|(_, key)| *key < count),
+            );
+            leader.keys = keys.iter().map(|(offset, key)| (*offset, key % 20)).collect();
+            leader.config.session_count = 1 + random.below(3) as usize;
+        }
+        let (read, selection, in_flight, trusts_expiry, unstored) = Default::default();
+        Self {
+            random,
+            leader,
+            offsets,
+            held,
+            read,
+            selection,
+            keys,
+            trusts_expiry,
+            unstored,
+            staged,
+            in_flight,
+            late,
+            letters,
+        }
     }
 
     fn history(&mut self, offset: i64) -> &mut History {
@@ -91,6 +123,7 @@ impl Walk {
         let member = MEMBERS[self.random.below(3) as usize];
         match self.random.below(106) {
             0..25 => self.fetch(member),
+            25..28 if self.leader.config.is_ordered => self.selection = self.leader.select(10),
             25..28 => self.read = self.leader.read(10),
             28..53 => self.acknowledge(&[ACCEPT, ACCEPT, ACCEPT, RELEASE, RELEASE, REJECT, RENEW]),
             53..75 => self.complete_write(),
@@ -114,8 +147,8 @@ impl Walk {
             97 => self.leader.log_start += self.random.below(5) as i64,
             98..100 => self.crash(),
             100 => {
-                (self.leader.wall, self.read) =
-                    (self.leader.wall + (self.random.below(60_000) as i64 - 40_000), None)
+                (self.leader.wall, self.read, self.selection) =
+                    (self.leader.wall + (self.random.below(60_000) as i64 - 40_000), None, None)
             }
             _ if self.leader.partition.is_idle() => self.end_sessions(),
             _ => {}
@@ -126,7 +159,7 @@ impl Walk {
 
     /// Drops the state of an idle group and loads it again, sometimes after a reset of its offsets.
     fn end_sessions(&mut self) {
-        (self.read, self.late) = Default::default();
+        (self.read, self.selection, self.late) = Default::default();
         if self.random.below(8) == 0 {
             self.leader.coordinator.reset(0);
             self.offsets.values_mut().for_each(|history| *history = History::default());
@@ -140,6 +173,7 @@ impl Walk {
         let (config, spans) = (self.leader.config, self.leader.partition.span_count());
         let stored = self.leader.coordinator.read().batches;
         let stored = stored.iter().filter(|batch| batch.offsets.end.0 > self.leader.start()).count();
+        assert!(self.leader.partition.key_count() <= config.spans_max / 2);
         let bound = config.spans_max * 3 / 2 + config.in_flight_max as usize + 16;
         assert!(
             !self.leader.partition.is_wide(&config) || spans.max(stored) <= bound,
@@ -151,12 +185,21 @@ impl Walk {
         let records_max = 1 + self.random.below(15) as i64;
         self.leader.mode =
             [AcquireMode::BatchOptimized, AcquireMode::RecordLimit][self.random.below(2) as usize];
-        let Some(read) = self.read.take().or_else(|| self.leader.read(records_max)) else { return };
+        let (deliveries, offsets) = if self.leader.config.is_ordered {
+            let Some(read) = self.selection.take().or_else(|| self.leader.select(records_max)) else {
+                return;
+            };
+            (self.leader.acquire_selected(member, records_max, &read), read.1.offsets)
+        } else {
+            let Some(read) = self.read.take().or_else(|| self.leader.read(records_max)) else { return };
+            (self.leader.acquire(member, records_max, &read), read.batches)
+        };
         let (now, limit) = (self.leader.now, self.leader.config.delivery_count_max);
         let mut count = 0;
-        for delivery @ (first, last, delivery_count) in self.leader.acquire(member, records_max, &read) {
-            assert!(read.batches.start.0 <= first && last < read.batches.end.0 && delivery_count <= limit);
+        for delivery @ (first, last, delivery_count) in deliveries {
+            assert!(offsets.start.0 <= first && last < offsets.end.0 && delivery_count <= limit);
             for offset in first..=last {
+                self.check_order(offset);
                 assert!(
                     !self.leader.aborted.iter().any(|batch| batch.contains(&offset)),
                     "{offset} is aborted"
@@ -178,7 +221,26 @@ impl Walk {
             }
             self.held.push((member, delivery));
         }
-        assert!(self.leader.mode == AcquireMode::BatchOptimized || count <= records_max);
+        assert!(
+            self.leader.mode == AcquireMode::BatchOptimized && !self.leader.config.is_ordered
+                || count <= records_max
+        );
+    }
+
+    fn check_order(&self, offset: i64) {
+        let coordinator = &self.leader.coordinator;
+        for (&other, _) in self.keys.iter().filter(|(_, key)| Some(*key) == self.keys.get(&offset)) {
+            let is_stored = other < coordinator.start
+                || coordinator.records.get(&other).is_some_and(|it| it.1 != StoredStatus::Available);
+            assert!(
+                other >= offset || is_stored || !self.leader.is_deliverable(other),
+                "disorder: {offset} before {other}"
+            );
+            assert!(
+                other <= offset || self.offsets[&other].delivery_count_max == 0,
+                "disorder: {offset} after {other}"
+            );
+        }
     }
 
     /// Acknowledges the first part of a delivery.
@@ -222,6 +284,10 @@ impl Walk {
     fn start_writes(&mut self) {
         self.leader.maintain();
         if let Some(write) = self.leader.partition.take_write(self.leader.now) {
+            if self.trusts_expiry && self.staged.is_empty() {
+                self.unstored.push(write);
+                return self.leader.partition.write_succeeded();
+            }
             assert!(self.in_flight.replace((write, mem::take(&mut self.staged))).is_none());
         }
         assert!(self.staged.is_empty() || self.in_flight.is_some(), "an acknowledgement waits for no write");
@@ -230,7 +296,7 @@ impl Walk {
 
     fn complete_write(&mut self) {
         let Some((write, acknowledged)) = self.in_flight.take() else { return };
-        self.leader.coordinator.store(&write);
+        self.unstored.drain(..).chain([write]).for_each(|write| self.leader.coordinator.store(&write));
         self.leader.partition.write_succeeded();
         for (offset, kind) in acknowledged {
             self.history(offset).confirmed.insert(kind);
@@ -260,7 +326,7 @@ impl Walk {
         if let Some((write, _)) = self.in_flight.take().filter(|_| self.random.below(2) == 0) {
             self.leader.coordinator.store(&write);
         }
-        (self.read, self.staged, self.late, self.letters) = Default::default();
+        (self.read, self.selection, self.staged, self.late, self.letters, self.unstored) = Default::default();
         self.offsets.values_mut().for_each(|history| (history.lock, history.last) = (None, None));
         self.leader.reload();
     }
@@ -268,7 +334,7 @@ impl Walk {
     /// Accepts all remaining records without further faults.
     fn drain(&mut self) {
         let end = self.offsets.len() as i64;
-        for _ in 0..1_000 {
+        for _ in 0..3_000 {
             if self.leader.start() >= end && self.leader.partition.is_idle() {
                 return;
             }
@@ -305,7 +371,7 @@ impl Walk {
 
 #[test]
 fn every_record_ends_accepted_or_archived_and_none_is_delivered_early_or_after_its_confirmation() {
-    let seeds = std::env::var("DELIVERY_SEEDS").map_or(800, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("DELIVERY_SEEDS").map_or(1_200, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut walk = Walk::new(seed);
@@ -313,4 +379,17 @@ fn every_record_ends_accepted_or_archived_and_none_is_delivered_early_or_after_i
         walk.drain();
         walk.check_outcomes();
     }
+}
+
+#[test]
+fn walk_finds_the_disorder_if_an_expired_lock_frees_its_key_before_that_is_stored() {
+    let finds = |seed: u64| {
+        let mut walk = Walk { trusts_expiry: true, ..Walk::new(seed * 8 + 4) };
+        let failure =
+            std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| (0..400).for_each(|_| walk.step())));
+        failure.is_err_and(|message| {
+            message.downcast_ref::<String>().is_some_and(|it| it.starts_with("disorder"))
+        })
+    };
+    assert!((0..100).any(finds));
 }
