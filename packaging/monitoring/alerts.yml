@@ -102,7 +102,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} gets the records of {{ $labels.topic }}-{{ $labels.partition }} late, because too many wait for separate times."
+          summary: >-
+            {{ $labels.group }} gets the records of {{ $labels.topic }}-{{ $labels.partition }} late, because too many wait
+            {{ with printf "ottla_share_group_held_by_offset{group=%q,topic=%q,partition=%q}" $labels.group $labels.topic $labels.partition | query -}}
+            behind offset {{ . | first | value | printf "%.0f" }} and others of their keys{{ else }}for separate times{{ end }}.
       - alert: OttlaShareGroupFull
         expr: avg_over_time(ottla_share_group_full[3m]) > 0.5
         for: 5m

@@ -13,7 +13,7 @@ use ottla_client::{Client, Error, Result, Target};
 pub use ottla_metadata::configs::delivery::Timing;
 use ottla_model::{ErrorCode, NodeId, Offset, TopicPartition};
 use ottla_protocol::api::describe_delivery::{
-    DescribeDeliveryRequest, DescribeDeliveryResponse, TopicDelivery,
+    ExtendedDescribeDeliveryRequest, ExtendedDescribeDeliveryResponse, ExtendedTopicDelivery,
 };
 
 use crate::groups::{GroupView, PartitionLag};
@@ -50,8 +50,10 @@ pub struct Waiting {
     pub records: i64,
     /// When the first wait ends.
     pub next_due_ms: Option<i64>,
-    /// Whether later records are late, because too many wait for separate times.
+    /// Whether later records are late, because too many wait for separate times or behind others of their key.
     pub is_blocked: bool,
+    /// In key order, the record that holds the most others.
+    pub held_by: Option<Offset>,
     /// Whether later records are late, because those that pause have reached `share.partition.max.record.locks`.
     pub is_full: bool,
 }
@@ -91,8 +93,10 @@ impl Deliveries {
         let mut calls = Vec::new();
         for (broker, topics) in by_broker {
             let group_id = view.map(|view| view.group.id.as_str().into());
-            let request =
-                DescribeDeliveryRequest { group_id, topics: topics.into_iter().map(Into::into).collect() };
+            let request = ExtendedDescribeDeliveryRequest {
+                group_id,
+                topics: topics.into_iter().map(Into::into).collect(),
+            };
             calls.push(client.within(
                 timeout,
                 "DescribeDelivery",
@@ -107,7 +111,7 @@ impl Deliveries {
         found
     }
 
-    fn add(&mut self, topic: &TopicDelivery, wanted: &BTreeSet<&TopicPartition>) {
+    fn add(&mut self, topic: &ExtendedTopicDelivery, wanted: &BTreeSet<&TopicPartition>) {
         self.timings.insert(topic.name.as_str().to_owned(), timing_of(topic));
         let known = |value: i64| (value >= 0).then_some(value);
         let rows = topic
@@ -121,7 +125,9 @@ impl Deliveries {
             }
             if let Some(records) = known(row.waiting_records) {
                 let (next_due_ms, is_blocked) = (known(row.next_due_ms), row.is_blocked);
-                self.waiting.insert(of, Waiting { records, next_due_ms, is_blocked, is_full: row.is_full });
+                let held_by = known(row.held_by_offset).map(Offset);
+                self.waiting
+                    .insert(of, Waiting { records, next_due_ms, is_blocked, held_by, is_full: row.is_full });
             }
         }
     }
@@ -154,10 +160,22 @@ impl Deliveries {
                        more partitions";
         let full =
             "at share.partition.max.record.locks with failed records, so later ones wait for their retries";
-        [sentence(|it| it.is_blocked, blocked), sentence(|it| it.is_full, full)]
-            .into_iter()
-            .flatten()
-            .collect()
+        let by_keys = self.waiting.iter().filter(|(_, waiting)| waiting.is_blocked).filter_map(|(of, waiting)| {
+            Some(format!(
+                "{of} is blocked: too many records wait behind offset {} and others of their keys, so later ones are late",
+                waiting.held_by?.0
+            ))
+        });
+        let others =
+            [sentence(|it| it.is_blocked && it.held_by.is_none(), blocked), sentence(|it| it.is_full, full)];
+        by_keys.chain(others.into_iter().flatten()).collect()
+    }
+
+    /// Returns a sentence for each partition that is not blocked, and in which records wait for others of their keys.
+    pub fn holders(&self) -> impl Iterator<Item = String> {
+        self.waiting.iter().filter(|(_, waiting)| !waiting.is_blocked).filter_map(|(of, waiting)| {
+            Some(format!("in {of}, offset {} holds the most later records of its key", waiting.held_by?.0))
+        })
     }
 }
 
@@ -188,8 +206,10 @@ pub async fn timings_at(
     topics: &[&str],
     timeout: Duration,
 ) -> BTreeMap<String, Timing> {
-    let request =
-        DescribeDeliveryRequest { group_id: None, topics: topics.iter().map(|it| (*it).into()).collect() };
+    let request = ExtendedDescribeDeliveryRequest {
+        group_id: None,
+        topics: topics.iter().map(|it| (*it).into()).collect(),
+    };
     let response =
         client.within(timeout, "DescribeDelivery", describe(client, Target::Node(broker), request)).await;
     response
@@ -208,7 +228,7 @@ pub async fn timing(client: &Client, topic: &str, timeout: Duration) -> Result<T
         let brokers = Vec::from_iter(client.metadata().brokers.keys().copied().map(Target::Node));
         let mut supports_any = true;
         for target in [Target::Any].into_iter().chain(brokers) {
-            let request = DescribeDeliveryRequest { group_id: None, topics: vec![topic.into()] };
+            let request = ExtendedDescribeDeliveryRequest { group_id: None, topics: vec![topic.into()] };
             match describe(client, target, request).await {
                 Err(error) if is_unsupported(&error) || !supports_any => supports_any = false,
                 response => {
@@ -226,7 +246,7 @@ fn is_unsupported(error: &Error) -> bool {
     error.code() == Some(ErrorCode::UnsupportedVersion)
 }
 
-fn timing_of(topic: &TopicDelivery) -> Timing {
+fn timing_of(topic: &ExtendedTopicDelivery) -> Timing {
     match topic.delay_ms {
         ms @ 1.. => Timing::Delayed(ms),
         _ if topic.is_scheduled => Timing::Scheduled,
@@ -237,8 +257,8 @@ fn timing_of(topic: &TopicDelivery) -> Timing {
 async fn describe(
     client: &Client,
     target: Target,
-    request: DescribeDeliveryRequest,
-) -> Result<DescribeDeliveryResponse> {
+    request: ExtendedDescribeDeliveryRequest,
+) -> Result<ExtendedDescribeDeliveryResponse> {
     let response = client.call_private(target, request).await?;
     Error::check(response.error_code, None::<&str>).map(|()| response)
 }

@@ -57,6 +57,44 @@ pub enum Error {
         /// The group's state, such as `Stable`.
         state: String,
     },
+    /// The offsets of a group cannot be reset because it has members, and not all of the partitions are paused.
+    #[error(
+        "group {group} is {state}; stop its members first, or pause the partitions, as `ottla groups reset --live` \
+         does: {code}",
+        code = ErrorCode::NonEmptyGroup
+    )]
+    NotPaused {
+        /// The group id.
+        group: String,
+        /// The group's state, such as `Stable`.
+        state: String,
+    },
+    /// The coordinator would ignore a pause of this group, for this reason.
+    #[error("group {0} cannot be paused, because {1}")]
+    NotPausable(String, &'static str),
+    /// Members may still consume paused partitions.
+    #[error("group {group} is {state}, and the paused partitions have not been released by {owners}")]
+    StillOwned {
+        /// The group id.
+        group: String,
+        /// The group's state.
+        state: String,
+        /// The last known owners, as text.
+        owners: String,
+    },
+    /// A pause of this group has ended while it was still needed.
+    #[error("the pause of group {0} has ended, or another client has resumed it")]
+    PauseEnded(String),
+    /// Partitions cannot be resumed, because an entry covers more than them.
+    #[error(
+        "{scope} would stay paused, because all of {entry} is; resume that, and pause the other parts again"
+    )]
+    WiderPause {
+        /// What was to be resumed.
+        scope: String,
+        /// The wider entry.
+        entry: String,
+    },
     /// A reset by a relative amount needs a committed offset for this partition.
     #[error("cannot shift the offset of {0}: the group has no committed offset for it")]
     NothingToShift(TopicPartition),

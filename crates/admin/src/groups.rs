@@ -97,6 +97,25 @@ impl GroupView {
         rows.dedup_by(|a, b| a.partition == b.partition);
         Ok(rows)
     }
+
+    /// Returns [`Self::lag`] with a row for each of `more` that it lacks.
+    pub async fn lag_including(
+        &self,
+        admin: &Admin,
+        more: Vec<TopicPartition>,
+    ) -> Result<Vec<PartitionLag<'_>>> {
+        let (mut rows, mut more) = (self.lag(admin).await?, more);
+        more.retain(|of| rows.binary_search_by(|row| row.partition.cmp(of)).is_err());
+        if !more.is_empty() {
+            let ends = offsets::lookup(admin, &more, OffsetSpec::Latest, Leaderless::Skip).await?;
+            rows.extend(ends.into_iter().map(|(partition, end)| {
+                let end = end.map(|end| end.offset.0);
+                PartitionLag { partition, owner: None, committed: None, end, lag: None, has_position: false }
+            }));
+            rows.sort_by(|a, b| a.partition.cmp(&b.partition));
+        }
+        Ok(rows)
+    }
 }
 
 /// Describes a listed group of any type.

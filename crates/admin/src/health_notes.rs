@@ -4,6 +4,8 @@
 
 mod dead_letters;
 mod delays;
+mod group_configs;
+mod groups;
 mod mirrors;
 mod remote_replication;
 mod voters;
@@ -11,7 +13,7 @@ mod voters;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3, join5};
+use futures_util::future::{join_all, join3};
 use ottla_client::admin::{ConfigResourceType, LogDir, VoterEndpoint};
 use ottla_client::{Admin, CallOptions, Client, Peers, Target};
 use ottla_model::NodeId;
@@ -87,14 +89,14 @@ async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<St
         Quorum::Active(view) => {
             let up: Vec<_> =
                 health.metadata.brokers.keys().copied().filter(|id| is_up(health, *id)).collect();
-            let (details, of_mirrors, of_delays, of_dead_letters, of_uploads) = join5(
+            let (details, of_mirrors, of_delays, of_dead_letters, of_uploads, of_groups) = tokio::join!(
                 Details::fetch(admin, health, timeout),
                 mirrors::notes(admin.client(), &up, timeout),
                 delays::notes(admin.client(), &health.metadata, &up, timeout),
                 dead_letters::notes(admin.client(), &up, timeout),
                 remote_replication::note(admin.client(), &up, timeout),
-            )
-            .await;
+                groups::notes(admin.client(), &up, timeout),
+            );
             let mut notes = voters::notes(health, view, |id| Some(&details.configs.get(&id)?.values));
             notes.extend(displaced_leaders(health));
             notes.extend(details.reassignments());
@@ -103,7 +105,7 @@ async fn of_cluster(admin: &Admin, health: &Health, timeout: Duration) -> Vec<St
             }
             notes.extend(details.unused_brokers(health));
             notes.extend(of_mirrors.into_iter().chain(of_delays).chain(of_dead_letters).chain(of_uploads));
-            notes.extend(details.unchecked());
+            notes.extend(of_groups.into_iter().chain(details.unchecked()));
             notes
         }
     }

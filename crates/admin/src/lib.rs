@@ -28,6 +28,7 @@ pub mod mirror_topics;
 pub mod offsets;
 pub mod partition_file;
 pub mod pattern;
+pub mod pause;
 pub mod quantity;
 pub mod quorum;
 pub mod reach;

@@ -74,6 +74,52 @@ impl ResetPlan {
         leaderless: Leaderless,
     ) -> Result<Self> {
         let committed = groups::offsets(admin, group, kind).await?;
+        Self { group: group.into(), kind, partitions: BTreeMap::new() }
+            .compute(admin, &committed, partitions, to, leaderless)
+            .await
+    }
+
+    /// Computes the plan for a group with members. It waits for their open transactions in these partitions.
+    pub async fn of_running(
+        admin: &Admin,
+        group: &str,
+        partitions: &[TopicPartition],
+        to: &ResetTo,
+    ) -> Result<Self> {
+        let committed = admin.stable_offsets(group, partitions).await?.into_iter();
+        let committed = committed.map(|(of, committed)| (of, Some(committed.offset.0))).collect();
+        Self { group: group.into(), kind: GroupType::Classic, partitions: BTreeMap::new() }
+            .compute(admin, &committed, partitions, to, Leaderless::Skip)
+            .await
+    }
+
+    /// Computes the plan for a listed group, or for a new one of type `kind`. If the group has members, the partitions
+    /// must be paused and have no owner.
+    pub async fn checked(
+        admin: &Admin,
+        kind: GroupType,
+        group: &str,
+        partitions: &[TopicPartition],
+        to: &ResetTo,
+    ) -> Result<Self> {
+        match require_inactive(admin, group, StateFrom::Listing).await {
+            Ok(()) => Self::of_type(admin, kind, group, partitions, to, Leaderless::Skip).await,
+            Err(Error::GroupActive { state, .. }) => {
+                crate::pause::require_released(admin, group, &state, partitions).await?;
+                Self::of_running(admin, group, partitions, to).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn compute(
+        mut self,
+        admin: &Admin,
+        committed: &BTreeMap<TopicPartition, Option<i64>>,
+        partitions: &[TopicPartition],
+        to: &ResetTo,
+        leaderless: Leaderless,
+    ) -> Result<Self> {
         let mut ranges = BTreeMap::new();
         for (partition, range) in offsets::ranges(admin, partitions, leaderless).await? {
             let (Some(start), Some(end)) = range else { return Err(Error::NoLeader(vec![partition])) };
@@ -86,7 +132,6 @@ impl ResetPlan {
             }
             _ => BTreeMap::new(),
         };
-        let mut plan = Self { group: group.into(), kind, partitions: BTreeMap::new() };
         for partition in partitions {
             let (start, end) = ranges[partition];
             let old = committed.get(partition).copied().flatten();
@@ -107,9 +152,9 @@ impl ResetPlan {
                 (Some(offset), ResetTo::Current) => offset,
                 (Some(offset), _) => offset.max(start).min(end),
             };
-            plan.partitions.insert(partition.clone(), Reset { old, new, requested });
+            self.partitions.insert(partition.clone(), Reset { old, new, requested });
         }
-        Ok(plan)
+        Ok(self)
     }
 
     /// Commits the new offsets. A share group also loses the delivery counts of these partitions.

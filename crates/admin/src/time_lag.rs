@@ -99,6 +99,7 @@ impl PartitionTimeLag {
         let behind = format!("{partition} is {} behind", units::period(self.ms.unwrap_or(0)));
         let Some(cause) = self.cause else { return behind };
         match (cause, &self.transactional_id, self.producer) {
+            (Cause::Paused, ..) => format!("{behind}, and paused"),
             (Cause::NoMembers, ..) => format!("{behind}, and the group has no members"),
             (Cause::Rebalancing, ..) => format!("{behind}, and the group is rebalancing"),
             (Cause::OpenTransaction, Some(id), _) => {

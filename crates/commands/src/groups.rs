@@ -1,9 +1,11 @@
-//! `ottla groups`: lists, describes and deletes groups of all types, changes their offsets and removes members.
+//! `ottla groups`: lists, describes and deletes groups of all types, pauses them, changes their offsets and removes
+//! members.
 
 mod describe;
 mod list;
 mod offsets_file;
 mod partitions;
+mod pause;
 mod reset;
 
 use std::collections::BTreeSet;
@@ -44,7 +46,17 @@ pub enum Action {
         #[command(flatten)]
         consent: Consent,
     },
-    /// Reset the offsets of a group that has no members
+    /// Stop a running group from consuming some partitions, and wait until its members have released them
+    Pause(pause::Args),
+    /// Let a group consume paused partitions again
+    Resume {
+        /// The group id
+        group: String,
+        /// Topics with optional partitions: orders, orders:0,3-5 [default: all]
+        #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
+        topics: Vec<Selection>,
+    },
+    /// Reset the offsets of a group that has no members or is paused, or with --live of a running one
     Reset(Reset),
     /// Delete the offsets of a group for some partitions, or of a share group for whole topics
     DeleteOffsets {
@@ -78,6 +90,8 @@ pub fn run(args: Args) -> Result<()> {
             Action::List(list) => list::run(&admin, list, format).await,
             Action::Describe(describe) => describe::run(&admin, &describe, format).await,
             Action::Delete { groups, consent } => delete(&admin, &groups, &consent, format).await,
+            Action::Pause(args) => pause::pause(&admin, &args, format).await,
+            Action::Resume { group, topics } => pause::resume(&admin, &group, &topics, format).await,
             Action::Reset(reset) => reset::run(&admin, &reset, format).await,
             Action::DeleteOffsets { group, topics, consent } => {
                 delete_offsets(&admin, &group, &topics, &consent, format).await

@@ -12,6 +12,7 @@ pub mod elections;
 pub mod events;
 pub mod group;
 pub mod group_changes;
+pub mod group_pauses;
 pub mod groups;
 mod lag;
 mod load_notes;

@@ -13,9 +13,9 @@ use crate::failure::Failure;
 use crate::guard::Access::{self, Change, Public, View};
 use crate::guard::{self, Handler};
 use crate::pages::{
-    acls, balancer, broker_changes, brokers, clients, elections, events, group, group_changes, groups,
-    mirrors, overview, quotas, reassignments, record_deletion, schema_changes, schemas, scrub, spread, topic,
-    topic_changes, topics, transactions, users,
+    acls, balancer, broker_changes, brokers, clients, elections, events, group, group_changes, group_pauses,
+    groups, mirrors, overview, quotas, reassignments, record_deletion, schema_changes, schemas, scrub,
+    spread, topic, topic_changes, topics, transactions, users,
 };
 use crate::records::{browse, produce, tail, transfer};
 use crate::{assets, login};
@@ -69,6 +69,8 @@ const ROUTES: &[(&str, Access, Handler)] = &[
     ("/group/members", View, |visit| Box::pin(group::members(visit))),
     ("/group/configs", View, |visit| Box::pin(group::configs(visit))),
     ("/group/configure", Change, |visit| Box::pin(group::configure(visit))),
+    ("/group/pause", Change, |visit| Box::pin(group_pauses::pause(visit))),
+    ("/group/resume", Change, |visit| Box::pin(group_pauses::resume(visit))),
     ("/group/reset", Change, |visit| Box::pin(group_changes::reset(visit))),
     ("/group/delete", Change, |visit| Box::pin(group_changes::delete(visit))),
     ("/group/delete-offsets", Change, |visit| Box::pin(group_changes::delete_offsets(visit))),

@@ -6,14 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_client::admin::ConfigResourceType::{self, Broker, Group, Topic};
-use ottla_client::{Client, Result, Target};
+use ottla_client::admin::ConfigResourceType::{Broker, Topic};
+use ottla_client::{Client, Result};
 use ottla_model::{ErrorCode, NodeId};
-use ottla_protocol::api::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResult,
-};
-use ottla_protocol::api::list_config_resources::ListConfigResourcesRequest;
+use ottla_protocol::api::describe_configs::DescribeConfigsResult;
 
+use super::group_configs::{describe, of_groups, value};
 use crate::units::plural;
 
 const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
@@ -28,10 +26,7 @@ pub(super) async fn notes(client: &Client, up: &[NodeId], timeout: Duration) -> 
 }
 
 async fn check(client: &Client, broker: NodeId) -> Result<Vec<String>> {
-    let request = ListConfigResourcesRequest { resource_types: vec![Group as i8] };
-    let configured = client.call(Target::Node(broker), request).await?.config_resources;
-    let names = Vec::from_iter(configured.iter().map(|it| it.resource_name.as_str()));
-    let groups = describe(client, broker, Group, &names, &[TOPIC_NAME]).await?;
+    let groups = of_groups(client, broker, &[TOPIC_NAME]).await?;
     let mut users = BTreeMap::<&str, BTreeSet<&str>>::new();
     for group in &groups {
         if let Some(topic) = value(group, TOPIC_NAME).filter(|name| !name.is_empty()) {
@@ -71,27 +66,4 @@ fn problem(topic: &DescribeConfigsResult, rules: &DescribeConfigsResult) -> Opti
         (value(topic, TOPIC_ENABLE)? == "false")
             .then(|| format!("does not accept them; run `ottla topics set {name} {TOPIC_ENABLE}=true`"))
     }
-}
-
-async fn describe(
-    client: &Client,
-    broker: NodeId,
-    kind: ConfigResourceType,
-    names: &[&str],
-    keys: &[&str],
-) -> Result<Vec<DescribeConfigsResult>> {
-    if names.is_empty() {
-        return Ok(Vec::new());
-    }
-    let resources = names.iter().map(|name| DescribeConfigsResource {
-        resource_type: kind as i8,
-        resource_name: (*name).into(),
-        configuration_keys: Some(keys.iter().map(|key| (*key).into()).collect()),
-    });
-    let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
-    Ok(client.call(Target::Node(broker), request).await?.results)
-}
-
-fn value<'a>(described: &'a DescribeConfigsResult, name: &str) -> Option<&'a str> {
-    described.configs.iter().find(|it| it.name.as_str() == name)?.value.as_deref()
 }

@@ -149,7 +149,11 @@ fn streams_group_is_described_with_its_tasks_and_their_lag() {
     let joined = block_on(client.call(Target::Coordinator(CoordinatorKey::Group("app".into())), join));
     assert_eq!(joined.expect("a response").error_message, None);
 
+    remarks(&bootstrap, "groups pause app", 1, "it is a streams group");
+    remarks(&bootstrap, "groups reset app --to-latest --live --yes", 1, "it is a streams group");
+    prints(&bootstrap, "configs set group app paused.partitions=*");
     let group = first(&bootstrap, "groups describe app");
+    assert_eq!(group["partitions"][0]["paused"], false);
     assert_eq!(
         (&group["type"], &group["state"], &group["lag"]),
         (&json!("streams"), &json!("Stable"), &json!(4))

@@ -35,6 +35,7 @@ mod lost_quorum;
 mod maintenance;
 mod mirrors;
 mod node;
+mod pauses;
 mod platforms;
 mod preflight;
 mod processes;

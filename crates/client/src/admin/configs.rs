@@ -63,7 +63,29 @@ pub enum ConfigChange {
     Delete,
 }
 
+/// A change to some entries of a config that is a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListEdit {
+    /// Adds the entries that the list lacks.
+    Append = 2,
+    /// Removes the entries.
+    Subtract = 3,
+}
+
 impl Admin {
+    /// Returns the value of a group's config as its coordinator knows it, or `None` if that knows no such config.
+    pub async fn coordinator_config(&self, group: &str, name: &str) -> Result<Option<String>> {
+        let described = DescribeConfigsResource {
+            resource_type: ConfigResourceType::Group as i8,
+            resource_name: group.into(),
+            configuration_keys: Some(vec![name.into()]),
+        };
+        let request = DescribeConfigsRequest { resources: vec![described], ..Default::default() };
+        let response = self.request(super::groups::coordinator(group), request, check_described).await?;
+        let mut configs = response.results.into_iter().flat_map(|result| result.configs);
+        Ok(configs.find(|config| config.name == name).and_then(|config| Some(config.value?.to_string())))
+    }
+
     /// Returns all configs of a resource, sorted by name.
     pub async fn describe_configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>> {
         let described = DescribeConfigsResource {
@@ -76,11 +98,7 @@ impl Admin {
             include_synonyms: true,
             include_documentation: false,
         };
-        let check = |response: &DescribeConfigsResponse| {
-            let Some(result) = response.results.first() else { return missing() };
-            Error::check(result.error_code, result.error_message.as_deref())
-        };
-        let response = self.request_configs(resource, request, check).await?;
+        let response = self.request_configs(resource, request, check_described).await?;
         let configs = response.results.into_iter().flat_map(|result| result.configs);
         let text = |text: ottla_protocol::Str| text.as_str().to_owned();
         let mut entries: Vec<_> = configs
@@ -117,7 +135,7 @@ impl Admin {
 
     /// Applies `changes` to a resource and leaves its other configs unchanged (IncrementalAlterConfigs).
     pub async fn alter_configs(&self, resource: &Resource, changes: &[(String, ConfigChange)]) -> Result<()> {
-        self.request_alteration(resource, changes, Effect::Apply).await
+        self.request_alteration(resource, alterable(changes), Effect::Apply).await
     }
 
     /// Returns the error with which [`Self::alter_configs`] would fail, and changes nothing.
@@ -126,26 +144,32 @@ impl Admin {
         resource: &Resource,
         changes: &[(String, ConfigChange)],
     ) -> Result<()> {
-        self.request_alteration(resource, changes, Effect::ValidateOnly).await
+        self.request_alteration(resource, alterable(changes), Effect::ValidateOnly).await
+    }
+
+    /// Appends the comma-separated `entries` to a list, or subtracts them. Concurrent edits do not undo each other.
+    pub async fn edit_list_config(
+        &self,
+        resource: &Resource,
+        name: &str,
+        edit: ListEdit,
+        entries: &str,
+    ) -> Result<()> {
+        let config =
+            AlterableConfig { name: name.into(), config_operation: edit as i8, value: Some(entries.into()) };
+        self.request_alteration(resource, vec![config], Effect::Apply).await
     }
 
     async fn request_alteration(
         &self,
         resource: &Resource,
-        changes: &[(String, ConfigChange)],
+        configs: Vec<AlterableConfig>,
         effect: Effect,
     ) -> Result<()> {
-        let configs = changes.iter().map(|(name, change)| {
-            let (config_operation, value) = match change {
-                ConfigChange::Set(value) => (0, Some(value.as_str().into())),
-                ConfigChange::Delete => (1, None),
-            };
-            AlterableConfig { name: name.as_str().into(), config_operation, value }
-        });
         let altered = AlterConfigsResource {
             resource_type: resource.kind as i8,
             resource_name: resource.name.as_str().into(),
-            configs: configs.collect(),
+            configs,
         };
         let request = IncrementalAlterConfigsRequest {
             resources: vec![altered],
@@ -196,6 +220,22 @@ impl Admin {
             (.., Peers::Controllers) => Target::Controller,
         }
     }
+}
+
+fn check_described(response: &DescribeConfigsResponse) -> Result<()> {
+    let Some(result) = response.results.first() else { return missing() };
+    Error::check(result.error_code, result.error_message.as_deref())
+}
+
+fn alterable(changes: &[(String, ConfigChange)]) -> Vec<AlterableConfig> {
+    let configs = changes.iter().map(|(name, change)| {
+        let (config_operation, value) = match change {
+            ConfigChange::Set(value) => (0, Some(value.as_str().into())),
+            ConfigChange::Delete => (1, None),
+        };
+        AlterableConfig { name: name.as_str().into(), config_operation, value }
+    });
+    configs.collect()
 }
 
 fn source_name(source: i8) -> &'static str {

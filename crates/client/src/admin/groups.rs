@@ -6,11 +6,8 @@ use std::str::FromStr;
 
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
 use ottla_protocol::Str;
-use ottla_protocol::api::consumer_group_describe::{
-    Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
-};
 use ottla_protocol::api::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
-use ottla_protocol::api::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
+use ottla_protocol::api::describe_groups::DescribeGroupsRequest;
 use ottla_protocol::api::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 use ottla_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 use ottla_protocol::api::offset_commit::{
@@ -19,13 +16,14 @@ use ottla_protocol::api::offset_commit::{
 use ottla_protocol::api::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, OffsetDeleteResponse,
 };
-use ottla_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
+use ottla_protocol::api::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
+};
 
 use super::{Admin, PartitionResults, by_topic, checked, missing};
 use crate::client::{CoordinatorKey, Target};
 use crate::consumer::Committed;
 use crate::error::{Error, Result};
-use crate::state::assignors::decode_assignment;
 
 /// The states of groups of all types, as brokers spell them.
 const STATES: &[&str] = &[
@@ -224,60 +222,6 @@ impl Admin {
         Ok(())
     }
 
-    /// Describes a classic or consumer-protocol group and its members.
-    ///
-    /// # Errors
-    /// GROUP_ID_NOT_FOUND if the group does not exist, or is a [share](Self::describe_share_group) or
-    /// [streams group](Self::describe_streams_group).
-    pub async fn describe_group(&self, id: &str) -> Result<GroupDescription> {
-        let request = ConsumerGroupDescribeRequest { group_ids: vec![id.into()], ..Default::default() };
-        let check = |response: &ConsumerGroupDescribeResponse| {
-            let Some(group) = response.groups.first() else { return missing() };
-            Error::check(group.error_code, group.error_message.as_deref())
-        };
-        let response = match self.request(coordinator(id), request, check).await {
-            Err(error) if error.is_unsupported() => return self.describe_classic_group(id).await,
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
-                // The first message is the right one for a group of a third type: it is not a consumer group.
-                let classic = self.describe_classic_group(id).await;
-                return classic.map_err(|second| if second.code() == error.code() { error } else { second });
-            }
-            response => response?,
-        };
-        let node = self.group_coordinator(id).await?;
-        response.groups.into_iter().next().map_or_else(missing, |group| Ok(of_consumers(&group, node)))
-    }
-
-    async fn describe_classic_group(&self, id: &str) -> Result<GroupDescription> {
-        let request = DescribeGroupsRequest { groups: vec![id.into()], ..Default::default() };
-        let check = |response: &DescribeGroupsResponse| {
-            let Some(group) = response.groups.first() else { return missing() };
-            Error::check(group.error_code, group.error_message.as_deref())
-        };
-        let response = self.request(coordinator(id), request, check).await?;
-        let node = self.group_coordinator(id).await?;
-        let group = response.groups.into_iter().next().map_or_else(missing, Ok)?;
-        let members = group.members.iter().map(|member| GroupMember {
-            id: text(&member.member_id),
-            instance_id: member.group_instance_id.as_ref().map(text),
-            client_id: text(&member.client_id),
-            host: text(&member.client_host),
-            partitions: decode_assignment(member.member_assignment.clone()).unwrap_or_default(),
-            target: Vec::new(),
-            epoch: None,
-            upgraded: None,
-        });
-        Ok(GroupDescription {
-            id: id.to_owned(),
-            coordinator: node,
-            state: text(&group.group_state),
-            assignor: text(&group.protocol_data),
-            epoch: None,
-            assignment_epoch: None,
-            members: members.collect(),
-        })
-    }
-
     pub(super) async fn group_coordinator(&self, id: &str) -> Result<NodeId> {
         self.client.coordinator(&CoordinatorKey::Group(id.into())).await
     }
@@ -322,9 +266,43 @@ impl Admin {
 
     /// Returns all committed offsets of a group. A share group has [start offsets](Self::share_offsets) instead.
     pub async fn committed_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>> {
-        let requested =
-            OffsetFetchRequestGroup { group_id: group.into(), member_epoch: -1, ..Default::default() };
-        let request = OffsetFetchRequest { groups: vec![requested], ..Default::default() };
+        self.fetch_offsets(group, None).await
+    }
+
+    /// Returns the committed offsets of some partitions, once no open transaction of the group has a later one.
+    pub async fn stable_offsets(
+        &self,
+        group: &str,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, Committed>> {
+        let mut offsets = self.fetch_offsets(group, Some(partitions)).await?;
+        offsets.retain(|_, committed| committed.offset.0 >= 0);
+        Ok(offsets)
+    }
+
+    /// Fetches the offsets of the `stable` partitions with `require_stable`, or else all offsets.
+    async fn fetch_offsets(
+        &self,
+        group: &str,
+        stable: Option<&[TopicPartition]>,
+    ) -> Result<BTreeMap<TopicPartition, Committed>> {
+        let topic = |(name, partition_indexes): (&str, _)| OffsetFetchRequestTopics {
+            name: name.into(),
+            partition_indexes,
+            ..Default::default()
+        };
+        let topics = stable.map(|partitions| by_topic(partitions).into_iter().map(topic).collect());
+        let requested = OffsetFetchRequestGroup {
+            group_id: group.into(),
+            member_epoch: -1,
+            topics,
+            ..Default::default()
+        };
+        let request = OffsetFetchRequest {
+            groups: vec![requested],
+            require_stable: stable.is_some(),
+            ..Default::default()
+        };
         let check = |response: &OffsetFetchResponse| {
             let Some(group) = response.groups.first() else { return missing() };
             checked(group.error_code)?;
@@ -347,7 +325,8 @@ impl Admin {
         Ok(offsets)
     }
 
-    /// Commits offsets on behalf of a group. The coordinator rejects the commit if the group has members.
+    /// Commits offsets on behalf of a group. The coordinator rejects the commit if the group has members, unless it is
+    /// Ottla and the partitions are paused and have no owner.
     pub async fn commit_offsets(
         &self,
         group: &str,
@@ -421,73 +400,4 @@ pub(super) fn coordinator(group: &str) -> Target {
 
 pub(super) fn text(text: &Str) -> String {
     text.as_str().to_owned()
-}
-
-/// Converts the description of a consumer-protocol group.
-fn of_consumers(group: &DescribedGroup, coordinator: NodeId) -> GroupDescription {
-    let partitions = |assignment: &Assignment| {
-        let of_topic = assignment.topic_partitions.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|number| TopicPartition::new(topic.topic_name.as_str(), *number))
-        });
-        of_topic.collect()
-    };
-    let members = group.members.iter().map(|member| GroupMember {
-        id: text(&member.member_id),
-        instance_id: member.instance_id.as_ref().map(text),
-        client_id: text(&member.client_id),
-        host: text(&member.client_host),
-        partitions: partitions(&member.assignment),
-        target: partitions(&member.target_assignment),
-        epoch: Some(member.member_epoch),
-        upgraded: (member.member_type >= 0).then_some(member.member_type == 1),
-    });
-    GroupDescription {
-        id: text(&group.group_id),
-        coordinator,
-        state: text(&group.group_state),
-        assignor: text(&group.assignor_name),
-        epoch: Some(group.group_epoch),
-        assignment_epoch: Some(group.assignment_epoch),
-        members: members.collect(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_protocol::api::consumer_group_describe::{Member, TopicPartitions};
-
-    use super::*;
-
-    #[test]
-    fn consumer_protocol_group_description_has_epochs_and_target_assignment() {
-        let assignment = |partitions: &[i32]| Assignment {
-            topic_partitions: vec![TopicPartitions {
-                topic_name: "t".into(),
-                partitions: partitions.to_vec(),
-                ..Default::default()
-            }],
-        };
-        let member = Member {
-            member_id: "m".into(),
-            member_epoch: 6,
-            assignment: assignment(&[0]),
-            target_assignment: assignment(&[0, 1]),
-            member_type: 1,
-            ..Default::default()
-        };
-        let group = DescribedGroup {
-            group_id: "g".into(),
-            group_state: "Reconciling".into(),
-            group_epoch: 8,
-            assignment_epoch: 7,
-            members: vec![member],
-            ..Default::default()
-        };
-        let described = of_consumers(&group, NodeId(1));
-        assert_eq!((described.epoch, described.assignment_epoch), (Some(8), Some(7)));
-        let [member] = &described.members[..] else { panic!("{described:?}") };
-        assert_eq!((member.epoch, member.upgraded), (Some(6), Some(true)));
-        let place = |number| TopicPartition::new("t", number);
-        assert_eq!((&member.partitions, &member.target), (&vec![place(0)], &vec![place(0), place(1)]));
-    }
 }

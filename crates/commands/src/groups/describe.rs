@@ -9,8 +9,8 @@ use ottla_admin::cautions;
 use ottla_admin::delivery::Deliveries;
 use ottla_admin::groups::{self, GroupView};
 use ottla_admin::pattern::Glob;
-use ottla_admin::quantity;
 use ottla_admin::time_lag::{self, Cause, GroupTimeLag, Subject};
+use ottla_admin::{pause, quantity};
 use ottla_client::Admin;
 use ottla_client::admin::{GroupDescription, GroupListing, TaskId};
 use ottla_model::TopicPartition;
@@ -99,9 +99,9 @@ impl Described {
     /// Returns the group without its lag in time, and the argument with which that is fetched.
     async fn fetch(admin: &Admin, listed: &GroupListing) -> Result<(Self, Subject)> {
         let view = GroupView::fetch(admin, &listed.id, groups::type_of(listed)).await?;
-        let rows = view.lag(admin).await?;
+        let (rows, paused) = pause::lag(admin, &view).await?;
         let cautions = cautions::fetch(admin, &view, &rows, partitions::timeout(admin)).await;
-        let (sample, subject) = (Sample::new(&rows, cautions), Subject::described(&view, &rows));
+        let (sample, subject) = (Sample::new(&rows, cautions, paused), Subject::described(&view, &rows));
         let (unknown, members) = (groups::unknown_lags(&admin.client().metadata(), &rows), members(&view));
         let deliveries = Deliveries::of_group(admin.client(), &view, &rows, partitions::timeout(admin)).await;
         let (kind, times) = (listed.kind.clone(), GroupTimeLag::default());
@@ -135,7 +135,9 @@ impl Described {
         match members {
             true => self.members.write(&mut out, "  ")?,
             false => {
-                self.partitions(deliveries, detail).without(partitions::ONLY_IN_JSON).write(&mut out, "  ")?
+                let is_paused = self.sample.paused.as_ref().is_some_and(|paused| !paused.is_empty());
+                let table = self.partitions(deliveries, detail).without(partitions::ONLY_IN_JSON);
+                table.without(if is_paused { &[] } else { partitions::OF_PAUSES }).write(&mut out, "  ")?
             }
         }
         let pauses = deliveries
@@ -145,8 +147,8 @@ impl Described {
             .into_iter()
             .map(|finding| finding.sentence)
             .chain(cautions::sentences(&self.sample.cautions));
-        let mut sentences =
-            findings.chain(deliveries.into_iter().flat_map(Deliveries::obstacles)).chain(pauses);
+        let waits = deliveries.into_iter().flat_map(|it| it.obstacles().into_iter().chain(it.holders()));
+        let mut sentences = findings.chain(waits).chain(pauses);
         sentences.try_for_each(|sentence| Ok(writeln!(out, "  {}", escape::line(&sentence))?))
     }
 

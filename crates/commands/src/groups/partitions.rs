@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use ottla_admin::cautions::Caution;
 use ottla_admin::delivery::Deliveries;
 use ottla_admin::groups::PartitionLag;
+use ottla_admin::pause::Paused;
 use ottla_admin::time_lag::{Cause, GroupTimeLag, PartitionTimeLag};
 use ottla_admin::utc::Timestamp;
 use ottla_client::Admin;
@@ -27,6 +28,9 @@ const FIELDS: &[&str] = &[
     "next_due",
     "blocked",
     "full",
+    "held_by",
+    "paused",
+    "paused_until",
     "note",
     "member_id",
     "client_id",
@@ -39,12 +43,15 @@ const FIELDS: &[&str] = &[
     "records_in_per_second",
     "records_out_per_second",
 ];
-const OFFSET_FIELDS: usize = 13;
+const OFFSET_FIELDS: usize = 16;
 const RATE_FIELDS: usize = 2;
 /// The fields that only a share group has.
-const OF_SHARE_GROUPS: &[&str] = &["waiting", "next_due", "blocked", "full"];
+const OF_SHARE_GROUPS: &[&str] = &["waiting", "next_due", "blocked", "full", "held_by"];
+/// The fields that a table has only if a partition is paused.
+pub const OF_PAUSES: &[&str] = &["paused", "paused_until"];
 /// The fields that a table leaves to the sentences below it.
-pub const ONLY_IN_JSON: &[&str] = &["transactional_id", "last_progress", "blocked", "full", "note"];
+pub const ONLY_IN_JSON: &[&str] =
+    &["transactional_id", "last_progress", "blocked", "full", "held_by", "note"];
 
 /// Returns the time for each step of finding the lag, after which it is shown as unknown.
 pub fn timeout(admin: &Admin) -> Duration {
@@ -64,6 +71,8 @@ pub struct Sample {
     taken: Instant,
     rows: BTreeMap<TopicPartition, Offsets>,
     pub cautions: BTreeMap<TopicPartition, Caution>,
+    /// `None` if this client may not read the group's configs.
+    pub paused: Option<Paused>,
 }
 
 /// A group's offsets in one partition.
@@ -77,7 +86,11 @@ struct Offsets {
 }
 
 impl Sample {
-    pub fn new(rows: &[PartitionLag<'_>], cautions: BTreeMap<TopicPartition, Caution>) -> Self {
+    pub fn new(
+        rows: &[PartitionLag<'_>],
+        cautions: BTreeMap<TopicPartition, Caution>,
+        paused: Option<Paused>,
+    ) -> Self {
         let offsets = |row: &PartitionLag<'_>| {
             let word = |field: fn(&GroupMember) -> &str| row.owner.map(field).into();
             let owner =
@@ -85,7 +98,7 @@ impl Sample {
             let committed = row.committed.as_ref().map(|committed| committed.offset.0);
             (row.partition.clone(), Offsets { committed, end: row.end, lag: row.lag(), owner })
         };
-        Self { taken: Instant::now(), rows: rows.iter().map(offsets).collect(), cautions }
+        Self { taken: Instant::now(), rows: rows.iter().map(offsets).collect(), cautions, paused }
     }
 
     /// Returns the total lag; `None` if no partition has a known lag.
@@ -122,8 +135,10 @@ impl Sample {
                 date(waiting.and_then(|it| it.next_due_ms)),
                 is_blocked.into(),
                 waiting.map(|it| it.is_full).into(),
-                self.cautions.get(partition).map(Caution::to_string).into(),
+                waiting.and_then(|it| it.held_by).map(|offset| offset.0).into(),
             ]);
+            cells.extend(super::pause::cells(self.paused.as_ref(), partition));
+            cells.push(self.cautions.get(partition).map(Caution::to_string).into());
             cells.extend(row.owner.clone());
             cells.extend([
                 time.seconds().into(),

@@ -3,23 +3,30 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use anyhow::Result;
-use ottla_admin::groups;
+use anyhow::{Context, Result};
 use ottla_admin::offsets::Leaderless;
+use ottla_admin::pause::{self, Pausable};
 use ottla_admin::reset::{self, ResetPlan, ResetTo, StateFrom};
 use ottla_admin::selection::{self, Selection};
+use ottla_admin::{groups, quantity};
 use ottla_client::Admin;
 use ottla_client::admin::GroupType;
 use ottla_model::{Millis, TopicPartition};
 
 use super::offsets_file;
+use super::pause::{WAIT, await_release, deadline};
 use crate::confirm::Consent;
-use crate::exit::usage;
+use crate::exit::{Reported, usage};
+use crate::interrupt::Interrupt;
 use crate::plan_file::Plan;
 use crate::select;
 use crate::table::{Format, Table};
 use crate::utc::Timestamp;
+
+/// How long after `--wait` the pause of a live reset ends by itself.
+const COMMIT_TIME: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
 pub struct Reset {
@@ -33,6 +40,12 @@ pub struct Reset {
     /// Create the group as a share group if it does not exist
     #[arg(long)]
     share: bool,
+    /// If the group is running, pause the partitions during the reset
+    #[arg(long)]
+    live: bool,
+    /// Fail if members still own the partitions after this time [default: 6m]
+    #[arg(long, value_name = "PERIOD", requires = "live", value_parser = quantity::period)]
+    wait: Option<Duration>,
     /// Print the new offsets without committing them
     #[arg(long)]
     dry_run: bool,
@@ -80,7 +93,8 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
         // Clap requires exactly one of the options.
         _ => ResetTo::Latest,
     };
-    let existing = groups::find(admin, &args.group).await?.as_ref().map(groups::type_of);
+    let listed = groups::find(admin, &args.group).await?;
+    let existing = listed.as_ref().map(groups::type_of);
     let kind = match existing {
         Some(kind) if args.share && kind != GroupType::Share => {
             return usage(format!("--share: group {} exists, and is a {kind} group", args.group));
@@ -89,7 +103,13 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
         None if args.share => GroupType::Share,
         None => GroupType::Classic,
     };
-    reset::require_inactive(admin, &args.group, StateFrom::Listing).await?;
+    let running = match listed.map(|it| it.state).filter(|state| !matches!(&**state, "Empty" | "Dead")) {
+        Some(state) if kind == GroupType::Share => {
+            return Err(ottla_admin::Error::GroupActive { group: args.group.clone(), state }.into());
+        }
+        Some(_) if args.live => Some(Pausable::find(admin, &args.group).await?),
+        _ => None,
+    };
     let partitions = if let ResetTo::Offsets(offsets) = &to {
         with_offsets(admin, &args.topics, offsets).await?
     } else if args.topics.is_empty() {
@@ -100,27 +120,83 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
         selection::resolve(admin, &args.topics).await?
     };
     if partitions.is_empty() {
+        if running.is_none() {
+            reset::require_inactive(admin, &args.group, StateFrom::Listing).await?;
+        }
         return usage(format!("group {} has no committed offsets; name the topics to reset", args.group));
     }
-    let plan = ResetPlan::of_type(admin, kind, &args.group, &partitions, &to, Leaderless::Skip).await?;
+    let plan = match running {
+        Some(_) => ResetPlan::of_type(admin, kind, &args.group, &partitions, &to, Leaderless::Skip).await?,
+        None => ResetPlan::checked(admin, kind, &args.group, &partitions, &to).await?,
+    };
+    if existing.is_none() {
+        note!("group {} does not exist; this reset creates it", args.group);
+    }
+    let prompts = args.consent.is_open();
+    if args.dry_run || prompts || running.is_none() {
+        explain(&plan);
+    }
+    if args.dry_run {
+        return print(&plan, format);
+    } else if prompts {
+        print(&plan, format)?;
+    }
+    let action = if running.is_some() { "pause and reset" } else { "reset" };
+    args.consent.confirm(&format!("{action} {} in {}", args.group, select::describe(&partitions)))?;
+    if let Some(group) = running {
+        return reset_live(admin, &group, args, &partitions, &to, format).await;
+    }
+    plan.commit(admin).await?;
+    if prompts { Ok(()) } else { print(&plan, format) }
+}
+
+/// Pauses the partitions, commits the offsets that result from their final positions, and removes that pause.
+async fn reset_live(
+    admin: &Admin,
+    group: &Pausable<'_>,
+    args: &Reset,
+    partitions: &[TopicPartition],
+    to: &ResetTo,
+    format: Format,
+) -> Result<()> {
+    let (mut interrupt, deadline) = (Interrupt::listen()?, deadline(args.wait));
+    // Their end distinguishes these entries from those of others, and resumes the group if this process is killed.
+    let end = pause::end_after(Some(args.wait.unwrap_or(WAIT).saturating_add(COMMIT_TIME)));
+    let own = pause::entries_of(admin, partitions, end.min(Millis::MAX + -1));
+    // A signal interrupts neither change, so that their outcomes are known.
+    let reset = async {
+        group.add(&own).await?;
+        let planned = async {
+            await_release(group, &args.group, &own, deadline).await?;
+            ResetPlan::of_running(admin, &args.group, partitions, to).await
+        };
+        let plan = tokio::select! {
+            biased;
+            () = interrupt.received() => {
+                note!("stopped by a signal; no offset was changed");
+                return Err(Reported(interrupt.status().unwrap_or(1)).into());
+            }
+            plan = planned => plan?,
+        };
+        plan.commit(admin).await?;
+        anyhow::Ok(plan)
+    };
+    let reset = reset.await;
+    let removed = pause::remove(admin, &args.group, &own).await;
+    let plan = reset?;
+    explain(&plan);
+    print(&plan, format)?;
+    removed.with_context(|| {
+        format!("the offsets are reset, but stay paused until {}", Timestamp(end.0).to_seconds())
+    })
+}
+
+fn print(plan: &ResetPlan, format: Format) -> Result<()> {
     let mut table = Table::new(&["topic", "partition", "old_offset", "new_offset"]);
     for (of, reset) in &plan.partitions {
         table.row([(&*of.topic).into(), of.partition.into(), reset.old.into(), reset.new.into()]);
     }
-    if existing.is_none() {
-        note!("group {} does not exist; this reset creates it", args.group);
-    }
-    explain(&plan);
-    if args.dry_run {
-        return table.print(format);
-    }
-    let prompts = args.consent.is_open();
-    if prompts {
-        table.print(format)?;
-    }
-    args.consent.confirm(&format!("reset {} in {}", args.group, select::describe(&partitions)))?;
-    plan.commit(admin).await?;
-    if prompts { Ok(()) } else { table.print(format) }
+    table.print(format)
 }
 
 /// Returns the offsets that a group has in the partitions that exist.

@@ -28,7 +28,8 @@ pub fn badge(timing: Timing) -> Option<Cell> {
 
 /// Returns the cells of one partition.
 pub fn waiting(waiting: Option<&Waiting>) -> [Cell; 2] {
-    let count = Cell::count(waiting.map(|it| it.records));
+    let holder = waiting.and_then(|it| it.held_by).map(|offset| format!("held by offset {}", offset.0));
+    let count = Cell::count(waiting.map(|it| it.records)).note(holder.unwrap_or_default());
     let count =
         if waiting.is_some_and(|it| it.is_blocked) { count.and_badge("Blocked", Tone::Bad) } else { count };
     [count, Cell::number(waiting.and_then(|it| it.next_due_ms), units::time).timed()]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::delivery::Deliveries;
 use ottla_admin::groups::{self as views, GroupView, PartitionLag, type_of};
+use ottla_admin::pause::Paused;
 use ottla_admin::time_lag::{self, GroupTimeLag};
 use ottla_admin::units;
 use ottla_admin::utc::Timestamp;
@@ -57,6 +58,7 @@ fn heading(listed: &GroupListing, view: &GroupView, times: &GroupTimeLag, curren
         .summary(Cell::text(format!("Coordinator {}", view.group.coordinator)))
         .button(Button::Danger, "Delete group", url("/delete"))
         .button(Button::Change, "Delete offsets", url("/delete-offsets"))
+        .button(Button::Change, "Pause", url("/pause"))
         .button(Button::Primary, "Reset offsets", url("/reset"))
         .tab("Offsets", url(""), current.is_empty())
         .tab("Members", url("/members"), current == "/members")
@@ -98,7 +100,8 @@ fn chart(session: &Session, id: &str, lag: Option<i64>) -> Charts {
 
 pub async fn offsets(visit: &Visit) -> Outcome {
     let (listed, view) = describe(visit).await?;
-    let partitions = view.lag(visit.admin()).await?;
+    let (partitions, paused) = ottla_admin::pause::lag(visit.admin(), &view).await?;
+    let paused = paused.unwrap_or_default();
     let times = time_lag(visit, &view, &partitions).await;
     let deliveries =
         Deliveries::of_group(visit.admin().client(), &view, &partitions, visit.detail_timeout()).await;
@@ -109,6 +112,9 @@ pub async fn offsets(visit: &Visit) -> Outcome {
     let mut obstacles = obstacles.chain(ottla_admin::cautions::sentences(&cautions));
     let obstacles = obstacles.next().map(|first| Notice::new(Tone::Warn, first).lines(obstacles));
     let mut page = heading(&listed, &view, &times, "").with(Notes::of(obstacles.or(lag::notice(&times))));
+    if !paused.is_empty() {
+        page = page.button(Button::Change, "Resume", Url::group(&listed.id, "/resume"));
+    }
     if let Some(pauses) = deliveries.and_then(Deliveries::pauses) {
         page = page.summary(Cell::text(format!("Back-off {pauses}")));
     }
@@ -138,8 +144,10 @@ pub async fn offsets(visit: &Visit) -> Outcome {
             Some(deliveries) => delivery::waiting(deliveries.waiting.get(&row.partition)),
             None => [lag::time(time), lag::ago(time.and_then(|time| time.last_commit_ms))],
         };
+        let cause = time.filter(|time| time.cause != Some(time_lag::Cause::Paused));
+        let name = lag::with_cause(Cell::link(topic, Url::topic(topic, "")), cause);
         vec![
-            lag::with_cause(Cell::link(topic, Url::topic(topic, "")), time).sorted_as(Key::text(topic)),
+            with_pause(name, &paused, &row.partition).sorted_as(Key::text(topic)),
             Cell::id(i64::from(*partition)),
             row.owner.map_or_else(Cell::unknown, |owner| {
                 Cell::text(&owner.client_id).note(owner.host.trim_start_matches('/'))
@@ -215,4 +223,13 @@ pub async fn members(visit: &Visit) -> Outcome {
             Empty::new("user", "No members", "No client is a member of this group now."),
         ))
         .into())
+}
+
+/// Adds the badge of a paused partition to a cell.
+fn with_pause(cell: Cell, paused: &Paused, of: &TopicPartition) -> Cell {
+    match paused.get(of) {
+        None => cell,
+        Some(None) => cell.and_badge("Paused", Tone::Warn),
+        Some(Some(end)) => cell.and_badge(format!("Paused until {} UTC", units::time(end.0)), Tone::Warn),
+    }
 }

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::groups::{self as views, OffsetDeletion, type_of};
-use ottla_admin::offsets::Leaderless;
-use ottla_admin::reset::{self, ResetPlan, ResetTo, StateFrom};
+use ottla_admin::reset::{ResetPlan, ResetTo};
 use ottla_admin::selection::{self, Selection};
 use ottla_admin::units;
 use ottla_client::admin::GroupType;
@@ -26,7 +25,7 @@ use crate::visit::{Outcome, Reply, Visit};
 /// The most partitions that the review of a reset lists.
 const REVIEWED_MAX: usize = 1000;
 
-fn subpage(id: &str, title: &str) -> Page {
+pub(super) fn subpage(id: &str, title: &str) -> Page {
     Page::under(GROUPS, title).crumb(id, Url::group(id, ""))
 }
 
@@ -58,10 +57,9 @@ pub async fn reset(visit: &Visit) -> Outcome {
             Field::text("at", "Time, offset or number").placeholder("-2h, 2026-11-22 18:00, 120, -10").half(),
         );
     let change = async {
-        reset::require_inactive(admin, id, StateFrom::Listing).await?;
         let (partitions, to) =
             if visit.is_confirmed() { reviewed(visit)? } else { requested(visit, &known).await? };
-        let plan = ResetPlan::of_type(admin, kind, id, &partitions, &to, Leaderless::Skip).await?;
+        let plan = ResetPlan::checked(admin, kind, id, &partitions, &to).await?;
         let metadata = admin.metadata().await?;
         let state =
             plan.partitions.iter().map(|(of, reset)| (metadata.topic(&of.topic).map(|it| it.id), reset.old));
@@ -77,8 +75,10 @@ pub async fn reset(visit: &Visit) -> Outcome {
     };
     let mut page = subpage(id, "Reset offsets");
     if listed.state != "Empty" && !visit.is_post {
-        page = page
-            .with(Notice::new(Tone::Warn, "The group has members. Stop them before you reset its offsets."));
+        page = page.with(Notice::new(
+            Tone::Warn,
+            "The group has members. Stop them, or pause the partitions, before you reset its offsets.",
+        ));
     }
     form.submit(page, change).await
 }

@@ -14,6 +14,7 @@ const FINDINGS_MAX: usize = 5;
 /// Returns the label and the colour of a late partition.
 fn label(lag: &PartitionTimeLag) -> Option<(&'static str, Tone)> {
     lag.is_late().then_some(match lag.cause {
+        Some(Cause::Paused) => ("Paused", Tone::Warn),
         Some(Cause::NoMembers) => ("No members", Tone::Warn),
         Some(Cause::Rebalancing) => ("Rebalancing", Tone::Warn),
         Some(Cause::OpenTransaction) => ("Open transaction", Tone::Warn),

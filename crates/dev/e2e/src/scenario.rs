@@ -333,7 +333,7 @@ fn run_step(step: &Step, side: &mut Side<'_>, tools: Tools, repeat_timeout: Dura
 }
 
 /// How Apache's `kafka-broker-api-versions` lists the one API that Ottla always advertises beyond Kafka's.
-const DIAGNOSE_API: &str = ",\n\tUNKNOWN(20001): 0 to 1\n";
+const DIAGNOSE_API: &str = ",\n\tUNKNOWN(20001): 0 to 2\n";
 
 fn masked(step: &Step, outcome: Outcome, side: &Side<'_>) -> StepOutput {
     // The table of options after a usage error is long and does not depend on the node.
@@ -369,6 +369,8 @@ pub fn is_own_config(text: &str) -> bool {
         "delivery.mode",
         "fetch.coalesce.ms",
         "group.share.redelivery.",
+        "paused.partitions",
+        "share.delivery.order",
         "share.redelivery.",
         "log.remote.replication.",
         "remote.replication.",

@@ -5,6 +5,8 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'ottla_share_group_blocked{group="g",topic="t",partition="0"}', values: 0x4 1x4 0 1x10}
+      - {series: 'ottla_share_group_blocked{group="k",topic="t",partition="0"}', values: 0x4 1x15}
+      - {series: 'ottla_share_group_held_by_offset{group="k",topic="t",partition="0"}', values: 12345678x20}
       - {series: 'ottla_share_group_full{group="g",topic="t",partition="1"}', values: 0x4 1x15}
       - {series: 'kafka_consumergroup_lag_sum{job="ottla",consumergroup="g",topic="t"}', values: 5000x20}
       - {series: 'kafka_consumergroup_lag_sum{job="ottla",consumergroup="g",topic="plain"}', values: 5000x20}
@@ -23,6 +25,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: g, topic: t, partition: "0"}
             exp_annotations: {summary: "g gets the records of t-0 late, because too many wait for separate times."}
+          - exp_labels: {severity: warning, group: k, topic: t, partition: "0"}
+            exp_annotations: {summary: "k gets the records of t-0 late, because too many wait behind offset 12345678 and others of their keys."}
       - eval_time: 13m
         alertname: OttlaShareGroupFull
         exp_alerts:

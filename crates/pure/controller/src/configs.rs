@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_metadata::configs::{self, AlterOperation, ConfigDef, ConfigMap, ConfigType, Described, ownership};
+use ottla_metadata::configs::{
+    self, AlterOperation, ConfigDef, ConfigMap, ConfigType, Described, ownership, pauses,
+};
 use ottla_metadata::{ConfigResource, broker_key, mirrors, topic_policies};
 use ottla_model::{ConfigResourceType, ErrorCode, NodeId};
 use ottla_protocol::Str;
@@ -322,7 +324,10 @@ impl ConfigControl<'_> {
             );
             return Err(Rejection::new(ErrorCode::InvalidConfig, message));
         }
-        Ok(Some(value))
+        // A group without pauses must keep no config that Apache Kafka does not know.
+        Ok(Some(value).filter(|value| {
+            resource_type != GROUP || change.name != pauses::NAME || !value.trim().is_empty()
+        }))
     }
 
     fn check_resource(&self, resource_type: i8, name: &str, resource: Resource<'_>) -> Result<(), Rejection> {
@@ -409,6 +414,7 @@ fn definition(resource_type: i8, name: &str) -> Option<&'static ConfigDef> {
     match resource_type {
         TOPIC => configs::topic(name),
         BROKER => configs::broker(name),
+        GROUP if name == pauses::NAME => configs::group(name),
         // Kafka knows the types of no other resource here, and so takes no entries for lists of theirs.
         _ => None,
     }

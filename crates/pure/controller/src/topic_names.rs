@@ -3,34 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use ottla_metadata::invalid_topic_name as invalid_reason;
 use ottla_metadata::{MetadataChanges, TopicsImage};
 use ottla_model::Uuid;
-
-/// Longest legal name: it must fit into a directory name together with the partition and a suffix.
-const NAME_LEN_MAX: usize = 249;
-
-/// Why `name` is no topic name (`INVALID_TOPIC_EXCEPTION`); `None` if it is one.
-pub fn invalid_reason(name: &str) -> Option<String> {
-    if name.is_empty() {
-        return Some("Topic name is invalid: the empty string is not allowed".into());
-    }
-    if name == "." || name == ".." {
-        return Some(format!("Topic name is invalid: '{name}' is not allowed"));
-    }
-    // Java counts UTF-16 units.
-    if name.encode_utf16().count() > NAME_LEN_MAX {
-        return Some(format!(
-            "Topic name is invalid: the length of '{name}' is longer than the max allowed length {NAME_LEN_MAX}"
-        ));
-    }
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    (!name.bytes().all(legal)).then(|| {
-        format!(
-            "Topic name is invalid: '{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' \
-             and '-'"
-        )
-    })
-}
 
 /// The existing topics by their name in Kafka's metrics, where `.` becomes `_`. No two topics may share that name.
 #[derive(Debug)]

@@ -25,6 +25,7 @@ mod load;
 mod modern;
 mod offsets;
 mod outbox;
+mod pause;
 mod records;
 mod request;
 mod share;

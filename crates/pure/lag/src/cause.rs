@@ -10,6 +10,8 @@ pub const DEFAULT_THRESHOLD_MS: i64 = 60_000;
 /// Why a group is behind in a partition. The first variant that applies is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
+    /// The group has paused the partition.
+    Paused,
     /// No consumer is a member of the group.
     NoMembers,
     /// The group is assigning its partitions.
@@ -23,12 +25,13 @@ pub enum Cause {
 }
 
 impl Cause {
-    const ALL: [Self; 5] =
-        [Self::NoMembers, Self::Rebalancing, Self::OpenTransaction, Self::Stuck, Self::Slow];
+    const ALL: [Self; 6] =
+        [Self::Paused, Self::NoMembers, Self::Rebalancing, Self::OpenTransaction, Self::Stuck, Self::Slow];
 
     /// Returns the name in responses, metrics and JSON.
     pub fn name(self) -> &'static str {
         match self {
+            Self::Paused => "paused",
             Self::NoMembers => "no_members",
             Self::Rebalancing => "rebalancing",
             Self::OpenTransaction => "open_transaction",
@@ -46,6 +49,8 @@ impl Cause {
 /// Whether the members of a group can consume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
+    /// They must not consume the partition.
+    Paused,
     /// There are none.
     Empty,
     /// They wait for their assignments.
@@ -68,7 +73,7 @@ impl Activity {
 /// A group's state in one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Position {
-    /// The state of the whole group.
+    /// The state of the whole group, unless the partition is paused.
     pub activity: Activity,
     /// The first record at or after the committed offset. `None` if only markers follow, or nothing.
     pub next_record: Option<FirstRecord>,
@@ -98,6 +103,7 @@ impl Position {
         let ms = (record.timestamp.0 >= 0).then(|| since(record.timestamp + self.delay_ms))?;
         let cause = match self.activity {
             _ if ms < threshold_ms => None,
+            Activity::Paused => Some(Cause::Paused),
             Activity::Empty => Some(Cause::NoMembers),
             Activity::Rebalancing => Some(Cause::Rebalancing),
             Activity::Consuming if record.offset >= self.last_stable => Some(Cause::OpenTransaction),

@@ -16,6 +16,7 @@ mod effective;
 mod group;
 pub mod key;
 pub mod ownership;
+pub mod pauses;
 mod tiered;
 mod topic;
 mod value;
@@ -129,7 +130,7 @@ mod tests {
             (&topic::TOPIC[..], 38),
             (&topic::OTTLA_TOPIC[..], 20),
             (&group::GROUP[..], 27),
-            (&group::OTTLA_GROUP[..], 3),
+            (&group::OTTLA_GROUP[..], 5),
             (&client_metrics::CLIENT_METRICS[..], 3),
         ] {
             assert_eq!(table.len(), len);

@@ -7,6 +7,7 @@
 mod delta;
 mod error;
 mod image;
+mod topic_name;
 
 pub mod configs;
 pub mod features;
@@ -23,3 +24,4 @@ pub use image::{
     LeaderRecoveryState, Listener, MetadataImage, PartitionRegistration, ProducerIdsImage, Provenance,
     QuotaEntity, ScramCredential, ScramImage, SupportedRange, TopicImage, TopicsImage,
 };
+pub use topic_name::invalid_topic_name;

@@ -8,9 +8,11 @@
 //! Invariant: the table has at most one state for each share-partition, and replaces it only after its last write.
 //! Partitions know nothing of this module, and cost nothing without share consumers.
 
+mod batch_cache;
 mod dead_letters;
 mod group;
 mod kept_pauses;
+mod key_reads;
 mod led_partition;
 mod load;
 mod persister;
@@ -35,6 +37,7 @@ use super::context::BrokerContext;
 use super::leadership::{LeadershipListener, ReplicaRole};
 use super::partition::{PartitionHandle, Partitions};
 use super::share_state::ShareState;
+use batch_cache::BatchCache;
 use dead_letters::DeadLetterWriter;
 pub use dead_letters::{DEAD_LETTERS_REFUSED, takes_dead_letters};
 use group::Group;
@@ -97,6 +100,7 @@ impl ShareLeader {
         let bytes_max = broker.config.resources.share_partitions_bytes();
         let services = Services {
             spans: SpanBudget::new(bytes_max),
+            batches: BatchCache::new(bytes_max),
             kept_pauses: Mutex::default(),
             persister: Persister::new(&broker, network.clone(), state),
             dead_letters: DeadLetterWriter::new(broker.clone(), network.clone(), partitions.clone()),
@@ -149,7 +153,7 @@ impl ShareLeader {
         if let Some(earlier) = entry.sessions.insert(session.member_id.clone(), session.clone()) {
             earlier.close();
         }
-        entry.group.set_has_sessions(true);
+        entry.group.set_session_count(entry.sessions.len());
         Ok(session)
     }
 
@@ -168,7 +172,7 @@ impl ShareLeader {
             return;
         }
         entry.sessions.remove(&session.member_id);
-        entry.group.set_has_sessions(!entry.sessions.is_empty());
+        entry.group.set_session_count(entry.sessions.len());
         session.close();
         // Under the lock, so that the member's next session cannot acquire records that this would release.
         entry.partitions.values().for_each(|(partition, _)| partition.release_member(&session.member_id));

@@ -95,9 +95,9 @@ impl ResourceConfig {
         usize::try_from(self.memory_bytes() / 8).unwrap_or(usize::MAX)
     }
 
-    /// Returns the limit for each of four tables: the stored share-partitions of the cluster, those that a broker has
-    /// loaded, the spans of their waiting records, and the partitions of its share sessions. It is taken from the
-    /// memory that the budgets leave.
+    /// Returns the limit for each of five tables: the stored share-partitions of the cluster, those that a broker has
+    /// loaded, the spans of their waiting records, their decoded batches, and the partitions of its share sessions. It
+    /// is taken from the memory that the budgets leave.
     pub fn share_partitions_bytes(&self) -> usize {
         self.transactional_ids_bytes() / 2
     }

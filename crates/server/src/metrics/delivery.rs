@@ -58,15 +58,20 @@ pub fn write(page: &mut Page, broker: &Broker) {
     }
     let mut records = page.gauge(
         "ottla_share_group_waiting_records",
-        "Records that wait for a pause or for their delivery time.",
+        "Records that wait for a pause, for their delivery time, or behind another of their key.",
     );
     for (labels, waiting) in &rows {
         records.sample(&labels.and("reason", "backoff"), waiting.backoff_records);
         records.sample(&labels.and("reason", "scheduled"), waiting.scheduled_records);
+        records.sample(&labels.and("reason", "order"), waiting.held_records);
+    }
+    if rows.iter().any(|(_, waiting)| waiting.held_by.is_some()) {
+        page.gauge("ottla_share_group_held_by_offset", "The record that holds the most others of its key.")
+            .samples(rows.iter().filter_map(|(labels, waiting)| Some((labels, waiting.held_by?.0))));
     }
     page.gauge(
         "ottla_share_group_blocked",
-        "1 if later records are late, because too many wait for separate times.",
+        "1 if later records are late, because too many wait for separate times or their keys.",
     )
     .samples(rows.iter().map(|(labels, waiting)| (labels, waiting.is_blocked)));
     page.gauge(

@@ -3,6 +3,7 @@
 
 pub mod dead_letters;
 mod delivery;
+mod ordered;
 mod replicated;
 mod sessions;
 mod waiting;

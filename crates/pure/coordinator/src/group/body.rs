@@ -135,6 +135,14 @@ impl Modern {
 }
 
 impl Body {
+    /// Returns whether the group has no members.
+    pub fn is_empty(&self) -> bool {
+        match self {
+            Self::Classic(group) => group.members.is_empty(),
+            Self::Modern(group) => group.is_empty(),
+        }
+    }
+
     /// Returns whether the group consumes `topic`.
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
         match self {

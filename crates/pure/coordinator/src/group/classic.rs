@@ -6,12 +6,15 @@ mod membership;
 mod rebalance;
 mod subscription;
 mod sync;
+mod withholding;
 
 pub(crate) use join::{Join, join_response};
 pub(crate) use sync::sync_failure;
 
 pub(crate) use group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, MemberState, Protocol};
 
+use ottla_metadata::MetadataImage;
+use ottla_metadata::configs::pauses::Pauses;
 use ottla_model::Now;
 
 use crate::group::config::CoordinatorConfig;
@@ -24,6 +27,9 @@ use crate::machine::{Record, Ticket};
 pub(crate) struct Step<'a> {
     pub now: Now,
     pub config: &'a CoordinatorConfig,
+    pub image: &'a MetadataImage,
+    /// The group's pauses that have not ended.
+    pub pauses: &'a Pauses,
     pub timers: &'a mut Timers,
     pub outbox: &'a mut Outbox,
 }

@@ -10,6 +10,7 @@ mod long_steps;
 mod modern;
 #[cfg(test)]
 pub(super) mod random_walk;
+mod releases;
 mod share;
 mod streams;
 mod summary;
@@ -35,6 +36,7 @@ use crate::group::consumer::{ConsumerWrite, classic_heartbeat, classic_join, cla
 use crate::group::modern::{Cluster, SoftState};
 use crate::group::offsets::{Offsets, Transactions};
 use crate::group::outbox::{Effect, Outbox, Pending, append_error};
+use crate::group::pause::PauseState;
 use crate::group::records;
 use crate::group::request::{Actions, Event, Request, Response};
 use crate::group::timers::{Timer, TimerKey, Timers};
@@ -53,6 +55,7 @@ pub(crate) struct Group {
     soft: Option<Box<SoftState>>,
     /// Set while `body` is a modern group that is ahead of the committed log.
     uncommitted: Option<Box<Uncommitted>>,
+    pause: PauseState,
 }
 
 impl Group {
@@ -274,9 +277,16 @@ impl GroupCoordinator {
         group_id: &str,
         act: impl FnOnce(&mut ClassicGroup, &mut Step<'_>) -> T,
     ) -> Option<T> {
-        let group = self.groups.get_mut(group_id)?.classic_mut()?;
-        let mut step = Step { now, config: &self.config, timers: &mut self.timers, outbox: &mut self.outbox };
-        Some(act(group, &mut step))
+        let Self { groups, config, cluster, timers, outbox, .. } = self;
+        let entry = groups.get_mut(group_id)?;
+        entry.refresh_pauses(cluster, group_id, now);
+        let Some(Body::Classic(group)) = &mut entry.body else { return None };
+        let (image, pauses, was_synced) = (&*cluster.image, &entry.pause.pauses, group.is_synced());
+        let result = act(group, &mut Step { now, config, image, pauses, timers, outbox });
+        if group.is_synced() && !was_synced {
+            entry.release_paused(image);
+        }
+        Some(result)
     }
 
     /// Replaces or drops a group, but keeps the offsets committed under its id. Stops the timers of a modern group.
@@ -444,9 +454,12 @@ impl GroupCoordinator {
             Effect::Remove(id, removals) => self.tombstones_decided(now, id, removals, Ok(())),
             Effect::Modern(group) => self.batch_committed(now, group),
             Effect::Assignment { group, generation, assignments } => {
-                self.with_classic(now, &group, |group, step| {
+                let is_stored = self.with_classic(now, &group, |group, step| {
                     group.assignment_stored(step, generation, assignments)
                 });
+                if is_stored == Some(true) {
+                    self.classic_assigned(&group);
+                }
             }
             Effect::StaticReplaced(replaced) => {
                 self.with_classic(now, &replaced.group.clone(), |group, step| {
@@ -586,8 +599,10 @@ impl GroupCoordinator {
         for fetch in std::mem::take(&mut self.outbox.fetches) {
             self.outbox.reply(fetch.ticket, fetch::fetch_failure(&fetch.request, error));
         }
-        let mut step = Step { now, config: &self.config, timers: &mut self.timers, outbox: &mut self.outbox };
-        for group in self.groups.values_mut().filter_map(Group::classic_mut) {
+        let (Self { groups, config, cluster, timers, outbox, .. }, pauses) =
+            (&mut *self, &Default::default());
+        let mut step = Step { now, config, image: &cluster.image, pauses, timers, outbox };
+        for group in groups.values_mut().filter_map(Group::classic_mut) {
             group.fail_all(&mut step, error);
         }
         self.groups.clear();

@@ -115,6 +115,7 @@ impl GroupCoordinator {
         self.schedule_expiry(now);
         let group_ids: BTreeSet<Str> = self.groups.keys().cloned().collect();
         for group_id in group_ids {
+            self.release_unowned(&group_id);
             self.with_classic(now, &group_id, |group, step| group.loaded(step));
             self.start_timers(now, &group_id);
         }

@@ -265,6 +265,19 @@ fn offset_from_record(value: OffsetCommitValue) -> OffsetAndMetadata {
     }
 }
 
+/// The newest known version of the subscriptions and assignments of classic members. Later ones only append fields.
+pub(crate) const EMBEDDED_VERSION_MAX: i16 = 3;
+/// The most topics and partitions that are decoded from one of them, which happens under the coordinator's lock.
+const EMBEDDED_ENTRIES_MAX: usize = 200_000;
+
+/// Decodes a subscription or an assignment, which starts with its version. Returns `None` if it is malformed.
+pub(crate) fn decode_embedded<T: Message>(bytes: &Bytes) -> Option<T> {
+    let mut decoder = ottla_protocol::Decoder::new(bytes.clone());
+    decoder.limit_entries(EMBEDDED_ENTRIES_MAX);
+    let version = decoder.i16().ok().filter(|version| *version >= 0)?;
+    T::decode(&mut decoder, version.min(EMBEDDED_VERSION_MAX)).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -83,6 +83,7 @@ pub fn check_group(settings: &ConfigMap, layers: &Layers) -> Result<(), Rejectio
             }
         }
     }
+    settings.get(super::pauses::NAME).map_or(Ok(()), |value| super::pauses::check(value).or_else(invalid))?;
     let configs = layers.of_group(settings);
     for (heartbeat, session) in [
         (group_key!("consumer.heartbeat.interval.ms"), group_key!("consumer.session.timeout.ms")),

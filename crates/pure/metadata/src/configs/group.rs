@@ -7,6 +7,8 @@ config_table! {
     /// Ottla's own configs, which Apache Kafka does not know.
     pub static OTTLA_GROUP: scoped;
 
+    List "paused.partitions" = "", List, [], Honoured, "The partitions that the group does not consume: *, TOPIC or TOPIC:PARTITION, each with an optional @END in milliseconds since 1970.";
+    String "share.delivery.order" = "none", OneOf(&["none", "key"]), [], Honoured, "With key, a share group gets a record only when all earlier ones with its key are complete.";
     Long "share.redelivery.backoff.max.ms" = "900000", Between(0, 43_200_000), [same("group.share.redelivery.backoff.max.ms")], Honoured, "The longest pause between two deliveries of a record.";
     Long "share.redelivery.backoff.ms" = "0", Between(0, 43_200_000), [same("group.share.redelivery.backoff.ms")], Honoured, "The pause after a record's first failed delivery in a share group; 0 delivers it again at once.";
     Double "share.redelivery.backoff.multiplier" = "2.0", Factor(10.0), [same("group.share.redelivery.backoff.multiplier")], Honoured, "The factor by which each further failed delivery lengthens the pause.";

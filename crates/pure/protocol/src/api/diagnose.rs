@@ -3,7 +3,8 @@
 //! A request selects sections, and the response leaves the others empty. Counters only grow while a node runs, so a
 //! client derives rates from two responses. Times are milliseconds since the epoch, or -1 if they are unknown.
 //!
-//! Version 1 has the same fields. A broker that advertises it honours `delivery.delay.ms` and `delivery.mode`.
+//! All versions have the same fields. A broker that advertises version 1 honours `delivery.delay.ms` and
+//! `delivery.mode`. With version 2, it also honours `paused.partitions` and `share.delivery.order`.
 
 use bytes::Bytes;
 use ottla_model::Uuid;
@@ -15,7 +16,7 @@ macro_rules! diagnose_request {
     ($(#[$doc:meta])* $name:ident { $($more:tt)* }) => {
         $(#[$doc])*
         #[derive(Message, Clone, Debug, PartialEq)]
-        #[message(request, key = 20001, versions = "0-1", flexible = "0+")]
+        #[message(request, key = 20001, versions = "0-2", flexible = "0+")]
         pub struct $name {
             pub clients: bool,
             pub load: bool,
@@ -67,7 +68,7 @@ macro_rules! diagnose_response {
     ($(#[$doc:meta])* $name:ident { $($more:tt)* }) => {
         $(#[$doc])*
         #[derive(Message, Clone, Debug, PartialEq)]
-        #[message(response, key = 20001, versions = "0-1", flexible = "0+")]
+        #[message(response, key = 20001, versions = "0-2", flexible = "0+")]
         pub struct $name {
             pub throttle_time_ms: i32,
             /// CLUSTER_AUTHORIZATION_FAILED without DESCRIBE on the cluster.

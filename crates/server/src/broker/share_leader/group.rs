@@ -1,11 +1,12 @@
 //! A share group as a partition leader knows it: its id and its configs.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use ottla_commit_log::ReadLimit;
 use ottla_delivery::{DeliveryConfig, RedeliveryBackoff};
 use ottla_metadata::configs::iso_8601_millis;
+use ottla_metadata::configs::pauses::Pauses;
 use ottla_metadata::features::SHARE_VERSION;
 use ottla_metadata::{MetadataImage, group_key};
 use ottla_model::Uuid;
@@ -28,7 +29,7 @@ pub struct PartitionKey {
 pub struct Group {
     pub id: Str,
     broker: Arc<BrokerContext>,
-    has_sessions: AtomicBool,
+    session_count: AtomicUsize,
     /// The configs, and the image that they were read from.
     config: Mutex<(Weak<MetadataImage>, Arc<GroupConfig>)>,
 }
@@ -38,6 +39,7 @@ pub struct Group {
 pub struct GroupConfig {
     /// Each share-partition adds what depends on its topic and on the free memory.
     pub delivery: DeliveryConfig,
+    pub pauses: Pauses,
     pub isolation: ReadLimit,
     pub offset_reset: OffsetReset,
     pub dead_letter_topic: Option<String>,
@@ -57,7 +59,7 @@ impl Group {
     pub fn new(id: Str, broker: Arc<BrokerContext>) -> Arc<Self> {
         let image = Arc::clone(&broker.image());
         let config = Mutex::new((Arc::downgrade(&image), GroupConfig::read(&broker, &image, &id)));
-        Arc::new(Self { id, broker, has_sessions: AtomicBool::new(false), config })
+        Arc::new(Self { id, broker, session_count: AtomicUsize::new(0), config })
     }
 
     /// Returns the current configs. They are parsed again only after the metadata has changed.
@@ -72,11 +74,15 @@ impl Group {
 
     /// Returns whether a member of the group has a session on this broker.
     pub fn has_sessions(&self) -> bool {
-        self.has_sessions.load(Ordering::SeqCst)
+        self.session_count() > 0
     }
 
-    pub fn set_has_sessions(&self, has_sessions: bool) {
-        self.has_sessions.store(has_sessions, Ordering::SeqCst);
+    pub fn session_count(&self) -> usize {
+        self.session_count.load(Ordering::SeqCst)
+    }
+
+    pub fn set_session_count(&self, count: usize) {
+        self.session_count.store(count, Ordering::SeqCst);
     }
 }
 
@@ -99,8 +105,10 @@ impl GroupConfig {
                     multiplier: configs.get(group_key!("share.redelivery.backoff.multiplier")),
                     pause_ms_max: configs.get(group_key!("share.redelivery.backoff.max.ms")),
                 },
+                is_ordered: configs.get(group_key!("share.delivery.order")) == "key",
                 ..DeliveryConfig::default()
             },
+            pauses: Pauses::of(&own),
             isolation: match configs.get(group_key!("share.isolation.level")) == "read_committed" {
                 true => ReadLimit::LastStableOffset,
                 false => ReadLimit::HighWatermark,

@@ -13,15 +13,17 @@ use std::time::Duration;
 
 use ottla_delivery::{
     AcknowledgeError, Acknowledgements, DeadLetters, DeliveryConfig, SPANS_MAX, SharePartition, StateWrite,
+    Waiting,
 };
 use ottla_metadata::configs::delivery::Timing;
-use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, Now};
+use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, Now, Offset};
 use ottla_runtime::clock;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
+use super::batch_cache::{BatchCache, CachedBatches};
 use super::dead_letters::DeadLetterWriter;
 use super::group::{Group, GroupConfig, PartitionKey};
 use super::kept_pauses::{KeptPauses, ShareKey};
@@ -42,6 +44,7 @@ pub struct Services {
     pub persister: Persister,
     pub dead_letters: DeadLetterWriter,
     pub spans: Arc<SpanBudget>,
+    pub batches: Arc<BatchCache>,
     /// Locked after a share-partition.
     pub kept_pauses: Mutex<KeptPauses>,
 }
@@ -50,6 +53,7 @@ pub struct Services {
 pub struct LedPartition {
     pub(super) group: Arc<Group>,
     pub(super) key: PartitionKey,
+    pub(super) batches: CachedBatches,
     services: Arc<Services>,
     inner: Mutex<Inner>,
     /// Wakes the task.
@@ -159,7 +163,8 @@ impl LedPartition {
             leader_since: Monotonic::NONE,
             spans: services.spans.charge(0),
         };
-        Arc::new(Self { group, key, services, inner: Mutex::new(inner), changed: Notify::new() })
+        let batches = services.batches.holder();
+        Arc::new(Self { group, key, batches, services, inner: Mutex::new(inner), changed: Notify::new() })
     }
 
     /// Applies a member's acknowledgements. They are written even if the result is dropped.
@@ -201,6 +206,18 @@ impl LedPartition {
         self.update(|inner, moment| Some(read(inner.state()?, &moment.delivery))).ok()?
     }
 
+    /// Describes the waiting records, if the state is loaded. A full index of keys blocks only a fetch that waits.
+    pub(super) fn waiting(&self) -> Option<Waiting> {
+        let describe = |inner: &mut Inner, Moment { delivery, .. }: &Moment| {
+            let (has_fetches, state) = (!inner.fetches.is_empty() && !delivery.is_paused, inner.state()?);
+            let mut waiting = state.waiting(delivery);
+            waiting.is_blocked |=
+                waiting.is_index_full && has_fetches && state.next_fetch(1, delivery).is_none();
+            Some(waiting)
+        };
+        self.update(describe).ok()?
+    }
+
     /// Returns whether the state is gone and no write of it can follow, so that it may be loaded again.
     pub(super) fn is_finished(&self) -> bool {
         self.update(|_, _| ()).is_err() && !self.inner.lock().is_calling
@@ -226,7 +243,7 @@ impl LedPartition {
         if let count @ 1.. = state.take_deleted_failures() {
             self.services.dead_letters.report_deleted(&self.group, &moment.handle, count);
         }
-        spans.set(if state.is_wide(&moment.delivery) { state.span_count() } else { 0 });
+        spans.set(if state.is_wide(&moment.delivery) { state.span_count() + state.key_count() } else { 0 });
         if !self.group.has_sessions() && state.is_idle() {
             self.close(&mut inner, ErrorCode::NotLeaderOrFollower);
         } else if let Some(deadline) = state.next_deadline().filter(|deadline| *deadline < inner.wakes_at) {
@@ -244,13 +261,23 @@ impl LedPartition {
         let epoch = handle.check_leader_epoch(LeaderEpoch::NONE)?;
         let (now, config) = (clock::steady(), self.group.config());
         let is_scheduled = handle.timing() == Timing::Scheduled;
-        let delivery = DeliveryConfig { is_scheduled, ..config.delivery };
+        let is_paused =
+            config.pauses.end_of(&handle.name.topic, self.key.index).is_some_and(|end| end > clock::now());
+        let session_count = self.group.session_count();
+        let delivery = DeliveryConfig { is_scheduled, is_paused, session_count, ..config.delivery };
         let mut moment = Moment { now, config, delivery, handle };
         let Phase::Active(state) = &mut inner.phase else { return Ok(moment) };
         state.continues_in(epoch).then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)?;
         state.expire_locks(now, &delivery);
         inner.leader_since = moment.handle.leader_since();
         if state.is_wide(&delivery) {
+            if delivery.is_ordered || state.key_count() > 0 {
+                self.batches.forget_until(if delivery.is_ordered {
+                    state.start_offset()
+                } else {
+                    Offset::MAX
+                });
+            }
             moment.delivery.spans_max = inner.spans.spans_max();
             if moment.delivery.spans_max < SPANS_MAX {
                 self.services.kept_pauses.lock().expire(now);

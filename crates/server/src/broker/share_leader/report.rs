@@ -40,7 +40,7 @@ impl ShareLeader {
         GroupConfig::read(&self.broker, &self.broker.image(), group_id).delivery
     }
 
-    /// Returns the share-partitions in which records may be waiting for a pause or a delivery time.
+    /// Returns the share-partitions in which records may be waiting for a pause, a delivery time or their key.
     pub fn with_waiting_records(&self) -> BTreeSet<ShareKey> {
         let loaded: Vec<_> = {
             let table = self.table.lock();
@@ -67,7 +67,7 @@ impl ShareLeader {
         let (group_id, key) = share_key;
         let loaded =
             self.table.lock().groups.get(group_id).and_then(|it| Some(it.partitions.get(key)?.0.clone()));
-        if let Some(waiting) = loaded.and_then(|it| it.inspect(SharePartition::waiting)) {
+        if let Some(waiting) = loaded.and_then(|it| it.waiting()) {
             return Some(waiting);
         }
         let handle = self.services.partitions.by_id(key.topic_id, key.index).ok()?;

@@ -12,8 +12,10 @@ use ottla_record::{Batch, Batches, Timestamps};
 const INLINE_BYTES: u64 = 256 << 10;
 const OFFLOADED_BYTES: u64 = 16 << 20;
 /// The fixed costs of a read and of a batch's decompression, in bytes that take as long.
-const READ_COST_BYTES: u64 = 16 << 10;
-const BATCH_COST_BYTES: u64 = 1 << 10;
+pub(super) const READ_COST_BYTES: u64 = 16 << 10;
+pub(super) const BATCH_COST_BYTES: u64 = 1 << 10;
+/// The size of a read whose records must be examined, unless its first batch is larger.
+pub(super) const EXAMINED_BYTES_MAX: usize = 4 << 20;
 
 /// The work that is left to one pass of a fetch over its partitions.
 pub struct Effort {
@@ -49,8 +51,13 @@ impl Effort {
         self.is_spent() && !self.is_costly
     }
 
+    /// Returns how many of these bytes may be processed on this thread.
+    pub(super) fn affordable(&self, bytes: usize) -> usize {
+        if self.is_costly { bytes } else { bytes.min(self.bytes_left as usize) }
+    }
+
     /// Charges work before it is done. Returns `None` if it must not be done on this thread.
-    fn spend(&mut self, bytes: u64) -> Option<()> {
+    pub(super) fn spend(&mut self, bytes: u64) -> Option<()> {
         self.bytes_left = self.bytes_left.saturating_sub(bytes);
         (!self.needs_thread()).then_some(())
     }

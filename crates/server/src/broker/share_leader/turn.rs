@@ -6,23 +6,22 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_commit_log::{ReadError, ReadLimit, ReadPlan};
+use ottla_commit_log::{BatchRun, ReadError, ReadLimit, ReadPlan};
 use ottla_delivery::{Acquired, Acquisition, Read};
 use ottla_metadata::configs::delivery::Timing;
 use ottla_model::{ErrorCode, Offset};
 use ottla_runtime::clock;
 use ottla_runtime::log_limit::explained;
 
+use super::key_reads::KeyRead;
 use super::led_partition::{LedPartition, WaitingFetch};
-use super::schedule::{self, Effort, Places};
+use super::schedule::{self, EXAMINED_BYTES_MAX, Effort, Places, READ_COST_BYTES};
 use crate::broker::partition::{PartitionHandle, ReadBudget, Waiter};
 
 /// How often one acquisition reads again after finding only aborted records or those of other members.
 const READS_MAX: usize = 16;
-/// The records of a read that only searches for the next one that is due.
+/// The records of a read that only searches for the next one that is due, or for keys.
 const SEARCH_RECORDS: i64 = 2_000;
-/// The size of a read whose timestamps must be examined, unless its first batch is larger.
-const EXAMINED_BYTES_MAX: usize = 4 << 20;
 
 /// One fetch's access to one share-partition. It joins the queue on first use, and leaves it when dropped.
 pub struct Turn {
@@ -30,6 +29,8 @@ pub struct Turn {
     waiter: Arc<Waiter>,
     min_bytes: usize,
     is_queued: bool,
+    /// Whether the fetch has walked the log for keys. It walks on only while no record is deliverable.
+    has_walked: bool,
 }
 
 /// Acquired records, and the batches that hold them.
@@ -43,6 +44,23 @@ struct Wanted {
     handle: Arc<PartitionHandle>,
     offsets: Range<Offset>,
     isolation: ReadLimit,
+    purpose: Purpose,
+}
+
+enum Purpose {
+    /// To acquire any of the records, without order.
+    Records,
+    /// To find their keys.
+    Keys,
+    /// To acquire these, which are the first of their keys.
+    Selected(Vec<Offset>),
+}
+
+/// How an acquisition continues after one read in key order.
+enum Progress {
+    Acquired(Delivery),
+    Again,
+    Wait,
 }
 
 /// The result of one read.
@@ -57,34 +75,45 @@ enum Found {
     Nothing,
 }
 
+/// The batches of a read, and the offset below which they are due without being examined.
+type Run = Result<(BatchRun, Offset), Found>;
+
 impl Wanted {
-    /// Reads the batches, as far as a fixed delay allows, and finds their records that are scheduled for later.
-    fn read(&self, budget: &mut ReadBudget, effort: &mut Effort) -> Result<Found, ErrorCode> {
-        let Self { handle, offsets, isolation } = self;
+    /// Finds the batches, as far as a fixed delay allows. Their size is at most that of `limits`.
+    fn run(&self, limits: &ReadBudget, budget: &mut ReadBudget) -> Result<Run, ErrorCode> {
+        let Self { handle, offsets, isolation, .. } = self;
         let (from, is_scheduled) = (offsets.start, handle.timing() == Timing::Scheduled);
         let limit = handle.delivery_limit().map_err(|error| explained(error.error_code(), error))?;
         if !is_scheduled && from.max(limit.offset) < handle.view().limit(*isolation) {
             budget.await_due(limit.due);
         }
         let run = match from < limit.offset {
-            true => handle.read_run(from..offsets.end.min(limit.offset), *isolation, budget),
+            true => handle.read_run(from..offsets.end.min(limit.offset), *isolation, limits),
             false if is_scheduled => {
-                handle.read_run(offsets.clone(), *isolation, &budget.within(EXAMINED_BYTES_MAX))
+                handle.read_run(offsets.clone(), *isolation, &limits.within(EXAMINED_BYTES_MAX))
             }
             false => Ok(None),
         };
-        let run = match run {
-            Ok(Some(run)) => run,
-            Ok(None) => return Ok(Found::Nothing),
-            Err(ReadError::OffsetOutOfRange { .. }) => return Ok(Found::Deleted),
-            Err(error) => return Err(explained(error.error_code(), error)),
+        match run {
+            // After a gap in the log, even a read from below the limit can return the batch at it.
+            Ok(Some(run)) if is_scheduled || run.offsets.end <= limit.offset => Ok(Ok((run, limit.offset))),
+            Ok(_) => Ok(Err(Found::Nothing)),
+            Err(ReadError::OffsetOutOfRange { .. }) => Ok(Err(Found::Deleted)),
+            Err(error) => Err(explained(error.error_code(), error)),
+        }
+    }
+
+    /// Reads the batches, and finds their records that are scheduled for later.
+    fn read(&self, budget: &mut ReadBudget, effort: &mut Effort) -> Result<Found, ErrorCode> {
+        let (run, due_end) = match self.run(&{ *budget }, budget)? {
+            Ok(run) => run,
+            Err(found) => return Ok(found),
         };
+        let from = self.offsets.start;
         let mut read = Read { from, batches: run.offsets, aborted: run.aborted, not_due: Vec::new() };
-        // After a gap in the log, even a read from below the limit can return the batch at it.
-        let places = match read.batches.end <= limit.offset {
+        let places = match read.batches.end <= due_end {
             true => Some(Places::default()),
-            false if is_scheduled => schedule::examine(&run.plan, clock::now(), &mut read, effort)?,
-            false => None,
+            false => schedule::examine(&run.plan, clock::now(), &mut read, effort)?,
         };
         Ok(places.map_or(Found::Nothing, |places| Found::Batches { plan: run.plan, read, places }))
     }
@@ -92,7 +121,7 @@ impl Wanted {
 
 impl Turn {
     pub fn new(partition: Arc<LedPartition>, waiter: Arc<Waiter>, min_bytes: usize) -> Self {
-        Self { partition, waiter, min_bytes, is_queued: false }
+        Self { partition, waiter, min_bytes, is_queued: false, has_walked: false }
     }
 
     /// Returns the size of the batches from the next available record on, up to `min_bytes` and a fixed delay. It
@@ -100,7 +129,7 @@ impl Turn {
     ///
     /// Errors: those of [`Self::acquire`].
     pub fn available_bytes(&mut self, response: &mut ReadBudget) -> Result<usize, ErrorCode> {
-        let Some(Wanted { handle, offsets, isolation }) = self.wanted(1)? else { return Ok(0) };
+        let Some(Wanted { handle, offsets, isolation, .. }) = self.wanted(1)? else { return Ok(0) };
         let mut budget = ReadBudget::new(self.min_bytes, self.min_bytes);
         let read = match handle.timing() {
             Timing::Delayed(_) => handle.read_due(offsets.start, isolation, usize::MAX, &mut budget),
@@ -131,6 +160,14 @@ impl Turn {
         while reads_left > 0 {
             let records_max = if search.is_some() { SEARCH_RECORDS } else { request.records_max };
             let Some(wanted) = self.wanted(records_max)? else { return Ok(None) };
+            if !matches!(wanted.purpose, Purpose::Records) {
+                match self.step_in_order(&wanted, request, budget, effort)? {
+                    Progress::Acquired(delivery) => return Ok(Some(delivery)),
+                    Progress::Again => reads_left = if effort.is_spent() { 0 } else { reads_left - 1 },
+                    Progress::Wait => return Ok(None),
+                }
+                continue;
+            }
             let (mut plan, read, places) = match wanted.read(budget, effort)? {
                 Found::Batches { plan, read, places } => (plan, read, places),
                 Found::Nothing => return Ok(None),
@@ -161,6 +198,55 @@ impl Turn {
         Ok(None)
     }
 
+    /// Walks the log for keys, or acquires the selected records.
+    fn step_in_order(
+        &mut self,
+        wanted: &Wanted,
+        request: &Acquisition,
+        budget: &mut ReadBudget,
+        effort: &mut Effort,
+    ) -> Result<Progress, ErrorCode> {
+        let (Wanted { handle, offsets, purpose, .. }, is_walk) =
+            (wanted, matches!(wanted.purpose, Purpose::Keys));
+        if effort.spend(READ_COST_BYTES).is_none() {
+            return Ok(Progress::Wait);
+        }
+        // The response has only a part of the batches.
+        let run = match wanted.run(&ReadBudget::new(0, 4 * EXAMINED_BYTES_MAX), budget)? {
+            Ok((run, _)) => run,
+            Err(Found::Deleted) => return Ok(Progress::Again),
+            Err(_) if is_walk && !std::mem::replace(&mut self.has_walked, true) => {
+                return Ok(Progress::Again);
+            }
+            Err(_) => return Ok(Progress::Wait),
+        };
+        let mut read =
+            KeyRead::new(&run, offsets.start, &self.partition.batches, handle.timing(), clock::now());
+        let Purpose::Selected(selected) = purpose else {
+            read.walk(offsets.end, effort)?;
+            self.partition.update(|inner, moment| {
+                inner.state().map(|state| state.add_keys(moment.now, &read.examined, &moment.delivery))
+            })?;
+            self.has_walked |= !effort.needs_thread();
+            return Ok(if effort.needs_thread() { Progress::Wait } else { Progress::Again });
+        };
+        read.find(selected, budget, effort)?;
+        if effort.needs_thread() || read.examined.offsets.is_empty() {
+            return Ok(Progress::Wait);
+        }
+        let acquired = self.partition.update(|inner, moment| {
+            let state = inner.state()?;
+            Some(state.acquire_ordered(moment.now, request, selected, &read.examined, &moment.delivery))
+        })?;
+        let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) else {
+            return Ok(Progress::Again);
+        };
+        let plan = read.thin(&acquired);
+        budget.found_bytes += plan.size_bytes;
+        handle.traffic.fetched(plan.size_bytes);
+        Ok(Progress::Acquired(Delivery { plan, acquired }))
+    }
+
     /// Returns the offsets to read, if the state is loaded, it is this fetch's turn, and the window allows it.
     fn wanted(&mut self, records_max: i64) -> Result<Option<Wanted>, ErrorCode> {
         self.partition.update(|inner, moment| {
@@ -171,8 +257,27 @@ impl Turn {
             inner.next_fetches(&moment.handle).find(|next| Arc::ptr_eq(next, &self.waiter))?;
             let (state, log_start) = (inner.state()?, moment.handle.log_start_offset());
             state.skip_deleted(moment.now, log_start);
-            let offsets = state.next_fetch(records_max, &moment.delivery)?;
-            Some(Wanted { handle: moment.handle.clone(), offsets, isolation: moment.config.isolation })
+            let (config, end) = (&moment.delivery, moment.handle.view().limit(moment.config.isolation));
+            let (offsets, purpose) = if config.is_ordered && !config.is_paused {
+                let selected = state.select_ordered(records_max, config);
+                let walk = match selected.is_empty() {
+                    true => state.next_walk(i64::MAX, config),
+                    false if self.has_walked => None,
+                    false => state.next_walk(records_max, config),
+                };
+                match walk.filter(|walk| walk.start < end) {
+                    Some(walk) => (walk.start..walk.end.min(walk.start + SEARCH_RECORDS), Purpose::Keys),
+                    None => (*selected.first()?..*selected.last()? + 1, Purpose::Selected(selected)),
+                }
+            } else {
+                (state.next_fetch(records_max, config)?, Purpose::Records)
+            };
+            Some(Wanted {
+                handle: moment.handle.clone(),
+                offsets,
+                isolation: moment.config.isolation,
+                purpose,
+            })
         })
     }
 }

@@ -51,14 +51,14 @@ impl Clock for SteppedClock {
 }
 
 /// A node whose groups have a back-off of five minutes, and its topic.
-struct Queue {
-    node: TestNode,
-    topic: Topic,
+pub(super) struct Queue {
+    pub(super) node: TestNode,
+    pub(super) topic: Topic,
     clock: Arc<SteppedClock>,
 }
 
 impl Queue {
-    async fn start(configs: &[(&str, &str)]) -> Self {
+    pub(super) async fn start(configs: &[(&str, &str)]) -> Self {
         let began = (clock::now(), Instant::now());
         let clock = Arc::new(SteppedClock { began, ahead_ms: 1.into(), reads: 0.into() });
         clock::set_for_thread(Some(clock.clone()));
@@ -71,12 +71,12 @@ impl Queue {
         Self { node, topic, clock }
     }
 
-    async fn restart(self, extra: &str) -> Self {
+    pub(super) async fn restart(self, extra: &str) -> Self {
         let node = self.node.restart_with(extra).await;
         Self { topic: Topic { client: node.client().await, ..self.topic }, node, clock: self.clock }
     }
 
-    async fn stop(self) {
+    pub(super) async fn stop(self) {
         self.node.running.stop().await;
         clock::set_for_thread(None);
     }
@@ -101,7 +101,7 @@ impl Queue {
         replication::error_of(&self.topic.client.send(&request, 13).await).0
     }
 
-    async fn member(&self) -> Member {
+    pub(super) async fn member(&self) -> Member {
         self.topic.member(&self.node.running, "a").await
     }
 
@@ -110,8 +110,17 @@ impl Queue {
         offsets(&self.topic.client.send(&fetch_committed(0, offset, 0), FETCH_BY_NAME).await)
     }
 
+    /// Checks that a fetch gets nothing, and makes few passes. Each pass reads the clock, as does background work.
+    pub(super) async fn check_idle(&self, member: &mut Member) {
+        let (began, reads) = (Instant::now(), self.clock.reads.load(Relaxed));
+        assert_eq!(brief(member).await, []);
+        let (time, reads) = (began.elapsed(), self.clock.reads.load(Relaxed) - reads);
+        assert!(time >= Duration::from_millis(300), "the fetch ended after {time:?}");
+        assert!(reads < 100 + time.as_millis() as i64 / 20, "{reads} reads of the clock in {time:?}");
+    }
+
     /// Returns the value of a share group's series, whose labels end with `more`.
-    async fn metric(&self, name: &str, more: &str) -> f64 {
+    pub(super) async fn metric(&self, name: &str, more: &str) -> f64 {
         let page = scrape(&self.node.running).await;
         check_documented(&page);
         value(&page, &format!(r#"ottla_share_group_{name}{{group="g",topic="t",partition="0"{more}}}"#))
@@ -125,7 +134,7 @@ fn offsets(response: &FetchResponse) -> Vec<i64> {
 }
 
 /// Fetches with a wait that is long enough for the load of the share-partition.
-async fn brief(member: &mut Member) -> Vec<Acquired> {
+pub(super) async fn brief(member: &mut Member) -> Vec<Acquired> {
     let max_wait_ms = std::mem::replace(&mut member.request.max_wait_ms, 300);
     let acquired = member.fetch().await;
     member.request.max_wait_ms = max_wait_ms;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
+use ottla_metadata::configs::pauses::Pauses;
 use ottla_model::{ErrorCode, Millis, Monotonic};
 use ottla_protocol::Str;
 use ottla_protocol::api::join_group::JoinGroupResponseMember;
@@ -134,6 +135,10 @@ pub(crate) struct ClassicGroup {
     pub member_epochs: BTreeMap<Str, i32>,
     /// Whether the group comes from a downgrade, and its assignment may be incomplete.
     pub needs_rebalance: bool,
+    /// The pauses that the latest assignment follows.
+    pub withheld: Pauses,
+    /// Whether the group's pauses may differ from `withheld`.
+    pub must_check_pauses: bool,
     /// The number of members that support each protocol.
     offers: BTreeMap<Str, usize>,
 }
@@ -160,6 +165,8 @@ impl ClassicGroup {
             subscribed_topics: None,
             joining: 0,
             needs_rebalance: false,
+            withheld: Pauses::default(),
+            must_check_pauses: true,
             member_epochs: BTreeMap::new(),
             offers: BTreeMap::new(),
         }

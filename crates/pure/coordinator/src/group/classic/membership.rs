@@ -21,6 +21,7 @@ impl ClassicGroup {
         if !self.is_current(&request.member_id, request.generation_id) {
             return Err(ErrorCode::IllegalGeneration);
         }
+        self.follow_pauses(step);
         match self.state {
             GroupState::Empty | GroupState::Dead => Err(ErrorCode::UnknownMemberId),
             GroupState::PreparingRebalance => {
@@ -128,15 +129,17 @@ impl ClassicGroup {
     }
 
     /// Restarts all session timers after the group was loaded. Starts a rebalance if the group exceeds
-    /// `group.max.size` or needs one after a downgrade.
+    /// `group.max.size`, needs one after a downgrade, or lacks other partitions than the paused ones.
     pub fn loaded(&mut self, step: &mut Step<'_>) {
         for member_id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.touch_session(step, &member_id);
         }
         let needs_rebalance =
             std::mem::take(&mut self.needs_rebalance) || self.members.len() > step.config.max_size;
-        if needs_rebalance && self.state == GroupState::Stable {
-            self.prepare_rebalance(step);
+        if self.state == GroupState::Stable {
+            self.derive_withheld(step);
+            self.must_check_pauses = true;
+            if needs_rebalance { self.prepare_rebalance(step) } else { self.follow_pauses(step) }
         }
     }
 

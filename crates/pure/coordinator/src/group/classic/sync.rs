@@ -96,20 +96,22 @@ impl ClassicGroup {
                 assignments.insert(member_id.clone(), records::copied(&assignment.assignment));
             }
         }
+        self.withhold(step.pauses, &mut assignments);
         let record = records::group_metadata(self, Some(&assignments));
         let effect = Effect::Assignment { group: self.id.clone(), generation: self.generation, assignments };
         step.append(vec![record], effect, None);
     }
 
     /// Makes the group stable once the assignment is committed, and completes the pending SyncGroup requests.
+    /// Returns false if the assignment is outdated.
     pub fn assignment_stored(
         &mut self,
         step: &mut Step<'_>,
         generation: i32,
         assignments: BTreeMap<Str, Bytes>,
-    ) {
+    ) -> bool {
         if self.state != GroupState::CompletingRebalance || generation != self.generation {
-            return;
+            return false;
         }
         for member in self.members.values_mut() {
             member.state.assignment = Bytes::new();
@@ -121,6 +123,7 @@ impl ClassicGroup {
         }
         self.complete_syncs(step, ErrorCode::None);
         self.transition(step.now.wall, GroupState::Stable);
+        true
     }
 
     /// Fails the pending SyncGroup requests and starts a new rebalance after the assignment could not be stored.

@@ -5,28 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_metadata::MetadataImage;
+use ottla_protocol::Str;
 use ottla_protocol::records::embedded::{
     ConsumerProtocolAssignment, ConsumerProtocolAssignmentTopicPartition, ConsumerProtocolSubscription,
 };
 use ottla_protocol::records::group::{ClassicMemberMetadata, ClassicProtocol};
-use ottla_protocol::{Decoder, Message, Str};
 
 use super::member::{Member, MemberMetadata, Partition, Subscription, by_topic, flatten};
 use crate::group::classic::MemberState;
-use crate::group::records;
-
-/// The newest known version of both messages. Later versions only append fields.
-const VERSION_MAX: i16 = 3;
-/// The most topics and partitions that are decoded from one message, which happens under the coordinator's lock.
-const ENTRIES_MAX: usize = 200_000;
-
-/// Decodes a message that starts with its version. Returns `None` if it is malformed.
-pub(super) fn decode<T: Message>(bytes: &Bytes) -> Option<T> {
-    let mut decoder = Decoder::new(bytes.clone());
-    decoder.limit_entries(ENTRIES_MAX);
-    let version = decoder.i16().ok().filter(|version| *version >= 0)?;
-    T::decode(&mut decoder, version.min(VERSION_MAX)).ok()
-}
+pub(super) use crate::group::records::decode_embedded as decode;
+use crate::group::records::{self, EMBEDDED_VERSION_MAX};
 
 /// Returns the partitions of the named topics that exist, sorted.
 pub(super) fn partitions<'a>(
@@ -75,7 +63,7 @@ pub(super) fn member_metadata(
 pub(super) fn assignment(image: &MetadataImage, member: &Member) -> Bytes {
     let version =
         member.metadata.classic_protocols().first().and_then(|protocol| protocol.metadata.first_chunk());
-    let version = version.map_or(0, |version| i16::from_be_bytes(*version)).clamp(0, VERSION_MAX);
+    let version = version.map_or(0, |version| i16::from_be_bytes(*version)).clamp(0, EMBEDDED_VERSION_MAX);
     let topics = by_topic(member.current.assigned_partitions()).filter_map(|(topic_id, partitions)| {
         let topic = Str::from(&*image.topics.by_id(topic_id)?.name);
         Some(ConsumerProtocolAssignmentTopicPartition { topic, partitions })

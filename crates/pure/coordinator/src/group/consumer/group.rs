@@ -5,6 +5,7 @@ mod modern;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use ottla_metadata::MetadataImage;
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{
     ConsumerGroupMemberMetadataValue, ConsumerGroupPartitionMetadataKey, ConsumerGroupRegularExpressionKey,
@@ -15,6 +16,7 @@ use super::config::{Assignor, ConsumerConfig};
 use super::member::{CurrentAssignment, Member, MemberMetadata, Partition, Subscription, sorted};
 use crate::group::error::GroupError;
 use crate::group::modern::{Counts, Footprint, Membership, StaticMembers, Write, name_bytes, remove_entry};
+use crate::group::pause::NamedPartition;
 
 /// A change of a consumer group.
 pub(crate) type ConsumerWrite<'a> = Write<'a, ConsumerGroup>;
@@ -33,7 +35,7 @@ pub(crate) struct ConsumerGroup {
     /// The number of members with each distinct subscription.
     subscriptions: Counts<Arc<Subscription>>,
     /// The topics of all subscriptions and resolved regular expressions.
-    pub(super) topics: Counts<Str>,
+    pub(crate) topics: Counts<Str>,
     /// The number of distinct subscriptions with each regular expression, resolved or not.
     pub(super) regexes: Counts<Str>,
     /// The number of members that request each assignor.
@@ -170,6 +172,11 @@ impl ConsumerGroup {
     pub(super) fn identify(&self, member_id: &Str, instance_id: Option<&Str>) -> Result<&Member, GroupError> {
         self.static_members.check(member_id, instance_id)?;
         self.membership.member(member_id)
+    }
+
+    /// Returns whether a member has the partition, or has yet to revoke it.
+    pub(crate) fn is_owned(&self, image: &MetadataImage, (topic, index): &NamedPartition) -> bool {
+        image.topics.id(topic).is_some_and(|topic_id| self.owners.contains(&(topic_id, *index)))
     }
 
     pub(super) fn target(&self, member_id: &Str) -> &[Partition] {

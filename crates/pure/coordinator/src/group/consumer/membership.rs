@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{ConsumerGroupMetadataValue, GroupRecordValue};
+use twox_hash::XxHash3_64;
 
 use super::downgrade::downgrade;
 use super::group::{ConsumerGroup, ConsumerWrite, session_timeout_ms};
@@ -12,6 +13,7 @@ use super::member::{CurrentAssignment, Member, MemberMetadata, MemberState};
 use crate::group::error::GroupError;
 use crate::group::group_type::Key;
 use crate::group::modern::{ModernGroup, STATIC_LEAVE_EPOCH};
+use crate::group::pause::paused_of;
 use crate::group::timers::TimerKind;
 
 /// The most topics that a group can subscribe to by name. They need not exist, so nothing else bounds their number.
@@ -115,7 +117,7 @@ pub(super) fn update_epoch(write: &mut ConsumerWrite<'_>, before: &ConsumerGroup
     let group = write.snapshot();
     let mut metadata_hash = group.membership.metadata_hash;
     if write.take_metadata_change() || !group.topics.is_clone_of(&before.topics) {
-        metadata_hash = write.cluster.metadata_hash(group.topics.keys());
+        metadata_hash = write.cluster.metadata_hash(group.topics.keys()) ^ pauses_hash(write);
     }
     let has_changed = needs_assignment || metadata_hash != group.membership.metadata_hash;
     let obsolete = group.has_partition_metadata.then(|| group.partition_metadata_key());
@@ -128,6 +130,14 @@ pub(super) fn update_epoch(write: &mut ConsumerWrite<'_>, before: &ConsumerGroup
     if let Some(key) = obsolete {
         write.record(key, None);
     }
+}
+
+/// Returns the hash of the paused partitions, or zero if there are none. As a part of the stored metadata hash, it
+/// lets the next coordinator notice a change too.
+fn pauses_hash(write: &ConsumerWrite<'_>) -> i64 {
+    let paused = paused_of(&write.cluster.image, write.pauses, write.group().topics.keys());
+    let text: String = paused.map(|(topic, index)| format!("{topic}:{index},")).collect();
+    if text.is_empty() { 0 } else { XxHash3_64::oneshot(text.as_bytes()) as i64 }
 }
 
 pub(super) fn put_epoch(write: &mut ConsumerWrite<'_>, epoch: i32, metadata_hash: i64) {

@@ -10,7 +10,8 @@ use super::config::Assignor;
 use super::group::ConsumerWrite;
 use super::member::{Partition, sorted};
 
-/// Writes a new target assignment if the group epoch has risen and the assignment interval has passed.
+/// Writes a new target assignment if the group epoch has risen and the assignment interval has passed. It
+/// omits the paused partitions.
 pub(super) fn update(write: &mut ConsumerWrite<'_>) {
     if !write.is_assignment_due() {
         return;
@@ -50,8 +51,13 @@ pub(super) fn update(write: &mut ConsumerWrite<'_>) {
         Assignor::Range => assignor::range(&input),
     };
     let with_id = |it: &assignor::Partition| -> Partition { (topics[it.topic as usize].0, it.index as i32) };
-    let targets = members.iter().zip(&assignment);
-    write.put_targets(targets.map(|((id, _), target)| ((*id).clone(), target.iter().map(with_id).collect())));
+    let pauses = write.pauses;
+    let is_consumed = |(topic_id, index): &Partition| {
+        pauses.is_empty()
+            || image.topics.by_id(*topic_id).is_none_or(|topic| !pauses.covers(&topic.name, *index))
+    };
+    let targets = assignment.iter().map(|target| target.iter().map(with_id).filter(is_consumed).collect());
+    write.put_targets(members.iter().map(|(id, _)| (*id).clone()).zip(targets));
     tracing::info!(
         group = write.id().as_str(),
         epoch = group.membership.epoch,

@@ -50,7 +50,7 @@ pub(super) fn upgrade(write: &mut ConsumerWrite<'_>, classic: &ClassicGroup) -> 
     for member in &members {
         write.put(Key::Member(member.id), member.metadata.record());
     }
-    // If the classic group is in the middle of a rebalance, the missing hash forces a new target assignment.
+    // If the classic group is rebalancing or withholds partitions, the missing hash forces a new target assignment.
     let topics = write.group().topics.clone();
     let metadata_hash = if is_complete { write.cluster.metadata_hash(topics.keys()) } else { 0 };
     let epoch = classic.generation;
@@ -113,5 +113,8 @@ fn convert_members<'a>(
         let claimed = embedded::owned(image, &member.subscription).into_iter().filter(|it| taken.insert(*it));
         member.partitions = sorted(member.partitions.iter().copied().chain(claimed).collect());
     }
-    Ok((members, classic.state == GroupState::Stable && taken.len() == assigned))
+    Ok((
+        members,
+        classic.state == GroupState::Stable && classic.withheld.is_empty() && taken.len() == assigned,
+    ))
 }

@@ -129,7 +129,10 @@ impl GroupCoordinator {
 }
 
 fn describe_classic(group: &ClassicGroup) -> DescribedGroup {
-    let is_stable = group.state == GroupState::Stable;
+    // A member that lacks its assignment may still consume paused partitions, which `Stable` would deny.
+    let is_releasing = group.state == GroupState::Stable && !group.is_synced() && !group.withheld.is_empty();
+    let state = if is_releasing { GroupState::CompletingRebalance } else { group.state };
+    let is_stable = state == GroupState::Stable;
     let members = group.members.iter().map(|(member_id, member)| DescribedGroupMember {
         member_id: member_id.clone(),
         group_instance_id: member.instance_id.clone(),
@@ -145,7 +148,7 @@ fn describe_classic(group: &ClassicGroup) -> DescribedGroup {
     });
     DescribedGroup {
         group_id: group.id.clone(),
-        group_state: group.state.name().into(),
+        group_state: state.name().into(),
         protocol_type: group.protocol_type.clone().unwrap_or_default(),
         protocol_data: if is_stable { group.protocol_name.clone().unwrap_or_default() } else { Str::EMPTY },
         members: members.collect(),

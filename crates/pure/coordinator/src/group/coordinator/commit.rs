@@ -35,9 +35,20 @@ impl GroupCoordinator {
         request: OffsetCommitRequest,
         producer: Option<TransactionalProducer>,
     ) {
+        let mut dropped = self.released_in(now, &request);
         let validated = match producer {
-            None => self.validate_commit(now, version, &request),
-            Some(producer) => self.validate_transactional_commit(now, version, &request, producer),
+            None => match self.validate_commit(now, version, &request) {
+                Err(ErrorCode::UnknownMemberId) if self.is_reset(&request, &dropped) => {
+                    dropped.clear();
+                    Ok(())
+                }
+                // A member's late commit gets no error, which would make the client rejoin, retry or fail.
+                validated => validated,
+            },
+            // Without its offsets, the transaction's output would be written twice.
+            Some(producer) => self
+                .validate_transactional_commit(now, version, &request, producer)
+                .and_then(|()| dropped.is_empty().then_some(()).ok_or(ErrorCode::IllegalGeneration)),
         };
         if let Err(error) = validated {
             let response = commit_response(&request, |_| error);
@@ -63,7 +74,9 @@ impl GroupCoordinator {
         let mut records = Vec::with_capacity(count);
         for topic in &request.topics {
             let name = group.offsets.stored_name(&topic.name);
-            for partition in topic.partitions.iter().filter(|partition| fits(partition)) {
+            let is_dropped = |index| !dropped.is_empty() && dropped.contains(&(name.clone(), index));
+            for partition in topic.partitions.iter().filter(|it| fits(it) && !is_dropped(it.partition_index))
+            {
                 let value = OffsetAndMetadata {
                     offset: partition.committed_offset,
                     leader_epoch: partition.committed_leader_epoch,

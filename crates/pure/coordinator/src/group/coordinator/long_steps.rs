@@ -57,6 +57,7 @@ impl GroupCoordinator {
         let member_bytes = membership.members.get(member_id).map_or(0, Footprint::bytes)
             + membership.targets.get(member_id).map_or(0, Footprint::bytes);
         let has_work = config_version != self.cluster.config_version()
+            || !entry.pause.is_current(&self.cluster, now.wall)
             || self.cluster.has_changed_since(soft.topics_version?, |topic| group.depends_on(topic))
             || may_assign && membership.epoch > membership.target_epoch;
         (!has_work && member_bytes <= SMALL_MEMBER_BYTES_MAX).then_some((group, may_assign))

@@ -15,6 +15,7 @@ use crate::group::error::GroupError;
 use crate::group::group_type::GroupType;
 use crate::group::modern::{Changes, Charge, FollowUp, Write};
 use crate::group::outbox::{Effect, ReplyId};
+use crate::group::pause::PauseState;
 use crate::group::request::Response;
 use crate::group::timers::TimerKind;
 use crate::machine::{Record, Ticket};
@@ -79,6 +80,9 @@ impl GroupCoordinator {
         lookup: Lookup,
         act: impl FnOnce(&mut Write<'_, G>) -> Result<T, GroupError>,
     ) -> Result<T, GroupError> {
+        if let Some(entry) = self.groups.get_mut(group_id) {
+            entry.refresh_pauses(&self.cluster, group_id, now);
+        }
         let entry = self.groups.get(group_id);
         let (existing, classic) = match (entry.and_then(|entry| entry.body.as_ref()), lookup) {
             (None, Lookup::Create) => (None, None),
@@ -99,7 +103,11 @@ impl GroupCoordinator {
         let size_before = existing.as_ref().map(|group| group.size());
         let group = existing.unwrap_or_else(|| G::new(group_id.detached()).into());
         let soft = entry.and_then(|entry| entry.soft.as_deref());
-        let mut write = Write::new(now, &self.config, &mut self.cluster, group, soft);
+        let pauses = match entry {
+            Some(entry) => &entry.pause.pauses,
+            None => &PauseState::read(&self.cluster, group_id, now.wall),
+        };
+        let mut write = Write::new(now, &self.config, &mut self.cluster, pauses, group, soft);
         if let Some(classic) = classic {
             write.delete_classic_group();
             if classic.state != GroupState::Empty {
@@ -126,6 +134,7 @@ impl GroupCoordinator {
         }
         let group = G::wrap(group);
         let entry = self.groups.entry(group.id().clone()).or_default();
+        entry.refresh_pauses(&self.cluster, group_id, now);
         let soft = entry.soft.get_or_insert_default();
         soft.limits = Some(limits);
         Charge::update(&mut soft.charge, &self.config.memory, size.bytes);
@@ -208,7 +217,9 @@ impl GroupCoordinator {
         let Some(uncommitted) = &mut entry.uncommitted else { return };
         let Some(batch) = uncommitted.batches.pop_front() else { return };
         uncommitted.committed = Some(Body::Modern(batch.group));
-        match uncommitted.batches.front_mut().map(|next| std::mem::take(&mut next.records)) {
+        let next = uncommitted.batches.front_mut().map(|next| std::mem::take(&mut next.records));
+        entry.consumers_changed(&self.cluster.image);
+        match next {
             Some(records) => self.append(now, records, Effect::Modern(group_id), None),
             None => entry.uncommitted = None,
         }
@@ -283,6 +294,7 @@ impl GroupCoordinator {
         let applies = |member_id: &Str, kind| kind == TimerKind::Group || group.has_member(member_id);
         soft.retain_timers(&mut self.timers, group_id, applies);
         entry.body = Some(Body::Modern(group));
+        entry.consumers_changed(&self.cluster.image);
         self.start_timers(now, group_id);
     }
 

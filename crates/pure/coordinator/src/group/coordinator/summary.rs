@@ -1,12 +1,13 @@
 //! Copies the state, the size and the committed offsets of each group, for metrics and diagnosis.
 
+use ottla_metadata::configs::pauses::Pauses;
 use ottla_model::{Millis, ProducerId, Uuid};
 use ottla_protocol::Str;
 
 use super::{Group, GroupCoordinator};
 use crate::group::body::{Body, Modern, with_group};
+use crate::group::group_type::GroupType;
 use crate::group::modern::ModernGroup;
-use crate::group::offsets::Transactions;
 
 /// One group, as its committed records describe it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +17,8 @@ pub struct GroupSummary {
     pub type_name: &'static str,
     pub state_name: &'static str,
     pub members: usize,
+    /// Also those that have ended. It is empty for a group that cannot be paused.
+    pub pauses: Pauses,
     /// The committed offsets by topic name.
     pub offsets: Vec<(Str, Vec<CommittedOffset>)>,
 }
@@ -37,16 +40,16 @@ pub struct CommittedOffset {
 impl GroupCoordinator {
     /// Returns all groups, in no particular order.
     pub fn summaries(&self) -> Vec<GroupSummary> {
-        self.groups.iter().filter_map(|(id, group)| summarize(id, group, &self.transactions)).collect()
+        self.groups.iter().filter_map(|(id, group)| summarize(self, id, group)).collect()
     }
 
     /// Returns one group, if it exists.
     pub fn summary(&self, id: &str) -> Option<GroupSummary> {
-        self.groups.get_key_value(id).and_then(|(id, group)| summarize(id, group, &self.transactions))
+        self.groups.get_key_value(id).and_then(|(id, group)| summarize(self, id, group))
     }
 }
 
-fn summarize(id: &Str, group: &Group, transactions: &Transactions) -> Option<GroupSummary> {
+fn summarize(coordinator: &GroupCoordinator, id: &Str, group: &Group) -> Option<GroupSummary> {
     let (type_name, state_name, members) = match group.committed()? {
         Body::Classic(group) => ("classic", group.state.name(), group.members.len()),
         Body::Modern(modern) => {
@@ -61,9 +64,16 @@ fn summarize(id: &Str, group: &Group, transactions: &Transactions) -> Option<Gro
             offset: it.offset,
             last_commit: it.commit_timestamp,
             last_progress: it.progress_timestamp,
-            pending: transactions.replacing(id, topic, partition, it.record_offset),
+            pending: coordinator.transactions.replacing(id, topic, partition, it.record_offset),
         });
         (topic.clone(), offsets.collect())
     });
-    Some(GroupSummary { id: id.clone(), type_name, state_name, members, offsets: offsets.collect() })
+    let pauses =
+        Some(Pauses::of(&coordinator.cluster.image.configs.group(id))).filter(|pauses| match &group.body {
+            Some(Body::Classic(group)) => !pauses.is_empty() && group.is_pausable(),
+            Some(Body::Modern(group)) => group.kind() != GroupType::Streams,
+            None => false,
+        });
+    let pauses = pauses.unwrap_or_default();
+    Some(GroupSummary { id: id.clone(), type_name, state_name, members, pauses, offsets: offsets.collect() })
 }

@@ -14,7 +14,7 @@ use crate::group::timers::{Timer, TimerKey, TimerKind, Timers};
 pub(crate) struct SoftState {
     /// The running timers, by member id.
     timers: BTreeMap<(Str, TimerKind), Timer>,
-    /// The topics version at which the metadata hash was last known to be current.
+    /// The topics version at which the metadata hash was last known to be current. A change of pauses clears it.
     pub topics_version: Option<u64>,
     /// The group's configs, and the config version at which they were read.
     pub limits: Option<(u64, GroupLimits)>,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::configs::pauses::Pauses;
 use ottla_model::{ErrorCode, Millis, Monotonic, Now};
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
@@ -25,6 +26,8 @@ pub(crate) struct Write<'a, G> {
     pub config: &'a CoordinatorConfig,
     pub cluster: &'a mut Cluster,
     pub limits: GroupLimits,
+    /// The group's pauses that have not ended.
+    pub pauses: &'a Pauses,
     group: Arc<G>,
     soft: Option<&'a SoftState>,
     changes: Changes,
@@ -58,6 +61,7 @@ impl<'a, G: ModernGroup> Write<'a, G> {
         now: Now,
         config: &'a CoordinatorConfig,
         cluster: &'a mut Cluster,
+        pauses: &'a Pauses,
         group: Arc<G>,
         soft: Option<&'a SoftState>,
     ) -> Self {
@@ -67,7 +71,7 @@ impl<'a, G: ModernGroup> Write<'a, G> {
         };
         let changes =
             Changes { topics_version: soft.and_then(|soft| soft.topics_version), ..Changes::default() };
-        Self { now, config, cluster, limits, group, soft, changes }
+        Self { now, config, cluster, limits, pauses, group, soft, changes }
     }
 
     pub fn finish(self) -> (Arc<G>, Changes) {

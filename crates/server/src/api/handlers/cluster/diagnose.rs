@@ -1,4 +1,4 @@
-//! Diagnose (20001, private): version 0. Reports what a node knows about its load and its problems, in sections.
+//! Diagnose (20001, private): versions 0 to 2. Reports what a node knows about its load and its problems, in sections.
 //!
 //! The pipeline requires DESCRIBE on the cluster. Each section omits the topics and groups that the sender may not
 //! describe.

@@ -177,6 +177,12 @@ impl ConfigChanges for IncrementalAlterConfigsRequest {
         set.filter_map(|config| Some((&*config.name, config.value.as_deref()?)))
     }
 
+    fn appended(resource: &AlterConfigsResource) -> impl Iterator<Item = (&str, &str)> {
+        let appended =
+            resource.configs.iter().filter(|it| it.config_operation == AlterOperation::Append as i8);
+        appended.filter_map(|config| Some((&*config.name, config.value.as_deref()?)))
+    }
+
     fn results(
         response: IncrementalAlterConfigsResponse,
     ) -> impl Iterator<Item = (ResourceKey, ResourceResult)> {

@@ -9,7 +9,8 @@ use ottla_metadata::configs::delivery::Timing;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::describe_delivery::{
-    DescribeDeliveryRequest, DescribeDeliveryResponse, PartitionDelivery, TopicDelivery,
+    ExtendedDescribeDeliveryRequest, ExtendedDescribeDeliveryResponse, ExtendedPartitionDelivery,
+    ExtendedTopicDelivery,
 };
 use tokio::time::Instant;
 
@@ -23,9 +24,9 @@ use crate::broker::share_leader::{PartitionKey, REPORT_TIMEOUT};
 pub async fn handle(
     broker: &Arc<Broker>,
     context: &RequestContext,
-    request: DescribeDeliveryRequest,
-) -> DescribeDeliveryResponse {
-    let (access, mut response) = (Access::new(broker, context), DescribeDeliveryResponse::default());
+    request: ExtendedDescribeDeliveryRequest,
+) -> ExtendedDescribeDeliveryResponse {
+    let (access, mut response) = (Access::new(broker, context), ExtendedDescribeDeliveryResponse::default());
     if let Some(group_id) = &request.group_id {
         if !access.allows_group(Describe, group_id) {
             response.error_code = ErrorCode::GroupAuthorizationFailed.code();
@@ -48,7 +49,7 @@ pub async fn handle(
         let partitions = all(described.into_iter()).await.into_iter().flatten().collect();
         let timing = Timing::of(&image.configs.topic(&name));
         let (delay_ms, is_scheduled) = (timing.delay_ms(), timing == Timing::Scheduled);
-        response.topics.push(TopicDelivery { name, delay_ms, is_scheduled, partitions });
+        response.topics.push(ExtendedTopicDelivery { name, delay_ms, is_scheduled, partitions });
     }
     response
 }
@@ -59,9 +60,9 @@ async fn describe(
     handle: &PartitionHandle,
     group_id: Option<&Str>,
     deadline: Instant,
-) -> Option<PartitionDelivery> {
+) -> Option<ExtendedPartitionDelivery> {
     let (end, limit) = (handle.view().high_watermark(), handle.delivery_limit().ok()?);
-    let mut described = PartitionDelivery {
+    let mut described = ExtendedPartitionDelivery {
         partition_index: handle.name.partition,
         limit_offset: limit.offset.min(end).0,
         pending_records: end - limit.offset.min(end),
@@ -79,7 +80,9 @@ async fn describe(
         let delayed = if is_delayed { end - limit.offset.max(waiting.end_offset).min(end) } else { 0 };
         let next_due = waiting.next_due.into_iter().chain(limit.due.filter(|_| delayed > 0)).min();
         described.is_full = waiting.is_full;
-        described.waiting_records = waiting.backoff_records + waiting.scheduled_records + delayed;
+        described.waiting_records =
+            waiting.backoff_records + waiting.scheduled_records + waiting.held_records + delayed;
+        described.held_by_offset = waiting.held_by.map_or(-1, |offset| offset.0);
         (described.next_due_ms, described.is_blocked) =
             (next_due.map_or(-1, |time| time.0), waiting.is_blocked);
     }

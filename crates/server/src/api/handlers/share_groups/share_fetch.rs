@@ -1,8 +1,8 @@
 //! ShareFetch (78): versions 1 and 2. Version 2 added the acquire mode (KIP-1206) and renewals (KIP-1222).
 //!
 //! The request's acknowledgements are stored first, which makes room in the window. It then acquires records from the
-//! partitions of its session in turn, and waits in their queues if there are none. The batches are sent as file ranges.
-//! ACLs: READ on the group and on each topic.
+//! partitions of its session in turn, and waits in their queues if there are none. The batches are sent as file ranges,
+//! or in key order as copies with only the acquired records. ACLs: READ on the group and on each topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -227,7 +227,7 @@ impl Fetch {
         }
     }
 
-    /// Continues a pass that has too many timestamps to examine on a network thread.
+    /// Continues a pass that has too many records to examine on a network thread.
     async fn acquire_offloaded(
         &mut self,
         capacity: &Capacity,

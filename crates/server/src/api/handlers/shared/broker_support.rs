@@ -1,5 +1,6 @@
 //! The checks that all brokers support a feature when it is turned on. Apache Kafka would accept writes to a mirror's
-//! topics. Both it and an older Ottla would deliver the records of a delayed or scheduled topic at once.
+//! topics. Both it and an older Ottla would deliver the records of a delayed or scheduled topic at once, and
+//! ignore a group's pauses and its order.
 //!
 //! The metadata does not tell the implementations apart, so this queries the brokers that are reachable now. A delay is
 //! checked by the broker that receives the request, and also by the controller, to which any broker may forward it.
@@ -10,8 +11,10 @@ use std::time::Duration;
 
 use ottla_auth::SecurityProtocol;
 use ottla_auth::acl::Operation;
+use ottla_metadata::configs::ConfigMap;
 use ottla_metadata::configs::delivery::Timing;
-use ottla_metadata::{BrokerRegistration, ConfigResource, mirrors};
+use ottla_metadata::configs::pauses::{self, Pause};
+use ottla_metadata::{BrokerRegistration, ConfigResource, group_key, mirrors};
 use ottla_model::{ConfigResourceType, NodeId};
 use ottla_protocol::PrivateKey;
 use ottla_rpc::{NodeAddress, NodeClient, RpcNetwork, Security};
@@ -23,15 +26,17 @@ use crate::api::context::RequestContext;
 use crate::roles::Node;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The versions of Diagnose from which a broker supports mirrors, and delays.
+/// The versions of Diagnose from which a broker supports mirrors, delays, and the pauses and the order of groups.
 const MIRRORS_VERSION: i16 = 0;
 const DELAYS_VERSION: i16 = 1;
+const GROUPS_VERSION: i16 = 2;
+const ORDER: &str = group_key!("share.delivery.order").name();
 
 /// The resources of a request whose configs must not be set.
 pub struct Objections(Vec<(BTreeSet<ResourceKey>, String)>);
 
 impl Objections {
-    /// Checks the changes that create a mirror, or that give a topic another delay or a schedule.
+    /// Checks the changes that create a mirror, give a topic another delay or a schedule, or restrict a group.
     pub async fn to<R: ConfigChanges>(
         node: &Node,
         context: &RequestContext,
@@ -44,7 +49,8 @@ impl Objections {
                 && !known.contains_key(name)
                 && access.allows_cluster(Operation::Alter)
         };
-        let (mut new_mirrors, mut delayed) = (BTreeSet::new(), BTreeSet::new());
+        let (mut new_mirrors, mut delayed, mut restricted) =
+            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for resource in resources {
             let (kind, name) = R::key(resource);
             let mut timings = R::values(resource).filter_map(|(name, value)| Timing::set_by(name, value));
@@ -55,6 +61,13 @@ impl Objections {
                 && access.allows_topic(Operation::AlterConfigs, &name)
             {
                 delayed.insert((kind, name));
+            } else if kind == ConfigResourceType::Group as i8
+                && R::values(resource)
+                    .chain(R::appended(resource))
+                    .any(|it| restricts(&image.configs.group(&name), it))
+                && access.allows_group(Operation::AlterConfigs, &name)
+            {
+                restricted.insert((kind, name));
             }
         }
         let mut objections = Vec::new();
@@ -69,12 +82,34 @@ impl Objections {
         if !delayed.is_empty() {
             objections.extend(objection_to_delays(node).await.map(|message| (delayed, message)));
         }
+        if !restricted.is_empty()
+            && let Some(id) = first_without(node, GROUPS_VERSION).await
+        {
+            let message = format!(
+                "Broker {id} does not support {} and {ORDER}, and would ignore them. It runs Apache Kafka or an older \
+                 release of Ottla.",
+                pauses::NAME
+            );
+            objections.push((restricted, message));
+        }
         Self(objections)
     }
 
     /// Returns why a resource's configs must not be set.
     pub fn message(&self, resource: &ResourceKey) -> Option<&str> {
         self.0.iter().find(|(resources, _)| resources.contains(resource)).map(|(_, message)| &**message)
+    }
+}
+
+/// Returns whether a value adds a pause or an order to the `known` configs of a group.
+fn restricts(known: &ConfigMap, (name, value): (&str, &str)) -> bool {
+    let before = known.get(name).map_or("", |value| value.trim());
+    match name {
+        pauses::NAME => {
+            !BTreeSet::from_iter(Pause::parse_list(value)).is_subset(&Pause::parse_list(before).collect())
+        }
+        ORDER => value.trim() == "key" && before != "key",
+        _ => false,
     }
 }
 

@@ -30,6 +30,12 @@ pub trait ConfigChanges: Request + Clone {
 
     /// Returns the configs that are set, with their values.
     fn values(resource: &Self::Resource) -> impl Iterator<Item = (&str, &str)>;
+
+    /// Returns the lists that are appended to, with the new entries.
+    fn appended(_resource: &Self::Resource) -> impl Iterator<Item = (&str, &str)> {
+        std::iter::empty()
+    }
+
     fn results(response: Self::Response) -> impl Iterator<Item = (ResourceKey, ResourceResult)>;
     /// Sends the request to the active controller, with this node's own rights.
     fn apply(

@@ -51,7 +51,10 @@ impl Commit {
             || Self {
                 partition: (topic.id, committed.partition),
                 offset: Offset(committed.offset),
-                activity: Activity::of_state(group.state_name),
+                activity: match group.pauses.end_of(&topic.name, committed.partition) {
+                    Some(end) if end > clock::now() => Activity::Paused,
+                    _ => Activity::of_state(group.state_name),
+                },
                 last_progress: committed.last_progress,
                 pending: committed.pending,
             },

@@ -1,20 +1,26 @@
 //! Seeded random runs of clients of both protocols through joins, crashes, lost responses, failed appends, topic
-//! changes and coordinator moves.
+//! changes, pauses, resets and coordinator moves.
 //!
 //! After every step, no two members consume the same partition. Replaying the log, also a compacted one, yields the
-//! live state, and the log passes the checks of Apache Kafka's replay. Once the faults stop, every partition is
-//! consumed.
+//! live state, and the log passes the checks of Apache Kafka's replay. No member's commit follows a reset before the
+//! partition is assigned again. Once the faults stop, exactly the partitions that are not paused are consumed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::configs::pauses::{self, Pauses};
+use ottla_model::ConfigResourceType;
 use ottla_model::ErrorCode::{
     FencedInstanceId, FencedMemberEpoch, GroupIdNotFound, IllegalGeneration, UnknownMemberId,
 };
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::join_group::JoinGroupResponse;
 use ottla_protocol::api::leave_group::{LeaveGroupRequest, MemberIdentity};
+use ottla_protocol::api::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
-use ottla_protocol::records::group::GroupRecordKey;
+use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
+use ottla_protocol::records::metadata::ConfigRecord;
 
 use super::*;
 use crate::group::body::Body;
@@ -27,6 +33,9 @@ use crate::group::records::Decoded;
 const TOPICS: [&str; 3] = ["t1", "t2", "u"];
 const REGEX: &str = "t.";
 const SEEDS: u64 = 30;
+/// The offsets that an operator and a member commit.
+const RESET: i64 = 1;
+const PROGRESS: i64 = 2;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 enum Kind {
@@ -55,6 +64,8 @@ struct Client {
     topics: Vec<Str>,
     assignment: Vec<Partition>,
     consuming: Vec<Partition>,
+    /// What it has consumed as this member and with this subscription. It may commit any of that late.
+    consumed: Vec<Partition>,
     pending: Option<Ticket>,
     /// Whether the next request is a full heartbeat, or a JoinGroup request.
     must_refresh: bool,
@@ -76,6 +87,7 @@ impl Client {
 
     fn assign(&mut self, assignment: Vec<Partition>) {
         self.consuming = sorted([&self.consuming[..], &assignment].concat());
+        self.consumed = sorted([&self.consumed[..], &assignment].concat());
         self.assignment = assignment;
     }
 
@@ -130,7 +142,10 @@ impl Walk {
 
     fn random_step(&mut self) {
         let at = self.rng.below(self.clients.len() as u64) as usize;
-        match self.rng.below(200) {
+        match self.rng.below(240) {
+            200..=203 => self.change_pauses(),
+            204..=215 => self.reset(),
+            216..=239 => self.commit(at),
             0..=59 => drop(self.fixture.decide(Ok(()))),
             60..=63 => drop(self.fixture.decide(Err(ErrorCode::NotEnoughReplicas))),
             64..=75 => self.fixture.advance(self.rng.one_of(&[100, 1_000, 1_000, 6_000, 16_000])),
@@ -155,7 +170,7 @@ impl Walk {
             79..=80 => {
                 let topics = self.random_topics();
                 if let Some(client) = self.clients[at].as_mut().filter(|client| client.pending.is_none()) {
-                    (client.topics, client.must_refresh) = (topics, true);
+                    (client.topics, client.must_refresh, client.consumed) = (topics, true, Vec::new());
                 }
             }
             81..=84 => self.stop_client(at),
@@ -172,6 +187,105 @@ impl Walk {
             }
         }
         self.deliver();
+    }
+
+    fn change_pauses(&mut self) {
+        let end = format!("@{}", self.fixture.now.wall.0 + self.rng.one_of(&[2_000, 30_000]));
+        let scopes = ["*", "t1", "t1:0", "t2:1", "t2:2", "u"].into_iter();
+        let scopes = Vec::from_iter(scopes.filter(|_| self.rng.percent_true(25)));
+        let entries =
+            Vec::from_iter(scopes.iter().map(|scope| format!("{scope}{}", self.rng.one_of(&["", &end]))));
+        let (name, value) = (pauses::NAME.into(), Some(entries.join(",").into()));
+        let record = ConfigRecord {
+            resource_type: ConfigResourceType::Group as i8,
+            resource_name: GROUP,
+            name,
+            value,
+        };
+        self.fixture.publish(vec![record.into()]);
+    }
+
+    /// Commits a partition from outside a group with members.
+    fn reset(&mut self) {
+        let body = self.fixture.coordinator.groups.get(&GROUP).and_then(|group| group.body.as_ref());
+        let has_members = body.is_some_and(|body| !body.is_empty());
+        let topic_id = self.fixture.image.topics.id(self.rng.one_of(&TOPICS));
+        if let Some(topic_id) = topic_id.filter(|_| has_members) {
+            let partition = (topic_id, self.rng.below(3) as i32);
+            self.send(self.commit_request(Str::EMPTY, -1, &[partition], RESET));
+        }
+    }
+
+    fn commit(&mut self, at: usize) {
+        let Some(client) = self.clients[at].as_ref().filter(|client| client.epoch > 0) else { return };
+        let is_subscribed = |(id, _): &Partition| {
+            self.fixture.image.topics.by_id(*id).is_some_and(|it| client.subscribes_to(&it.name))
+        };
+        let partitions = Vec::from_iter(client.consumed.iter().copied().filter(is_subscribed));
+        self.send(self.commit_request(client.member_id.clone(), client.epoch, &partitions, PROGRESS));
+    }
+
+    fn commit_request(
+        &self,
+        member_id: Str,
+        epoch: i32,
+        partitions: &[Partition],
+        committed_offset: i64,
+    ) -> Request {
+        let partition = |partition_index| OffsetCommitRequestPartition {
+            partition_index,
+            committed_offset,
+            ..Default::default()
+        };
+        let topics = self.fixture.by_name(partitions).map(|(name, indexes)| OffsetCommitRequestTopic {
+            topic_id: self.fixture.image.topics.id(&name).unwrap(),
+            name,
+            partitions: indexes.into_iter().map(partition).collect(),
+        });
+        Request::OffsetCommit(OffsetCommitRequest {
+            group_id: GROUP,
+            member_id,
+            generation_id_or_member_epoch: epoch,
+            topics: topics.collect(),
+            ..Default::default()
+        })
+    }
+
+    /// Checks that an assignment lies between each reset and the next commit of a member. Returns the number of resets.
+    fn check_resets(&self) -> usize {
+        let (mut reset, mut count) = (BTreeSet::new(), 0);
+        for (at, record) in self.fixture.log.iter().enumerate() {
+            let assigned = match records::decode(&record.key, record.value.as_ref()).unwrap() {
+                Decoded::Offset { topic, partition, value: Some(value), .. } => {
+                    // The assignments of a deleted topic cannot be decoded any more.
+                    let is_current = self.fixture.image.topics.id(&topic) == Some(value.topic_id);
+                    if value.offset == RESET && is_current {
+                        reset.insert((value.topic_id, partition));
+                        count += 1;
+                    } else {
+                        assert!(
+                            !reset.contains(&(value.topic_id, partition)),
+                            "record {at} undoes {topic}:{partition}"
+                        );
+                    }
+                    continue;
+                }
+                Decoded::Group { value: Some(value), .. } => value
+                    .members
+                    .iter()
+                    .flat_map(|it| self.fixture.decode_assignment(&it.assignment))
+                    .collect(),
+                Decoded::Modern {
+                    value: Some(GroupRecordValue::ConsumerGroupCurrentMemberAssignment(value)),
+                    ..
+                } => {
+                    flatten(value.assigned_partitions.iter().map(|topic| (topic.topic_id, &topic.partitions)))
+                }
+                _ => continue,
+            };
+            reset.retain(|partition| !assigned.contains(partition));
+        }
+        count
     }
 
     /// Lets a client leave, or crash.
@@ -294,7 +408,7 @@ impl Walk {
                 UnknownMemberId | FencedMemberEpoch | IllegalGeneration | GroupIdNotFound | FencedInstanceId
             ) {
                 client.lose_partitions();
-                client.epoch = 0;
+                (client.epoch, client.consumed) = (0, Vec::new());
             }
             if error == UnknownMemberId && client.is_classic() {
                 client.member_id = Str::EMPTY;
@@ -324,7 +438,7 @@ impl Walk {
                 && (!is_member || committed.len() > 1 && was_removed(&client.member_id))
             {
                 client.lose_partitions();
-                client.must_refresh = true;
+                (client.must_refresh, client.consumed) = (true, Vec::new());
             }
             for partition in
                 client.consuming.iter().filter(|(id, _)| self.fixture.image.topics.by_id(*id).is_some())
@@ -345,7 +459,7 @@ impl Walk {
         }
     }
 
-    /// Runs without faults for longer than any timeout, and checks that every subscribed partition is then consumed.
+    /// Runs without faults for longer than any timeout, and checks which subscribed partitions are then consumed.
     fn check_convergence(&mut self) {
         (self.has_faults, self.fixture.holds_appends) = (false, false);
         self.fixture.take(Actions::default());
@@ -356,13 +470,20 @@ impl Walk {
             }
             self.fixture.advance(2_500);
         }
+        let pauses = Pauses::of(&self.fixture.image.configs.group(&GROUP)).at(self.fixture.now.wall);
         for topic in self.fixture.image.topics.iter() {
             let subscribers: Vec<_> =
                 self.clients.iter().flatten().filter(|it| it.subscribes_to(&topic.name)).collect();
             for index in topic.partitions.keys().filter(|_| !subscribers.is_empty()) {
                 let is_consumed =
                     subscribers.iter().any(|client| client.consuming.contains(&(topic.id, *index)));
-                assert!(is_consumed, "{}:{index} is not consumed: {:#?}", topic.name, self.clients);
+                assert_ne!(
+                    is_consumed,
+                    pauses.covers(&topic.name, *index),
+                    "{}:{index}: {:#?}",
+                    topic.name,
+                    self.clients
+                );
             }
         }
         assert!(self.fixture.group().is_none_or(|group| matches!(group.state_name(), "Stable" | "Empty")));
@@ -429,6 +550,7 @@ fn check_replay_rules_of_kafka(log: &[Record]) -> (usize, usize) {
                     (group, has_target_epoch) = (None, true);
                 }
             }
+            Decoded::Offset { .. } => {}
             _ => panic!("unexpected record {record:?}"),
         }
     }
@@ -437,11 +559,11 @@ fn check_replay_rules_of_kafka(log: &[Record]) -> (usize, usize) {
 
 #[test]
 fn no_partition_has_two_owners_and_replay_equals_the_live_state() {
-    let (mut upgrades, mut downgrades) = (0, 0);
-    for seed in 1..=SEEDS {
+    let (mut upgrades, mut downgrades, mut resets) = (0, 0, 0);
+    for seed in 1..=std::env::var("GROUP_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap()) {
         println!("seed {seed}");
         let mut walk = Walk::new(seed);
-        for step in 1..=1_200 {
+        for step in 1..=1_600 {
             walk.random_step();
             if step % 400 == 0 {
                 walk.check_replay();
@@ -449,6 +571,7 @@ fn no_partition_has_two_owners_and_replay_equals_the_live_state() {
         }
         walk.check_convergence();
         walk.check_replay();
+        resets += walk.check_resets();
         let migrations = check_replay_rules_of_kafka(&walk.fixture.log);
         (upgrades, downgrades) = (upgrades + migrations.0, downgrades + migrations.1);
         walk.fixture.reload();
@@ -456,4 +579,5 @@ fn no_partition_has_two_owners_and_replay_equals_the_live_state() {
         assert!(walk.unanswered.is_empty(), "no response for {:?}", walk.unanswered);
     }
     assert!(upgrades > 10 && downgrades > 10, "only {upgrades} upgrades and {downgrades} downgrades");
+    assert!(resets > 30, "only {resets} resets");
 }

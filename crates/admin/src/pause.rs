@@ -1,0 +1,307 @@
+//! Pauses and resumes partitions of a running group, and waits until its members have released them.
+//!
+//! The only state is the group's `paused.partitions`. It is read from the coordinator, which acts on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_client::Admin;
+use ottla_client::admin::{ConfigResourceType, GroupOwnership, GroupType, ListEdit, Resource, ResourceType};
+pub use ottla_metadata::configs::pauses::Pause;
+use ottla_metadata::configs::pauses::{ALL, NAME, Pauses};
+use ottla_model::{ErrorCode, Millis, TopicPartition};
+use tokio::time::{Instant, sleep};
+
+use crate::error::list;
+use crate::groups::{self, GroupView, PartitionLag};
+use crate::pattern::Glob;
+use crate::selection::{self, Selection};
+use crate::utc::Timestamp;
+use crate::{Error, Result};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The classic protocol of Kafka Streams.
+const STREAMS_PROTOCOL: &str = "stream";
+
+/// The pauses of a group that apply to existing partitions, with their ends. `None` stands for no end.
+pub type Paused = BTreeMap<TopicPartition, Option<Millis>>;
+
+/// A group whose partitions can be paused, as far as is known.
+pub struct Pausable<'a> {
+    admin: &'a Admin,
+    id: &'a str,
+    /// The group type.
+    pub kind: GroupType,
+}
+
+/// The owners of some partitions: the partitions by member id.
+pub type Owners = BTreeMap<String, BTreeSet<TopicPartition>>;
+
+impl<'a> Pausable<'a> {
+    /// Finds an existing group. Fails with [`Error::NotPausable`] if its coordinator would ignore a pause.
+    pub async fn find(admin: &'a Admin, id: &'a str) -> Result<Self> {
+        let Some(listed) = groups::find(admin, id).await? else { return Err(unlisted(admin, id).await) };
+        let group = Self { admin, id, kind: groups::type_of(&listed) };
+        match group.kind {
+            GroupType::Share => {}
+            GroupType::Streams => return Err(Error::NotPausable(id.into(), "it is a streams group")),
+            _ => drop(group.describe().await?),
+        }
+        Ok(group)
+    }
+
+    async fn describe(&self) -> Result<GroupOwnership> {
+        let described = self.admin.describe_ownership(self.id).await?;
+        obstacle(&described).map_or(Ok(described), |reason| Err(Error::NotPausable(self.id.into(), reason)))
+    }
+
+    /// Adds entries and removes those that have ended. It returns when the coordinator has them.
+    pub async fn add(&self, added: &[Pause]) -> Result<()> {
+        let mut ended = entries(self.admin, self.id).await?;
+        ended.retain(|entry| entry.end <= now() && !added.contains(entry));
+        edit(self.admin, self.id, ListEdit::Subtract, &ended).await?;
+        edit(self.admin, self.id, ListEdit::Append, added).await
+    }
+
+    /// Waits until no member owns a partition that `wanted` covers, and passes the last known owners to `report`
+    /// meanwhile. Fails with [`Error::StillOwned`] at `deadline`, and with [`Error::PauseEnded`].
+    pub async fn await_release(
+        &self,
+        wanted: &[Pause],
+        deadline: Instant,
+        mut report: impl FnMut(&Owners),
+    ) -> Result<()> {
+        let (pauses, mut owners) = (Pauses::from_iter(wanted.iter().cloned()), Owners::new());
+        loop {
+            let described = self.describe().await?;
+            let (state, found) = (described.group.state.as_str(), owners_in(&described, &pauses));
+            // The entries are read last, so that they held when the group had no owner.
+            let current = Pauses::from_iter(entries(self.admin, self.id).await?).at(now());
+            if !wanted.iter().all(|entry| current.covers(&entry.topic, entry.partition.unwrap_or(-1))) {
+                return Err(Error::PauseEnded(self.id.into()));
+            } else if matches!(state, "Empty" | "Stable") && found.is_empty() {
+                return Ok(());
+            } else if !found.is_empty() {
+                owners = found;
+            }
+            owners.retain(|id, _| described.group.members.iter().any(|member| member.id == *id));
+            if Instant::now() >= deadline {
+                let (group, state) = (self.id.into(), state.into());
+                return Err(Error::StillOwned { group, state, owners: describe_owners(&owners) });
+            }
+            report(&owners);
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Returns why a group is missing from the listing, which omits those that this client may not describe.
+async fn unlisted(admin: &Admin, id: &str) -> Error {
+    match admin.authorized_operations(ResourceType::Group, id).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => error.into(),
+        _ => Error::UnknownGroup(id.into()),
+    }
+}
+
+/// Returns why the coordinator ignores the pauses of a classic group. Its protocol is known only while it is stable.
+fn obstacle(described: &GroupOwnership) -> Option<&'static str> {
+    if !described.has_consumers {
+        Some("its members are not consumers with standard assignments")
+    } else {
+        (described.group.assignor == STREAMS_PROTOCOL).then_some("it is a Kafka Streams application")
+    }
+}
+
+fn owners_in(described: &GroupOwnership, pauses: &Pauses) -> Owners {
+    let owners = described.group.members.iter().map(|member| {
+        let owned = member.partitions.iter().chain(described.claimed.get(&member.id).into_iter().flatten());
+        let paused: BTreeSet<_> =
+            owned.filter(|of| pauses.covers(&of.topic, of.partition)).cloned().collect();
+        (member.id.clone(), paused)
+    });
+    owners.filter(|(_, partitions)| !partitions.is_empty()).collect()
+}
+
+/// Returns text such as `app-1 (orders-0,orders-3)`, or `its members` if no owner is known.
+pub fn describe_owners(owners: &Owners) -> String {
+    let each =
+        owners.iter().map(|(id, owned)| format!("{} ({})", id.escape_debug(), list(&Vec::from_iter(owned))));
+    if owners.is_empty() { "its members".into() } else { Vec::from_iter(each).join(", ") }
+}
+
+fn now() -> Millis {
+    Millis(Timestamp::now().0)
+}
+
+/// Returns the end of a pause that lasts for `period`, or for good.
+pub fn end_after(period: Option<Duration>) -> Millis {
+    period.map_or(Millis::MAX, |period| now() + i64::try_from(period.as_millis()).unwrap_or(i64::MAX))
+}
+
+/// Returns the entries for the selections, which must exist, or `*` if there are none.
+pub async fn entries_for(admin: &Admin, selections: &[Selection], end: Millis) -> Result<Vec<Pause>> {
+    if selections.is_empty() {
+        return Ok(vec![Pause { topic: ALL.into(), partition: None, end }]);
+    }
+    let selections = selection::match_globs(admin, selections).await?;
+    selection::resolve(admin, &selections).await.map_err(|error| match error {
+        Error::PartitionOutOfRange(partition, _) => Error::UnknownPartitions(vec![partition]),
+        error => error,
+    })?;
+    Ok(Vec::from_iter(BTreeSet::from_iter(selections.iter().flat_map(|it| scopes(it, end)))))
+}
+
+fn scopes(selection: &Selection, end: Millis) -> Vec<Pause> {
+    let entry = |partition| Pause { topic: selection.topic.clone(), partition, end };
+    selection
+        .partitions
+        .as_ref()
+        .map_or(vec![entry(None)], |all| all.iter().copied().map(Some).map(entry).collect())
+}
+
+/// Returns few entries that cover exactly these distinct partitions, because the config's size is limited.
+pub fn entries_of(admin: &Admin, partitions: &[TopicPartition], end: Millis) -> Vec<Pause> {
+    let metadata = admin.client().metadata();
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|same| {
+        let is_whole =
+            metadata.topic(&same[0].topic).is_some_and(|topic| topic.partitions.len() == same.len());
+        let partitions = (!is_whole).then(|| same.iter().map(|of| of.partition).collect());
+        Selection { topic: same[0].topic.to_string(), partitions }
+    });
+    topics.flat_map(|selection| scopes(&selection, end)).collect()
+}
+
+/// Returns the entries of a group id, also those that have ended.
+pub async fn entries(admin: &Admin, group: &str) -> Result<Vec<Pause>> {
+    Ok(Pause::parse_list(&admin.coordinator_config(group, NAME).await?.unwrap_or_default()).collect())
+}
+
+/// Appends or subtracts entries, and waits until the coordinator shows that.
+async fn edit(admin: &Admin, group: &str, edit: ListEdit, changed: &[Pause]) -> Result<()> {
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let resource = Resource { kind: ConfigResourceType::Group, name: group.into() };
+    admin.edit_list_config(&resource, NAME, edit, &list(changed)).await?;
+    let shown = async {
+        loop {
+            let known = BTreeSet::from_iter(entries(admin, group).await?);
+            if changed.iter().all(|entry| known.contains(entry) == (edit == ListEdit::Append)) {
+                return Ok(());
+            }
+            sleep(POLL_INTERVAL / 10).await;
+        }
+    };
+    // Another client may have undone the change at once. The caller notices that, if it matters.
+    tokio::time::timeout(admin.client().api_timeout(), shown).await.unwrap_or(Ok(()))
+}
+
+/// Removes exactly these entries.
+pub async fn remove(admin: &Admin, group: &str, removed: &[Pause]) -> Result<()> {
+    edit(admin, group, ListEdit::Subtract, removed).await
+}
+
+/// Removes the entries that the selections cover, or all if there are none, and returns them. It also removes those
+/// that have ended. The group need not exist any more. Fails with [`Error::WiderPause`] and changes nothing if a
+/// selection would stay paused.
+pub async fn resume(admin: &Admin, group: &str, selections: &[Selection]) -> Result<Vec<Pause>> {
+    let (mut removed, kept): (Vec<_>, Vec<_>) =
+        entries(admin, group).await?.into_iter().partition(|entry| entry.end <= now());
+    if removed.is_empty() && kept.is_empty() && groups::find(admin, group).await?.is_none() {
+        return Err(unlisted(admin, group).await);
+    }
+    let (resumed, kept): (Vec<_>, Vec<_>) = kept
+        .into_iter()
+        .partition(|entry| selections.is_empty() || selections.iter().any(|it| selects(it, entry)));
+    for scope in selections.iter().flat_map(|selection| scopes(selection, Millis::MAX)) {
+        let is_wider = |entry: &&Pause| {
+            entry.covers(&scope.topic, scope.partition)
+                || entry.partition.is_none() && matches(&scope.topic, entry)
+        };
+        if let Some(wider) = kept.iter().find(is_wider) {
+            let entry = Pause { end: Millis::MAX, ..wider.clone() }.to_string();
+            return Err(Error::WiderPause { scope: scope.to_string(), entry });
+        }
+    }
+    removed.extend(resumed.iter().cloned());
+    remove(admin, group, &removed).await?;
+    Ok(resumed)
+}
+
+fn matches(pattern: &str, entry: &Pause) -> bool {
+    pattern == entry.topic
+        || entry.topic != ALL && pattern.parse().is_ok_and(|it: Glob| it.matches(&entry.topic))
+}
+
+/// Returns whether a selection includes all that an entry covers.
+fn selects(selection: &Selection, entry: &Pause) -> bool {
+    matches(&selection.topic, entry)
+        && selection.partitions.as_ref().is_none_or(|all| entry.partition.is_some_and(|it| all.contains(&it)))
+}
+
+/// Returns the partitions of a group that are paused now. There are none if the group cannot be paused.
+pub async fn paused(admin: &Admin, view: &GroupView) -> Result<Paused> {
+    let mut active = entries(admin, &view.group.id).await?;
+    active.retain(|entry| entry.end > now());
+    covered(admin, view, &active).await
+}
+
+/// Returns a group's lag, also in the paused partitions without an offset, and the pauses if they can be read.
+pub async fn lag<'a>(admin: &Admin, view: &'a GroupView) -> Result<(Vec<PartitionLag<'a>>, Option<Paused>)> {
+    let paused = paused(admin, view).await.ok();
+    let partitions = paused.iter().flat_map(Paused::keys).cloned().collect();
+    Ok((view.lag_including(admin, partitions).await?, paused))
+}
+
+/// Returns the existing partitions that `entries` cover. For `*` those are in the topics that the group consumes.
+pub async fn covered(admin: &Admin, view: &GroupView, entries: &[Pause]) -> Result<Paused> {
+    let pauses = Pauses::from_iter(entries.iter().cloned());
+    let (id, mut topics) = (&view.group.id, BTreeSet::from_iter(pauses.topics().map(str::to_owned)));
+    if pauses.is_empty() || view.kind == GroupType::Streams {
+        return Ok(Paused::new());
+    }
+    if view.kind != GroupType::Share {
+        let described = admin.describe_ownership(id).await?;
+        if obstacle(&described).is_some() {
+            return Ok(Paused::new());
+        }
+        topics.extend(described.topics);
+    }
+    let assigned = view.group.members.iter().flat_map(|member| member.partitions.iter().cloned());
+    let with_offsets = groups::offsets(admin, id, view.kind).await?.into_keys();
+    topics.extend(assigned.chain(with_offsets).map(|of| of.topic.to_string()));
+    let metadata = admin.metadata().await?;
+    let all = topics
+        .iter()
+        .filter_map(|name| metadata.topic(name))
+        .flat_map(|topic| selection::partitions_of(topic));
+    let ends = all.filter_map(|of| Some((pauses.end_of(&of.topic, of.partition)?, of)));
+    Ok(ends.map(|(end, of)| (of, (end != Millis::MAX).then_some(end))).collect())
+}
+
+/// Checks that the offsets of a group with members can be reset: the partitions are paused and have no owner.
+pub async fn require_released(
+    admin: &Admin,
+    group: &str,
+    state: &str,
+    partitions: &[TopicPartition],
+) -> Result<()> {
+    let active = || Error::GroupActive { group: group.into(), state: state.into() };
+    let pausable = match Pausable::find(admin, group).await {
+        Ok(pausable) if pausable.kind != GroupType::Share => pausable,
+        Ok(_) | Err(Error::NotPausable(..)) => return Err(active()),
+        Err(error) => return Err(error),
+    };
+    let wanted = partitions.iter().map(|of| Pause {
+        topic: of.topic.to_string(),
+        partition: Some(of.partition),
+        end: Millis::MAX,
+    });
+    let not_paused = || Error::NotPaused { group: group.into(), state: state.into() };
+    match pausable.await_release(&Vec::from_iter(wanted), Instant::now(), |_| ()).await {
+        Err(Error::PauseEnded(_)) => Err(not_paused()),
+        // The client may not read the group's configs, or the broker has none.
+        Err(Error::Client(error)) if !error.is_retriable() => Err(not_paused()),
+        released => released,
+    }
+}

@@ -1,0 +1,115 @@
+//! `ottla groups pause` and `resume`.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use ottla_admin::groups::{self, GroupView};
+use ottla_admin::pause::{self, Owners, Pausable, Pause, Paused};
+use ottla_admin::quantity;
+use ottla_admin::selection::Selection;
+use ottla_admin::utc::Timestamp;
+use ottla_client::Admin;
+use ottla_client::admin::GroupType;
+use ottla_model::TopicPartition;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::exit::with_hint;
+use crate::select;
+use crate::table::{Format, Table};
+
+/// The default of `--wait`: the rebalance timeout of Java's consumer, and a minute.
+pub const WAIT: Duration = Duration::from_secs(360);
+/// How long a wait takes before the command explains it, and before it suggests a remedy.
+const QUIET: Duration = Duration::from_secs(1);
+const PATIENT: Duration = Duration::from_secs(15);
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The group id
+    group: String,
+    /// Topics with optional partitions: orders, orders:0,3-5 [default: all]
+    #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
+    topics: Vec<Selection>,
+    /// End the pause after this time, such as 30m [default: at `ottla groups resume`]
+    #[arg(long = "for", value_name = "PERIOD", value_parser = quantity::period)]
+    period: Option<Duration>,
+    /// Fail if members still own the partitions after this time; the pause stays [default: 6m]
+    #[arg(long, value_name = "PERIOD", value_parser = quantity::period)]
+    wait: Option<Duration>,
+}
+
+pub async fn pause(admin: &Admin, args: &Args, format: Format) -> Result<()> {
+    let group = Pausable::find(admin, &args.group).await?;
+    let added = pause::entries_for(admin, &args.topics, pause::end_after(args.period)).await?;
+    let known = pause::entries(admin, &args.group).await?;
+    group.add(&added).await?;
+    if group.kind != GroupType::Share {
+        match await_release(&group, &args.group, &added, deadline(args.wait)).await {
+            // A group that was rebalancing has not shown its protocol before.
+            Err(error @ ottla_admin::Error::NotPausable(..)) => {
+                let own = Vec::from_iter(added.into_iter().filter(|entry| !known.contains(entry)));
+                pause::remove(admin, &args.group, &own).await?;
+                return Err(error.into());
+            }
+            Err(error @ ottla_admin::Error::StillOwned { .. }) => {
+                return Err(with_hint(error, "the pause stays; `ottla groups resume` ends it"));
+            }
+            released => released?,
+        }
+    }
+    print(admin, &args.group, &added, format, "the group consumes no topic yet").await
+}
+
+pub async fn resume(admin: &Admin, group: &str, topics: &[Selection], format: Format) -> Result<()> {
+    let removed = pause::resume(admin, group, topics).await?;
+    let reason = if removed.is_empty() { "nothing was paused there" } else { "the pause is removed" };
+    print(admin, group, &removed, format, reason).await
+}
+
+pub fn deadline(wait: Option<Duration>) -> Instant {
+    // The sum must not overflow.
+    Instant::now() + wait.unwrap_or(WAIT).min(Duration::from_secs(u32::MAX.into()))
+}
+
+/// Waits for the release of the partitions, and names their owners on stderr whenever they change.
+pub async fn await_release(
+    group: &Pausable<'_>,
+    id: &str,
+    wanted: &[Pause],
+    deadline: Instant,
+) -> ottla_admin::Result<()> {
+    let (start, mut reported, mut has_advised) = (Instant::now(), None, false);
+    let report = |owners: &Owners| {
+        if start.elapsed() >= QUIET && reported.replace(owners.clone()).as_ref() != Some(owners) {
+            note!("waiting for {} to release the partitions", pause::describe_owners(owners));
+        }
+        if start.elapsed() >= PATIENT && !std::mem::replace(&mut has_advised, true) {
+            let id = id.escape_debug();
+            note!(
+                "a member that does not poll delays this; `ottla groups remove-members {id} MEMBER` removes it"
+            );
+        }
+    };
+    group.await_release(wanted, deadline, report).await
+}
+
+/// Prints the state of the partitions that `entries` cover.
+async fn print(admin: &Admin, id: &str, entries: &[Pause], format: Format, reason: &str) -> Result<()> {
+    let mut table = Table::new(&["topic", "partition", "paused", "paused_until"]);
+    if let Some(listed) = groups::find(admin, id).await? {
+        let view = GroupView::fetch(admin, id, groups::type_of(&listed)).await?;
+        let paused = pause::paused(admin, &view).await?;
+        for of in pause::covered(admin, &view, entries).await?.keys() {
+            let [is_paused, until] = cells(Some(&paused), of);
+            table.row([(&*of.topic).into(), of.partition.into(), is_paused, until]);
+        }
+    }
+    table.print_or(format, reason)
+}
+
+/// Returns the fields `paused` and `paused_until` of a partition. Both are null if the pauses are unknown.
+pub fn cells(paused: Option<&Paused>, of: &TopicPartition) -> [Value; 2] {
+    let until = paused.and_then(|paused| *paused.get(of)?).map(|end| Timestamp(end.0).to_seconds());
+    [paused.map(|paused| paused.contains_key(of)).into(), until.into()]
+}
