@@ -4,11 +4,13 @@
 //! - `share_java`, `share_librdkafka`: share consumers on a test broker, whose clock the test moves.
 //! - `slow_consumers`: four client libraries read a delayed topic, with both isolation levels, also from a follower.
 //! - `slow_kills`: the leader, the share coordinator and the only consumer are killed while records wait.
+//! - `order`, `order_full_*`: share groups in key order. One checker finds disorder and loss, with three clients.
 //! - `wide_window_apache`: Apache Kafka takes over a share-partition with waiting records.
 //! - `mixed_*`: a delay is rejected while another implementation is a broker.
 
 mod consumers;
 mod kills;
+mod order;
 mod other_brokers;
 mod share_consumers;
 
@@ -22,6 +24,7 @@ use ottla_model::Millis;
 use crate::share_groups::consumer::ShareClient;
 use crate::share_groups::queue::Queue;
 use crate::transactions::observer::Observer;
+use crate::transactions::worker::Library;
 use crate::{Named, operations};
 
 pub const TESTS: &[Named] = &[
@@ -30,6 +33,20 @@ pub const TESTS: &[Named] = &[
     ("share_librdkafka", || share_consumers::run(ShareClient::librdkafka)),
     ("slow_consumers", consumers::run),
     ("slow_kills", kills::run),
+    ("order", order::codecs),
+    ("order_full_load_java", || order::load(Library::Java)),
+    ("order_full_load_librdkafka", || order::load(Library::Librdkafka)),
+    ("order_full_load_consume", || order::load(Library::Ottla)),
+    ("order_full_kills_java", || order::kills(Library::Java)),
+    ("order_full_kills_librdkafka", || order::kills(Library::Librdkafka)),
+    ("order_full_kills_consume", || order::kills(Library::Ottla)),
+    ("order_full_transactions", order::transactions),
+    ("order_full_compacted", order::compacted),
+    ("order_full_scheduled", order::scheduled),
+    ("order_full_tiered", order::tiered),
+    ("order_full_dead_letters", order::dead_letters),
+    ("order_full_switches", order::switches),
+    ("order_full_handover_apache", order::handover),
     ("wide_window_apache", other_brokers::wide_window),
     ("mixed_apache", || other_brokers::rejection(Implementation::Apache, None)),
     ("mixed_last_release", || {
