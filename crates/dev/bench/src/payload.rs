@@ -61,12 +61,12 @@ pub fn build(records: usize, codec: Codec) -> Bytes {
 
 /// Builds a batch with this many records, whose values have `value_bytes` each.
 pub fn build_with_values(records: usize, value_bytes: usize, codec: Codec) -> Bytes {
-    build_records(None, records, value_bytes, codec)
+    build_records(|_| None, records, value_bytes, codec)
 }
 
 /// Builds an uncompressed batch whose keys are consecutive numbers.
 pub fn build_with_keys(first_key: u64, records: usize) -> Bytes {
-    build_records(Some(first_key), records, 100, Codec::None)
+    build_records(|record| Some(first_key + record), records, 100, Codec::None)
 }
 
 /// Fills a value with pseudo-random letters and digits, and advances the generator's state.
@@ -78,14 +78,20 @@ pub fn fill(value: &mut [u8], state: &mut u64) {
     }
 }
 
-fn build_records(first_key: Option<u64>, records: usize, value_bytes: usize, codec: Codec) -> Bytes {
+/// Builds a batch in which `key` maps the index of each record to its key.
+pub fn build_records(
+    key: impl Fn(u64) -> Option<u64>,
+    records: usize,
+    value_bytes: usize,
+    codec: Codec,
+) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::of(codec));
     let timestamp = now();
     let mut state = 1u64;
     let mut value = vec![0; value_bytes];
     for record in 0..records as u64 {
         fill(&mut value, &mut state);
-        let key = first_key.map(|first| (first + record).to_be_bytes());
+        let key = key(record).map(u64::to_be_bytes);
         builder.append(timestamp, key.as_ref().map(|key| &key[..]), Some(&value[..]));
     }
     builder.build()

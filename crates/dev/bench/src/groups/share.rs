@@ -9,11 +9,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use ottla_model::{ErrorCode, Uuid};
+use ottla_model::{ConfigResourceType, ErrorCode, Uuid};
 use ottla_protocol::Str;
-use ottla_protocol::api::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
 use ottla_protocol::api::share_acknowledge::{
     self, AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest,
 };
@@ -33,7 +30,6 @@ use crate::subject::Subject;
 
 const VERSION: i16 = 2;
 const ACCEPT: i8 = 1;
-const GROUP_RESOURCE: i8 = 32;
 
 const CONSUMERS: usize = 4;
 const VALUE_BYTES: usize = 1024;
@@ -75,10 +71,10 @@ impl Queue {
     pub fn consume(&self, subject: &Subject, run: usize, options: &Options) -> Result<Run> {
         let groups = (0..options.amount(GROUPS_PER_RUN)).map(|n| format!("share-{run}-{n}").into());
         let groups: Vec<Str> = groups.collect();
-        self.join(&mut Connection::open(subject.address)?, &groups)?;
+        join(&mut Connection::open(subject.address)?, &self.topic, &groups, CONSUMERS, &[])?;
         let (mut cpu, mut wall, mut acknowledged) = (Duration::ZERO, Duration::ZERO, 0);
         for group_id in &groups {
-            let session = |member| Session::open(subject, self, group_id, member);
+            let session = |member| Session::open(subject, &self.topic, group_id, member);
             let sessions = (0..CONSUMERS).map(session).collect::<Result<Vec<_>>>()?;
             let (total, mut ranges) = (&AtomicI64::new(0), Vec::new());
             cpu += subject.cpu_during(|| {
@@ -86,7 +82,7 @@ impl Queue {
                 let consumed = thread::scope(|scope| {
                     let threads: Vec<_> = sessions
                         .into_iter()
-                        .map(|session| scope.spawn(move || session.consume(total)))
+                        .map(|session| scope.spawn(move || self.accept(session, total)))
                         .collect();
                     threads.into_iter().map(joined).collect::<Result<Vec<_>>>()
                 });
@@ -94,54 +90,36 @@ impl Queue {
                 consumed.map(|consumed| ranges = consumed.concat())
             })?;
             acknowledged +=
-                check_accepted(ranges, session(0)?).with_context(|| format!("group {group_id}"))?;
+                check_accepted(self, ranges, session(0)?).with_context(|| format!("group {group_id}"))?;
         }
         let per_record = |time: Duration| time.as_secs_f64() * 1e6 / acknowledged as f64;
         Ok(Run { cpu_us: per_record(cpu), wall_us: per_record(wall) })
     }
 
-    /// Creates the groups, and waits until all of their members are assigned the partition. The members send no further
-    /// heartbeats, because fetches do not depend on them.
-    fn join(&self, connection: &mut Connection, groups: &[Str]) -> Result<()> {
-        let (name, value) = ("share.auto.offset.reset".into(), Some("earliest".into()));
-        let configs = vec![AlterableConfig { name, config_operation: 0, value }];
-        let resources = groups.iter().map(|group_id| AlterConfigsResource {
-            resource_type: GROUP_RESOURCE,
-            resource_name: group_id.clone(),
-            configs: configs.clone(),
-        });
-        let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: false };
-        let response = connection.call(&request, 1)?;
-        ensure!(response.responses.iter().all(|it| it.error_code == 0), "configure groups: {response:?}");
+    /// Fetches until the `total` of all members is enough, and returns the offsets that this one has accepted.
+    fn accept(&self, mut session: Session, total: &AtomicI64) -> Result<Vec<Range<i64>>> {
+        let (mut accepted, mut acquired) = (Vec::new(), Vec::new());
+        while accepted.is_empty() || total.load(Ordering::Relaxed) < self.records {
+            acquired = self.fetch(&mut session, &acquired)?;
+            total.fetch_add(acquired.iter().map(|range| range.end - range.start).sum(), Ordering::Relaxed);
+            accepted.extend_from_slice(&acquired);
+        }
+        session.close(&acquired).map(|()| accepted)
+    }
 
-        let members = groups.iter().flat_map(|group_id| (0..CONSUMERS).map(move |member| (group_id, member)));
-        let mut waiting: Vec<_> = members
-            .map(|(group_id, member)| ShareGroupHeartbeatRequest {
-                group_id: group_id.clone(),
-                member_id: member_id(member),
-                subscribed_topic_names: Some(vec![self.topic.name.as_str().into()]),
-                ..Default::default()
-            })
-            .collect();
-        retry("waiting for the assignment of share groups", || {
-            for mut request in std::mem::take(&mut waiting) {
-                let response = connection.call(&request, 1)?;
-                let is_retriable =
-                    ErrorCode::from_code(response.error_code).is_some_and(ErrorCode::is_retriable);
-                ensure!(response.error_code == 0 || is_retriable, "ShareGroupHeartbeat: {response:?}");
-                request.member_epoch = request.member_epoch.max(response.member_epoch);
-                if response.assignment.is_none_or(|it| it.topic_partitions.is_empty()) {
-                    waiting.push(request);
-                }
+    /// Accepts records, and fetches until it has acquired more.
+    fn fetch(&self, session: &mut Session, mut accepted: &[Range<i64>]) -> Result<Vec<Range<i64>>> {
+        loop {
+            let partition = session.fetch_once(std::mem::take(&mut accepted))?;
+            let acquired = partition.map(|partition| self.check(&partition)).transpose()?;
+            if let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) {
+                return Ok(acquired);
             }
-            Ok((if waiting.is_empty() { 0 } else { ErrorCode::CoordinatorLoadInProgress.code() }, ()))
-        })
+        }
     }
 
     /// Checks that a response has the batches of the records that it acquires, and returns their offsets.
     fn check(&self, partition: &PartitionData) -> Result<Vec<Range<i64>>> {
-        let errors = [partition.error_code, partition.acknowledge_error_code];
-        ensure!(errors == [0, 0], "ShareFetch: errors {errors:?}");
         let mut received: Option<Range<i64>> = None;
         for batch in Batches::new(partition.records.to_bytes().unwrap_or_default()) {
             let batch = batch?;
@@ -161,16 +139,53 @@ impl Queue {
     }
 }
 
+/// Creates groups with these configs, and waits until all of their members are assigned the partition. The members send
+/// no further heartbeats, because fetches do not depend on them.
+pub fn join(
+    connection: &mut Connection,
+    topic: &Topic,
+    groups: &[Str],
+    members: usize,
+    configs: &[(&str, &str)],
+) -> Result<()> {
+    let configs = [configs, &[("share.auto.offset.reset", "earliest")]].concat();
+    for group_id in groups {
+        connection.set_configs(ConfigResourceType::Group, group_id, &configs)?;
+    }
+
+    let members = groups.iter().flat_map(|group_id| (0..members).map(move |member| (group_id, member)));
+    let mut waiting: Vec<_> = members
+        .map(|(group_id, member)| ShareGroupHeartbeatRequest {
+            group_id: group_id.clone(),
+            member_id: member_id(member),
+            subscribed_topic_names: Some(vec![topic.name.as_str().into()]),
+            ..Default::default()
+        })
+        .collect();
+    retry("waiting for the assignment of share groups", || {
+        for mut request in std::mem::take(&mut waiting) {
+            let response = connection.call(&request, 1)?;
+            let is_retriable = ErrorCode::from_code(response.error_code).is_some_and(ErrorCode::is_retriable);
+            ensure!(response.error_code == 0 || is_retriable, "ShareGroupHeartbeat: {response:?}");
+            request.member_epoch = request.member_epoch.max(response.member_epoch);
+            if response.assignment.is_none_or(|it| it.topic_partitions.is_empty()) {
+                waiting.push(request);
+            }
+        }
+        Ok((if waiting.is_empty() { 0 } else { ErrorCode::CoordinatorLoadInProgress.code() }, ()))
+    })
+}
+
 /// Checks that the group has received each record once, and that a new session continues after them. Returns their
 /// number.
-fn check_accepted(mut ranges: Vec<Range<i64>>, mut session: Session<'_>) -> Result<i64> {
+fn check_accepted(queue: &Queue, mut ranges: Vec<Range<i64>>, mut session: Session) -> Result<i64> {
     ranges.sort_unstable_by_key(|range| range.start);
     let mut end = 0;
     for range in ranges {
         ensure!(range.start == end, "offset {} was acquired in place of {end}", range.start);
         end = range.end;
     }
-    let next = session.fetch(&[])?;
+    let next = queue.fetch(&mut session, &[])?;
     ensure!(next[0].start == end, "{end} records were accepted, but the next fetch acquired {next:?}");
     session.close(&next).map(|()| end)
 }
@@ -180,16 +195,15 @@ fn member_id(member: usize) -> Str {
 }
 
 /// One member's share session.
-struct Session<'a> {
-    queue: &'a Queue,
+pub struct Session {
     connection: Connection,
     /// The next request, without acknowledgements.
     request: ShareFetchRequest,
     deadline: Instant,
 }
 
-impl<'a> Session<'a> {
-    fn open(subject: &Subject, queue: &'a Queue, group_id: &Str, member: usize) -> Result<Self> {
+impl Session {
+    pub fn open(subject: &Subject, topic: &Topic, group_id: &Str, member: usize) -> Result<Self> {
         let request = ShareFetchRequest {
             group_id: Some(group_id.clone()),
             member_id: Some(member_id(member)),
@@ -198,50 +212,41 @@ impl<'a> Session<'a> {
             max_bytes: 50 << 20,
             max_records: FETCH_RECORDS,
             batch_size: FETCH_RECORDS,
-            topics: vec![FetchTopic {
-                topic_id: queue.topic.id,
-                partitions: vec![FetchPartition::default()],
-            }],
+            topics: vec![FetchTopic { topic_id: topic.id, partitions: vec![FetchPartition::default()] }],
             ..Default::default()
         };
         let (connection, deadline) = (Connection::open(subject.address)?, Instant::now() + GROUP_TIMEOUT);
-        Ok(Self { queue, connection, request, deadline })
+        Ok(Self { connection, request, deadline })
     }
 
-    /// Fetches until the `total` of all members is enough, and returns the offsets that this one has accepted.
-    fn consume(mut self, total: &AtomicI64) -> Result<Vec<Range<i64>>> {
-        let (mut accepted, mut acquired) = (Vec::new(), Vec::new());
-        while accepted.is_empty() || total.load(Ordering::Relaxed) < self.queue.records {
-            acquired = self.fetch(&acquired)?;
-            total.fetch_add(acquired.iter().map(|range| range.end - range.start).sum(), Ordering::Relaxed);
-            accepted.extend_from_slice(&acquired);
-        }
-        self.close(&acquired).map(|()| accepted)
+    /// Makes the session known to the broker, while the partition is empty.
+    pub fn register(&mut self) -> Result<()> {
+        let max_wait_ms = std::mem::take(&mut self.request.max_wait_ms);
+        self.fetch_once(&[])?;
+        self.request.max_wait_ms = max_wait_ms;
+        Ok(())
     }
 
-    /// Accepts records, and fetches until it has acquired more.
-    fn fetch(&mut self, accepted: &[Range<i64>]) -> Result<Vec<Range<i64>>> {
-        let mut batches = accepted.iter().map(|range| AcknowledgementBatch {
+    /// Accepts records, and returns the partition's part of the response.
+    pub fn fetch_once(&mut self, accepted: &[Range<i64>]) -> Result<Option<PartitionData>> {
+        ensure!(Instant::now() < self.deadline, "the group has not finished in {GROUP_TIMEOUT:?}");
+        let batches = accepted.iter().map(|range| AcknowledgementBatch {
             first_offset: range.start,
             last_offset: range.end - 1,
             acknowledge_types: vec![ACCEPT],
         });
-        loop {
-            ensure!(Instant::now() < self.deadline, "the group has not finished in {GROUP_TIMEOUT:?}");
-            self.request.topics[0].partitions[0].acknowledgement_batches = batches.by_ref().collect();
-            let response = self.connection.call(&self.request, VERSION)?;
-            ensure!(response.error_code == 0, "ShareFetch: error {}", response.error_code);
-            self.request.share_session_epoch += 1;
-            let partition = response.responses.first().and_then(|topic| topic.partitions.first());
-            let acquired = partition.map(|partition| self.queue.check(partition)).transpose()?;
-            if let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) {
-                return Ok(acquired);
-            }
-        }
+        self.request.topics[0].partitions[0].acknowledgement_batches = batches.collect();
+        let response = self.connection.call(&self.request, VERSION)?;
+        ensure!(response.error_code == 0, "ShareFetch: error {}", response.error_code);
+        self.request.share_session_epoch += 1;
+        let partition = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let errors = partition.as_ref().map_or([0, 0], |it| [it.error_code, it.acknowledge_error_code]);
+        ensure!(errors == [0, 0], "ShareFetch: errors {errors:?}");
+        Ok(partition)
     }
 
     /// Accepts the last records, and ends the session.
-    fn close(mut self, accepted: &[Range<i64>]) -> Result<()> {
+    pub fn close(mut self, accepted: &[Range<i64>]) -> Result<()> {
         let batches = accepted.iter().map(|range| share_acknowledge::AcknowledgementBatch {
             first_offset: range.start,
             last_offset: range.end - 1,
@@ -254,7 +259,10 @@ impl<'a> Session<'a> {
             member_id: self.request.member_id,
             share_session_epoch: -1,
             is_renew_ack: false,
-            topics: vec![AcknowledgeTopic { topic_id: self.queue.topic.id, partitions: vec![partition] }],
+            topics: vec![AcknowledgeTopic {
+                topic_id: self.request.topics[0].topic_id,
+                partitions: vec![partition],
+            }],
         };
         let response = self.connection.call(&request, VERSION)?;
         let partition = response.responses.first().and_then(|topic| topic.partitions.first());
