@@ -209,6 +209,11 @@ pub fn registry_python() -> Result<PathBuf> {
     Ok(python_programs("registry-python", "clients/registry/requirements.txt")?.join("python"))
 }
 
+/// Returns the interpreter of a Python environment for `clients/pauses`.
+pub fn pauses_python() -> Result<PathBuf> {
+    Ok(python_programs("pauses-python", "clients/pauses/requirements.txt")?.join("python"))
+}
+
 /// Returns a directory with `kubernetes-validate`, and with a `python` that has PyYAML.
 pub fn kubernetes_validate() -> Result<PathBuf> {
     tier::require(Need::Packages)?;
@@ -285,8 +290,17 @@ pub fn go_reader() -> Result<PathBuf> {
     go_program("go-reader", "./reader")
 }
 
+/// Returns the program of `clients/pauses`, compiled. As a module of its own, it adds no download to the others.
+pub fn pauses_go() -> Result<PathBuf> {
+    go_program_of("clients/pauses", "go-pauses", ".")
+}
+
 fn go_program(name: &str, package: &str) -> Result<PathBuf> {
-    let source = crate_dir().join("clients/go");
+    go_program_of("clients/go", name, package)
+}
+
+fn go_program_of(module: &str, name: &str, package: &str) -> Result<PathBuf> {
+    let source = crate_dir().join(module);
     let mut inputs = sorted(&source.join(package), "go")?;
     inputs.extend([source.join("go.mod"), source.join("go.sum")]);
     let dir = made(name, &inputs.iter().map(PathBuf::as_path).collect::<Vec<_>>(), |dir| {
@@ -302,7 +316,7 @@ fn go_program(name: &str, package: &str) -> Result<PathBuf> {
 /// Returns a directory with the KafkaJS client and its packages.
 pub fn kafkajs_client() -> Result<PathBuf> {
     // Without install scripts, npm does not compile the librdkafka of the other client in that project.
-    node_project("kafkajs", "clients/node", &["client.js", "reader.js"], &["--ignore-scripts"])
+    node_project("kafkajs", "clients/node", &["client.js", "member.js", "reader.js"], &["--ignore-scripts"])
 }
 
 /// Returns a directory with the node-rdkafka client and its packages.

@@ -35,6 +35,7 @@ mod old_brokers;
 mod older_releases;
 mod operations;
 mod packages;
+mod pauses;
 mod queues;
 mod readme;
 mod registry_clients;
@@ -111,6 +112,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("share_groups", share_groups::TESTS),
     ("queues", queues::TESTS),
     ("consumer_groups", consumer_groups::TESTS),
+    ("pauses", pauses::TESTS),
     ("group_migration", group_migration::TESTS),
     ("soak", soak::TESTS),
     ("upgrade", upgrade::TESTS),

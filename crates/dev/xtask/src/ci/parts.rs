@@ -194,7 +194,7 @@ fn ruff() -> Result<()> {
         run(ruff
             .args(check)
             .args(["--no-cache", "transactions", "security", "groups", "recipes", "registry", "telemetry"])
-            .args(["kubernetes", "iceberg"])
+            .args(["kubernetes", "iceberg", "pauses"])
             .current_dir(command::root().join("crates/dev/e2e/clients")))?;
     }
     Ok(())
@@ -202,8 +202,8 @@ fn ruff() -> Result<()> {
 
 fn go_vet() -> Result<()> {
     // gofmt succeeds even if it prints a difference.
-    let script =
-        "go vet ./login ./member ./reader ./registry && ! gofmt -d login member reader registry | grep .";
+    let script = "go vet ./login ./member ./reader ./registry && go -C ../pauses vet . \
+                  && ! gofmt -d login member reader registry ../pauses | grep .";
     run(Command::new("sh")
         .args(["-c", script])
         .current_dir(command::root().join("crates/dev/e2e/clients/go")))
@@ -230,7 +230,8 @@ fn web_assets() -> Result<()> {
         run(Command::new("biome").args(["ci", "--error-on-warnings"]).current_dir(project))?;
     }
     let clients = command::root().join("crates/dev/e2e/clients/node");
-    run(Command::new("biome").args(["lint", "--error-on-warnings", "reader.js"]).current_dir(clients))?;
+    let programs = ["member.js", "reader.js"];
+    run(Command::new("biome").args(["lint", "--error-on-warnings"]).args(programs).current_dir(clients))?;
     let npm = ["packaging/npm/launcher.js", "testing/node/index.d.ts"];
     run(Command::new("biome").args(["lint", "--error-on-warnings"]).args(npm).current_dir(command::root()))?;
     let options =

@@ -27,7 +27,8 @@ pub enum Library {
 }
 
 impl Library {
-    fn member_command(self) -> Result<Command> {
+    /// Returns the command of a member, without its arguments.
+    pub fn member_command(self) -> Result<Command> {
         let bound = |path: std::path::PathBuf| process::bound(&path.display().to_string());
         let (mut command, argument) = match self {
             Library::Java => {
