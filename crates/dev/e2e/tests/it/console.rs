@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
-use ottla_client::blocking::{Consumer, Producer};
+use ottla_client::blocking::{Admin, Consumer, Producer, block_on};
 use ottla_client::{ClientConfig, Record};
 use ottla_e2e::browser::{Browser, ENTER, TAB, eventually};
 use ottla_e2e::node::{Implementation, Node, free_ports};
@@ -101,10 +101,17 @@ fn walk(node: &Node, url: &str) -> Result<()> {
     })?;
     browser.screenshot("overview")?;
     groups(&browser, &config)?;
+    let can_pause = node.implementation() == Implementation::Ottla;
+    if can_pause {
+        pauses(&browser, &config)?;
+    }
     transactions(&browser, &config)?;
     cluster(&browser, node)?;
     operations(&browser, url)?;
     change_topics(&browser, url)?;
+    if can_pause {
+        timed_pause(&browser)?;
+    }
     let errors = browser.errors()?;
     ensure!(errors.is_empty(), "{errors:?}");
     Ok(())
@@ -214,6 +221,65 @@ fn groups(browser: &Browser, config: &ClientConfig) -> Result<()> {
     browser.shows("The group must have no members.")?;
     browser.click("Delete group")?;
     browser.shows("No groups")
+}
+
+/// Pauses the partition of a running member, resets it and resumes it.
+fn pauses(browser: &Browser, config: &ClientConfig) -> Result<()> {
+    let member =
+        [("group.id", "shipping"), ("auto.offset.reset", "earliest"), ("heartbeat.interval.ms", "300")];
+    let mut consumer = Consumer::new(
+        &member.into_iter().try_fold(config.clone(), |it, (name, value)| it.with(name, value))?,
+    )?;
+    consumer.subscribe(["orders"])?;
+    let poll = |consumer: &mut Consumer| {
+        let records = consumer.poll(std::time::Duration::from_millis(200))?;
+        anyhow::Ok(records.iter().map(|record| record.offset().0).collect::<Vec<_>>())
+    };
+    eventually(|| poll(&mut consumer)?.contains(&3).then_some(()).context("the last record is not read"))?;
+    for label in ["Groups", "shipping", "Pause", "orders"] {
+        browser.click(label)?;
+    }
+    browser.fill("partition", "0")?;
+    inspect(browser, "group-pause")?;
+    browser.click("Pause")?;
+    browser.shows("orders Paused 0")?;
+    let admin = Admin::new(config)?;
+    eventually(|| {
+        poll(&mut consumer)?;
+        let described = block_on(admin.as_async().describe_ownership("shipping"))?;
+        let is_released = described.group.members.iter().all(|member| member.partitions.is_empty())
+            && described.claimed.values().all(Vec::is_empty);
+        ensure!(described.group.state == "Stable" && is_released, "the group is {described:?}");
+        Ok(())
+    })?;
+    inspect(browser, "group-paused")?;
+
+    browser.click("Reset offsets")?;
+    browser.click("An offset")?;
+    browser.fill("at", &format!("1{ENTER}"))?;
+    browser.shows("orders 0 4 1 -3")?;
+    browser.click("Reset offsets")?;
+    browser.shows("Reset the offsets of 1 partition.")?;
+    browser.shows("orders Paused 0")?;
+    ensure!(poll(&mut consumer)?.is_empty(), "the paused partition was read");
+    browser.click("Resume")?;
+    browser.shows("The group continues at its committed offsets.")?;
+    browser.click("Resume")?;
+    browser.shows("Resumed.")?;
+    browser.until("!document.body.innerText.includes('Paused')")?;
+    let first = eventually(|| poll(&mut consumer)?.first().copied().context("no records"))?;
+    ensure!(first == 1, "reading resumed at offset {first}");
+    Ok(consumer.close()?)
+}
+
+/// Pauses all partitions of the group of [`pauses`] for a period.
+fn timed_pause(browser: &Browser) -> Result<()> {
+    for label in ["Groups", "shipping", "Pause"] {
+        browser.click(label)?;
+    }
+    browser.fill("for", &format!("30m{ENTER}"))?;
+    browser.shows("orders Paused until")?;
+    inspect(browser, "group-paused-until")
 }
 
 fn transactions(browser: &Browser, config: &ClientConfig) -> Result<()> {
