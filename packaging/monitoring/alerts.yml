@@ -105,7 +105,7 @@ groups:
           summary: >-
             {{ $labels.group }} gets the records of {{ $labels.topic }}-{{ $labels.partition }} late, because too many wait
             {{ with printf "ottla_share_group_held_by_offset{group=%q,topic=%q,partition=%q}" $labels.group $labels.topic $labels.partition | query -}}
-            behind offset {{ . | first | value | printf "%.0f" }} and others of their keys{{ else }}for separate times{{ end }}.
+            in key order; offset {{ . | first | value | printf "%.0f" }} holds the most{{ else }}for separate times{{ end }}.
       - alert: OttlaShareGroupFull
         expr: avg_over_time(ottla_share_group_full[3m]) > 0.5
         for: 5m

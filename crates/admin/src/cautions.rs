@@ -11,6 +11,7 @@ use ottla_model::TopicPartition;
 use crate::delivery::{Deliveries, Timing};
 use crate::groups::{GroupView, PartitionLag};
 use crate::offsets::{self, Leaderless};
+use crate::pause::Paused;
 use crate::units::plural;
 
 /// What the consumers of a delayed or scheduled topic need.
@@ -26,6 +27,8 @@ pub enum Caution {
     PastEnd,
     /// The topic is delayed or scheduled, and a member has the partition without a committed offset.
     NoOffset,
+    /// The partition is paused, and has no committed offset at which to resume.
+    PausedWithoutOffset,
 }
 
 impl fmt::Display for Caution {
@@ -36,6 +39,12 @@ impl fmt::Display for Caution {
             Self::DeletedUnread(count) => write!(f, "{count} records were deleted unread, {RESET}"),
             Self::PastEnd => write!(f, "the committed offset is past the end, {RESET}"),
             Self::NoOffset => write!(f, "there is no committed offset, and {NEEDS_OFFSET}"),
+            Self::PausedWithoutOffset => {
+                write!(
+                    f,
+                    "there is no committed offset, so auto.offset.reset=latest skips what is written during the pause"
+                )
+            }
         }
     }
 }
@@ -45,6 +54,7 @@ pub async fn fetch(
     admin: &Admin,
     view: &GroupView,
     rows: &[PartitionLag<'_>],
+    paused: Option<&Paused>,
     timeout: Duration,
 ) -> BTreeMap<TopicPartition, Caution> {
     if view.kind == GroupType::Share {
@@ -61,6 +71,9 @@ pub async fn fetch(
         tokio::join!(starts, Deliveries::of_partitions(admin.client(), &unset, timeout));
     let starts = starts.unwrap_or_default();
     let caution = |row: &PartitionLag<'_>| match &row.committed {
+        None if paused.is_some_and(|paused| paused.contains_key(&row.partition)) => {
+            Some(Caution::PausedWithoutOffset)
+        }
         None => (*deliveries.timings.get(&*row.partition.topic)? != Timing::Immediate)
             .then_some(Caution::NoOffset),
         Some(_) if row.lag()? < 0 => Some(Caution::PastEnd),
@@ -74,8 +87,9 @@ pub async fn fetch(
 
 /// Returns a sentence for the first partition with each kind of caution.
 pub fn sentences(cautions: &BTreeMap<TopicPartition, Caution>) -> Vec<String> {
-    let kinds = [Caution::DeletedUnread(0), Caution::PastEnd, Caution::NoOffset]
-        .map(|it| std::mem::discriminant(&it));
+    let kinds =
+        [Caution::DeletedUnread(0), Caution::PastEnd, Caution::NoOffset, Caution::PausedWithoutOffset]
+            .map(|it| std::mem::discriminant(&it));
     let sentences = kinds.into_iter().filter_map(|kind| {
         let mut alike = cautions.iter().filter(|(_, it)| std::mem::discriminant(*it) == kind);
         let (partition, caution) = alike.next()?;

@@ -156,13 +156,13 @@ impl Deliveries {
                 }
             })
         };
-        let blocked = "blocked: too many records wait for separate times, so later ones are late; use coarser times or \
-                       more partitions";
+        let blocked = "blocked: too many records wait for separate times or in key order, so later ones are late; \
+                       use coarser times or more partitions";
         let full =
             "at share.partition.max.record.locks with failed records, so later ones wait for their retries";
         let by_keys = self.waiting.iter().filter(|(_, waiting)| waiting.is_blocked).filter_map(|(of, waiting)| {
             Some(format!(
-                "{of} is blocked: too many records wait behind offset {} and others of their keys, so later ones are late",
+                "{of} is blocked: too many records wait in key order, so later ones are late; offset {} holds the most",
                 waiting.held_by?.0
             ))
         });

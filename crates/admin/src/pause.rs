@@ -75,6 +75,12 @@ impl<'a> Pausable<'a> {
         loop {
             let described = self.describe().await?;
             let (state, found) = (described.group.state.as_str(), owners_in(&described, &pauses));
+            if found.values().flatten().any(|of| is_unsubscribed(&described, of)) {
+                return Err(Error::NotPausable(
+                    self.id.into(),
+                    "it is assigned a topic outside its subscription",
+                ));
+            }
             // The entries are read last, so that they held when the group had no owner.
             let current = Pauses::from_iter(entries(self.admin, self.id).await?).at(now());
             if !wanted.iter().all(|entry| current.covers(&entry.topic, entry.partition.unwrap_or(-1))) {
@@ -110,6 +116,14 @@ fn obstacle(described: &GroupOwnership) -> Option<&'static str> {
     } else {
         (described.group.assignor == STREAMS_PROTOCOL).then_some("it is a Kafka Streams application")
     }
+}
+
+/// Returns whether a custom assignor has assigned a partition that the coordinator does not withhold.
+fn is_unsubscribed(GroupOwnership { group, topics, .. }: &GroupOwnership, of: &TopicPartition) -> bool {
+    let is_known = group.epoch.is_none() && group.state == "Stable";
+    is_known
+        && !topics.contains(&*of.topic)
+        && group.members.iter().any(|member| member.partitions.contains(of))
 }
 
 fn owners_in(described: &GroupOwnership, pauses: &Pauses) -> Owners {

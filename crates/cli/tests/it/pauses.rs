@@ -112,9 +112,12 @@ fn entries_are_checked_and_resumed_by_what_covers_them() {
         [column(&rows, "topic"), column(&rows, "paused")],
         [json!(["t", "t", "u"]), json!([true, true, true])]
     );
+    assert!(rows[1]["note"].as_str().unwrap().contains("auto.offset.reset=latest"), "{rows}");
+    remarks(at, "groups resume g typo", 0, "is still paused");
     remarks(at, "groups resume g u t:0", 1, "all of t is");
     assert_eq!(config(at), before);
     prints(at, "groups resume g u");
+    remarks(at, "groups pause g t", 0, "ottla groups reset g t:1 --to-time START_OF_THE_PAUSE");
     // The config outlives its group.
     prints(at, "groups delete g --yes");
     prints(at, "groups resume g");

@@ -100,7 +100,8 @@ impl Described {
     async fn fetch(admin: &Admin, listed: &GroupListing) -> Result<(Self, Subject)> {
         let view = GroupView::fetch(admin, &listed.id, groups::type_of(listed)).await?;
         let (rows, paused) = pause::lag(admin, &view).await?;
-        let cautions = cautions::fetch(admin, &view, &rows, partitions::timeout(admin)).await;
+        let cautions =
+            cautions::fetch(admin, &view, &rows, paused.as_ref(), partitions::timeout(admin)).await;
         let (sample, subject) = (Sample::new(&rows, cautions, paused), Subject::described(&view, &rows));
         let (unknown, members) = (groups::unknown_lags(&admin.client().metadata(), &rows), members(&view));
         let deliveries = Deliveries::of_group(admin.client(), &view, &rows, partitions::timeout(admin)).await;

@@ -42,29 +42,69 @@ pub struct Args {
 pub async fn pause(admin: &Admin, args: &Args, format: Format) -> Result<()> {
     let group = Pausable::find(admin, &args.group).await?;
     let added = pause::entries_for(admin, &args.topics, pause::end_after(args.period)).await?;
-    let known = pause::entries(admin, &args.group).await?;
+    let (known, began) = (pause::entries(admin, &args.group).await?, Timestamp::now());
     group.add(&added).await?;
-    if group.kind != GroupType::Share {
-        match await_release(&group, &args.group, &added, deadline(args.wait)).await {
-            // A group that was rebalancing has not shown its protocol before.
-            Err(error @ ottla_admin::Error::NotPausable(..)) => {
-                let own = Vec::from_iter(added.into_iter().filter(|entry| !known.contains(entry)));
-                pause::remove(admin, &args.group, &own).await?;
-                return Err(error.into());
-            }
-            Err(error @ ottla_admin::Error::StillOwned { .. }) => {
-                return Err(with_hint(error, "the pause stays; `ottla groups resume` ends it"));
-            }
-            released => released?,
-        }
+    let released = match group.kind {
+        GroupType::Share => Ok(()),
+        _ => await_release(&group, &args.group, &added, deadline(args.wait)).await,
+    };
+    if let Err(ottla_admin::Error::NotPausable(..)) = released {
+        // A group that was rebalancing has not shown its protocol before.
+        let own = Vec::from_iter(added.iter().filter(|entry| !known.contains(entry)).cloned());
+        pause::remove(admin, &args.group, &own).await?;
+    } else if group.kind != GroupType::Share {
+        // The entries do not say when an earlier pause began.
+        let began = known.iter().all(|entry| entry.end.0 <= began.0).then_some(began);
+        let _ = warn_of_lost_positions(admin, &args.group, &added, began).await;
     }
-    print(admin, &args.group, &added, format, "the group consumes no topic yet").await
+    released.map_err(|error| match error {
+        ottla_admin::Error::NotPausable(..) | ottla_admin::Error::PauseEnded(_) => error.into(),
+        _ => with_hint(error, "the pause stays; `ottla groups resume` ends it"),
+    })?;
+    print(admin, &args.group, &added, format, "the group is paused, but has no topic that you may describe")
+        .await
+}
+
+/// A member's position is lost with its partition, unless it has committed it. Only the user knows the reset policy.
+async fn warn_of_lost_positions(
+    admin: &Admin,
+    id: &str,
+    added: &[Pause],
+    began: Option<Timestamp>,
+) -> Result<()> {
+    let (view, committed) =
+        (GroupView::fetch(admin, id, GroupType::Classic).await?, admin.committed_offsets(id).await?);
+    let unset = Vec::from_iter(
+        pause::covered(admin, &view, added).await?.into_keys().filter(|of| !committed.contains_key(of)),
+    );
+    let topics = unset.chunk_by(|a, b| a.topic == b.topic).map(|same| {
+        format!(
+            "{}:{}",
+            same[0].topic,
+            Vec::from_iter(same.iter().map(|of| of.partition.to_string())).join(",")
+        )
+    });
+    if !unset.is_empty() {
+        let (id, topics) = (id.escape_debug(), Vec::from_iter(topics).join(" "));
+        let began = began.map_or("START_OF_THE_PAUSE".into(), |time| time.0.to_string());
+        warning!(
+            "without a committed offset, consumers with auto.offset.reset=latest skip what is written during the \
+             pause; `ottla groups reset {id} {topics} --to-time {began}` keeps that, and skips only older records"
+        );
+    }
+    Ok(())
 }
 
 pub async fn resume(admin: &Admin, group: &str, topics: &[Selection], format: Format) -> Result<()> {
     let removed = pause::resume(admin, group, topics).await?;
     let reason = if removed.is_empty() { "nothing was paused there" } else { "the pause is removed" };
-    print(admin, group, &removed, format, reason).await
+    print(admin, group, &removed, format, reason).await?;
+    if removed.is_empty()
+        && let Some(other) = pause::entries(admin, group).await?.first()
+    {
+        note!("{other} is still paused");
+    }
+    Ok(())
 }
 
 pub fn deadline(wait: Option<Duration>) -> Instant {
@@ -94,16 +134,21 @@ pub async fn await_release(
     group.await_release(wanted, deadline, report).await
 }
 
-/// Prints the state of the partitions that `entries` cover.
+/// Prints the state of the partitions that `entries` cover. The change is complete, so a failed lookup is a warning.
 async fn print(admin: &Admin, id: &str, entries: &[Pause], format: Format, reason: &str) -> Result<()> {
     let mut table = Table::new(&["topic", "partition", "paused", "paused_until"]);
-    if let Some(listed) = groups::find(admin, id).await? {
+    let fill = async {
+        let Some(listed) = groups::find(admin, id).await? else { return Ok::<_, ottla_admin::Error>(()) };
         let view = GroupView::fetch(admin, id, groups::type_of(&listed)).await?;
         let paused = pause::paused(admin, &view).await?;
         for of in pause::covered(admin, &view, entries).await?.keys() {
             let [is_paused, until] = cells(Some(&paused), of);
             table.row([(&*of.topic).into(), of.partition.into(), is_paused, until]);
         }
+        Ok(())
+    };
+    if let Err(error) = fill.await {
+        warning!("the change is made, but the group's partitions cannot be listed: {error}");
     }
     table.print_or(format, reason)
 }

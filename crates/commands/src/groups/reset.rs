@@ -183,12 +183,15 @@ async fn reset_live(
     };
     let reset = reset.await;
     let removed = pause::remove(admin, &args.group, &own).await;
-    let plan = reset?;
+    let until = Timestamp(end.0).to_seconds();
+    let plan = reset.inspect_err(|_| {
+        if removed.is_err() {
+            warning!("the partitions may stay paused until {until}");
+        }
+    })?;
     explain(&plan);
     print(&plan, format)?;
-    removed.with_context(|| {
-        format!("the offsets are reset, but stay paused until {}", Timestamp(end.0).to_seconds())
-    })
+    removed.with_context(|| format!("the offsets are reset, but stay paused until {until}"))
 }
 
 fn print(plan: &ResetPlan, format: Format) -> Result<()> {

@@ -106,8 +106,14 @@ pub async fn offsets(visit: &Visit) -> Outcome {
     let deliveries =
         Deliveries::of_group(visit.admin().client(), &view, &partitions, visit.detail_timeout()).await;
     let deliveries = deliveries.as_ref().filter(|it| it.may_wait());
-    let cautions =
-        ottla_admin::cautions::fetch(visit.admin(), &view, &partitions, visit.detail_timeout()).await;
+    let cautions = ottla_admin::cautions::fetch(
+        visit.admin(),
+        &view,
+        &partitions,
+        Some(&paused),
+        visit.detail_timeout(),
+    )
+    .await;
     let obstacles = deliveries.map(Deliveries::obstacles).unwrap_or_default().into_iter();
     let mut obstacles = obstacles.chain(ottla_admin::cautions::sentences(&cautions));
     let obstacles = obstacles.next().map(|first| Notice::new(Tone::Warn, first).lines(obstacles));
@@ -230,6 +236,9 @@ fn with_pause(cell: Cell, paused: &Paused, of: &TopicPartition) -> Cell {
     match paused.get(of) {
         None => cell,
         Some(None) => cell.and_badge("Paused", Tone::Warn),
-        Some(Some(end)) => cell.and_badge(format!("Paused until {} UTC", units::time(end.0)), Tone::Warn),
+        Some(Some(end)) => {
+            let left = units::period((end.0 - Timestamp::now().0).max(0));
+            cell.and_badge("Paused", Tone::Warn).note(format!("{left} left"))
+        }
     }
 }

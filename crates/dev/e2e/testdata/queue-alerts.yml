@@ -26,7 +26,7 @@ tests:
           - exp_labels: {severity: warning, group: g, topic: t, partition: "0"}
             exp_annotations: {summary: "g gets the records of t-0 late, because too many wait for separate times."}
           - exp_labels: {severity: warning, group: k, topic: t, partition: "0"}
-            exp_annotations: {summary: "k gets the records of t-0 late, because too many wait behind offset 12345678 and others of their keys."}
+            exp_annotations: {summary: "k gets the records of t-0 late, because too many wait in key order; offset 12345678 holds the most."}
       - eval_time: 13m
         alertname: OttlaShareGroupFull
         exp_alerts:

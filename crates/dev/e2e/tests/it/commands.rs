@@ -38,6 +38,7 @@ pub const TESTS: &[Named] = &[
     ("moves_and_voters", moves_and_voters),
     ("levels_rise", levels_rise),
     ("unclean_leaders", unclean_leaders),
+    ("default_registry", default_registry),
     ("terminal", || on_both("terminal")),
 ];
 
@@ -62,6 +63,27 @@ fn on_both(name: &str) -> Result<()> {
     for node in world::available()? {
         follow(&steps, &node).with_context(|| format!("{name}.txt on {:?}", node.implementation()))?;
     }
+    Ok(())
+}
+
+/// The default registry belongs to the first of two local nodes. Its port is fixed, so this has a network of its own.
+fn default_registry() -> Result<()> {
+    const SCRIPT: &str = r#"ip link set lo up; ottla=$0
+        "$ottla" dev --ephemeral --port 9092 --override schema.registry.listener=127.0.0.1:8081 --ready-file a 2> a.log &
+        "$ottla" dev --ephemeral --port 9192 --ready-file b 2> b.log &
+        until [ -s a ] && [ -s b ]; do sleep 0.1; done
+        echo '"int"' | "$ottla" schemas register t-value - > /dev/null
+        "$ottla" produce t --create --schema t-value --value 7
+        "$ottla" consume t --until-end --decode
+        "$ottla" produce t --create --schema t-value --value 7 -b localhost:9192 || echo rejected
+        "$ottla" schemas delete t-value --yes -b localhost:9192 || echo rejected
+        "$ottla" schemas list --output json | grep -c t-value"#;
+    ottla_e2e::tier::require(ottla_e2e::tier::Need::Root)?;
+    let (home, mut shell) = (TempDir::new()?, process::bound("unshare"));
+    shell.args(["--net", "--pid", "--fork", "--kill-child", "--mount-proc", "bash", "-ec", SCRIPT]);
+    shell.arg(artifacts::ottla_binary()?.canonicalize()?).current_dir(home.path()).env("TMPDIR", home.path());
+    let output = process::output(shell, LIMIT)?;
+    ensure!(output.stdout == b"7\nrejected\nrejected\n1\n", "{output:?}");
     Ok(())
 }
 

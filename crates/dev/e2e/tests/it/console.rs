@@ -278,7 +278,7 @@ fn timed_pause(browser: &Browser) -> Result<()> {
         browser.click(label)?;
     }
     browser.fill("for", &format!("30m{ENTER}"))?;
-    browser.shows("orders Paused until")?;
+    browser.shows(" left")?;
     inspect(browser, "group-paused-until")
 }
 

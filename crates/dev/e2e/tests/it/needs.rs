@@ -16,6 +16,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("commands::partitions_move", Root),
     ("commands::moves_and_voters", Root),
     ("commands::levels_rise", Root),
+    ("commands::default_registry", Root),
     ("commands::unclean_leaders", Root),
     ("commands::lag_in_a_mixed_cluster", ApacheKafka),
     ("commands::lag_in_a_mixed_cluster", Root),

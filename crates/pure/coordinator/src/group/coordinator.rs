@@ -331,7 +331,8 @@ impl GroupCoordinator {
         if let Some(error) = rejection {
             return self.reject_join(ticket, context, Str::from(&*request.member_id), error);
         }
-        let join = Join::new(ticket, context, request, member_uuid);
+        let mut join = Join::new(ticket, context, request, member_uuid);
+        self.void_claims(&request.group_id, &mut join);
         if self.is_active_consumer_group(&request.group_id) {
             let respond = |response| join_response(response, context.version);
             let failure = |error: ErrorCode| {

@@ -59,7 +59,7 @@ macro_rules! messages {
             pub next_due_ms: i64,
             /// Whether the group gets no later records, because too many wait for separate times or their keys.
             pub is_blocked: bool,
-            /// Whether it gets no later records, because those that pause have reached `share.partition.max.record.locks`.
+            /// Whether it gets no later records, because those that pause hold all record locks.
             pub is_full: bool,
             $($more)*
         }

@@ -30,6 +30,8 @@ pub struct Group {
     pub id: Str,
     broker: Arc<BrokerContext>,
     session_count: AtomicUsize,
+    /// The share-partitions that are in memory.
+    pub(super) partition_count: AtomicUsize,
     /// The configs, and the image that they were read from.
     config: Mutex<(Weak<MetadataImage>, Arc<GroupConfig>)>,
 }
@@ -59,7 +61,13 @@ impl Group {
     pub fn new(id: Str, broker: Arc<BrokerContext>) -> Arc<Self> {
         let image = Arc::clone(&broker.image());
         let config = Mutex::new((Arc::downgrade(&image), GroupConfig::read(&broker, &image, &id)));
-        Arc::new(Self { id, broker, session_count: AtomicUsize::new(0), config })
+        Arc::new(Self {
+            id,
+            broker,
+            session_count: AtomicUsize::new(0),
+            partition_count: AtomicUsize::new(0),
+            config,
+        })
     }
 
     /// Returns the current configs. They are parsed again only after the metadata has changed.

@@ -9,6 +9,7 @@ use std::future::pending;
 use std::mem;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ottla_delivery::{
@@ -164,6 +165,7 @@ impl LedPartition {
             spans: services.spans.charge(0),
         };
         let batches = services.batches.holder();
+        group.partition_count.fetch_add(1, Relaxed);
         Arc::new(Self { group, key, batches, services, inner: Mutex::new(inner), changed: Notify::new() })
     }
 
@@ -278,7 +280,10 @@ impl LedPartition {
                     Offset::MAX
                 });
             }
-            moment.delivery.spans_max = inner.spans.spans_max();
+            moment.delivery.spans_max = match delivery.is_ordered {
+                true => inner.spans.equal_share(self.group.partition_count.load(Relaxed)),
+                false => inner.spans.spans_max(),
+            };
             if moment.delivery.spans_max < SPANS_MAX {
                 self.services.kept_pauses.lock().expire(now);
             }
@@ -321,6 +326,12 @@ impl LedPartition {
             inner.fetches.drain(..).for_each(|fetch| fetch.waiter.wake());
             self.changed.notify_one();
         }
+    }
+}
+
+impl Drop for LedPartition {
+    fn drop(&mut self) {
+        self.group.partition_count.fetch_sub(1, Relaxed);
     }
 }
 

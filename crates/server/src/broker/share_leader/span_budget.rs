@@ -51,6 +51,12 @@ impl SpanCharge {
         let (count, count_max) = self.budget.usage();
         ((count_max + self.count).saturating_sub(count) / 2).clamp(SPANS_MIN, SPANS_MAX)
     }
+
+    /// Returns the limit for one of a group's `partitions` in key order, whose indexes fill with any backlog. Each
+    /// takes half of that, so the group leaves half of the budget to others.
+    pub fn equal_share(&self, partitions: usize) -> usize {
+        (self.budget.count_max / partitions.max(1)).clamp(SPANS_MIN, self.spans_max())
+    }
 }
 
 impl Drop for SpanCharge {
@@ -68,6 +74,7 @@ mod tests {
         let budget = SpanBudget::new(1_000 * SPAN_BYTES);
         let (mut first, second) = (budget.charge(500), budget.charge(0));
         assert_eq!([first.spans_max(), second.spans_max()], [500, 250]);
+        assert_eq!([1, 10, 1_000].map(|partitions| first.equal_share(partitions)), [500, 100, SPANS_MIN]);
         first.set(2_000);
         assert_eq!(second.spans_max(), SPANS_MIN);
         drop(first);

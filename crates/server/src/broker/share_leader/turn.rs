@@ -211,22 +211,28 @@ impl Turn {
         if effort.spend(READ_COST_BYTES).is_none() {
             return Ok(Progress::Wait);
         }
+        // A walk that fails or finds nothing must not keep back the records that are already deliverable.
+        let is_optional = is_walk && !self.has_walked;
         // The response has only a part of the batches.
-        let run = match wanted.run(&ReadBudget::new(0, 4 * EXAMINED_BYTES_MAX), budget)? {
-            Ok((run, _)) => run,
-            Err(Found::Deleted) => return Ok(Progress::Again),
-            Err(_) if is_walk && !std::mem::replace(&mut self.has_walked, true) => {
+        let run = match wanted.run(&ReadBudget::new(0, 4 * EXAMINED_BYTES_MAX), budget) {
+            Ok(Ok((run, _))) => run,
+            Ok(Err(Found::Deleted)) => return Ok(Progress::Again),
+            _ if is_optional => {
+                self.has_walked = true;
                 return Ok(Progress::Again);
             }
-            Err(_) => return Ok(Progress::Wait),
+            failed => return failed.map(|_| Progress::Wait),
         };
         let mut read =
             KeyRead::new(&run, offsets.start, &self.partition.batches, handle.timing(), clock::now());
         let Purpose::Selected(selected) = purpose else {
-            read.walk(offsets.end, effort)?;
+            let walked = read.walk(offsets.end, effort);
             self.partition.update(|inner, moment| {
                 inner.state().map(|state| state.add_keys(moment.now, &read.examined, &moment.delivery))
             })?;
+            if !is_optional && read.examined.offsets.is_empty() {
+                walked?;
+            }
             self.has_walked |= !effort.needs_thread();
             return Ok(if effort.needs_thread() { Progress::Wait } else { Progress::Again });
         };

@@ -105,3 +105,22 @@ async fn paused_partition_takes_acknowledgements_and_its_fetches_do_not_spin() {
         queue.stop().await;
     }
 }
+
+#[tokio::test]
+async fn unreadable_batch_ahead_keeps_back_no_earlier_record() {
+    let mut queue = start().await;
+    // The log accepts no batch whose records cannot be decoded, so the file is changed.
+    produce(&mut queue, Codec::None, "aaa", 1).await;
+    produce(&mut queue, Codec::None, "b", 100).await;
+    let queue = queue.restart("").await;
+    let segment = queue.node.data_dir().join("t-0/00000000000000000000.log");
+    let mut bytes = std::fs::read(&segment).unwrap();
+    *bytes.iter_mut().nth_back(10).unwrap() ^= 1;
+    std::fs::write(&segment, bytes).unwrap();
+    let mut member = queue.member().await;
+    for offset in 0..3 {
+        assert_eq!(member.fetch().await, [(offset, offset, 1)]);
+        member.will_acknowledge(0, (offset, offset), &[ACCEPT]);
+    }
+    queue.stop().await;
+}

@@ -135,8 +135,11 @@ pub(crate) struct ClassicGroup {
     pub member_epochs: BTreeMap<Str, i32>,
     /// Whether the group comes from a downgrade, and its assignment may be incomplete.
     pub needs_rebalance: bool,
-    /// The pauses that the latest assignment follows.
+    /// The pauses that the last committed assignment follows, and those that this generation's is going to.
     pub withheld: Pauses,
+    pub withholding: Option<Pauses>,
+    /// If something is withheld: the partitions of the assignment before that.
+    pub previously_assigned: Option<BTreeSet<(Str, i32)>>,
     /// Whether the group's pauses may differ from `withheld`.
     pub must_check_pauses: bool,
     /// The number of members that support each protocol.
@@ -166,6 +169,8 @@ impl ClassicGroup {
             joining: 0,
             needs_rebalance: false,
             withheld: Pauses::default(),
+            withholding: None,
+            previously_assigned: None,
             must_check_pauses: true,
             member_epochs: BTreeMap::new(),
             offers: BTreeMap::new(),

@@ -118,6 +118,7 @@ impl ClassicGroup {
     fn next_generation(&mut self) {
         self.generation = self.generation.wrapping_add(1);
         self.member_epochs.clear();
+        self.withholding = None;
     }
 
     fn become_empty(&mut self, step: &mut Step<'_>) {

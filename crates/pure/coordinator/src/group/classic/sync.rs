@@ -113,6 +113,7 @@ impl ClassicGroup {
         if self.state != GroupState::CompletingRebalance || generation != self.generation {
             return false;
         }
+        self.complete_withholding();
         for member in self.members.values_mut() {
             member.state.assignment = Bytes::new();
         }

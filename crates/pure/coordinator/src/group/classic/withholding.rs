@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ottla_metadata::configs::pauses::{Pause, Pauses};
 use ottla_model::Millis;
-use ottla_protocol::Str;
 use ottla_protocol::records::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
+use ottla_protocol::{Message, Str};
 
 use super::Step;
-use super::group::{ClassicGroup, GroupState};
+use super::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState};
+use super::join::Join;
 use crate::group::pause::{NamedPartition, partitions_of, paused_of};
 use crate::group::records::{self, EMBEDDED_VERSION_MAX, decode_embedded};
 
@@ -32,7 +33,7 @@ impl ClassicGroup {
     }
 
     /// Returns the partitions in the last stored assignment, or `None` if the group cannot be paused.
-    fn assigned(&self) -> Option<BTreeSet<NamedPartition>> {
+    pub fn assigned(&self) -> Option<BTreeSet<NamedPartition>> {
         let assignments = self.decode(self.members.values().map(|member| &member.state.assignment))?;
         let topics = assignments.into_iter().flat_map(|it| it.assigned_partitions);
         Some(topics.flat_map(|it| named(it.topic, it.partitions)).collect())
@@ -43,10 +44,14 @@ impl ClassicGroup {
         self.state == GroupState::Stable && self.pending_sync.is_empty()
     }
 
-    /// Returns the partitions that members have been assigned, or had when they joined. It is `None` if a member may
-    /// have others, or if the group cannot be paused.
+    /// Returns the partitions that members have been assigned, had when they joined, or have not learned to give up.
+    /// It is `None` during a rebalance, and if the group cannot be paused.
     pub fn owned(&self) -> Option<BTreeSet<NamedPartition>> {
-        let mut owned = self.is_synced().then(|| self.assigned())??;
+        let mut owned =
+            matches!(self.state, GroupState::Stable | GroupState::Empty).then(|| self.assigned())??;
+        if !self.pending_sync.is_empty() {
+            owned.extend(self.previously_assigned.clone()?);
+        }
         // Some eager clients claim version 1 of the subscription, and omit its list of owned partitions.
         let subscriptions = self.members.values().filter_map(|member| {
             decode_embedded::<ConsumerProtocolSubscription>(&member.metadata(self.protocol_name.as_ref()))
@@ -57,15 +62,32 @@ impl ClassicGroup {
         Some(owned)
     }
 
-    /// Removes the paused partitions from the leader's assignment.
+    /// Removes the paused partitions from the leader's assignment. If the leader repeats it, either one may take
+    /// effect, so both follow the same pauses.
+    ///
+    /// Other topics than the subscribed ones stay, because the next coordinator could not tell that they are missing.
     pub(super) fn withhold(&mut self, pauses: &Pauses, assignments: &mut BTreeMap<Str, Bytes>) {
-        self.withheld = Pauses::default();
-        if !pauses.is_empty()
-            && let Some(decoded) = self.decode(assignments.values())
+        let pauses = self.withholding.get_or_insert_with(|| pauses.clone()).clone();
+        match (!pauses.is_empty())
+            .then(|| self.decode(assignments.values()))
+            .flatten()
+            .zip(self.subscribed_topics.as_ref())
         {
-            assignments.values_mut().zip(decoded).for_each(|(bytes, decoded)| reduce(bytes, decoded, pauses));
-            self.withheld = pauses.clone();
+            Some((decoded, topics)) => {
+                let is_withheld = |topic: &Str, index| topics.contains(topic) && pauses.covers(topic, index);
+                assignments
+                    .values_mut()
+                    .zip(decoded)
+                    .for_each(|(bytes, decoded)| reduce(bytes, decoded, is_withheld));
+            }
+            None => self.withholding = Some(Pauses::default()),
         }
+    }
+
+    /// Notes what the committed assignment withholds. It must precede the replacement of the previous one.
+    pub(super) fn complete_withholding(&mut self) {
+        (self.withheld, self.must_check_pauses) = (self.withholding.take().unwrap_or_default(), true);
+        self.previously_assigned = (!self.withheld.is_empty()).then(|| self.assigned()).flatten();
     }
 
     /// Derives what a loaded assignment withholds. That is all that it lacks, because the pause may be gone.
@@ -85,14 +107,15 @@ impl ClassicGroup {
         if self.state != GroupState::Stable || !std::mem::take(&mut self.must_check_pauses) {
             return;
         }
-        let Some(assigned) = (self.withheld != *step.pauses).then(|| self.assigned()).flatten() else {
+        let differs = self.withheld != *step.pauses && self.subscribed_topics.is_some();
+        let Some(assigned) = differs.then(|| self.assigned()).flatten() else {
             return;
         };
         let topics = || self.subscribed_topics.iter().flatten();
         let is_resumed = paused_of(step.image, &self.withheld, topics())
             .any(|(topic, index)| !step.pauses.covers(&topic, index));
         // An unassigned partition needs no rebalance now, but one when it is resumed.
-        if is_resumed || assigned.iter().any(|(topic, index)| step.pauses.covers(topic, *index)) {
+        if is_resumed || paused_of(step.image, step.pauses, topics()).any(|it| assigned.contains(&it)) {
             tracing::info!(
                 group = self.id.as_str(),
                 "rebalancing because partitions are paused or lack an owner"
@@ -108,18 +131,44 @@ fn named(topic: Str, indexes: Vec<i32>) -> impl Iterator<Item = NamedPartition> 
     indexes.into_iter().map(move |index| (topic.clone(), index))
 }
 
-/// Encodes an assignment again without its paused partitions. It keeps its version, its user data and unknown fields.
-fn reduce(bytes: &mut Bytes, mut assignment: ConsumerProtocolAssignment, pauses: &Pauses) {
-    let Some(version) = bytes.first_chunk().map(|version| i16::from_be_bytes(*version)) else { return };
-    let encode =
-        |it: &ConsumerProtocolAssignment| records::framed(version, it, version.min(EMBEDDED_VERSION_MAX));
-    let unknown = bytes.get(encode(&assignment).len()..).unwrap_or_default();
-    assignment.assigned_partitions.retain_mut(|it| {
-        let count = it.partitions.len();
-        it.partitions.retain(|index| !pauses.covers(&it.topic, *index));
-        count == 0 || !it.partitions.is_empty()
+impl Join {
+    /// Removes partitions from the owned ones in each of the member's subscriptions.
+    pub fn disclaim(&mut self, is_void: impl Fn(&Str, i32) -> bool) {
+        for protocol in
+            self.state.protocols.iter_mut().filter(|_| self.protocol_type == CONSUMER_PROTOCOL_TYPE)
+        {
+            let Some(decoded) = decode_embedded::<ConsumerProtocolSubscription>(&protocol.metadata) else {
+                continue;
+            };
+            rewrite(&mut protocol.metadata, decoded, |subscription| {
+                subscription
+                    .owned_partitions
+                    .retain_mut(|it| remove(&it.topic, &mut it.partitions, &is_void));
+            });
+        }
+    }
+}
+
+fn reduce(bytes: &mut Bytes, decoded: ConsumerProtocolAssignment, is_withheld: impl Fn(&Str, i32) -> bool) {
+    rewrite(bytes, decoded, |assignment| {
+        assignment.assigned_partitions.retain_mut(|it| remove(&it.topic, &mut it.partitions, &is_withheld));
     });
-    *bytes = [&encode(&assignment), unknown].concat().into();
+}
+
+/// Removes partitions from a topic's list. Returns false if that has emptied it.
+fn remove(topic: &Str, indexes: &mut Vec<i32>, is_removed: impl Fn(&Str, i32) -> bool) -> bool {
+    let count = indexes.len();
+    indexes.retain(|index| !is_removed(topic, *index));
+    count == 0 || !indexes.is_empty()
+}
+
+/// Encodes a changed subscription or assignment again. It keeps its version, its user data and unknown fields.
+fn rewrite<T: Message>(bytes: &mut Bytes, mut decoded: T, change: impl FnOnce(&mut T)) {
+    let Some(version) = bytes.first_chunk().map(|version| i16::from_be_bytes(*version)) else { return };
+    let encode = |it: &T| records::framed(version, it, version.min(EMBEDDED_VERSION_MAX));
+    let unknown = bytes.get(encode(&decoded).len()..).unwrap_or_default();
+    change(&mut decoded);
+    *bytes = [&encode(&decoded), unknown].concat().into();
 }
 
 #[cfg(test)]
@@ -132,7 +181,7 @@ mod tests {
             b"\0\x09\0\0\0\x02\0\x01a\0\0\0\x02\0\0\0\0\0\0\0\x01\0\x01b\0\0\0\x01\0\0\0\0\0\0\0\x02udmore",
         );
         let decoded = decode_embedded(&bytes).unwrap();
-        reduce(&mut bytes, decoded, &Pause::parse_list("a:0,b").collect());
+        reduce(&mut bytes, decoded, |_, index| index == 0);
         assert_eq!(bytes, &b"\0\x09\0\0\0\x01\0\x01a\0\0\0\x01\0\0\0\x01\0\0\0\x02udmore"[..]);
     }
 }

@@ -42,6 +42,15 @@ impl GroupCoordinator {
                     dropped.clear();
                     Ok(())
                 }
+                Ok(())
+                    if !dropped.is_empty()
+                        && self
+                            .body_for_commit(&request.group_id)
+                            .is_ok_and(|it| it.is_some_and(Body::is_empty)) =>
+                {
+                    dropped.clear();
+                    Ok(())
+                }
                 // A member's late commit gets no error, which would make the client rejoin, retry or fail.
                 validated => validated,
             },
@@ -53,6 +62,19 @@ impl GroupCoordinator {
         if let Err(error) = validated {
             let response = commit_response(&request, |_| error);
             return self.outbox.reply(ticket, Response::OffsetCommit(response));
+        }
+        if let Some((topic, partition)) = dropped.first() {
+            let (group, member, topic) =
+                (request.group_id.as_str(), request.member_id.as_str(), topic.as_str());
+            let count = dropped.len();
+            tracing::info!(
+                group,
+                member,
+                topic,
+                partition,
+                count,
+                "dropping a commit for released partitions"
+            );
         }
         let max = self.config.offset_metadata_max;
         let fits = |partition: &OffsetCommitRequestPartition| {

@@ -9,7 +9,7 @@ use ottla_protocol::api::offset_commit::OffsetCommitRequest;
 
 use super::{Group, GroupCoordinator};
 use crate::group::body::{Body, Modern};
-use crate::group::classic::GroupState;
+use crate::group::classic::{GroupState, Join};
 use crate::group::consumer::ConsumerGroup;
 use crate::group::modern::Cluster;
 use crate::group::pause::{NamedPartition, partitions_of, paused_of};
@@ -77,12 +77,24 @@ impl Group {
         self.pause.released.extend(unowned.into_iter().map(|(topic, index)| (topic.detached(), *index)));
     }
 
+    /// Returns whether a partition is released. After its pause, that lasts only while an assignment of it is due.
+    fn is_released(&self, partition @ (topic, index): &NamedPartition) -> bool {
+        let is_due = match &self.body {
+            Some(Body::Classic(group)) => {
+                group.is_subscribed_to(topic)
+                    && (group.state != GroupState::Stable || group.withheld.covers(topic, *index))
+            }
+            Some(Body::Modern(Modern::Consumer(group))) => group.topics.contains(topic),
+            _ => return false,
+        };
+        self.pause.released.contains(partition) && (is_due || self.pause.pauses.covers(topic, *index))
+    }
+
     /// Returns whether an assignment that is not committed yet may give the partition to a member.
     fn is_being_assigned(&self, image: &MetadataImage, partition: &NamedPartition) -> bool {
         match &self.body {
             Some(Body::Classic(group)) => {
-                group.state == GroupState::CompletingRebalance
-                    && !group.withheld.covers(&partition.0, partition.1)
+                group.withholding.as_ref().is_some_and(|pauses| !pauses.covers(&partition.0, partition.1))
             }
             Some(Body::Modern(Modern::Consumer(group))) => group.is_owned(image, partition),
             _ => true,
@@ -98,16 +110,28 @@ impl GroupCoordinator {
         group.release(image, subscribed);
     }
 
+    /// Removes a joining member's claims on released partitions. They are out of date, and would otherwise count as
+    /// ownership for the leader, in an upgrade and after a failover.
+    pub(super) fn void_claims(&self, group_id: &str, join: &mut Join) {
+        let Some(group) = self.groups.get(group_id).filter(|group| !group.pause.released.is_empty()) else {
+            return;
+        };
+        join.disclaim(|topic, index| group.is_released(&(topic.clone(), index)));
+    }
+
     /// Follows a committed assignment of a classic group: all that it does not withhold is no longer released.
     pub(super) fn classic_assigned(&mut self, group_id: &str) {
-        let Some(group) = self.groups.get_mut(group_id) else { return };
+        let Some(group) = self.groups.get_mut(group_id).filter(|group| !group.pause.is_unused()) else {
+            return;
+        };
         if let Some(Body::Classic(classic)) = &group.body {
-            group.pause.released.retain(|(topic, index)| classic.withheld.covers(topic, *index));
+            let assigned = classic.assigned().unwrap_or_default();
+            group.pause.released.retain(|it| classic.withheld.covers(&it.0, it.1) && !assigned.contains(it));
         }
         group.release_paused(&self.cluster.image);
     }
 
-    /// Returns the partitions of a commit that are released. In a group without members, none is.
+    /// Returns the partitions of a commit that are released.
     pub(super) fn released_in(
         &mut self,
         now: Now,
@@ -115,7 +139,7 @@ impl GroupCoordinator {
     ) -> BTreeSet<NamedPartition> {
         let Some(group) = self.groups.get_mut(&request.group_id) else { return BTreeSet::new() };
         group.refresh_pauses(&self.cluster, &request.group_id, now);
-        if group.pause.is_unused() || group.body.as_ref().is_none_or(Body::is_empty) {
+        if group.pause.is_unused() {
             return BTreeSet::new();
         }
         // The group may have offsets in topics to which it does not subscribe.
@@ -123,7 +147,7 @@ impl GroupCoordinator {
             .filter(|(topic, index)| group.pause.pauses.covers(topic, *index))
             .collect();
         group.release(&self.cluster.image, paused);
-        partitions_in(request).filter(|partition| group.pause.released.contains(partition)).collect()
+        partitions_in(request).filter(|partition| group.is_released(partition)).collect()
     }
 
     /// Returns whether a commit comes from outside the group, and has only paused partitions among `released`.
@@ -132,10 +156,8 @@ impl GroupCoordinator {
         request: &OffsetCommitRequest,
         released: &BTreeSet<NamedPartition>,
     ) -> bool {
-        let is_outside = request.generation_id_or_member_epoch < 0
-            && request.member_id.is_empty()
-            && request.group_instance_id.is_none();
-        let Some(group) = self.groups.get(&request.group_id).filter(|_| is_outside && !released.is_empty())
+        let Some(group) =
+            self.groups.get(&request.group_id).filter(|_| is_outside(request) && !released.is_empty())
         else {
             return false;
         };
@@ -145,6 +167,12 @@ impl GroupCoordinator {
                 && !group.is_being_assigned(&self.cluster.image, &partition)
         })
     }
+}
+
+fn is_outside(request: &OffsetCommitRequest) -> bool {
+    request.generation_id_or_member_epoch < 0
+        && request.member_id.is_empty()
+        && request.group_instance_id.is_none()
 }
 
 fn partitions_in(request: &OffsetCommitRequest) -> impl Iterator<Item = NamedPartition> {

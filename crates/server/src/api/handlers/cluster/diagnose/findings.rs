@@ -105,6 +105,7 @@ async fn stopped_share_partitions(
     let stopped = keys.iter().zip(found).filter_map(|((group, key), waiting)| {
         let (topic, waiting) = (&image.topics.by_id(key.topic_id)?.name, waiting.ok()??);
         let cause = match (waiting.is_blocked, waiting.is_full) {
+            (true, _) if waiting.is_index_full => "is blocked, because too many records wait in key order",
             (true, _) => "is blocked, because too many records wait for separate times",
             (_, true) => "has reached share.partition.max.record.locks with failed records",
             _ => return None,
