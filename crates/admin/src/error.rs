@@ -59,8 +59,8 @@ pub enum Error {
     },
     /// The offsets of a group cannot be reset because it has members, and not all of the partitions are paused.
     #[error(
-        "group {group} is {state}; stop its members first, or pause the partitions, as `ottla groups reset --live` \
-         does: {code}",
+        "group {group} is {state}; stop its members first: {code}. Or pause the partitions, as `ottla groups reset \
+         --live` does",
         code = ErrorCode::NonEmptyGroup
     )]
     NotPaused {

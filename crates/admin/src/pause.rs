@@ -274,11 +274,14 @@ pub async fn covered(admin: &Admin, view: &GroupView, entries: &[Pause]) -> Resu
     if pauses.is_empty() || view.kind == GroupType::Streams {
         return Ok(Paused::new());
     }
+    let mut unenforced = BTreeSet::new();
     if view.kind != GroupType::Share {
         let described = admin.describe_ownership(id).await?;
         if obstacle(&described).is_some() {
             return Ok(Paused::new());
         }
+        let assigned = described.group.members.iter().flat_map(|member| &member.partitions);
+        unenforced.extend(assigned.filter(|of| is_unsubscribed(&described, of)).cloned());
         topics.extend(described.topics);
     }
     let assigned = view.group.members.iter().flat_map(|member| member.partitions.iter().cloned());
@@ -289,7 +292,9 @@ pub async fn covered(admin: &Admin, view: &GroupView, entries: &[Pause]) -> Resu
         .iter()
         .filter_map(|name| metadata.topic(name))
         .flat_map(|topic| selection::partitions_of(topic));
-    let ends = all.filter_map(|of| Some((pauses.end_of(&of.topic, of.partition)?, of)));
+    let ends = all
+        .filter(|of| !unenforced.contains(of))
+        .filter_map(|of| Some((pauses.end_of(&of.topic, of.partition)?, of)));
     Ok(ends.map(|(end, of)| (of, (end != Millis::MAX).then_some(end))).collect())
 }
 

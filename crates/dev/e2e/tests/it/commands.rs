@@ -74,7 +74,7 @@ fn default_registry() -> Result<()> {
         until [ -s a ] && [ -s b ]; do sleep 0.1; done
         echo '"int"' | "$ottla" schemas register t-value - > /dev/null
         "$ottla" produce t --create --schema t-value --value 7
-        "$ottla" consume t --until-end --decode
+        "$ottla" consume t --until-end --decode | grep -o '"value":7'
         "$ottla" produce t --create --schema t-value --value 7 -b localhost:9192 || echo rejected
         "$ottla" schemas delete t-value --yes -b localhost:9192 || echo rejected
         "$ottla" schemas list --output json | grep -c t-value"#;
@@ -83,7 +83,7 @@ fn default_registry() -> Result<()> {
     shell.args(["--net", "--pid", "--fork", "--kill-child", "--mount-proc", "bash", "-ec", SCRIPT]);
     shell.arg(artifacts::ottla_binary()?.canonicalize()?).current_dir(home.path()).env("TMPDIR", home.path());
     let output = process::output(shell, LIMIT)?;
-    ensure!(output.stdout == b"7\nrejected\nrejected\n1\n", "{output:?}");
+    ensure!(output.stdout == b"\"value\":7\nrejected\nrejected\n1\n", "{output:?}");
     Ok(())
 }
 

@@ -24,6 +24,8 @@ pub(crate) struct PauseState {
     /// The config version at which they were read, and when the first of them ends.
     valid: Option<(u64, Millis)>,
     pub released: BTreeSet<NamedPartition>,
+    /// Those of them that have been reset. They stay released even if a classic leader leaves them unassigned.
+    pub reset: BTreeSet<NamedPartition>,
 }
 
 impl PauseState {
@@ -44,6 +46,12 @@ impl PauseState {
         let pauses = Self::read(cluster, group_id, now);
         self.valid = Some((cluster.config_version(), pauses.first_end()));
         std::mem::replace(&mut self.pauses, pauses) != self.pauses
+    }
+
+    /// Ends the release of the partitions for which `keep` returns false.
+    pub fn retain(&mut self, keep: impl Fn(&Self, &NamedPartition) -> bool) {
+        self.released = self.released.iter().filter(|partition| keep(self, partition)).cloned().collect();
+        self.reset.retain(|partition| self.released.contains(partition));
     }
 
     pub fn is_unused(&self) -> bool {

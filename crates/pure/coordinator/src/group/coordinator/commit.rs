@@ -39,7 +39,7 @@ impl GroupCoordinator {
         let validated = match producer {
             None => match self.validate_commit(now, version, &request) {
                 Err(ErrorCode::UnknownMemberId) if self.is_reset(&request, &dropped) => {
-                    dropped.clear();
+                    self.note_reset(&request.group_id, std::mem::take(&mut dropped));
                     Ok(())
                 }
                 Ok(())
@@ -48,7 +48,7 @@ impl GroupCoordinator {
                             .body_for_commit(&request.group_id)
                             .is_ok_and(|it| it.is_some_and(Body::is_empty)) =>
                 {
-                    dropped.clear();
+                    self.note_reset(&request.group_id, std::mem::take(&mut dropped));
                     Ok(())
                 }
                 // A member's late commit gets no error, which would make the client rejoin, retry or fail.

@@ -43,8 +43,8 @@ impl Group {
             return;
         }
         let Some(Body::Modern(Modern::Consumer(group))) = self.committed() else { return };
-        let (group, pause) = (group.clone(), &mut self.pause);
-        pause.released.retain(|partition @ (topic, index)| {
+        let group = group.clone();
+        self.pause.retain(|pause, partition @ (topic, index)| {
             !group.is_owned(image, partition)
                 && (group.topics.contains(topic) || pause.pauses.covers(topic, *index))
         });
@@ -82,7 +82,9 @@ impl Group {
         let is_due = match &self.body {
             Some(Body::Classic(group)) => {
                 group.is_subscribed_to(topic)
-                    && (group.state != GroupState::Stable || group.withheld.covers(topic, *index))
+                    && (group.state != GroupState::Stable
+                        || group.withheld.covers(topic, *index)
+                        || self.pause.reset.contains(partition))
             }
             Some(Body::Modern(Modern::Consumer(group))) => group.topics.contains(topic),
             _ => return false,
@@ -119,14 +121,18 @@ impl GroupCoordinator {
         join.disclaim(|topic, index| group.is_released(&(topic.clone(), index)));
     }
 
-    /// Follows a committed assignment of a classic group: all that it does not withhold is no longer released.
+    /// Follows a committed assignment of a classic group, which ends the release of what it assigns.
     pub(super) fn classic_assigned(&mut self, group_id: &str) {
         let Some(group) = self.groups.get_mut(group_id).filter(|group| !group.pause.is_unused()) else {
             return;
         };
         if let Some(Body::Classic(classic)) = &group.body {
-            let assigned = classic.assigned().unwrap_or_default();
-            group.pause.released.retain(|it| classic.withheld.covers(&it.0, it.1) && !assigned.contains(it));
+            let assigned = classic.assigned();
+            group.pause.retain(|pause, it| {
+                assigned.as_ref().is_some_and(|assigned| !assigned.contains(it))
+                    && (classic.withheld.covers(&it.0, it.1)
+                        || pause.reset.contains(it) && classic.is_subscribed_to(&it.0))
+            });
         }
         group.release_paused(&self.cluster.image);
     }
@@ -148,6 +154,13 @@ impl GroupCoordinator {
             .collect();
         group.release(&self.cluster.image, paused);
         partitions_in(request).filter(|partition| group.is_released(partition)).collect()
+    }
+
+    /// Notes that a commit from outside the group sets the offsets of these released partitions.
+    pub(super) fn note_reset(&mut self, group_id: &str, partitions: BTreeSet<NamedPartition>) {
+        if let Some(group) = self.groups.get_mut(group_id) {
+            group.pause.reset.extend(partitions.iter().map(|(topic, index)| (topic.detached(), *index)));
+        }
     }
 
     /// Returns whether a commit comes from outside the group, and has only paused partitions among `released`.
