@@ -1,4 +1,4 @@
-//! The cases in which Ottla may differ from Apache Kafka. `docs/compatibility.md` lists them for users.
+//! The cases in which Ottla may differ from Apache Kafka. `docs/compatibility.md` has those that clients meet.
 //!
 //! The test fails if an entry matches no case, or matches a case that does not differ in the stated way.
 
