@@ -93,7 +93,15 @@ fn check_for_macos(toolchain: &Path) -> Result<()> {
     shift
     case $word in --target=* | -arch | arm64 | -mmacosx-version-min=*) ;; *) set -- "$@" "$word" ;; esac
 done
-exec "${0%/*}/rust/bin/zig" cc -target aarch64-macos "$@""#;
+exec "${0%/*}/rust/bin/zig" cc -target aarch64-macos -I"${0%/*}/include" "$@""#;
+    // Zig lacks these headers, from which the C libraries take one function. A check links nothing.
+    let headers = command::built("cross/include/CommonCrypto");
+    let declarations = "#pragma once\n#include <stddef.h>\n#define kCCSuccess 0\n\
+                        int CCRandomGenerateBytes(void *bytes, size_t count);\n";
+    fs::create_dir_all(&headers).context("create a directory for headers")?;
+    for name in ["CommonCryptoError.h", "CommonRandom.h"] {
+        fs::write(headers.join(name), declarations).with_context(|| format!("write {name}"))?;
+    }
     let mut check = cargo_of(toolchain, "check", MACOS);
     check.env("CC_aarch64_apple_darwin", script("cc-macos", compile)?);
     check.env("AR_aarch64_apple_darwin", script("ar-macos", r#"exec "${0%/*}/rust/bin/zig" ar "$@""#)?);
