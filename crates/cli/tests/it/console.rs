@@ -99,10 +99,13 @@ fn user_registers_schemas_in_the_console_with_their_own_rights_and_not_through_a
 #[test]
 fn console_does_not_write_to_a_registry_that_is_read_only_on_its_own_port() {
     let home = Home::new();
-    let mut node = home.dev(&["--port", "0", "--override", "schema.registry.listener=0.0.0.0:0"]);
+    let listener = "schema.registry.listener=0.0.0.0:0";
+    let mut node = home.dev(&["--port", "0", "--ready-file", "ready", "--override", listener]);
     node.wait_for("the console is at ");
+    ottla_poll::until(|| home.path().join("ready").exists());
     let console = node.log.split_once("the console is at ").unwrap().1.split_whitespace().next().unwrap();
-    let form = send(console, "GET /schema/register", "", "");
+    let get = || send(console, "GET /schema/register", "", "");
+    let form = ottla_poll::until_value(get, |form| form.contains(r#"name="csrf""#));
     let token = form.rsplit_once(r#"name="csrf" value=""#).unwrap().1.split('"').next().unwrap();
     let cookies = form.lines().filter_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
     let headers = format!(
