@@ -286,8 +286,11 @@ fn check_dashboard(prometheus: &Prometheus, nodes: &[Monitored]) -> Result<()> {
     // The series of mirrors need a second cluster. The test of `ottla mirrors` checks their names.
     // So does that of `ottla iceberg` for its own.
     // That of signing keys needs an identity provider, and `security::user_groups` checks it.
+    // That of a held key needs a blocked group in key order, and the server's test of that checks it.
     let is_elsewhere = |name: &str| {
-        name.starts_with("ottla_mirror_") || name.starts_with("ottla_iceberg_") || name == "ottla_jwks_usable"
+        name.starts_with("ottla_mirror_")
+            || name.starts_with("ottla_iceberg_")
+            || ["ottla_jwks_usable", "ottla_share_group_held_by_offset"].contains(&name)
     };
     let names = Regex::new(r"\b(kafka|ottla)_\w+")?;
     for name in names.find_iter(&rules).filter(|name| !is_elsewhere(name.as_str())) {
