@@ -1,4 +1,4 @@
-//! The limits on schemas and payloads. `docs/limits.md` lists them.
+//! The limits on schemas and payloads. `docs/limits.md` summarises them.
 
 use ottla_budget::Budget;
 pub use ottla_budget::{REQUEST_BYTES_MAX, REQUEST_STEPS_MAX};
