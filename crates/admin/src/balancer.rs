@@ -1,7 +1,8 @@
 //! The balancer over the admin client, and the maintenance of brokers.
 //!
-//! `ottla_balancer` makes every decision. This module reads its input, sends its requests, and runs its loop. A
-//! function with a `timeout` waits at most that long for each response, and a few times as long in all.
+//! `ottla_balancer` makes every decision. This module reads its input, sends its requests, and runs its loop. A round
+//! sets the throttles, reads the partitions again, and reassigns those that have not changed. A function with a
+//! `timeout` waits at most that long for each response, and a few times as long in all.
 
 mod apply;
 pub mod can_stop;

@@ -1,5 +1,8 @@
 //! The metadata quorum on this node: `ottla-quorum` with Kafka's protocol and this node's endpoints.
 //!
+//! A message goes from `peers` to the other node's handler, into the inbox of its quorum thread, and through `wire` and
+//! the driver of `ottla-quorum` to the Raft state machine.
+//!
 //! Committed records go to the metadata loader, and requests that wait for a commit to the controller's event loop.
 //! Must not know what the records mean.
 

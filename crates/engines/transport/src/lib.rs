@@ -5,6 +5,9 @@
 //! receive may yield many frames, and one send carries all responses that are ready. On Linux, file ranges go from the
 //! page cache to the socket without passing through user space; other systems, and TLS connections, copy them.
 //!
+//! A file range opens its file only while it is sent, and one that is not in the page cache is loaded on another thread
+//! first. With TLS, ranges are read into a pooled buffer and encrypted, 112 KiB at a time.
+//!
 //! Invariants: an idle connection holds a few hundred bytes, or a few KiB with TLS. A partly received frame holds at
 //! most twice the bytes received so far (or [`ConnectionLimits::large_first_bytes`]) and is charged to the
 //! [`Budget`].

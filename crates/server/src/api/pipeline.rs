@@ -14,6 +14,9 @@
 //!
 //! A request of an `inline` API is first decoded on the network thread with a low limit on its entries, so an ordinary
 //! request pays only for the count. If it is larger, it starts again as an offloaded request.
+//!
+//! A handler authorizes a resource before it reveals whether the resource exists. The connection charges the quotas;
+//! only Fetch, ShareFetch and the APIs that create or delete partitions consult one in their handlers.
 
 use std::sync::Arc;
 

@@ -2,7 +2,9 @@
 //! this broker leads.
 //!
 //! The runtime owns loading, leader epochs, appends, waiting for the high watermark, timers and outbound requests. It
-//! knows nothing about groups or transactions.
+//! knows nothing about groups or transactions. A machine appends in one leader epoch only, and serves requests once
+//! everything that it loaded is committed. While replicas are missing for that, it serves listings and descriptions
+//! from the committed prefix.
 //!
 //! The calling thread runs each step, under a lock that is never held across a wait. Appends enter the queue of the
 //! partition's shard while that lock is held, so the log has them in the order of the steps. The shard reports each

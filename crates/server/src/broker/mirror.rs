@@ -4,6 +4,10 @@
 //! to a `fetcher` in `MIRRORING`, and to an `aligner` in `LOG_ALIGNMENT`. After any error the partition returns to the
 //! router, and is compared with the source again before anything is appended.
 //!
+//! A fetcher reads as a consumer, verifies each checksum and rewrites the header. `Partition::append_mirrored` then
+//! writes the batches at the source's offsets, and followers replicate them as usual. The shard rejects every other
+//! write until the topic is stopped.
+//!
 //! The state of a topic comes with its leader epoch. The `recorder` stores the evidence that a later leader could not
 //! derive from its log. The decisions are in `ottla-mirroring`, which does no I/O.
 

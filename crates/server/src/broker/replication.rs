@@ -1,4 +1,11 @@
 //! Replication between brokers: the follower's fetchers, throttles and ISR changes.
+//!
+//! An append wakes the waiting fetch of each follower, whose fetcher writes the leader's bytes. The next fetch reports
+//! the follower's position; `ottla-replication` then advances the high watermark, and pending acks complete. ISR
+//! changes go to the controller in AlterPartition requests, and take effect with the metadata image.
+//!
+//! A follower that gets OFFSET_MOVED_TO_TIERED_STORAGE restarts its log after a remote segment, with that segment's
+//! epochs and producers. Partitions with remote replication have a separate fetcher.
 
 mod fetcher;
 mod fetcher_count;

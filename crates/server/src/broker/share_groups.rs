@@ -1,4 +1,8 @@
 //! Connects share groups in the group coordinator with their state in the share coordinators.
+//!
+//! The group coordinator records new share-partitions as initializing, and returns them with the heartbeat's response.
+//! This module sends them to their share coordinators, and reports the outcome to the group coordinator. The next
+//! heartbeat assigns them. Altering and deleting offsets take the same three steps.
 
 mod state_client;
 

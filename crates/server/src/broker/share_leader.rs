@@ -5,6 +5,9 @@
 //! leading, when the coordinator fences it, and when its group has no session here any more. An administrator can reset
 //! only the offsets of an empty group, so the next session starts from the new ones.
 //!
+//! A ShareFetch first applies its acknowledgements, and then queues at each partition. In its turn it looks up only the
+//! first and the last batch of the available offsets, locks those offsets, and returns the file range, as a Fetch does.
+//!
 //! Invariant: the table has at most one state for each share-partition, and replaces it only after its last write.
 //! Partitions know nothing of this module, and cost nothing without share consumers.
 

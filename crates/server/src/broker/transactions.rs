@@ -1,4 +1,8 @@
 //! Sets up the coordinator runtime for transactions, and routes requests to it.
+//!
+//! A coordinator responds to EndTxn when the prepared state is committed. This module then delivers the markers, and
+//! combines those of all coordinators for another broker. The producer's next transaction waits inside the coordinator
+//! until this one is complete.
 
 mod sender;
 

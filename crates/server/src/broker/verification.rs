@@ -4,6 +4,8 @@
 //! transaction of AddPartitionsToTxn, because the coordinator rejects concurrent changes to a transaction. It calls a
 //! coordinator on this broker directly; the transactions for another broker share requests.
 //!
+//! TxnOffsetCommit is verified in the same way as a produced batch, before it reaches the group coordinator.
+//!
 //! Invariants: a verification succeeds only if the coordinator confirms its partition in a request that was sent after
 //! the verification was submitted. Every verification completes in bounded time. The exception is a coordinator from
 //! before Apache Kafka 3.6, which cannot confirm anything: as in Kafka, its transactions are not verified.

@@ -1,8 +1,14 @@
 //! The authentication gate of a listener with TLS or SASL. A connection passes it before its first request is served.
 //!
 //! Until then the connection holds no pooled buffer and no part of a memory budget, and it has limited time. It gives
-//! way to other connections at any limit, and begins its login only once its first message has arrived. A SASL
-//! session that has a lifetime returns here to re-authenticate (KIP-368).
+//! way to other connections at any limit, and begins its login only once its first message has arrived. The TLS
+//! handshake comes first, and the principal is then that of the certificate or of the SASL exchange. rustls cannot
+//! suspend a handshake, so `ServerTls::handshake` waits afterwards for any CRL that another thread is downloading. No
+//! request is read before that.
+//!
+//! The connection loop receives a session only if the login expires; without one, the gate costs a request one
+//! comparison. A SaslHandshake in a session returns here to re-authenticate (KIP-368), once all earlier responses are
+//! sent.
 
 use std::io;
 use std::net::SocketAddr;

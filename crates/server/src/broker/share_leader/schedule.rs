@@ -1,5 +1,8 @@
 //! Finds the records of a read that are not due, on a scheduled topic. Only batches whose largest timestamp is in the
 //! future are decompressed.
+//!
+//! The walk over the timestamps runs outside the share-partition's lock, and after 256 KiB off the network thread.
+//! After 16 MiB, users take turns.
 
 use std::ops::Range;
 

@@ -2,6 +2,9 @@
 //!
 //! Consumers and followers share the loop in [`passes`]. They differ in what they may read, and in that a follower's
 //! fetch reports its progress. A follower that sends the hash of its object store may get references to it.
+//!
+//! A fetch that finds too little data waits until a partition grows, or on a delayed or scheduled topic until the next
+//! due time. In a session, it reads the idle partitions only every 500 ms, and before it responds without records.
 
 mod coalescing;
 mod consumer;

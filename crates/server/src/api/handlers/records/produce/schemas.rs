@@ -1,4 +1,7 @@
 //! The steps that only a batch for a topic with schema validation takes.
+//!
+//! The checker of schemas is a type parameter of the pass over the records, so other topics run no code of it. The
+//! broker reads the registry's topic as a client, on other connections than the one that waits.
 
 use std::time::Duration;
 
