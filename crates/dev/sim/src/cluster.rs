@@ -23,6 +23,9 @@
 //! full and lost disks, lost log directories, bytes that arrive after their sender has crashed, and power loss. Every
 //! run ends with one full disk.
 //!
+//! The wall clock of a running node steps forwards and backwards. A node must report no damage unless the run has
+//! damaged its files or failed one of its directories. Half of the seeds scrub without pause and verify every fetch.
+//!
 //! Nodes that support different feature levels are not simulated. The checks do not notice mere slowness, such as an
 //! acknowledgement that waits for a lost replica, or a leader that commits a record before its own sync.
 

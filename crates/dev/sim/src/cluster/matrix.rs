@@ -3,6 +3,10 @@
 //! For each [`Setting`], a cluster writes a `history` and stops its first node. A listing of that node's directories
 //! gives the cells, so a new kind of file needs no new test. Each `cell` starts a `site` from copies of the disks, and
 //! checks the `promise`.
+//!
+//! The node stops after a checkpoint of its high watermarks. Two kinds of cell are excused: an older copy of a whole
+//! disk that has missed expired tombstones, and an older copy of the dotfiles that has missed a DeleteRecords. The
+//! known limits in `docs/durability.md` cover these, and a loss after the last checkpoint.
 
 mod cell;
 mod empty_majority;

@@ -15,6 +15,9 @@
 //!
 //! While the old primary has no producers, an alignment must also keep every offset that its `preview` keeps.
 //!
+//! The batches of both clusters must end up equal. A failover may lose or abort only records that the mirror had not
+//! made readable, and a diverged partition must stay failed.
+//!
 //! Not simulated: the I/O of the broker's sync loop and of the commands; share groups, ACLs, changes of configs, new
 //! partitions, loops and re-created topics; tiered topics; the original transaction protocol; retention by time or
 //! size; and the removal of tombstones and markers.

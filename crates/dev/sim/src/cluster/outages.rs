@@ -1,4 +1,5 @@
-//! The scripts in which all brokers go down. A replica that has kept its records must lead, and no other.
+//! The scripts in which all brokers go down. A replica that has kept its records must lead, and no other. The
+//! partitions must wait for it, also across a restart of the controller.
 //!
 //! The broker that is fenced first leaves the ISR for good. The other two stay eligible, and one of them is the last
 //! known leader. Where records are lost, it is those two that lose them.

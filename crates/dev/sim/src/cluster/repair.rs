@@ -1,9 +1,9 @@
 //! A workload of transactions and compaction on disks that damage and lose files.
 //!
 //! A run consists of rounds. In each, `damage` strikes running and stopped brokers among the usual faults, and leaves
-//! one copy of each batch. All damage must then heal, and `audit` reads every replica. Meanwhile `history` checks what
-//! the consumers of `clients` receive. In the end `loss` destroys every copy of some batches, and gives them up.
-//! `divergence` is a script of its own.
+//! one copy of each batch. One scrub must then heal all damage, and `audit` reads every replica. Meanwhile `history`
+//! checks what the consumers of `clients` receive. In the end `loss` destroys every copy of some batches, and gives
+//! them up. `divergence` is a script of its own.
 //!
 //! Not simulated: the tier as a source, retention, damaged checkpoints and producer snapshots, damage to the metadata
 //! log, and a loss in a compacted range.

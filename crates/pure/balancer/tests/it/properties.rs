@@ -1,4 +1,6 @@
 //! Properties of the planner and the loop on generated clusters. `BALANCER_SEEDS` multiplies the number of seeds.
+//!
+//! The search is greedy, so with more seeds a few miss the bounds for a new broker, or let noise start a move.
 
 use std::collections::BTreeSet;
 

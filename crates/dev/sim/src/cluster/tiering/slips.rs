@@ -3,6 +3,20 @@
 //!
 //! A slip begins in a cluster whose replicas are all in sync, so that it is clear which records it may cost. The random
 //! faults resume before the cluster has recovered from it.
+//!
+//! The seed modulo 11 selects the slips. The checks then allow or add this:
+//!
+//! - Lost metadata (1, 5, 7): reads may fail until the operator has rebuilt it. Objects that it no longer lists may
+//!   stay. If the loss hides a deletion, the operator deletes those offsets again.
+//! - Another store (2): that broker's reads may fail. It must not change that store, and must keep its local segments.
+//! - A wipe of all replicas or of the only one (3, 6): records that were not tiered are lost, which the operator
+//!   accepts. The topic with transactions and the one that may be untiered keep a replica. An unfinished copy stays
+//!   until the new log has passed it. Offsets that were deleted without a copy become a hole, which the operator
+//!   deletes again. A wipe of one replica of three (9) costs nothing.
+//! - A clone (4): it must change no object.
+//! - An older copy, with or without the store (8): the partition must reject writes until the operator keeps one log.
+//!
+//! At 10, the slips of 3, 2 and 1 follow each other.
 
 mod clone;
 mod disks;
