@@ -1,7 +1,9 @@
 //! The load of a typical application: Apache's Java clients at their defaults, keyed records of 1 KiB at a fixed rate,
 //! and consumer groups at the end of the log. A batch then holds about one record.
 //!
-//! All clients of a cell run in one JVM (`clients/java/ApplicationLoad.java`).
+//! All clients of a cell run in one JVM (`clients/java/ApplicationLoad.java`), which uses only the C1 compiler so that
+//! it warms up quickly. The producers start when every member has its partitions, and a warm-up precedes the runs. The
+//! cell fails unless every record is acknowledged and every group receives as many records.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};

@@ -5,9 +5,9 @@
 //! client's names, and are set wherever defaults differ. Apache's performance tools are unsuitable for the Java client:
 //! they run once, in a JVM that is still compiling, choose no partitions and read no values.
 //!
-//! A process runs several rounds and reports the wall-clock time and its own CPU time (from /proc) for each, so
-//! start-up is excluded and the JVM is warm. The processes take turns, and each client's best round is used. Resident
-//! memory is the peak of the whole process.
+//! Each client runs in two processes of three rounds. A process reports the wall-clock time and its own CPU time (from
+//! /proc) for each round, so start-up is excluded and the JVM is warm. The processes take turns, and each client's best
+//! round is used. Resident memory is the peak of the whole process. librdkafka is called through the `rdkafka` crate.
 
 mod load;
 mod workload;

@@ -1,4 +1,6 @@
 //! A live producer's latency while a consumer reads, at full speed, data that is not in the page cache.
+//!
+//! The data is evicted with `fadvise` before each pass.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

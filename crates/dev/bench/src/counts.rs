@@ -1,7 +1,29 @@
 //! `--counts`: the nodes' instructions, cache misses, system calls and allocations per record. They hardly vary.
 //!
 //! The nodes run under [`callgrind`], and receive requests with the shapes of the [`crate::application`] cells in
-//! [`lock_step`]. Each figure is the difference between two runs, so the fixed cost of a run cancels out.
+//! [`lock_step`]. The benchmark sends those itself: idempotent Produce version 13 with `acks=all`, and Fetch version 18
+//! in incremental sessions, but no heartbeats or offset commits.
+//!
+//! | cell | a Produce request has one record for each of | fetch sessions |
+//! |---|---|---|
+//! | `java-100p` | 12 of 100 partitions | 4 of 25 partitions |
+//! | `java-24p-lz4` | 12 of 24 partitions | 8 of 12 partitions |
+//! | `rf3-java-48p` | 3 of a leader's 16 partitions | 2 on each leader |
+//!
+//! After a warm-up, each figure is the difference between a long and a short run, so the fixed cost of a run cancels
+//! out. With one node, the short run is stretched to the duration of the long one, so that periodic work does too. The
+//! counts of three nodes include that work, and followers fetch on their own schedule. The profile of the long run is
+//! kept for each node.
+//!
+//! - Instructions are those in user space. Valgrind has no AVX-512, so the checksum may use others than in production.
+//! - First-level misses are those of the simulated caches for code and data. The kernel's work does not evict from
+//!   them.
+//! - System calls are callgrind's `sysCount` without `clock_gettime`, which is one only under valgrind.
+//! - Allocations are the calls that allocate or reallocate in mimalloc or the C library. A stripped binary has no
+//!   count.
+//! - Syncs, in the two fsync cells, are the calls of `fdatasync` and `fsync` per Produce request and replica.
+//! - The allocations per further partition, in `java-100p`, are the difference between steps of 48 and of 12
+//!   partitions. Those of Produce are measured without fetches, and those of Fetch are what the consumers add.
 
 mod callgrind;
 mod clients;

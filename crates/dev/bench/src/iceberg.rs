@@ -3,6 +3,9 @@
 //!
 //! Only the writer's process is measured. No two records are alike, so that neither dictionaries nor zstd gain from
 //! repetition. A round ends when the table has as many rows as the topic has records.
+//!
+//! Both writers use zstd at level 1. The sink has a minimal Avro converter without a registry, and writes no `kafka_`
+//! columns.
 
 use std::fs;
 use std::net::SocketAddr;

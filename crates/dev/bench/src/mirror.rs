@@ -3,6 +3,8 @@
 //!
 //! The CPU time is that of the destination, plus that of MirrorMaker. A copy is complete when the destination has as
 //! many records as the source.
+//!
+//! The batches have no producer ids. The proxy that adds the delay has no congestion window, and shares the cores.
 
 use std::fs;
 use std::time::{Duration, Instant};

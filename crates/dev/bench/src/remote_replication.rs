@@ -1,5 +1,7 @@
 //! Remote replication on three nodes in three racks, through a slow store: the time to an acknowledgement and the CPU
 //! time, beside those of an ordinary topic. Only Ottla is measured.
+//!
+//! The times of uploads and downloads, and the share of the bytes that pass through the store, come from the metrics.
 
 use std::net::SocketAddr;
 use std::time::Duration;

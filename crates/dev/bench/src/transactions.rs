@@ -1,6 +1,8 @@
 //! Transactions on one node, in the protocol of Java clients since 4.0 (KIP-890, `transaction.version=2`).
 //!
-//! A `read_committed` consumer checks everything that these cells write.
+//! A `read_committed` consumer checks everything that these cells write. In the bulk cell it reads afterwards, and a
+//! producer waits for the first batch of a transaction before it pipelines the others. The same load without producer
+//! ids runs alternately.
 
 mod consumer;
 mod producer;

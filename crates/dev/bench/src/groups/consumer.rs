@@ -1,8 +1,8 @@
 //! A large consumer group: all members join, and then one more.
 //!
-//! The members send heartbeats in rounds, which stand for their heartbeat interval. As the Java consumer does, a member
-//! sends only the fields that have changed, and acknowledges a new assignment at once. Every response is checked: no
-//! partition may have two owners.
+//! The members send heartbeats over 16 connections, in rounds that stand for their heartbeat interval. As the Java
+//! consumer does, a member sends only the fields that have changed, and acknowledges a new assignment at once. Every
+//! response is checked: no partition may have two owners.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;

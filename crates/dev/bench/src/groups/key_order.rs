@@ -2,6 +2,11 @@
 //! turn.
 //!
 //! The members open their sessions before the partition is filled, so that the first fetch gets only its fair share.
+//!
+//! - `groups-order-rate` has 20 records of 1 KiB for each key, and a member takes 20 ms for one. 32 members accept all
+//!   records, and a single member the first 500. `fetched by produced` compares the bytes of the batches, for 32.
+//! - In `groups-order-zstd`, the 32 members take no time, and read 200,000 records of 100 bytes. The batches have 150
+//!   or 10,000 records, which is about 16 KB or 1 MB before compression.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
