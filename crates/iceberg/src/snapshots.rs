@@ -1,4 +1,7 @@
 //! Adds and expires the snapshots of a table.
+//!
+//! Expiry removes snapshots in a commit of its own, reloads the table, and reads the manifest lists of all remaining
+//! snapshots. Only then does it delete files.
 
 use std::sync::Arc;
 

@@ -1,5 +1,15 @@
 //! One table's uncommitted rows and files, and their commit.
 //!
+//! A commit has these steps. A change of the schema has been committed before.
+//!
+//! 1. Store the data files and their manifests.
+//! 2. Check that those files exist, and reload the table. If `ottla.offsets` has changed, continue from its offsets. If
+//!    a file or one of its columns is gone, or the partition spec has changed, read the records again.
+//! 3. Store a manifest list on the current snapshot. Commit the snapshot and the property together, provided that the
+//!    table's UUID, the branch `main`, the schema and the default spec are unchanged. The `directory` catalog creates
+//!    the next version if it does not exist, and then checks that there is no higher one.
+//! 4. After any failure, repeat from step 2.
+//!
 //! Invariant: the records between the committed offsets and [`Table::offsets`] are each in exactly one place of
 //! [`Pending`]. A call that fails leaves them there, or discards all of them and returns to the table's offsets.
 

@@ -1,8 +1,17 @@
 //! Which incarnation of a cluster has written a backup.
 //!
 //! A cluster id proves nothing, because people reuse it: a cluster that is formatted again has it, and so do nodes that
-//! come back from an older copy of their disks. A broker writes to a backup only if the newest image is a part of its
-//! own history.
+//! come back from an older copy of their disks. A broker writes to a backup only if the newest readable image is a part
+//! of its own history:
+//!
+//! 1. It has the cluster's marker id, or shares a topic id or an ACL id with the cluster. One without an origin and
+//!    without any such id needs the same users.
+//! 2. The writer's hidden config has its receipt. That decides, unless it has none, or is older than the 16 receipts
+//!    that are kept.
+//! 3. Its offset is committed in the cluster, and it has every registered broker whose epoch is below that offset, with
+//!    the same incarnation id. If not, the cluster records the offset as `diverged`, which keeps the finding across
+//!    restarts.
+//! 4. Its offset is below the cluster's `diverged`, or it has the same value itself.
 
 use ottla_metadata::MetadataImage;
 use ottla_model::Offset;
