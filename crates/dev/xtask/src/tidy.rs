@@ -112,7 +112,7 @@ fn check_text(root: &Path, path: &Path, text: &str, faults: &mut Vec<String>) {
     }
 }
 
-/// Names of Markdown files in a line, as in `docs/formats/segment.md`; URLs are skipped.
+/// Names of Markdown files in a line, as in `docs/formats/journal.md`; URLs are skipped.
 fn pointers(line: &str) -> impl Iterator<Item = &str> {
     let words = line.split(|c: char| !(c.is_ascii_alphanumeric() || "/._-:".contains(c)));
     words.filter(|word| {

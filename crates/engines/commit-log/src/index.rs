@@ -10,6 +10,15 @@
 //! .timeindex  i64 largest timestamp so far, i32 offset - base of the last record of its batch
 //! .txnindex   i16 version = 0, i64 producer id, i64 first offset, i64 last offset (the marker), i64 last stable offset
 //! ```
+//!
+//! - Both fields of the offset index increase strictly. A batch gets an entry when more than `index.interval.bytes`
+//!   have been appended since the last one. That count restarts when a log is opened, so readers must not depend on
+//!   which batches have entries.
+//! - Neither field of the time index decreases. It gets an entry with each offset entry if the timestamp has grown, and
+//!   when the segment rolls or closes. The last entry of a finished segment therefore has its largest timestamp.
+//! - The transaction index has an entry for each abort marker in the segment, and is created with the first. The last
+//!   stable offset is that after the abort: the first offset of the oldest other open transaction, or else the offset
+//!   after the marker. A search stops at an entry whose last stable offset is past the fetched range.
 
 pub mod rules;
 

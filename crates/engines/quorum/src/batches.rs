@@ -1,4 +1,9 @@
 //! Batches of the metadata log: control records of the quorum, and metadata records.
+//!
+//! Batches are uncompressed and have no producer id, and all their records have the batch's timestamp. Records that the
+//! controller appends together form one batch. A metadata record has no key and no headers, and `metadata.version`
+//! determines its version. A control record's first field is its version, so it has no frame. A VotersRecord takes
+//! effect when it is appended, before it is committed.
 
 use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};

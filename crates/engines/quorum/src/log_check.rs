@@ -4,6 +4,18 @@
 //! lose them, and one voter of several could help to elect a leader that lacks them. A controller therefore refuses to
 //! start, even as an observer, because the record that makes it a voter may be among the damaged ones. A broker never
 //! votes, so it truncates its copy and fetches the rest again.
+//!
+//! Every batch must have a valid checksum and begin at the offset where the previous one ends, also across segments.
+//! The epoch may rise only at a control batch. The first of these that applies classifies the first batch that fails:
+//!
+//! 1. Corrupt, if it is below the synced end in `.ottla-checks`. So is a log that ends before that offset.
+//! 2. Corrupt, if it is below a producer snapshot at which no segment begins.
+//! 3. Corrupt, if it looks like a lost write, but this node then appended batches as the leader for a minute.
+//! 4. Torn, if it looks like a lost write: the file ends early, or has zeros from the start of the batch or of a
+//!    512-byte sector.
+//! 5. Corrupt if a valid batch follows it, and otherwise torn.
+//!
+//! Every truncation of the metadata log is synced before the next append, so old bytes cannot reappear among new ones.
 
 mod lost_write;
 mod scan;

@@ -1,6 +1,11 @@
 //! Snapshots of the metadata log: `<end offset>-<epoch>.checkpoint`.
 //!
-//! A snapshot is complete as soon as it has its name: it is written under another one, synced and renamed.
+//! ```text
+//! | control batch                                          | data batches | control batch |
+//! | header [, kraft version, voters: from kraft.version 1] |   ...        | footer        |
+//! ```
+//! Offsets inside a snapshot start at 0, and every batch has the epoch in the file name. A snapshot is complete as soon
+//! as it has its name: it is written under another one, synced, made read-only and renamed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

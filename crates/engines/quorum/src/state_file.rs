@@ -1,5 +1,10 @@
 //! `quorum-state`: the election state, one line of JSON.
 //!
+//! ```text
+//! {"leaderId":1,"leaderEpoch":12,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}
+//! ```
+//! There is no final newline. The node replaces the whole file before it acts in a new epoch.
+//!
 //! Version 0 holds the voters' ids and no directories and is written while kraft.version is 0; both are read.
 
 use ottla_model::{LeaderEpoch, NodeId, Uuid};

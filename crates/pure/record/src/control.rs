@@ -1,6 +1,9 @@
 //! Control records: transaction markers and what the quorum writes about itself.
 //!
-//! The key is an i16 version and an i16 type; values other than transaction markers are opaque here.
+//! The key is an i16 version (0) and an i16 type. Type 0 is an abort marker and 1 a commit marker, with the value
+//! `i16 version = 0 | i32 coordinator epoch`. Other values are opaque here. A marker's batch is transactional, holds
+//! one record, and has the id and epoch of the producer whose transaction it ends. Control records take up offsets, but
+//! consumers do not return them to applications.
 
 use bytes::Bytes;
 use ottla_model::{Millis, ProducerEpoch, ProducerId};

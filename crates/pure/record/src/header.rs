@@ -7,8 +7,18 @@
 //! 16  i8  magic = 2             51 i16 producerEpoch
 //! 17  u32 crc (of 21..end)      53 i32 baseSequence
 //! 21  i16 attributes            57 i32 recordsCount
-//! 23  i32 lastOffsetDelta       61 records
+//! 23  i32 lastOffsetDelta       61 records, compressed as one block
+//!
+//! attributes  6 delete horizon | 5 control | 4 transactional | 3 LogAppendTime | 2..0 codec
+//! codec       0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd
 //! ```
+//!
+//! The checksum covers neither the base offset nor the leader epoch, so the leader can set them without recomputing it.
+//! With LogAppendTime, every record has the batch's max timestamp. Timestamp deltas are relative to the base timestamp
+//! even if that is a delete horizon.
+//!
+//! Compaction keeps a batch's base offset, last offset delta, sequence and producer, and lowers its record count.
+//! Offsets inside a batch may then have gaps. The count is 0 in a batch that is kept only for its producer's sequence.
 
 use std::fmt;
 

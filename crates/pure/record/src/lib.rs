@@ -4,6 +4,9 @@
 //! validation of produced batches, and reading the two legacy formats. It knows nothing of logs, partition state or
 //! sockets, and has no I/O and no clock.
 //!
+//! A segment is a sequence of batches in ascending offset order, with nothing between them. The active segment may end
+//! in an incomplete batch (after a crash) or in zeros (with `preallocate`).
+//!
 //! Invariants:
 //! - External bytes never cause a panic or an allocation above a stated limit.
 //! - The checksum of a received batch is computed once; later header changes adjust it.

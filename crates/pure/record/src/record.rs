@@ -1,5 +1,12 @@
 //! Records inside a batch: varints, one after the other.
 //!
+//! ```text
+//! varint length | i8 attributes = 0 | varint timestamp delta (64 bits) | varint offset delta
+//! | varint key length | key | varint value length | value
+//! | varint header count | ( varint key length | UTF-8 key | varint value length | value )*
+//! ```
+//! A varint is a zig-zag encoded LEB128 number. The length counts the bytes after it, and a length of -1 means null.
+//!
 //! [`RecordView`] borrows and allocates nothing; [`RecordIter`] yields [`Record`]s that share the batch's buffer.
 
 use bytes::Bytes;

@@ -1,4 +1,8 @@
 //! Where the bytes of a segment are in its `.log` object, which the plug-in may have compressed chunk by chunk.
+//!
+//! A manifest's `transformedChunks` is the base64 of a zstd frame. That holds the number of chunks (i32), a base (i32),
+//! a width (u8), the size of each chunk but the last less the base in that many bytes, and the last size (i32). With
+//! one chunk, it has only the number and the size.
 
 use std::ops::Range;
 

@@ -1,4 +1,15 @@
 //! The `.rsm-manifest` object of a segment, in the JSON of Aiven's plug-in.
+//!
+//! | field | value |
+//! |---|---|
+//! | `version` | `"1"` |
+//! | `compression` | whether the chunks of `.log` are compressed; the offset index refers to the uncompressed file |
+//! | `chunkIndex` | `type`, `originalChunkSize`, `originalFileSize`, and the fields of the type |
+//! | `segmentIndexes` | the `position` and `size` of each part of `.indexes` |
+//! | `remoteLogSegmentMetadata` | the ids, offsets, times and leader epochs of the segment's record |
+//!
+//! The type `fixed` has `transformedChunkSize` and `finalTransformedChunkSize`, and `variable` has `transformedChunks`.
+//! The parts are `offset`, `timestamp`, `producerSnapshot`, `leaderEpoch` and `transaction`, which may be null.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,14 @@
 //! The records of `__remote_log_metadata`, in Apache Kafka's format.
+//!
+//! A value is three unsigned varints (1, the type, and the version 0) and a flexible struct from
+//! `ottla_protocol::records::storage`. Type 0 is a new segment, and type 1 a new state of one: 0 COPY_STARTED, 1
+//! COPY_FINISHED, 2 DELETE_STARTED or 3 DELETE_FINISHED. Ottla ignores other types, a state that goes back, and the
+//! update of an unknown segment. The plug-in may add custom metadata, whose tagged fields 1 and 2 replace the prefix
+//! and the rest of the objects' keys.
+//!
+//! The records of a partition go to `(murmur2(h) & 0x7fffffff) mod partitions`. `h` is Java's `Objects.hash` of the
+//! topic id's low 64 bits, its high 64 bits and the partition, as four bytes. Ottla skips a record in any other
+//! partition.
 
 use std::sync::Arc;
 

@@ -9,7 +9,8 @@
 //! - A roll leaves an empty marker file, named after the old segment and its size, until that segment is synced. A
 //!   segment that is shorter than its marker says has a *lost tail*, which a leader may truncate too.
 //!
-//! A marker with the segment's actual size carries an unconfirmed gap across restarts.
+//! Until the replica has a role, its high watermark stays at or before the gap. A marker with the segment's actual size
+//! carries an unconfirmed gap across restarts. Once the recovery point has passed a gap, it is no lost tail any more.
 
 use std::sync::atomic::Ordering;
 

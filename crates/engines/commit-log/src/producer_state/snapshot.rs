@@ -9,6 +9,18 @@
 //!  8 i16 producer epoch       22 i32 offset delta         38 i64 first offset of the open transaction (-1)
 //! 10 i32 last sequence (-1)   26 i64 timestamp
 //! ```
+//!
+//! The entries are in any order. The offset delta is that of the last batch, and the timestamp that of the last batch
+//! or marker. A marker with a higher epoch than the entry's clears the batch fields; with transaction version 2, every
+//! transaction ends with such a marker.
+//!
+//! A snapshot is written when a segment rolls, when a log closes, and at a new recovery point. Apache Kafka also writes
+//! one at the log end after a recovery. A log that has ever been written to always gets one when it closes, because
+//! Apache Kafka opens a cleanly closed log without a snapshot as having no producers.
+//!
+//! A snapshot is deleted with the segment that has its offset. A start keeps only those of existing segments, the
+//! newest, and the newest before the batches that may be retried. It loads the newest valid one that is not past the
+//! log end.
 
 use ottla_record::crc::crc32c;
 use thiserror::Error;

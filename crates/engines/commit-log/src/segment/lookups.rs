@@ -2,6 +2,10 @@
 //!
 //! Neither has a checksum. An index entry that does not match its batch is ignored, the lookup scans instead, and the
 //! index is marked for a rebuild (`log::reindex`). A batch whose offsets are outside its segment is corrupt.
+//!
+//! An offset entry matches if a batch begins at its position and ends at or before its offset, and a time entry if the
+//! batch at its offset has its timestamp. The neighbouring entries must be in order too. No later batch may be younger
+//! than the last time entry, or else the largest timestamp is taken from the batches.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};

@@ -1,7 +1,9 @@
 //! Decides whether a segment's transaction index may be used. A wrong one would show aborted records as committed.
 //!
-//! The index is compared with a checksum that is kept in memory and in `.ottla-checks`. It is also unusable while it
-//! depends on producer state that was rebuilt without the batches of a damaged range.
+//! The index is compared with a checksum that is kept in memory and in `.ottla-checks`: at startup, before a cleaning
+//! or an upload, and in a fetch after `log.fetch.verify.age.ms`. It is also unusable while it depends on producer state
+//! that was rebuilt without the batches of a damaged range. A start rebuilds it at once unless its entries are in
+//! order, and their offsets fit each other and the segment.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};

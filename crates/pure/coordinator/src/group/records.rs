@@ -3,6 +3,32 @@
 //!
 //! The layouts are defined in [`ottla_protocol::records::group`]. Offset commits, by far the most frequent records, are
 //! encoded without the schema.
+//!
+//! One change of a modern group is one batch, or part of one, with its records in Apache Kafka's order. In these lists
+//! of record types, `†` is a tombstone.
+//!
+//! | group | change | record types |
+//! |---|---|---|
+//! | consumer | a member joins | 5, 3, 7 for each changed target, 6, 8 |
+//! | | a member leaves | 8†, 7†, 5†, 16† if its expression is now unused, 3, and 6 if it was the last |
+//! | | a static member is replaced | 8†, 7†, 5† of the old member id; 5, 7, 8 of the new one |
+//! | | upgrade of a classic group | 2†, every 5, 3, every 7, 6, every 8 |
+//! | | deletion or downgrade | every 8†, every 7†, 6†, every 5†, every 16†, 4†, 3†; then 2 for a downgrade |
+//! | share | a member joins | 10, 11, 13 for each changed target, 12, 14, and 15 for partitions to initialize |
+//! | | a member leaves | 14†, 13†, 10†, 11, and 12 if it was the last |
+//! | | deletion | 15 before and after the state is deleted; then 12†, 15†, 11† |
+//! | streams | a member joins | 19; 23 if it is the first; 17; unless delayed, 21 for each changed target and 20; 22 |
+//! | | a member leaves | 22†, 21†, 19†, 17, and 20 if it was the last |
+//! | | a static member is replaced | 22†, 21†, 19† of the old member id; 19, 21, 22 of the new one |
+//! | | deletion, or replacement by a classic group | 20†, 17†, 23† |
+//!
+//! Type 3 has the XXH3 hash of the subscribed topics' ids, names, partitions and racks. Apache Kafka 4.0 wrote type 4
+//! instead, which the group's next heartbeat deletes. The hash in type 17 covers the source, repartition and changelog
+//! topics. The member states in type 22 are 1 (stable), 2 (unrevoked tasks) and 3 (unreleased tasks). A streams group's
+//! task offsets, endpoint epoch and shutdown request are not stored.
+//!
+//! A transactional offset commit is a transactional batch of its producer. Other batches have base sequence 0, although
+//! they have no producer id.
 
 use std::collections::BTreeMap;
 

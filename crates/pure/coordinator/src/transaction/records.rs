@@ -1,5 +1,23 @@
 //! Encodes and decodes the records of `__transaction_state`, whose layouts are defined in
 //! [`ottla_protocol::records::transaction`].
+//!
+//! The topic is compacted. Each record has the whole state of its id, and a tombstone removes an id that has expired.
+//! Batches are uncompressed and have base sequence -1. A record may repeat the previous one of its id: the coordinator
+//! confirms its leadership this way before it responds to an EndTxn that changes nothing.
+//!
+//! | state | partitions |
+//! |---|---|
+//! | 0 Empty | null |
+//! | 1 Ongoing | those added so far |
+//! | 2 PrepareCommit, 3 PrepareAbort | those that need a marker; a load writes all markers again |
+//! | 4 CompleteCommit, 5 CompleteAbort | none |
+//!
+//! Ottla sorts the partitions, and Apache Kafka writes them in hash order. Values have version 1 from
+//! `transaction.version` 1, and whenever they have a next producer id. Its tagged fields are:
+//!
+//! - the previous producer id, which identifies a retry after the id has changed;
+//! - the next producer id, with which the producer continues after a prepared state with epoch 32767;
+//! - the client's transaction version, which is 2 if the end of the transaction raises the epoch (KIP-890).
 
 use bytes::Bytes;
 use ottla_model::{Millis, ProducerEpoch, ProducerId};

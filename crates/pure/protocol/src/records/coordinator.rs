@@ -1,5 +1,8 @@
 //! Records of coordinators: the key is an i16 type and a key message of version 0, the value an i16 version and a
 //! value message of that version. A null value is a tombstone.
+//!
+//! A coordinator reads its partition from the beginning, so the last value of each key wins. It skips records of
+//! unknown types and values of newer versions.
 
 /// Declares the enums of one topic's keys and values: `type => Variant(Key, Value)`.
 macro_rules! coordinator_records {

@@ -1,4 +1,8 @@
 //! Records of `__share_group_state`.
+//!
+//! The topic has unlimited retention. The key of a share partition for the choice of its coordinator is
+//! `group id:topic id:partition`. The delivery states are 0 (available), 2 (acknowledged), 3 (archiving) and 4
+//! (archived).
 
 use bytes::Bytes;
 use ottla_model::Uuid;

@@ -1,4 +1,4 @@
-//! The subset of the LZ4 frame format that Kafka uses: one frame of independent blocks.
+//! The subset of the LZ4 frame format that Kafka uses: one frame of independent blocks, which it writes with 64 KiB.
 //!
 //! ```text
 //! 04 22 4d 18 | FLG | BD | [i64 content size] | HC | ( u32 size | block | [u32 checksum] )* | 0u32 | [u32 checksum]
