@@ -1,4 +1,9 @@
 //! Logs whose directories are missing: what a log directory still knows of them, and what takes their place.
+//!
+//! An only replica whose directory is missing and not listed exactly is `lost` if the metadata assigns it to a log
+//! directory that the broker lacks, if its log directory has no `replication-offset-checkpoint`, or if that file has an
+//! offset for it. A start creates that file at once. A log that an operator moves to another log directory takes its
+//! exact entry along.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
