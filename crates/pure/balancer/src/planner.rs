@@ -3,6 +3,14 @@
 //! Planning ends because every step lowers the violation of one goal and raises that of no earlier one. The goals are
 //! repeated until none finds a step, so the resulting cluster plans no further move, unless the limit on the searches
 //! for goals 6 and 7 was reached.
+//!
+//! Some bounds are tighter than the goals, which keeps noise from starting moves. Goals 5 to 7 leave a directory 5 %
+//! below `balancer.disk.max.percent` (76 % by default), and keep earlier goals within half of the tolerance. Goals 4, 6
+//! and 7 start only for a step that corrects at least 12 % of the bytes or traffic that it moves. Goals 3 to 7 skip an
+//! under-replicated partition, because its leader's throttle would also slow the replica that is catching up.
+//!
+//! Goal 1 passes the limit on a directory only if a replica has no other place. It then fills it to at most 95 %, or to
+//! the configured limit if that is higher.
 
 mod counts;
 mod gauge;

@@ -1,6 +1,14 @@
 //! The search for the last batch that a log shares with its source, and the cut that follows from it.
 //!
 //! Logs that have diverged stay different, so the search tries the last common offset and then bisects.
+//!
+//! The log is truncated after the last equal batch. The whole partition is copied again instead if:
+//!
+//! - no batch is equal, or the cut is inside the tier;
+//! - the topic is compacted and any record is cut;
+//! - the topic is compacted, was last caught up more than `delete.retention.ms` ago, and the source has a gap after the
+//!   local end. A leader counts its own last catch-up too. Without `mirror.caught.up.timestamp`, the last record's
+//!   timestamp counts.
 
 use std::ops::Range;
 

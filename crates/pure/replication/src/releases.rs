@@ -3,6 +3,11 @@
 //! The uploader *claims* a run of offsets, and later *resolves* it to a route. A run is *released* once it and all
 //! earlier runs are resolved. An in-sync follower that accepts references reads only released offsets.
 //!
+//! A follower is caught up as of the time at which it was given a target, a value of `released` that stays until it is
+//! reached. A follower outside the ISR gets the same credit if it reaches its target within one download, which makes
+//! the high watermark wait for it. Letting it read to the log end is not enough: under load it always finds a new
+//! extent first.
+//!
 //! Invariants: runs are contiguous and released in offset order, whatever the order in which they are resolved. Nothing
 //! here is needed for correctness: an offset without a route is sent directly.
 

@@ -2,7 +2,9 @@
 //!
 //! A range that nobody has compacted is spliced from any sources. A compacted one is not: a source that has dropped a
 //! tombstone or a marker, or that still has a record whose tombstone is gone here, would bring back deleted keys or
-//! aborted records. It gets the very batches that it had, or else one in-sync replica replaces the whole prefix.
+//! aborted records. It gets the very batches that it had, or ones of the same total size with a record for each offset.
+//! Otherwise one in-sync replica replaces everything up to the end of the compacted part. A copy that takes longer than
+//! half of `delete.retention.ms` is read twice, and counts only if the source has not changed.
 //!
 //! Offsets are lost only if every source has responded, and are given up only with an operator's [`Consent`].
 

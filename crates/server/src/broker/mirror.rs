@@ -8,6 +8,10 @@
 //! writes the batches at the source's offsets, and followers replicate them as usual. The shard rejects every other
 //! write until the topic is stopped.
 //!
+//! `LOG_ALIGNMENT` and `STOPPING` end only when the whole ISR has exactly the leader's log. A replaced tier is deleted
+//! in `MIRRORING`. In `STOPPING`, the sync loop frees each partition that has finished, with a new leader epoch, after
+//! it has corrected the groups' offsets there.
+//!
 //! The state of a topic comes with its leader epoch. The `recorder` stores the evidence that a later leader could not
 //! derive from its log. The decisions are in `ottla-mirroring`, which does no I/O.
 

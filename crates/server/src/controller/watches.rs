@@ -2,6 +2,9 @@
 //! this process when it closes.
 //!
 //! A running broker never closes one, because the controller would keep that as evidence of an exit.
+//!
+//! A broker that knows no voters, as with only bootstrap servers on a static quorum, connects to those servers and to
+//! every leader that it has seen.
 
 use std::convert::Infallible;
 use std::sync::Arc;

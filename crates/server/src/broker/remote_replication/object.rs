@@ -1,7 +1,8 @@
 //! The upload of one object.
 //!
 //! An object is the runs of its partitions, one after the other. It has no index and is never overwritten. The first
-//! upload that fails or times out begins an outage, in which all records are released at once.
+//! upload that fails or times out cancels the others and begins an outage, in which all records are released at once.
+//! Releases are in order, so later records would otherwise wait for each earlier timeout.
 
 use std::io;
 use std::ops::Range;

@@ -4,6 +4,8 @@
 //! records are still sent directly, so no producer waits for a store that is too slow. If an upload fails soon after
 //! the bypass has ended, the next pause and the next trial are twice as long.
 //!
+//! The trial's objects are zeros. Uploading the real records would need a second kind of claim, and reads of the log.
+//!
 //! All times are multiples of [`step`], which is one second with the default configs.
 
 use std::pin::pin;

@@ -1,4 +1,7 @@
 //! What the tasks of remote replication have in common: the store, the configs, the limits, and whether to upload.
+//!
+//! The memory limits derive from the tier's budget, and the client is the tier's. The calls have their own counters,
+//! because a failed listing of `_wal/` must not report the tier as unavailable.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -2,6 +2,10 @@
 //!
 //! An interval begins with the first append. An object is uploaded as soon as it is full, and the rest at the end of
 //! the interval. The uploader only plans; `object` reads and uploads in tasks of their own.
+//!
+//! The rest after a full object is uploaded even below the minimum size. Otherwise a busy leader would send part of
+//! each interval directly, or double its requests. Only followers in the ISR cause uploads, so that a dead one costs
+//! nothing.
 
 use std::collections::BTreeMap;
 use std::mem;

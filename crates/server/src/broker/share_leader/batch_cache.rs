@@ -1,4 +1,6 @@
 //! The decompressed batches of share-partitions in key order, from which many responses take a few records each.
+//!
+//! The cache has each record's position and the hash of its key. A thinned batch copies the encoded records.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};

@@ -1,4 +1,12 @@
 //! A follower's fetch. It reads up to the log end, and its fetch offsets report its progress.
+//!
+//! The leader records the follower's position for the partitions that the request names. In an incremental session,
+//! these are the partitions that the follower has appended to since its last fetch. Partitions for which the follower
+//! is out of sync stay on the session's ready list.
+//!
+//! A new high watermark is sent with the partition's next records. If there are none, it is sent with the first
+//! response after 100 ms, or when a fetch reaches its maximum wait. It is sent immediately only if consumers read from
+//! followers.
 
 pub mod references;
 

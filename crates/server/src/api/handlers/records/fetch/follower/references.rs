@@ -1,8 +1,12 @@
 //! The fetch of a follower that accepts references. For a topic with remote replication, it gets extents where there
 //! are some, and records elsewhere. While it is in the ISR, it gets nothing that has not been released.
 //!
-//! The follower keeps fetching from the same offset while it downloads. Its session therefore remembers which extents
-//! it has been sent, until a request names the partition again.
+//! The follower keeps fetching from the same offset while it downloads. With one download at a time, each record would
+//! also wait for the rest of the previous one, on the slower of two followers. Its session therefore remembers which
+//! extents it has been sent, until a request names the partition again.
+//!
+//! A direct read that finds no batch below the next extent continues past it. Compaction may have removed them all, and
+//! the follower would never advance.
 
 use std::sync::Arc;
 
