@@ -14,9 +14,6 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::tier::{self, Need};
 
-/// The commit of the last release. The part `semver` of `cargo xtask ci` names it too.
-pub const LAST_RELEASE: &str = "43a12a8";
-
 /// Builds the clients that compile librdkafka ahead of the tests that use them.
 /// If a build fails, those tests repeat it and report the error.
 pub fn prepare() {
@@ -70,9 +67,9 @@ pub fn gssapi_binary() -> Result<PathBuf> {
     Ok(build.join("debug/ottla"))
 }
 
-/// Returns `OTTLA_LAST_RELEASE_BIN`, or else builds the last release from the repository's history.
-pub fn last_release_binary() -> Result<PathBuf> {
-    release_binary(LAST_RELEASE, "OTTLA_LAST_RELEASE_BIN")
+/// Returns `OTTLA_0_3_BIN`, or else builds release 0.3.0 from the repository's history.
+pub fn release_0_3_binary() -> Result<PathBuf> {
+    release_binary("43a12a8", "OTTLA_0_3_BIN")
 }
 
 /// Returns `OTTLA_0_4_BIN`, or else builds release 0.4.0 from the repository's history.
@@ -81,7 +78,7 @@ pub fn release_0_4_binary() -> Result<PathBuf> {
 }
 
 fn release_binary(commit: &str, variable: &str) -> Result<PathBuf> {
-    tier::require(Need::LastRelease)?;
+    tier::require(Need::EarlierRelease)?;
     if let Some(path) = std::env::var_os(variable).map(PathBuf::from) {
         ensure!(path.is_file(), "{variable} is {}, which is not a file", path.display());
         return Ok(path.canonicalize()?);

@@ -32,8 +32,8 @@ pub enum Need {
     ObjectStores,
     /// Apache Iceberg's catalog, PyIceberg, DuckDB and Spark, which are a large download.
     Iceberg,
-    /// A build of the last release, from the repository's history.
-    LastRelease,
+    /// A build of an earlier release, from the repository's history.
+    EarlierRelease,
     /// More time than the standard tier can spare. No code requires it.
     Time,
 }
@@ -52,7 +52,7 @@ impl fmt::Display for Need {
             Need::Chromium => "Chromium",
             Need::ObjectStores => "MinIO and Azurite",
             Need::Iceberg => "the readers of Iceberg tables",
-            Need::LastRelease => "a build of the last release",
+            Need::EarlierRelease => "a build of an earlier release",
             Need::Time => "more time",
         })
     }

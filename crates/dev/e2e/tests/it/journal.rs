@@ -24,7 +24,7 @@ pub const TESTS: &[Named] = &[
     ("power_loss_xfs", || power_loss(Disk::Xfs(512))),
     ("failed_sync_ext4", failed_sync),
     ("way_back_apache", || way_back(Implementation::Apache)),
-    ("way_back_last_release", || way_back(Implementation::Ottla)),
+    ("way_back_0_3", || way_back(Implementation::Ottla)),
 ];
 
 const MARK: &str = "ottla-journal-start-and-stop-ottla-first";
@@ -134,7 +134,7 @@ fn failed_sync() -> Result<()> {
     node.explained(producer.verify(&node))
 }
 
-/// Apache Kafka or the last release rejects a directory after a power failure, and has all records after the replay.
+/// Apache Kafka or version 0.3.0 rejects a directory after a power failure, and has all records after the replay.
 fn way_back(successor: Implementation) -> Result<()> {
     let config = "acks.durability=fsync\nbroker.session.timeout.ms=3000\nbroker.heartbeat.interval.ms=500";
     let mut node = Node::formatted_on(Disk::Loop(512), Implementation::Ottla, config, &[])?;
@@ -149,7 +149,7 @@ fn way_back(successor: Implementation) -> Result<()> {
 
     let mut reason = MARK;
     if successor == Implementation::Ottla {
-        (node.launcher.binary, reason) = (Some(artifacts::last_release_binary()?), "version is not a number");
+        (node.launcher.binary, reason) = (Some(artifacts::release_0_3_binary()?), "version is not a number");
     }
     ensure!(node.launch_as(successor).is_err() && !node.runs(), "the successor has started with a journal");
     ensure!(node.logged().contains(reason) && is_marked(&node)?, "{}", node.logged());

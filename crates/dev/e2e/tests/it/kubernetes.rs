@@ -22,7 +22,7 @@ pub const TESTS: &[Named] = &[
     ("chart_budget", || on_cluster(chart::broker_outside_its_isrs_uses_up_the_budget)),
     ("chart_security", || on_cluster(chart::secured_release_reloads_passwords_and_rolls)),
     ("chart_racks", || on_cluster(chart::single_node_needs_a_zone_for_its_rack)),
-    ("chart_from_last_release", || on_cluster(chart::last_release_upgrades_and_rolls_back)),
+    ("chart_from_0_3", || on_cluster(chart::release_0_3_upgrades_and_rolls_back)),
     ("chart_from_0_4", || on_cluster(chart::release_0_4_upgrades_with_its_values)),
     ("chart_lost_volumes", || on_cluster(mishaps::empty_voters_form_no_quorum)),
     ("chart_failed_upgrades", || on_cluster(mishaps::failed_upgrades_leave_each_pod_its_statefulset)),

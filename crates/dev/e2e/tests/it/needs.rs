@@ -1,8 +1,8 @@
 //! The tests that only the full tier runs, and why. Every other test runs in both tiers.
 
 use ottla_e2e::tier::Need::{
-    self, ApacheKafka, Chromium, Frameworks, Iceberg, Kerberos, LastRelease, LibrdkafkaBuild, ObjectStores,
-    Packages, Prometheus, ReleaseBuild, Root, Time,
+    self, ApacheKafka, Chromium, EarlierRelease, Frameworks, Iceberg, Kerberos, LibrdkafkaBuild,
+    ObjectStores, Packages, Prometheus, ReleaseBuild, Root, Time,
 };
 
 /// Test names, in which one `*` matches any text, with a need. A test has the needs of all rows that match it.
@@ -55,7 +55,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("kubernetes::*", Packages),
     ("kubernetes::*", Root),
     ("kubernetes::*_apache", ApacheKafka),
-    ("kubernetes::*_last_release", LastRelease),
+    ("kubernetes::chart_from_0_*", EarlierRelease),
     ("zookeeper::*_apache", ApacheKafka),
     ("zookeeper::kafka_*", ApacheKafka),
     ("zookeeper_differential::live_*", ApacheKafka),
@@ -71,11 +71,11 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("failures::unclean_election", ApacheKafka),
     ("journal::*", Root),
     ("journal::*_apache", ApacheKafka),
-    ("journal::*_last_release", LastRelease),
+    ("journal::*_0_3", EarlierRelease),
     ("repair::slow_*", Time),
     ("repair::device_*", Root),
     ("repair::*_apache", ApacheKafka),
-    ("repair::upgrade_from_0_4", LastRelease),
+    ("repair::upgrade_from_0_4", EarlierRelease),
     ("lost_quorum::survivor_*", Root),
     ("lost_quorum::*_apache", ApacheKafka),
     ("balancer::*", Root),
@@ -93,7 +93,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("queues::order_full_*", Time),
     ("queues::slow_*", Time),
     ("queues::*_apache", ApacheKafka),
-    ("queues::*_last_release", LastRelease),
+    ("queues::*_0_3", EarlierRelease),
     ("consumer_groups::four_clients_under_kills", Root),
     ("consumer_groups::migration_*", Time),
     ("consumer_groups::java_*", Time),
@@ -110,8 +110,9 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("soak::three_nodes", Root),
     ("soak::three_nodes", ObjectStores),
     ("soak::three_nodes", Iceberg),
-    ("upgrade::*", LastRelease),
+    ("upgrade::*", EarlierRelease),
     ("upgrade::*", ObjectStores),
+    ("upgrade::*", Iceberg),
     ("disk_changes::*", ApacheKafka),
     ("disk_changes::*", Root),
     ("intruders::*", Root),

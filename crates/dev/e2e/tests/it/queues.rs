@@ -49,9 +49,7 @@ pub const TESTS: &[Named] = &[
     ("order_full_handover_apache", order::handover),
     ("wide_window_apache", other_brokers::wide_window),
     ("mixed_apache", || other_brokers::rejection(Implementation::Apache, None)),
-    ("mixed_last_release", || {
-        other_brokers::rejection(Implementation::Ottla, Some(artifacts::last_release_binary()?))
-    }),
+    ("mixed_0_3", || other_brokers::rejection(Implementation::Ottla, Some(artifacts::release_0_3_binary()?))),
 ];
 
 const SCHEDULED: &[(&str, &str)] = &[("delivery.mode", "scheduled")];

@@ -24,7 +24,7 @@ pub fn of(test: &str) -> &'static str {
     let is_installed = |need: &Need| {
         matches!(
             need,
-            Need::Packages | Need::Kerberos | Need::Prometheus | Need::Chromium | Need::LastRelease
+            Need::Packages | Need::Kerberos | Need::Prometheus | Need::Chromium | Need::EarlierRelease
         )
     };
     if needs.iter().any(is_installed) {

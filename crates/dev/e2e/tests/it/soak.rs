@@ -1,14 +1,17 @@
 //! The soak: three nodes with mutual TLS run every workload and feature at once, and three more mirror their topics,
-//! while nodes are killed or lose their power, disks run full or flip bits, and the object store fails.
+//! while nodes are killed or lose their power, disks run full, flip bits or lose files, clocks step, and the object
+//! store fails.
 //!
-//! `E2E_SOAK_MINUTES` sets the duration, as `cargo xtask soak` does. [`workloads`], [`features`], [`waiting`] and
-//! [`lake`] describe the load and its checks for lost, duplicated and early records. With `E2E_CANDIDATE=apache`, only
-//! the workloads and the kills run.
+//! `E2E_SOAK_MINUTES` sets the duration, as `cargo xtask soak` does. [`workloads`], [`features`], [`waiting`],
+//! [`resets`] and [`lake`] describe the load and its checks for lost, duplicated and early records. One more share
+//! group must get each key's records in order. With `E2E_CANDIDATE=apache`, only the workloads and the kills run.
 //!
 //! | Minute | Fault |
 //! |---|---|
 //! | Each | In each cluster, one of two nodes gets `kill -9`, and restarts at once or after 10 seconds. |
 //! | Each | One replica of the first cluster gets a flipped bit, and must be repaired before the next one does. |
+//! | Each | The first cluster's victim loses its indexes and producer snapshots, a segment, or a partition. |
+//! | Each | In each cluster, the wall clock of one node is two minutes behind for about 30 seconds. |
 //! | Two of three | The kill in the first cluster is a power cut. |
 //! | Odd | The disk of one node of the first cluster is full for 12 seconds. |
 //! | Even | The store is stopped or frozen, from before the first kill until after the restart. |
@@ -22,14 +25,16 @@ mod bucket;
 mod checker_tests;
 mod checkers;
 mod cleanup;
+mod clock;
 mod damage;
 mod durability;
 pub mod features;
 mod feeder;
 mod groups;
-mod lake;
+pub mod lake;
 mod mirror;
 pub mod reader;
+mod resets;
 mod resources;
 pub mod run;
 mod shares;
@@ -38,7 +43,7 @@ mod streams;
 mod tiering;
 mod transactions;
 mod validation;
-mod waiting;
+pub mod waiting;
 pub mod workloads;
 
 use std::sync::Arc;
@@ -59,6 +64,8 @@ pub const TESTS: &[Named] = &[
     ("three_nodes", soak),
     ("sequence_detects_loss_and_duplicate", checker_tests::sequence),
     ("group_ledger_detects_loss_and_duplicate", checker_tests::group_ledger),
+    ("group_ledger_detects_missed_reset", checker_tests::resets),
+    ("share_ledger_detects_wrong_order", checker_tests::key_order),
     ("share_ledger_detects_loss_and_duplicate", checker_tests::share_ledger),
     ("checks_detect_early_records", checker_tests::early_records),
     ("scan_detects_loss_and_duplicate", checker_tests::scan),
@@ -109,13 +116,16 @@ struct Soak {
     run: Arc<Run>,
     minutes: u32,
     begun: Instant,
-    /// The last damage, until its repair has been checked.
-    damage: Option<Damage>,
+    /// The damage whose repair has not been checked yet.
+    damage: Vec<Damage>,
 }
 
 impl Soak {
     fn start(minutes: u32) -> Result<Soak> {
         let (implementation, duration) = (Implementation::under_test(), minutes * MINUTE);
+        if implementation == Implementation::Ottla {
+            lake::install()?;
+        }
         let store =
             (implementation == Implementation::Ottla).then(|| ObjectStore::start(Api::S3)).transpose()?;
         let mut shape = Shape { disk: Disk::Loop(DISK_MIB), ..workloads::shape(implementation)? };
@@ -129,15 +139,18 @@ impl Soak {
             eprintln!("soak: node {survivor} of the {name} is never killed");
         }
         let run = Run::new(sites[SOURCE].config.clone());
-        Ok(Soak { sites, store, run, minutes, begun: Instant::now(), damage: None })
+        Ok(Soak { sites, store, run, minutes, begun: Instant::now(), damage: Vec::new() })
     }
 
     fn run(&mut self) -> Result<()> {
         workloads::prepare(&mut self.sites[SOURCE].cluster, &self.run)?;
+        let mut writer = None;
         if let ([source, destination], Some(store)) = (&mut self.sites[..], &self.store) {
             features::start(source, destination, &self.run)?;
             waiting::start(source, &self.run)?;
-            lake::start(source, store, &self.run)?;
+            shares::start_ordered(source, &self.run)?;
+            resets::start(source, &self.run)?;
+            writer = Some(lake::start(source, store, &self.run)?);
         }
         workloads::start(&self.run);
         self.begun = Instant::now();
@@ -147,11 +160,12 @@ impl Soak {
         self.await_repair()?;
         workloads::drain(&mut self.sites[SOURCE].cluster, &self.run).context("after the last minute")?;
         eprintln!("{}", self.run.progress().summary());
-        if let ([source, destination], Some(store)) = (&mut self.sites[..], &self.store) {
-            lake::check(source, store, &self.run)?;
+        if let ([source, destination], Some(store), Some(writer)) = (&mut self.sites[..], &self.store, writer)
+        {
+            lake::check(&writer, source, store, &self.run)?;
             features::check(source, destination, store, &self.run).context("after the last minute")?;
             if self.minutes >= 2 {
-                source.check_work(&[Work::BytesDirectInOutage, Work::Repairs])?;
+                source.check_work(&[Work::BytesDirectInOutage, Work::Repairs, Work::ClockSteps])?;
             }
         }
         for site in &mut self.sites {
@@ -160,7 +174,10 @@ impl Soak {
             site.resources.check().with_context(|| format!("in the {}", site.name))?;
         }
         let kills = self.minutes as usize * self.sites.len();
-        eprintln!("soak: passed: {} minutes, {kills} kills, nothing lost, duplicated or early", self.minutes);
+        eprintln!(
+            "soak: passed: {} minutes, {kills} kills, nothing lost, duplicated, early or out of order",
+            self.minutes
+        );
         Ok(())
     }
 
@@ -170,6 +187,13 @@ impl Soak {
         self.watch_until(start + 5 * SECOND)?;
         if self.store.is_some() && minute % 2 == 1 {
             faults.push(self.fill_disk(minute as i32 / 2 % 3 + 1)?);
+        }
+        self.watch_until(start + 20 * SECOND)?;
+        // Changing every second minute, the node is a victim in some minutes and not in others.
+        let stepped = (minute as i32 - 1) / 2 % 3 + 1;
+        if self.store.is_some() {
+            self.set_clocks(stepped, -clock::STEP_SECONDS)?;
+            faults.push(format!("stepped the clocks of the nodes {stepped}"));
         }
         self.watch_until(start + 25 * SECOND)?;
         self.sites[SOURCE].await_in_sync()?;
@@ -194,6 +218,7 @@ impl Soak {
             self.sites[DESTINATION].await_in_sync()?;
             // The offset makes this victim stay down when the source's does not.
             faults.push(self.kill(DESTINATION, minute + 2)?);
+            self.set_clocks(stepped, 0)?;
         }
         self.watch_until(start + MINUTE)?;
         let usage = self.sites.iter().map(|it| format!("the {} has {}", it.name, it.resources.latest()));
@@ -216,23 +241,36 @@ impl Soak {
         let is_cut = index == SOURCE && self.store.is_some() && !turn.is_multiple_of(3);
         if is_cut { site.cut_power(victim) } else { site.kill(victim) }?;
         self.run.enter(Phase::Paced);
+        let mut removal = String::new();
+        if index == SOURCE && self.store.is_some() {
+            // Another partition than the one with this minute's flipped bit.
+            let partition = (turn as i32 + 1) % PARTITIONS;
+            let (description, damage) = Damage::remove_files(site.cluster.node(victim), partition, turn)?;
+            self.damage.extend(damage);
+            removal = format!(", {description}");
+        }
         let downtime = if turn % 4 < 2 { DOWNTIME } else { Duration::ZERO };
         self.watch_for(downtime)?;
         self.sites[index].restart()?;
         let fault = if is_cut { "cut the power of" } else { "killed" };
-        Ok(format!("{fault} node {victim} of the {name} for {} s", downtime.as_secs()))
+        Ok(format!("{fault} node {victim} of the {name} for {} s{removal}", downtime.as_secs()))
+    }
+
+    /// Sets the clock of the node with this id in each cluster.
+    fn set_clocks(&self, id: i32, offset_seconds: i64) -> Result<()> {
+        self.sites.iter().try_for_each(|site| clock::set_offset(site.cluster.node(id), offset_seconds))
     }
 
     /// Damages the batch with this offset in one of the source's replicas, which `turn` selects. Returns a description.
     fn damage(&mut self, turn: u32, offset: i64) -> Result<String> {
         self.await_repair()?;
         let (id, partition) = ((turn + turn / 3) as i32 % 3 + 1, turn as i32 % PARTITIONS);
-        self.damage = Some(Damage::cause(self.sites[SOURCE].cluster.node(id), partition, offset)?);
+        self.damage.push(Damage::cause(self.sites[SOURCE].cluster.node(id), partition, offset)?);
         Ok(format!("damaged offset {offset} of partition {partition} on node {id}"))
     }
 
     fn await_repair(&mut self) -> Result<()> {
-        self.damage.take().map_or(Ok(()), Damage::await_repair)
+        self.damage.drain(..).try_for_each(Damage::await_repair)
     }
 
     /// Keeps the disk of one of the source's nodes full for a while. Returns a description.

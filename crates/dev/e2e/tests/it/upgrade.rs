@@ -1,7 +1,7 @@
 //! A rolling upgrade from the last release to the binary under test, and a rolling downgrade, under the soak's
-//! [`workloads`] and [`features`] with their checks. Three nodes have a tier, a backup, schemas and fsync topics, and
-//! three more mirror them. No feature is in use that the last release lacks, except for the journal of the fsync
-//! topics.
+//! [`workloads`] and [`features`] with their checks. Three nodes have a tier, a backup, schemas, fsync topics and
+//! [`waiting`] records, and three more mirror them. The writer of the [Iceberg tables](lake) changes its version after
+//! the nodes. No feature is in use that the last release lacks.
 //!
 //! The last release formats the nodes. The active controller restarts last in both directions, so a controller of each
 //! version runs with brokers of the other. Every workload must advance in every partition after each restart. After
@@ -28,13 +28,15 @@ use crate::soak::reader::{self, Delay};
 use crate::soak::run::{Group, PARTITIONS, Phase, Run, Workload};
 use crate::soak::site::Site;
 use crate::soak::workloads::{self, EVENTS};
+use crate::soak::{lake, waiting};
 
 pub const TESTS: &[Named] = &[("from_last_release_and_back", from_last_release_and_back)];
 
 fn from_last_release_and_back() -> Result<()> {
-    let (old, new) = (artifacts::last_release_binary()?, artifacts::ottla_binary()?.canonicalize()?);
+    let (old, new) = (artifacts::release_0_4_binary()?, artifacts::ottla_binary()?.canonicalize()?);
     ensure!(old != new, "{} is both the last release and the binary under test", old.display());
     let shape = Shape { binary: Some(old.clone()), ..workloads::shape(Implementation::Ottla)? };
+    lake::install()?;
     let store = ObjectStore::start(Api::S3)?;
     let source = Site::start("source", &shape, Some(&store), Duration::ZERO)?;
     let run = Run::new(source.config.clone());
@@ -60,10 +62,13 @@ fn upgrade_and_downgrade(
         workloads::set_configs(&admin, Topic, topic, &[("retention.ms", "-1")])?;
     }
     features::start(source, destination, run)?;
+    waiting::start(source, run)?;
+    let writer = lake::start(source, store, run)?;
     workloads::start(run);
     await_progress(sites, run).context("before the upgrade")?;
     for (turn, direction, binary) in [(1, "upgrade", new), (2, "downgrade", old)] {
         roll(sites, run, binary).context(direction)?;
+        writer.replace(run, binary)?;
         for (number, topic) in (2 * turn..).zip([EVENTS, ARCHIVED]) {
             reader::start(
                 run,
@@ -83,6 +88,7 @@ fn upgrade_and_downgrade(
     let [source, destination] = sites;
     workloads::drain(&mut source.cluster, run).context("after the downgrade")?;
     eprintln!("{}", run.progress().summary());
+    lake::check(&writer, source, store, run)?;
     features::check(source, destination, store, run)?;
     source.cluster.compare_metadata()?;
     source.cluster.kill(&[1, 2, 3])?;

@@ -93,7 +93,7 @@ pub const PARTS: &[Part] = &[
     part(
         "black-box-packages",
         Full(Packages),
-        &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, KUBERNETES, PROMETHEUS, CHROMIUM],
+        &[CLIENTS, CLUSTERS, OBJECT_STORES, GSSAPI, KDC, IMAGE, PACKAGES, KUBERNETES, PROMETHEUS, CHROMIUM],
         black_box_packages,
     ),
     part("eight-threads", Full(Faults), &[CLIENTS, CLUSTERS], || {

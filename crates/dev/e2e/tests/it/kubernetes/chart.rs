@@ -251,12 +251,12 @@ pub fn release_0_4_upgrades_with_its_values(kube: &Kubernetes) -> Result<()> {
     load.verify()
 }
 
-pub fn last_release_upgrades_and_rolls_back(kube: &Kubernetes) -> Result<()> {
-    import_release(kube, artifacts::LAST_RELEASE, &artifacts::last_release_binary()?)?;
+pub fn release_0_3_upgrades_and_rolls_back(kube: &Kubernetes) -> Result<()> {
+    import_release(kube, "43a12a8", &artifacts::release_0_3_binary()?)?;
     let policy = "networkPolicy.enabled=true,networkPolicy.clients[0].ipBlock.cidr=10.244.0.1/32";
     let values = format!("minReadySeconds=5,{policy},image.tag=released,brokers=1");
     let release = Release::install_from(kube, &kube.home().join("helm/ottla"), &values)?;
-    let (load, released) = (release.load("last-release", "")?, release.ottla("--help")?);
+    let (load, released) = (release.load("release-0-3", "")?, release.ottla("--help")?);
     release.rejects("image.tag=,upgrade.enabled=false", "kubectl patch statefulset")?;
     release.roll("image.tag=")?;
     let images = release.field("pods", "/spec/containers/0/image")?;

@@ -1,4 +1,4 @@
-//! Brokers that would deliver at once: Apache Kafka, and the last release.
+//! Brokers that would deliver at once: Apache Kafka, and version 0.3.0.
 
 use std::path::PathBuf;
 

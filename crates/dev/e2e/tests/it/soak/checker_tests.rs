@@ -35,6 +35,32 @@ pub fn group_ledger() -> Result<()> {
     fails_with(ledger.commit(4), "loss")
 }
 
+pub fn resets() -> Result<()> {
+    let mut ledger = GroupLedger::default();
+    (0..10).try_for_each(|number| ledger.read(number))?;
+    ledger.commit(10)?;
+    ensure!([ledger.plan_reset(3), ledger.plan_reset(3)] == [7, 6], "the attempts have other offsets");
+    fails_with(ledger.read(8), "duplicate: record 8")?;
+    ledger.read(7)?;
+    ensure!(ledger.awaits_reset(), "the failed attempt passes for the last one");
+    ledger.read(6)?;
+    ensure!(!ledger.awaits_reset(), "the last attempt is not noticed");
+    fails_with(ledger.read(10), "loss")?;
+    ledger.commit(7)?;
+    fails_with(ledger.read(6), "duplicate: record 6")?;
+    ledger.is_paused = true;
+    fails_with(ledger.read(7), "during a pause")
+}
+
+pub fn key_order() -> Result<()> {
+    let (mut ledger, start) = (ShareLedger::default(), Instant::now());
+    ledger.check_order(-1, start)?;
+    fails_with(ledger.check_order(0, start), "out of order: record 0")?;
+    ledger.accept(0, start);
+    ledger.check_order(0, start)?;
+    fails_with(ledger.deliver(0, start + SECOND), "duplicate: record 0")
+}
+
 pub fn share_ledger() -> Result<()> {
     let (mut ledger, start) = (ShareLedger::default(), Instant::now());
     [0, 1, 3].into_iter().for_each(|number| ledger.accept(number, start));

@@ -1,9 +1,9 @@
-//! The checks for lost, duplicated and early records. Each covers one partition, whose records are numbered from 0.
+//! The checks for lost, duplicated, early and reordered records. Each covers one partition, whose records are numbered from 0.
 //!
 //! Their memory does not grow with the duration of the soak.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
@@ -47,18 +47,39 @@ pub fn check_delay(timestamp_ms: i64, delay: Duration, now: SystemTime) -> Resul
     Ok(())
 }
 
-/// Checks that a group skips no record, and reads none again after its commit was confirmed.
+/// Checks that a group skips no record, and reads none again after its commit was confirmed, except after a reset.
 #[derive(Default)]
 pub struct GroupLedger {
     /// The first record that no member has read.
     unread: i64,
     /// The highest confirmed commit.
     pub committed: i64,
+    /// Whether a pause is confirmed.
+    pub is_paused: bool,
+    /// The offsets of the attempts at a reset, until the group has gone back to that of the last, which is the lowest.
+    resets: Option<RangeInclusive<i64>>,
 }
 
 impl GroupLedger {
+    /// Returns the offset for an attempt to move the group back by at least `records`. It may or may not take effect.
+    pub fn plan_reset(&mut self, records: i64) -> i64 {
+        let first = self.committed - records;
+        let resets = self.resets.take().map_or(first..=first, |it| it.start() - 1..=*it.end());
+        *self.resets.insert(resets).start()
+    }
+
+    /// Returns whether the group has yet to go back to the offset of the last attempt.
+    pub fn awaits_reset(&self) -> bool {
+        self.resets.is_some()
+    }
+
     pub fn read(&mut self, number: i64) -> Result<()> {
-        let Self { unread, committed } = *self;
+        ensure!(!self.is_paused, "early: record {number} is read during a pause");
+        if number < self.committed && self.resets.as_ref().is_some_and(|it| it.contains(&number)) {
+            (self.unread, self.committed) = (number, number);
+            self.resets.take_if(|it| *it.start() == number);
+        }
+        let Self { unread, committed, .. } = *self;
         ensure!(number <= unread, "loss: the group skips from record {unread} to {number}");
         ensure!(number >= committed, "duplicate: record {number} is read after the commit of {committed}");
         self.unread = unread.max(number + 1);
@@ -102,6 +123,16 @@ impl ShareLedger {
             number >= self.forgotten && confirmed.is_none_or(|confirmed| confirmed > arrived_after),
             "duplicate: record {number} is delivered after its acceptance"
         );
+        Ok(())
+    }
+
+    /// Checks that the previous record with the key of a delivered one is accepted. The delivery confirms that.
+    pub fn check_order(&mut self, previous: i64, now: Instant) -> Result<()> {
+        ensure!(
+            previous < self.forgotten || self.accepted.contains_key(&previous),
+            "out of order: record {previous} has the same key, and is not accepted"
+        );
+        self.confirm(previous, now);
         Ok(())
     }
 

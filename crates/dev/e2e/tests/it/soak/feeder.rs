@@ -20,13 +20,15 @@ pub const SCHEMA: &str = r#"{"type":"fixed","name":"Number","size":200}"#;
 pub const SCHEMA_ID: &str = "\0\0\0\0\x01";
 /// The records that a producer writes to each partition in one round.
 const ROUND_RECORDS: i64 = 10;
+/// After how many records a key repeats in [`EVENTS`].
+pub const KEYS: i64 = 50;
 
 pub fn start(run: &Arc<Run>) {
     let group = Workload::Produced.alone();
     run.spawn(group, move |run| {
         let mut feeder = Feeder::new(run, EVENTS)?;
         while run.pace() && run.phase() != Phase::Draining {
-            run.report_all(group, feeder.write_round(|_| None)?.end);
+            run.report_all(group, feeder.write_round(|number| Some((number % KEYS).to_string()))?.end);
         }
         run.progress().is_fed = true;
         Ok(())

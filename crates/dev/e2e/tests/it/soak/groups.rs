@@ -45,7 +45,8 @@ pub fn config(run: &Run, group: Group) -> Result<ClientConfig> {
     ])
 }
 
-fn member(
+/// Runs a member for as long as `stays` returns true.
+pub fn member(
     run: &Run,
     group: Group,
     protocol: &str,
@@ -94,6 +95,11 @@ impl Ledgers {
         offsets.iter().try_for_each(|(of, committed)| {
             ledgers[of.partition as usize].commit(committed.offset.0).with_context(|| of.to_string())
         })
+    }
+
+    /// Calls a function with the ledger of one partition.
+    pub fn with<T>(&self, partition: i32, call: impl FnOnce(&mut GroupLedger) -> T) -> T {
+        call(&mut lock(&self.0)[partition as usize])
     }
 
     pub fn report(&self, run: &Run, group: Group) {

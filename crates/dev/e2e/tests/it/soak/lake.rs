@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -15,7 +15,7 @@ use ottla_e2e::object_store::{BUCKET, ObjectStore, SECRET, USER};
 use ottla_e2e::{artifacts, process, security};
 
 use super::features::{ARCHIVED, DELAYED};
-use super::run::{Group, PARTITIONS, Run, Workload};
+use super::run::{Group, PARTITIONS, Run, Workload, lock};
 use super::site::Site;
 
 /// The start of the tables' keys in the bucket.
@@ -33,19 +33,59 @@ for partition in sorted({row["kafka_partition"] for row in rows}):
     print(len(numbers), len(set(numbers)), max(numbers))
 "#;
 
-fn config_file(source: &Site) -> PathBuf {
-    source.cluster.node(source.survivor).home().join("lake.properties")
+/// The writer of the tables.
+pub struct Writer {
+    file: PathBuf,
+    /// The binary that is to run.
+    wanted: Mutex<PathBuf>,
+    /// The binary of the process that was started last.
+    running: Mutex<PathBuf>,
 }
 
-fn writer(file: &Path) -> Result<Command> {
-    let mut command = process::bound(&artifacts::ottla_binary()?.to_string_lossy());
-    command.args(["iceberg", "run"]).arg(file);
-    Ok(command)
+impl Writer {
+    /// Has the running writer killed, and waits until one with this binary has started.
+    pub fn replace(&self, run: &Run, binary: &Path) -> Result<()> {
+        binary.clone_into(&mut lock(&self.wanted));
+        while *lock(&self.running) != binary {
+            run.check()?;
+            run.wait(Duration::from_secs(1));
+        }
+        Ok(())
+    }
+
+    fn command(&self) -> Command {
+        let binary = lock(&self.wanted).clone();
+        let mut command = process::bound(&binary.to_string_lossy());
+        command.args(["iceberg", "run"]).arg(&self.file);
+        *lock(&self.running) = binary;
+        command
+    }
+
+    /// Reports the offsets that a process commits, until it is to be killed.
+    fn watch(&self, run: &Run, admin: &Admin, process: &mut Child) -> Result<()> {
+        let begun = Instant::now();
+        while run.pace() && begun.elapsed() < LIFETIME && *lock(&self.wanted) == *lock(&self.running) {
+            if let Some(status) = process.try_wait()? {
+                bail!("the writer has ended with {status}");
+            }
+            let offsets = run.tolerate(admin.committed_offsets("ottla-iceberg"))?.unwrap_or_default();
+            for (group, topic) in Workload::Tables.groups().zip(TOPICS) {
+                for (of, committed) in offsets.iter().filter(|(of, _)| &*of.topic == topic) {
+                    run.report(group, of.partition, committed.offset.0);
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
-pub fn start(source: &Site, store: &ObjectStore, run: &Arc<Run>) -> Result<()> {
-    // A reader that cannot be installed should fail the soak now, and not after an hour.
-    artifacts::iceberg_readers()?;
+/// Installs the tables' reader. That can take longer than a workload may stall, so it precedes the nodes' start.
+pub fn install() -> Result<()> {
+    artifacts::iceberg_readers().map(drop)
+}
+
+/// Starts a writer with the binary of the source's nodes.
+pub fn start(source: &Site, store: &ObjectStore, run: &Arc<Run>) -> Result<Arc<Writer>> {
     let configs = format!(
         "{}{}bootstrap.servers={}\nschema.registry.url=http://{}\niceberg.topics={}\n\
          iceberg.mode=value_schema_id_prefix\niceberg.target.lag.ms=5000\niceberg.snapshot.retention.ms=60000\n",
@@ -55,42 +95,29 @@ pub fn start(source: &Site, store: &ObjectStore, run: &Arc<Run>) -> Result<()> {
         source.registry(),
         TOPICS.join("|"),
     );
-    let file = config_file(source);
+    let node = source.cluster.node(source.survivor);
+    let file = node.home().join("lake.properties");
     fs::write(&file, configs).context("write the configs of the tables")?;
+    let binary = node.launcher.binary.clone().map_or_else(artifacts::ottla_binary, Ok)?;
+    let shared = Arc::new(Writer { file, wanted: Mutex::new(binary), running: Mutex::default() });
+    let writer = Arc::clone(&shared);
     run.progress().register(Group { workload: Workload::Tables, number: 1 }, Instant::now());
     run.spawn(Workload::Tables.alone(), move |run| {
-        let (admin, log) = (Admin::new(run.config())?, file.with_extension("log"));
+        let (admin, log) = (Admin::new(run.config())?, writer.file.with_extension("log"));
         while run.pace() {
-            let mut child = process::spawn_logged(writer(&file)?, &log)?;
-            let outcome = watch(run, &admin, &mut child);
+            let mut child = process::spawn_logged(writer.command(), &log)?;
+            let outcome = writer.watch(run, &admin, &mut child);
             child.kill().and_then(|()| child.wait()).context("kill the writer")?;
             outcome.with_context(|| format!("see {}", log.display()))?;
         }
         Ok(())
     });
-    Ok(())
-}
-
-/// Reports the offsets that a writer commits, until it is to be killed.
-fn watch(run: &Run, admin: &Admin, writer: &mut Child) -> Result<()> {
-    let begun = Instant::now();
-    while run.pace() && begun.elapsed() < LIFETIME {
-        if let Some(status) = writer.try_wait()? {
-            bail!("the writer has ended with {status}");
-        }
-        let offsets = run.tolerate(admin.committed_offsets("ottla-iceberg"))?.unwrap_or_default();
-        for (group, topic) in Workload::Tables.groups().zip(TOPICS) {
-            for (of, committed) in offsets.iter().filter(|(of, _)| &*of.topic == topic) {
-                run.report(group, of.partition, committed.offset.0);
-            }
-        }
-    }
-    Ok(())
+    Ok(shared)
 }
 
 /// Copies the last records, and compares the tables with what the feeder has written.
-pub fn check(source: &Site, store: &ObjectStore, run: &Run) -> Result<()> {
-    let mut last = writer(&config_file(source))?;
+pub fn check(writer: &Writer, source: &Site, store: &ObjectStore, run: &Run) -> Result<()> {
+    let mut last = writer.command();
     last.arg("--until-end");
     let output = process::output(last, TIMEOUT)?;
     ensure!(output.status.success(), "the last writer has failed: {output:?}");

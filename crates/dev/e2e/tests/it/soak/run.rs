@@ -60,6 +60,12 @@ pub enum Workload {
     Retried,
     /// Offsets that were committed to an Iceberg table.
     Tables,
+    /// Like [`Self::Share`], in key order.
+    Ordered,
+    /// Records whose offsets a group has committed, between the resets that move it back.
+    Rewound,
+    /// Resets of a running group.
+    Resets,
 }
 
 impl Workload {
@@ -87,6 +93,8 @@ impl Workload {
                 | Synced
                 | Delayed
                 | Retried
+                | Ordered
+                | Rewound
         )
     }
 }
@@ -258,6 +266,8 @@ pub struct Progress {
     counters: BTreeMap<(Group, i32), Counter>,
     /// Whether the feeder has stopped, so that its counters are final.
     pub is_fed: bool,
+    /// The threads that may still reset a group.
+    pub operators: u8,
     /// How often each tolerated error has occurred.
     errors: BTreeMap<String, u64>,
 }
@@ -309,6 +319,7 @@ impl Progress {
     /// Fails unless every workload has made progress, and those that read the feeder's records have handled all.
     pub fn check_complete(&self) -> Result<()> {
         ensure!(self.is_fed, "the feeder still waits for acknowledgements");
+        ensure!(self.operators == 0, "a group has not followed its last reset");
         for ((group, partition), Counter { records, .. }) in &self.counters {
             let produced = self.produced(*partition);
             ensure!(*records > 0, "{group} has made no progress in partition {partition}");

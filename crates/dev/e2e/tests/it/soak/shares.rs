@@ -5,12 +5,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use ottla_client::Acknowledgement::{Accept, Release};
-use ottla_client::blocking::ShareConsumer;
+use ottla_client::admin::ConfigResourceType;
+use ottla_client::blocking::{Admin, ShareConsumer};
 
 use super::checkers::ShareLedger;
-use super::feeder::{self, EVENTS};
+use super::feeder::{self, EVENTS, KEYS};
 use super::groups::POLL;
 use super::run::{Group, PARTITIONS, Run, Workload, lock};
+use super::site::Site;
+use super::workloads::{self, set_configs};
 
 /// The delivery limit is the highest allowed, because members that leave or lose their connection use up deliveries.
 pub const GROUP_CONFIGS: [(&str, &str); 3] = [
@@ -23,6 +26,16 @@ type Ledgers = Mutex<[ShareLedger; PARTITIONS as usize]>;
 
 pub fn start(run: &Arc<Run>) {
     Workload::Share.groups().for_each(|group| start_group(run, group, Duration::ZERO));
+}
+
+/// Starts a group in key order.
+pub fn start_ordered(source: &mut Site, run: &Arc<Run>) -> Result<()> {
+    let (admin, group) = (Admin::new(&source.config)?, Workload::Ordered.alone());
+    let configs = [&GROUP_CONFIGS[..], &[("share.delivery.order", "key")]].concat();
+    set_configs(&admin, ConfigResourceType::Group, &group.to_string(), &configs)?;
+    workloads::await_applied(&mut source.cluster)?;
+    start_group(run, group, Duration::ZERO);
+    Ok(())
 }
 
 /// Starts the members of a group that is configured with this back-off.
@@ -51,6 +64,12 @@ fn member(
     while stays() {
         let begun = Instant::now();
         let Some(records) = run.tolerate(consumer.poll(POLL))? else { continue };
+        // Before the first acceptance, so that a poll cannot have two records with one key.
+        for record in records.iter().filter(|_| group.workload == Workload::Ordered) {
+            lock(ledgers)[record.partition() as usize]
+                .check_order(feeder::number(&record)? - KEYS, Instant::now())
+                .with_context(|| feeder::position(&record))?;
+        }
         let mut acknowledged = Vec::new();
         for record in &records {
             let number = feeder::number(&record)?;

@@ -13,7 +13,7 @@ use ottla_e2e::object_store::ObjectStore;
 use ottla_e2e::prometheus;
 
 use super::resources::Resources;
-use super::{mirror, workloads};
+use super::{clock, mirror, workloads};
 
 /// Short intervals, and uploads of any size. The cache is so small that it is full before its memory is measured.
 const FEATURE_PROPERTIES: &str = "broker.rack=zone-{id}
@@ -38,6 +38,7 @@ pub enum Work {
     Moves,
     JournalCommits,
     Repairs,
+    ClockSteps,
 }
 
 const METRICS: [(Work, &str); 6] = [
@@ -68,7 +69,8 @@ pub struct Site {
 }
 
 impl Site {
-    /// Starts the nodes for a soak of this duration. With a store, they are configured for all features.
+    /// Starts the nodes for a soak of this duration. With a store, they are configured for all features, and unless the
+    /// duration is zero, their [clocks](clock) can step.
     pub fn start(
         name: &'static str,
         shape: &Shape,
@@ -84,6 +86,9 @@ impl Site {
                 let own = format!("http.listener={http}\nschema.registry.listener={registry}\n");
                 cluster.configure(id, &format!("{store}{FEATURE_PROPERTIES}{own}"))?;
                 listeners.insert(id, [http, registry]);
+                if !duration.is_zero() {
+                    clock::install(cluster.node_mut(id))?;
+                }
             }
         }
         let launched = cluster.launch(&cluster.brokers()).and_then(|()| cluster.await_in_sync());
@@ -153,6 +158,7 @@ impl Site {
             *self.work.entry(work).or_default() += sum as u64;
         }
         let log = self.cluster.node(id).logged();
+        *self.work.entry(Work::ClockSteps).or_default() += clock::count_steps(&log) as u64;
         for (work, message) in LOG_MESSAGES {
             *self.work.entry(work).or_default() += log.matches(message).count() as u64;
         }
