@@ -117,9 +117,14 @@ pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOu
         claim::remove(disk, dir)?;
     }
     let outcome = survey.apply(dir, files, &shared.reserve, Writes::All)?;
+    let has_last_copy = survey.mark_missing_ends(dir, disk)?;
     unless_disk_full(mark::expect_no_files(disk, dir))?;
     let retire = |path: &PathBuf| {
-        if survey.lost.as_ref().is_some_and(|it| it.path == *path) { set_aside(path) } else { delete(path) }
+        if has_last_copy || survey.lost.as_ref().is_some_and(|it| it.path == *path) {
+            set_aside(path)
+        } else {
+            delete(path)
+        }
     };
     // The header of a free file may not be durable yet, and its entries are the oldest.
     survey.free.iter().rev().chain(survey.used.iter().map(|used| &used.path)).try_for_each(retire)?;
@@ -144,6 +149,8 @@ struct Survey {
     logs: BTreeMap<u64, (String, Uuid)>,
     /// For each log number, its last commit and the offset after its batches there.
     ends: BTreeMap<u64, (u64, Offset)>,
+    /// For each log number, the base offset of its last segment with an entry.
+    last_segments: BTreeMap<u64, Offset>,
     lost: Option<Lost>,
     /// The first damage that is worse than one lost commit.
     damage: Option<StorageError>,
@@ -238,7 +245,9 @@ impl Survey {
                 Entry::Log { number, topic_id, dir_name } if is_partition(dir_name) => {
                     self.logs.insert(number, (dir_name.to_owned(), topic_id));
                 }
-                Entry::Bytes { segment: (number, _), bytes, .. } => {
+                Entry::Bytes { segment: (number, base_offset), bytes, .. } => {
+                    let last = self.last_segments.entry(number).or_default();
+                    *last = base_offset.max(*last);
                     let end = self.ends.entry(number).or_default();
                     *end = (commit, end_of(bytes)).max(*end);
                 }
@@ -307,6 +316,28 @@ impl Survey {
             }
         }
         Ok(())
+    }
+
+    /// Leaves a marker in each log whose last segment has entries here, and has lost its file but not its index. Returns
+    /// whether there is one.
+    fn mark_missing_ends(&self, dir: &Path, disk: &dyn Disk) -> Result<bool, StorageError> {
+        let mut has_marked = false;
+        for (log, (dir_name, topic_id)) in &self.logs {
+            let Some((base_offset, (_, end))) = self.last_segments.get(log).zip(self.ends.get(log)) else {
+                continue;
+            };
+            let dir = dir.join(dir_name);
+            let files = disk.list(&dir).unwrap_or_default();
+            let last = |kind| files.iter().filter_map(|it| names::parse_offset_file(&it.name, kind)).max();
+            if last(names::LOG) < Some(*base_offset)
+                && last(names::INDEX) == Some(*base_offset)
+                && read_topic_id(disk, &dir)? == Some(*topic_id)
+            {
+                Change::Journal(*end).mark(disk, &dir)?;
+                has_marked = true;
+            }
+        }
+        Ok(has_marked)
     }
 
     /// Writes the entries in order, and syncs their segments.

@@ -96,6 +96,18 @@ fn discarded_journal_leaves_a_note_if_all_its_files_are_missing() {
 }
 
 #[test]
+fn journal_is_kept_and_its_end_is_marked_if_the_last_segment_is_missing() {
+    let disk = crashed();
+    write(&disk, "00000000000000000000.index", &[]);
+    disk.remove_file(&path_of("00000000000000000000.log")).unwrap();
+    let dir = open_dir(disk.clone(), DIR);
+    dir.replay_journal(OnDamage::Fail).unwrap();
+    let marker = format!("{:020}.journal.unlisted", log_end(&crashed()));
+    assert!(file_names(&disk).contains(&marker), "{:?}", file_names(&disk));
+    assert_eq!(dir.kept_files().len(), 2);
+}
+
+#[test]
 fn one_damaged_commit_costs_only_its_own_batch() {
     for (file, position, bytes, commit) in [
         (0, 4096 + 200, &b"x"[..], 1),
