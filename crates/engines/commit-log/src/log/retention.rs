@@ -12,6 +12,7 @@ use ottla_model::{Millis, Monotonic, Offset};
 use super::Log;
 use crate::config::Tiering;
 use crate::error::{ReadError, StorageError};
+use crate::integrity::damage::DamageKind;
 use crate::listing::changes::Change;
 use crate::names;
 use crate::segment::{Segment, holder};
@@ -121,11 +122,21 @@ impl Log {
         &self,
         is_expired: impl Fn(&Segment) -> Result<bool, StorageError>,
     ) -> Result<usize, StorageError> {
+        // The records of a gap may be as young as those after it, and the followers delete them with their leader.
+        let is_due = |segment: &Segment, next_base: Option<Offset>| {
+            let after_gap = next_base.filter(|base| {
+                segment.find_damage(|it| it.kind() == DamageKind::Gap && it.offsets.end == *base).is_some()
+            });
+            let next = after_gap.map(|base| &*self.segments[holder(&self.segments, base)]);
+            Ok(is_expired(segment)? && next.map_or(Ok(true), &is_expired)?)
+        };
         // A confirmation may have to wait for a rebuild, so all are started before the first one is needed.
-        for segment in &self.segments[..self.deletable(|segment, _| is_expired(segment))?] {
+        for segment in &self.segments[..self.deletable(is_due)?] {
             segment.confirm_max_timestamp()?;
         }
-        self.deletable(|segment, _| Ok(is_expired(segment)? && segment.confirm_max_timestamp()?))
+        self.deletable(|segment, next_base| {
+            Ok(is_due(segment, next_base)? && segment.confirm_max_timestamp()?)
+        })
     }
 
     /// Deletes the first `count` segments, as far as they need not wait for their copy.
