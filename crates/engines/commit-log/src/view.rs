@@ -562,6 +562,13 @@ impl LogView {
                 return Ok(Some(found));
             }
         }
+        // No record after a lost end shows that the lost ones were older.
+        if let [.., before, last] = &segments[..]
+            && last.size_bytes() == 0
+            && last.base_offset > self.log_start_offset()
+        {
+            before.check_undamaged(last.base_offset + -1)?;
+        }
         Ok(None)
     }
 
