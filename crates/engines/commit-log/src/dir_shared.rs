@@ -76,6 +76,8 @@ pub(crate) struct Listing {
     pub is_closed: bool,
     /// Whether the file is known not to claim that it is exact.
     pub is_withdrawn: bool,
+    /// Whether the exact file of the previous run has got the id of this one.
+    pub is_continued: bool,
     /// The logs that have been created, deleted or rewritten since the file was written.
     pub outdated: BTreeSet<TopicPartition>,
     /// The logs whose stored entries are from the exact listing of another directory.

@@ -37,9 +37,11 @@ pub struct ControllerConfig {
 }
 
 impl ControllerConfig {
-    /// Returns whether an incarnation is one of the broker in this process.
+    /// Returns whether an incarnation is one of the broker in this process, which may have taken over the first
+    /// half of its predecessor's.
     pub(crate) fn is_own(&self, incarnation: Uuid) -> bool {
-        self.incarnation.is_some_and(|first| [first, second_incarnation(first)].contains(&incarnation))
+        let is_same = |own: &Uuid| own.0[8..] == incarnation.0[8..];
+        self.incarnation.is_some_and(|first| [first, second_incarnation(first)].iter().any(is_same))
     }
 }
 

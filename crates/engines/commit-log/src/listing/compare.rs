@@ -9,8 +9,9 @@ use std::sync::atomic::Ordering;
 use ottla_model::Offset;
 
 use crate::checkpoint::LOG_START_CHECKPOINT;
-use crate::disk::DirEntry;
+use crate::disk::{DirEntry, read_file, write_file_atomically};
 use crate::error::{IoContext, StorageError, is_missing_or_unreadable};
+use crate::index::{AbortedTxn, Digest};
 use crate::integrity::damage::{DamageKind, Proof};
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::inspection::{Inspection, Step};
@@ -112,10 +113,50 @@ impl Loader {
         modified.and_then(|ms| self.disk().set_modified_ms(&path, ms)).during("stat", || path)?;
         self.disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
         match first {
+            // After the tier's records, this is a gap in the middle of the log.
+            Some(_) if self.config.tiering.is_some() && self.options.log_start < base_offset => {}
             Some(_) => self.comparison.lost_start = Some(base_offset),
             None => self.note_missing_segment(base_offset),
         }
         Ok(true)
+    }
+
+    /// Appends the intact transaction index of each missing segment to that of the segment before it, which gets the
+    /// gap. The transactions that ended in the gap then keep their outcomes. Returns whether it has changed a file.
+    pub(crate) fn keep_lost_aborts(&mut self, entries: &[DirEntry]) -> Result<bool, StorageError> {
+        let size_of =
+            |base| entries.iter().find(|it| it.name == offset_file(base, names::LOG)).map(|it| it.len);
+        let last = entries.iter().rev().find_map(|it| parse_offset_file(&it.name, names::LOG));
+        let (disk, is_explained) = (self.dir.context.files.disk(), !self.comparison.changes.is_empty());
+        let Some(listed) = self.listed.as_mut().filter(|_| self.comparison.is_exact && !is_explained) else {
+            return Ok(false);
+        };
+        let read = |it: &ListedSegment| {
+            let path = self.path.join(offset_file(it.base_offset, names::TXN_INDEX));
+            let bytes = read_file(disk, &path).unwrap_or_default();
+            (!it.is_txn_index_damaged && Digest::of::<AbortedTxn>(&bytes) == it.txn_digest)
+                .then_some((path, bytes))
+        };
+        let mut has_changed = false;
+        for at in 1..listed.segments.len() {
+            let (earlier, [lost, ..]) = listed.segments.split_at_mut(at) else { continue };
+            // Recovery rebuilds the index of the last segment that is left.
+            let is_gap = Some(lost.base_offset) < last;
+            if lost.txn_digest.entries == 0 || !is_gap || size_of(lost.base_offset).is_some() {
+                continue;
+            }
+            let before = earlier.iter_mut().rfind(|it| size_of(it.base_offset).is_some());
+            let Some(before) = before.filter(|it| size_of(it.base_offset) == Some(it.size)) else { continue };
+            let Some(((path, own), (_, aborts))) = read(before).zip(read(lost)) else { continue };
+            let merged = [own, aborts].concat();
+            match write_file_atomically(disk, &path, &merged).during("write", || path) {
+                Err(error) if error.is_full() => continue,
+                written => written?,
+            }
+            (before.txn_digest, lost.txn_digest) = (Digest::of::<AbortedTxn>(&merged), Digest::default());
+            has_changed = true;
+        }
+        Ok(has_changed)
     }
 
     /// Sets aside each copy of a segment from before its last cleaning, which leaves a gap. It could have records whose
@@ -181,7 +222,19 @@ impl Loader {
             let has_more = self.options.clean
                 && listed.is_some_and(|it| it.size == segment.size_bytes())
                 && index.len() > listed_digest.entries;
-            if !is_right || has_more || listed.is_some_and(|it| it.is_txn_index_damaged) {
+            // A segment that has ended at a gap grows only if an operator restores its file.
+            let has_gap = |it: &ListedLog| {
+                let mut gaps = it.damage.iter().filter(|it| it.is_gap).map(|it| it.offsets.start);
+                gaps.any(|start| {
+                    self.segments[holder(&self.segments, start)].base_offset == segment.base_offset
+                }) || it
+                    .segments
+                    .windows(2)
+                    .any(|pair| (pair[0].base_offset, pair[0].size) == (segment.base_offset, 0))
+            };
+            let is_restored = listed.is_some_and(|it| it.size < segment.size_bytes())
+                && self.listed.as_ref().is_some_and(has_gap);
+            if !is_right || has_more || is_restored || listed.is_some_and(|it| it.is_txn_index_damaged) {
                 index.mark_damaged();
             }
             listed.iter().for_each(|listed| segment.set_staleness(listed.staleness));
@@ -259,7 +312,8 @@ impl Log {
         // The lost markers may have aborted records before the gap.
         let own = listed.segment(segment.base_offset);
         let lacks_aborts = changed.iter().map(|it| it.txn_digest.entries).sum::<usize>()
-            > if changed.first() == own { segment.txn_index.len() } else { 0 };
+            > (if changed.first() == own { segment.txn_index.len() } else { 0 })
+            || own.is_some_and(|it| it.txn_digest.entries > segment.txn_index.len());
         if (lacks_aborts || own.is_some_and(|it| it.is_txn_index_damaged)) && segment.has_damage() {
             segment.txn_index.mark_damaged();
         }

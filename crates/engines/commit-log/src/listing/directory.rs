@@ -43,6 +43,22 @@ impl LogDir {
         let _ = self.shared.run.set(run);
     }
 
+    /// Passes an exact listing on to this run, once that is registered. Otherwise a start that ends while it loads
+    /// another directory would look like one of another program.
+    pub fn continue_listing(&self) -> Result<(), StorageError> {
+        if !self.is_listing_of_last_run() {
+            return Ok(());
+        }
+        self.shared.with_stored_checks(|file| file.run = self.shared.run.get().map(|run| run.id));
+        self.shared.listing.lock().is_continued = true;
+        self.checkpoint_checks()
+    }
+
+    /// Returns whether the listing has any log.
+    pub fn has_listed_logs(&self) -> bool {
+        self.shared.with_stored_checks(|file| !file.logs.is_empty())
+    }
+
     /// Returns whether logs have been created, deleted or rewritten since the last [`Self::checkpoint_checks`].
     pub fn is_listing_outdated(&self) -> bool {
         !self.shared.listing.lock().outdated.is_empty()
@@ -50,9 +66,11 @@ impl LogDir {
 
     /// Returns whether a crash has left the listing exact, because no other program has run since.
     pub(crate) fn is_listing_of_last_run(&self) -> bool {
-        let previous = self.shared.run.get().and_then(|run| run.previous_id);
-        previous.is_some()
-            && self.shared.with_stored_checks(|file| file.run.filter(|_| file.shutdown.is_none())) == previous
+        let listed = self.shared.with_stored_checks(|file| file.run.filter(|_| file.shutdown.is_none()));
+        let run = self.shared.run.get().zip(listed);
+        run.is_some_and(|(run, listed)| {
+            run.previous_id == Some(listed) || self.shared.listing.lock().is_continued
+        })
     }
 
     /// Returns an offset below which the metadata log has been synced and committed, if one is recorded.

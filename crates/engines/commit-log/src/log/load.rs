@@ -148,7 +148,7 @@ impl Loader {
         }
         entries = self.finish_swaps(entries)?;
         self.check_log_start();
-        if self.replace_missing_start(&entries)? {
+        if self.replace_missing_start(&entries)? | self.keep_lost_aborts(&entries)? {
             entries = self.list()?;
         }
         self.read_epochs()?;

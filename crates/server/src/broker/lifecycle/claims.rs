@@ -9,6 +9,15 @@ use tracing::{info, warn};
 
 use crate::broker::log_dirs::{BrokerDir, LogDirs};
 
+/// Returns the incarnation to register. With an offline directory it has the id of the previous run, which keeps that
+/// directory's listing exact.
+pub fn incarnation(log_dirs: &LogDirs, mut own: Uuid, previous: Option<Uuid>) -> Uuid {
+    if let Some(previous) = previous.filter(|_| log_dirs.any_offline()) {
+        own.0[..8].copy_from_slice(&previous.0[..8]);
+    }
+    own
+}
+
 /// Tells the directories which process ran last, and returns its broker epoch if all of `log.dirs` are online and have
 /// all that it wrote. Otherwise returns -1.
 pub fn begin_run(log_dirs: &LogDirs, incarnation: Uuid, previous: Option<Uuid>) -> BrokerEpoch {
@@ -38,6 +47,15 @@ fn claimed_epoch(dir: &LogDir) -> Option<BrokerEpoch> {
         verified.inspect_err(|error| warn!(%error, "writes of the previous process may be lost")).ok()??;
     info!(dir = %dir.path().display(), "the previous process has died, but the file system has kept its writes");
     Some(epoch)
+}
+
+/// Keeps the listings exact after the registration. A failure shows again when the directory is loaded.
+pub fn continue_listings(log_dirs: &LogDirs) {
+    for BrokerDir { dir, .. } in log_dirs.online() {
+        if let Err(error) = dir.continue_listing() {
+            warn!(%error, "cannot update the listing of a log directory");
+        }
+    }
 }
 
 /// Leaves the evidence for the next process. The controller must already know of any records that are lost.

@@ -98,11 +98,13 @@ impl BrokerRole {
             Arc::clone(&broker.session),
         );
         let previous = lifecycle.previous_incarnation().await?;
+        registration.incarnation = claims::incarnation(&broker.log_dirs, registration.incarnation, previous);
         registration.previous_epoch =
             loops::run_long_here(|| claims::begin_run(&broker.log_dirs, registration.incarnation, previous));
         // Register before loading, so that the image is at least as recent as the start of this process.
         lifecycle.register(&registration).await?;
         claims::revoke(&broker.log_dirs);
+        loops::run_long_here(|| claims::continue_listings(&broker.log_dirs));
         let loaded = loops::run_long_here(|| broker.reconciler.lock().load(&broker.image()))?;
         // Loading has removed the signs of the loss. A crash here is still safe: the broker is fenced, and no file has
         // its new epoch.

@@ -250,3 +250,114 @@ fn replica_that_leads_with_an_emptied_log_leaves_a_note_of_its_offsets() {
     let noted = Vec::from_iter(dir.kept_files().into_iter().map(|it| it.records));
     assert_eq!((log.log_end_offset(), noted), (Offset::ZERO, vec![Some((tp(), Offset::ZERO..end))]));
 }
+
+/// Stops [`running`] cleanly, and deletes one `.log` file. Returns the name and the bytes of that file.
+fn without_segment(index: usize, config: &LogConfig) -> (SimDisk, String, Vec<u8>) {
+    let (disk, dir, log) = running(config);
+    let name = segment_name(&log, index.min(log.segment_sizes().len() - 1));
+    stop(&dir, log);
+    let bytes = read(&disk, &name);
+    disk.remove_file(&path_of(&name)).unwrap();
+    (disk, name, bytes)
+}
+
+#[test]
+fn listing_stays_exact_if_a_start_ends_before_it_loads_the_directory() {
+    let (disk, _dir, log) = running(&settings());
+    let disk = disk.kill();
+    let dir = open_dir(disk.clone(), DIR);
+    dir.begin_run(Run { id: 2, previous_id: Some(1), has_claim: true });
+    dir.continue_listing().unwrap();
+    let disk = disk.kill();
+    disk.remove_file(&path_of(&segment_name(&log, 0))).unwrap();
+    let (_dir, log) = start(&disk, &settings(), (2, 3), false);
+    assert_eq!((log.log_start_offset(), log.needs_repair()), (Offset::ZERO, true));
+}
+
+#[test]
+fn gap_expires_only_with_the_segment_after_it() {
+    let config = LogConfig { retention_ms: 1000, segment_bytes: 100, segment_ms: i64::MAX, ..settings() };
+    let (disk, dir, mut log) = new_log(&config);
+    let later = NOW + 86_400_000_000_000;
+    for timestamp in [NOW, later, later, later] {
+        stage(&mut log, batch(1, 3, timestamp.0), 0, CLIENT);
+    }
+    settle(&dir, &mut log);
+    let name = segment_name(&log, 1);
+    stop(&dir, log);
+    disk.remove_file(&path_of(&name)).unwrap();
+    let (_dir, mut log) = start(&disk, &config, (1, 2), false);
+    assert_eq!((log.apply_retention(later).unwrap(), proofs(&log)), (0, vec![Proof::Loss]));
+    assert_eq!(log.apply_retention(later + 1001).unwrap(), 3);
+}
+
+#[test]
+fn restored_segment_hides_its_aborted_records() {
+    let intact = running(&settings()).2;
+    for index in 0..intact.segment_sizes().len() {
+        let (disk, name, bytes) = without_segment(index, &settings());
+        let (dir, mut log) = start(&disk, &settings(), (1, 2), false);
+        if index == 0 {
+            confirm_gaps(&dir, &mut log);
+        }
+        stop(&dir, log);
+        write(&disk, &name, &bytes);
+        let (_dir, mut log) = start(&disk, &settings(), (2, 3), false);
+        log.set_high_watermark(log.log_end_offset());
+        assert_eq!(committed(&log), committed(&intact), "{name}");
+    }
+}
+
+#[test]
+fn lost_segment_commits_no_aborted_record_and_keeps_all_outcomes_if_only_its_log_file_is_missing() {
+    for (segment_bytes, has_indexes) in [(220, true), (300, true), (450, true), (220, false), (300, false)] {
+        let config = LogConfig { segment_bytes, ..settings() };
+        let intact = running(&config).2;
+        let count = intact.segment_sizes().len();
+        for index in 1..count {
+            let disk = without_segment(index, &config).0;
+            if !has_indexes {
+                // A missing index makes the start recover the segments.
+                let indexes = file_names(&disk).into_iter().filter(|it| it.ends_with(".index"));
+                indexes.for_each(|it| disk.remove_file(&path_of(&it)).unwrap());
+            }
+            let (dir, mut log) = start(&disk, &config, (1, 2), false);
+            give_up(&dir, &mut log).unwrap();
+            log.set_high_watermark(log.log_end_offset());
+            let end = intact.segment_sizes()[index].0;
+            let [found, expected] = [&log, &intact].map(|log| {
+                BTreeSet::from_iter(
+                    committed(log).iter().map(|it| it.header.base_offset).filter(|it| *it < end),
+                )
+            });
+            let is_exact = has_indexes && index + 1 < count;
+            assert!(
+                found.is_subset(&expected) && (found == expected || !is_exact),
+                "segment {index} of {segment_bytes} bytes: {found:?} instead of {expected:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn search_by_time_fails_at_a_lost_end() {
+    let (_dir, log) = start(&without_segment(usize::MAX, &settings()).0, &settings(), (1, 2), false);
+    assert!(matches!(log.offset_for_timestamp(NOW + 12), Err(StorageError::Damaged { .. })));
+}
+
+#[test]
+fn missing_first_local_segment_of_a_tiered_log_is_a_loss() {
+    let tiering =
+        Some(ottla_commit_log::Tiering::Copying { local_retention_ms: -1, local_retention_bytes: -1 });
+    let config = LogConfig { tiering, ..settings() };
+    let (disk, dir, log) = running(&config);
+    let (first, second) = (segment_name(&log, 0), segment_name(&log, 1));
+    stop(&dir, log);
+    // The first segment stands for those that are only in the tier.
+    disk.remove_file(&path_of(&first)).unwrap();
+    disk.remove_file(&Path::new(DIR).join(".ottla-checks")).unwrap();
+    let (dir, log) = start(&disk, &config, (1, 2), false);
+    stop(&dir, log);
+    disk.remove_file(&path_of(&second)).unwrap();
+    assert_eq!(proofs(&start(&disk, &config, (2, 3), false).1), [Proof::Loss]);
+}
