@@ -274,6 +274,46 @@ fn missing_log_is_lost_although_another_directory_is_offline() {
 }
 
 #[test]
+fn missing_segment_is_lost_although_its_directory_was_offline_for_one_start() {
+    let mut cluster = Cluster::new("voters", &[(1, COMBINED)]);
+    cluster.configure(1, &format!("metadata.log.dir={}", cluster.path(1, "metadata").display()));
+    cluster.format();
+    cluster.start();
+    cluster.run("topics create t --partitions 1");
+    cluster.write();
+    ottla_poll::until(|| {
+        let listing = |dir| fs::read_to_string(cluster.path(1, dir)).unwrap_or_default();
+        ["data/a/.ottla-checks", "data/b/.ottla-checks"].map(listing).concat().contains("log t 0")
+    });
+    cluster.kill(&[1]);
+    cluster.shell("cd 1.data && d=$(dirname */t-0) && mv $d away && touch $d");
+    cluster.launch(&[1]);
+    cluster.await_brokers();
+    assert!(cluster.stop(1));
+    cluster.shell("cd 1.data && d=$(find a b -maxdepth 0 -type f) && rm $d away/t-0/*.log && mv away $d");
+    cluster.launch(&[1]);
+    cluster.await_brokers();
+    await_problem(&cluster, "t-0 has lost offset 0");
+}
+
+#[test]
+fn only_controller_does_not_form_a_new_cluster_beside_its_partitions() {
+    let mut cluster = Cluster::new("voters", &[(1, COMBINED)]);
+    cluster.configure(1, &format!("metadata.log.dir={}", cluster.path(1, "metadata").display()));
+    cluster.format();
+    cluster.start();
+    cluster.run("topics create t --partitions 1");
+    assert!(cluster.stop(1));
+    cluster.shell("rm -r 1.metadata");
+    assert!(
+        cluster.offline(1, "format --ignore-formatted --cluster-id 6XNTQ4fEQAaDabDiSpW6Rw").status.success()
+    );
+    cluster.launch(&[1]);
+    cluster.await_log(1, "the only controller has lost its log");
+    cluster.shell("test -d 1.data/*/t-0");
+}
+
+#[test]
 fn log_is_lost_if_one_of_another_topic_has_its_place() {
     let script =
         "rm $1/t-0/* && printf 'version: 0\\ntopic_id: adlO3IE4TquI0hX2pNi26g' > $1/t-0/partition.metadata";

@@ -97,6 +97,22 @@ fn broker_that_stops_for_metadata_that_the_leader_lacks_stops_again_after_a_rest
 }
 
 #[test]
+fn stopped_broker_keeps_metadata_that_an_older_copy_of_the_controller_lacks() {
+    let mut cluster = Cluster::with_separate_controllers(1, &["data"]);
+    cluster.shell("cp -r data1 earlier");
+    cluster.run("topics create later --assignment 4");
+    // A broker syncs its metadata log at its start, and then every few seconds.
+    assert!(cluster.stop(4));
+    cluster.launch(&[4]);
+    cluster.await_brokers();
+    assert!(cluster.stop(4));
+    cluster.kill(&[1, 5]);
+    cluster.shell("rm -r data1 && mv earlier data1");
+    cluster.launch(&[1, 4]);
+    cluster.await_log(4, "error: the quorum's leader lacks this node's committed metadata");
+}
+
+#[test]
 fn voters_at_new_addresses_are_named_by_the_log_the_check_and_health() {
     let mut cluster =
         Cluster::new("bootstrap.servers", &[(1, "controller"), (2, "controller"), (4, "broker")]);

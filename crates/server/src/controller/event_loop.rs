@@ -44,6 +44,7 @@ use ottla_runtime::watch;
 
 /// Messages handled before a sync; more wait for the next.
 const MESSAGES_PER_SYNC_MAX: usize = 1000;
+const BROKER_SYNC_INTERVAL_MS: i64 = 5000;
 
 /// How long no-op records may stay unsynced if nothing else is appended. Every sync of a growing file makes the file
 /// system's journal delay all other writers.
@@ -99,8 +100,10 @@ pub(super) struct ControllerThread {
     pub syncer: Option<Syncer>,
     pub snapshots: Snapshots,
     pub intervals: Intervals,
-    /// False on an observer, whose log does not need to be durable.
     pub is_controller: bool,
+    /// When a node that is only a broker syncs next. It does not vote, but the listing of its directory can only say up
+    /// to where the synced records are committed, and that protects them from a leader with an older history.
+    pub next_broker_sync: Monotonic,
     /// Set while only no-op records are unsynced: their start and end offsets, and when the sync is due.
     pub deferred_sync: Option<(Offset, Offset, Monotonic)>,
     pub listener: String,
@@ -267,13 +270,14 @@ impl ControllerThread {
     }
 
     fn is_sync_due(&self, now: Now) -> bool {
-        self.is_controller
+        (self.is_controller || now.steady >= self.next_broker_sync)
             && self.driver.is_dirty()
             && self.deferred_sync_deadline().is_none_or(|until| now.steady >= until)
     }
 
     /// Starts a sync in the background, so that this thread can keep handling requests. Only one sync runs at a time.
     fn sync(&mut self, now: Now) -> Result<(), Fault> {
+        self.next_broker_sync = now.steady + BROKER_SYNC_INTERVAL_MS;
         match &mut self.syncer {
             None => self.driver.flush(now)?,
             Some(syncer) if syncer.is_idle => {

@@ -135,9 +135,7 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
         start_probe,
     };
     let Prepared { mut thread, controller, metadata, stored_users } = prepare(&options, surroundings)?;
-    if options.config.roles.controller {
-        thread.syncer = Some(Syncer::spawn(thread.self_sender.clone()).map_err(StartError::Thread)?);
-    }
+    thread.syncer = Some(Syncer::spawn(thread.self_sender.clone()).map_err(StartError::Thread)?);
     let (fault_sender, fault) = watch::channel(None);
     let run = async move {
         if let Err(fault) = thread.run().await {
@@ -162,8 +160,13 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
     let log_dir = &options.directories.metadata.log_dir;
     let disk = log_dir.shared_disk();
     let configured_voters = configured_voters(config);
-    let raft = raft_config(options);
-    check_not_emptied(log_dir, &raft, &configured_voters)?;
+    let mut raft = raft_config(options);
+    if let Some(witness) = witness_of_cluster(options.directories) {
+        check_not_emptied(log_dir, witness, &raft, &configured_voters)?;
+        if witness.path() != log_dir.path() {
+            raft.first_election = FirstElection::Never;
+        }
+    }
     let log = open_log(log_dir, log_config, &raft, now.wall)?;
     if config.roles.controller && log.log_end_offset() == Offset::ZERO {
         report_empty_log(raft.first_election);
@@ -240,6 +243,7 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
         conflicting_voter: None,
         intervals: Intervals::new(config),
         is_controller: config.roles.controller,
+        next_broker_sync: now.steady,
         deferred_sync: None,
         syncer: None,
         listener,
@@ -255,8 +259,21 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
     Ok(Prepared { thread, controller, metadata, stored_users })
 }
 
+/// Returns a directory whose listing shows that the cluster has existed.
+fn witness_of_cluster(directories: &Directories) -> Option<&LogDir> {
+    let own = &directories.metadata.log_dir;
+    let mut others = directories.data.iter().map(|it| &it.log_dir).filter(|it| it.path() != own.path());
+    let has_listed_end = own.listed_metadata_end() > Some(Offset::ZERO);
+    has_listed_end.then_some(own).or_else(|| others.find(|it| it.has_listed_logs()))
+}
+
 /// Fails if the only controller has lost its metadata log. It would start a cluster without topics.
-fn check_not_emptied(log_dir: &LogDir, raft: &RaftConfig, voters: &VoterSet) -> Result<(), StorageError> {
+fn check_not_emptied(
+    log_dir: &LogDir,
+    witness: &LogDir,
+    raft: &RaftConfig,
+    voters: &VoterSet,
+) -> Result<(), StorageError> {
     let is_own =
         |it: &Address| raft.me.endpoints.iter().any(|own| (&own.host, own.port) == (&it.host, it.port));
     let is_alone = voters.ids().all(|id| id == raft.me.key.id) && raft.bootstrap.iter().all(is_own);
@@ -266,13 +283,13 @@ fn check_not_emptied(log_dir: &LogDir, raft: &RaftConfig, voters: &VoterSet) -> 
             || SnapshotId::parse(&it.name).is_some_and(|id| id.end > Offset::ZERO)
     };
     if is_alone
-        && log_dir.listed_metadata_end() > Some(Offset::ZERO)
+        && raft.part == Part::Controller
         && !log_dir.shared_disk().list(&path).unwrap_or_default().iter().any(has_records)
     {
         let reason = format!(
             "the only controller has lost its log: restore the directory, or see docs/operations/lost-quorum.md. \
              Deleting {} accepts the loss of all topics",
-            log_dir.path().join(names::CHECKS).display()
+            witness.path().join(names::CHECKS).display()
         );
         return Err(StorageError::Corrupt { path, reason });
     }
