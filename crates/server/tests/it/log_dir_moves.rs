@@ -215,7 +215,7 @@ async fn pending_produce_is_acknowledged_after_a_move() {
 
 /// Apache Kafka was stopped during a move and left a partial copy in a future replica directory. The move resumes.
 #[tokio::test(flavor = "multi_thread")]
-async fn interrupted_move_resumes_after_restart() {
+async fn interrupted_move_completes_after_restart_and_trusts_no_old_file() {
     const FUTURE: &str = "t-0.0123456789abcdef0123456789abcdef-future";
     let dirs = TempDir::new().unwrap();
     let paths: Vec<_> = ["a", "b"].map(|name| dirs.path().join(name)).into();
@@ -235,8 +235,10 @@ async fn interrupted_move_resumes_after_restart() {
                 let entry = entry.unwrap();
                 std::fs::copy(entry.path(), future.join(entry.file_name())).unwrap();
             }
-            let log = std::fs::OpenOptions::new().write(true).open(future.join("00000000000000000000.log"));
-            log.unwrap().set_len(2 * batch(b"v").len() as u64).unwrap();
+            // As if the segment with the first two records were missing.
+            let bytes = std::fs::read(paths[from].join("t-0/00000000000000000000.log")).unwrap();
+            std::fs::write(future.join("00000000000000000002.log"), &bytes[2 * batch(b"v").len()..]).unwrap();
+            std::fs::remove_file(future.join("00000000000000000000.log")).unwrap();
         })
         .await;
     let broker = node.running.node.broker().clone();
@@ -248,6 +250,7 @@ async fn interrupted_move_resumes_after_restart() {
     };
     tokio::time::timeout(Duration::from_secs(30), moved).await.expect("the move completes");
     let moved = broker.partitions.by_id(topic_id, 0).unwrap();
+    assert_eq!(moved.log_start_offset(), Offset(0));
     assert_eq!(
         moved.view().recovery_point(),
         Offset(5),

@@ -102,6 +102,8 @@ struct Task {
     recompactions: u64,
     /// Whether the last step has met damage. The move then occupies no thread until that is repaired.
     awaits_repair: bool,
+    /// Whether the future log is from an earlier process. No listing shows that its files are complete.
+    is_unproven: bool,
 }
 
 /// Why a move ends before it completes.
@@ -160,7 +162,7 @@ impl LogDirMoves {
         self.running.borrow().clone()
     }
 
-    /// Stops all moves so that the next start can resume them.
+    /// Stops all moves so that the next start can repeat them.
     pub async fn stop(&self) {
         self.end(&self.running(), MoveEnd::Stopped);
         let _ = self.running.subscribe().wait_for(Vec::is_empty).await;
@@ -183,8 +185,8 @@ impl LogDirMoves {
         self.end_requested.notify_all();
     }
 
-    /// Starts to move a partition to the directory `to`, resuming from the future log `begun` if there is one. Cancels
-    /// any move of the partition to another directory. Must be called inside a runtime.
+    /// Starts to move a partition to the directory `to`, into the future log `begun` if there is one. Cancels any move
+    /// of the partition to another directory. Must be called inside a runtime.
     pub fn start(
         self: &Arc<Self>,
         handle: &Arc<PartitionHandle>,
@@ -208,6 +210,7 @@ impl LogDirMoves {
             Task {
                 moving,
                 handle: Arc::clone(handle),
+                is_unproven: begun.is_some(),
                 future: begun,
                 unsynced: 0,
                 recompactions: handle.view().recompactions(),
@@ -326,6 +329,10 @@ impl LogDirMoves {
             dir.remove_dir(&path)?;
             return Ok(None);
         };
+        // Beside a damaged source, it may have the only copy of some records.
+        if std::mem::take(&mut task.is_unproven) && handle.view().damage().is_empty() {
+            future.truncate_fully_and_start_at(handle.log_start_offset(), clock::now())?;
+        }
         let copied = match copy(&handle, &mut future) {
             Err(
                 MoveError::Read(ReadError::Storage(error @ StorageError::Damaged { .. }))
