@@ -106,6 +106,20 @@ fn letters_wait_while_a_policy_rejects_their_topic_and_health_says_so_beforehand
 }
 
 #[test]
+fn letters_wait_while_the_name_of_their_topic_collides_with_another() {
+    let broker =
+        start(TestBroker::builder().property("errors.deadletterqueue.auto.create.topics.enable", true));
+    let run = |words: &str| prints(&broker.bootstrap_servers(), words);
+    add_job(run);
+    run(&format!("topics create dlq.a_b {LETTERS}"));
+    run(&format!("configs set group g {NAME}=dlq.a.b {COPY}"));
+    run("consume t --share --group g -n 1 --ack reject");
+    until(|| notes(run).contains("the dead letters of group g wait for topic dlq.a.b"));
+    run(&format!("configs set group g {NAME}=dlq.a_b"));
+    assert_eq!(run("consume dlq.a_b --from-beginning -n 1"), "job\n");
+}
+
+#[test]
 fn denial_of_a_user_group_is_reported_if_no_listener_reads_groups() {
     let broker = start(TestBroker::builder().user("ann", "wonder").authorizer());
     let (at, admin) = (&broker.bootstrap_servers(), format!("-c {}", broker.client_file("admin").display()));

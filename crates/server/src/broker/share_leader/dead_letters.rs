@@ -92,7 +92,7 @@ type Letter = (Offset, i16, Cause);
 enum Failure {
     #[error("{0}")]
     Misconfigured(&'static str),
-    /// A policy or an ACL keeps the letters out, until an operator changes it.
+    /// An ACL or the controller keeps the letters out, until an operator changes something.
     #[error("{0}")]
     Refused(String),
     #[error("{0}")]
@@ -154,13 +154,16 @@ impl DeadLetterWriter {
             partition: source.name.partition,
         });
         // The configs are read for each attempt, so an administrator can end the retries by changing them.
-        while let Some(&(offset, ..)) = unwritten.front()
-            && let Some(topic) = &group.config().dead_letter_topic
-        {
-            let (group_id, partition) = (&group.id, &source.name);
+        while let Some(&(offset, ..)) = unwritten.front() {
+            let (group_id, partition, config) = (&group.id, &source.name, group.config());
+            let topic = config.dead_letter_topic.as_deref().unwrap_or_default();
             let count = if attempt == Attempt::Batch { unwritten.len() } else { 1 };
             let letters = &unwritten.make_contiguous()[..count];
-            let done = match self.write_batch(group, topic, source, letters, attempt).await {
+            let written = match topic {
+                "" => Err(Failure::Misconfigured("the group no longer has a dead-letter topic")),
+                _ => self.write_batch(group, topic, source, letters, attempt).await,
+            };
+            let done = match written {
                 Ok(written) => written,
                 Err(Failure::Code(
                     ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord,
@@ -329,10 +332,13 @@ impl DeadLetterWriter {
             | Some(ErrorCode::None | ErrorCode::TopicAlreadyExists | ErrorCode::InvalidReplicationFactor) => {
                 ErrorCode::UnknownTopicOrPartition.into()
             }
-            Some(ErrorCode::PolicyViolation) => {
-                Failure::Refused(result.and_then(|it| it.error_message).unwrap_or_default().to_string())
+            Some(error) if error.is_retriable() || error == ErrorCode::TopicAuthorizationFailed => {
+                error.into()
             }
-            Some(error) => error.into(),
+            Some(error) => {
+                let message = result.and_then(|it| it.error_message);
+                Failure::Refused(message.map_or_else(|| error.to_string(), |it| it.to_string()))
+            }
         }
     }
 }
