@@ -48,8 +48,8 @@ pub struct Route {
     pub mechanism: &'static str,
     /// The way to the listener, without credentials.
     pub client: ClientConfig,
-    /// The audiences whose tokens belong to another listener.
-    pub excluded_audiences: Vec<String>,
+    /// The issuer and the audiences of each listener whose tokens must not log in here. An empty one matches any.
+    pub excluded: Vec<(Option<String>, Vec<String>)>,
 }
 
 impl Routes {
@@ -62,7 +62,7 @@ impl Routes {
     pub fn of(&self, mechanism: &'static str, service: &ClientConfig) -> Vec<Route> {
         match &self.0 {
             Some(routes) => routes.iter().filter(|it| it.mechanism == mechanism).cloned().collect(),
-            None => vec![Route { mechanism, client: service.clone(), excluded_audiences: Vec::new() }],
+            None => vec![Route { mechanism, client: service.clone(), excluded: Vec::new() }],
         }
     }
 }
@@ -168,11 +168,22 @@ impl Credentials {
     /// Returns whether these credentials may be tried at a route.
     pub fn may_use(&self, route: &Route) -> bool {
         let is_excluded = || {
-            let audience = unverified_claims(self.secret.expose()).remove("aud").unwrap_or_default();
-            let named = audience.as_array().map_or(std::slice::from_ref(&audience), Vec::as_slice);
-            route.excluded_audiences.iter().any(|excluded| named.iter().any(|it| it == excluded))
+            let claims = unverified_claims(self.secret.expose());
+            let has = |name: &str, value: &String| {
+                claims.get(name).is_some_and(|claim| {
+                    claim
+                        .as_array()
+                        .map_or(std::slice::from_ref(claim), Vec::as_slice)
+                        .iter()
+                        .any(|it| it == value)
+                })
+            };
+            route.excluded.iter().any(|(issuer, audiences)| {
+                issuer.iter().all(|it| has("iss", it))
+                    && (audiences.is_empty() || audiences.iter().any(|it| has("aud", it)))
+            })
         };
-        self.suits(route.mechanism) && (route.excluded_audiences.is_empty() || !is_excluded())
+        self.suits(route.mechanism) && (route.excluded.is_empty() || !is_excluded())
     }
 
     /// Returns whether `mechanism` takes credentials of this kind.

@@ -63,7 +63,7 @@ pub fn identity_at(access: &ClientAccess, logins: &Logins) -> Result<(Identity, 
     for mechanism in MECHANISMS {
         for (_, at) in logins.listeners.iter().filter(|(offered, _)| offered == mechanism) {
             let client = ClientConfig::from_pairs(at.configs.clone()).map_err(|it| it.to_string())?;
-            routes.push(Route { mechanism, client, excluded_audiences: at.excluded_audiences.clone() });
+            routes.push(Route { mechanism, client, excluded: at.excluded.clone() });
         }
     }
     let mut offered = Vec::from_iter(routes.iter().map(|it| it.mechanism));

@@ -294,6 +294,7 @@ impl RunningNode {
         http.iter().for_each(|http| http.begin_serving(&http_runtime));
         let host = Host {
             config: &config,
+            layers: &node.broker().context.layers(),
             bound: &addresses,
             http: http.as_ref(),
             ports: &service_ports,

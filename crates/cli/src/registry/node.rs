@@ -8,7 +8,7 @@ use ottla_registry::{AccessConfig, Registry, SchemaTopic, TopicConfig};
 use ottla_schemas::store::Level;
 use ottla_server::config::ServerConfig;
 use ottla_server::http::ServicePort;
-use ottla_server::services::{ClientAccess, HttpPort, Service, ServiceContext};
+use ottla_server::services::{HttpPort, Logins, Service, ServiceContext};
 
 use super::announce;
 use crate::http_service::{caller_addresses, identity_at};
@@ -81,12 +81,14 @@ fn serve_registry(
     topic: &SchemaTopic,
 ) -> Result<Registry, String> {
     // Callers need no client of their own without a login, so certificates and Kerberos count as no logins.
-    let ClientAccess { requires_certificate, mechanisms, .. } = &context.client;
-    let identity =
-        match !requires_certificate && mechanisms.iter().any(|it| MECHANISMS.contains(&it.as_str())) {
-            true => identity_at(&context.client, &context.logins)?,
-            false => (Identity::Shared, Routes::default()),
-        };
+    let Logins { listeners, refusal, is_incomplete } = &context.logins;
+    let identity = match *is_incomplete
+        || refusal.is_some()
+        || listeners.iter().any(|(it, _)| MECHANISMS.contains(&it.as_str()))
+    {
+        true => identity_at(&context.client, &context.logins)?,
+        false => (Identity::Shared, Routes::default()),
+    };
     let access = access(context, port, identity, context.config.registry.allows_anonymous_writes)?;
     announce(super::Service::Registry, port.url(), &access);
     let registry = Registry::new(topic.clone(), access);

@@ -194,6 +194,14 @@ fn check_listeners(
             ));
         }
     }
+    let is_https = |name: &str| {
+        name.starts_with("listener.name.http.ssl.") && !new.listeners.iter().any(|it| it.listener == "HTTP")
+    };
+    let mut added =
+        next.dynamic_broker.iter().filter(|(name, value)| now.dynamic_broker.get(*name) != Some(value));
+    if let Some((name, _)) = added.find(|(name, _)| is_https(name)) {
+        return Err(format!("{name} would have no effect: the HTTPS ports read only the properties file"));
+    }
     for endpoint in new.broker_listeners() {
         for base in ["max.connections", "max.connection.creation.rate"] {
             let name = listener_prefix(&endpoint.listener) + base;

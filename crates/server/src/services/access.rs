@@ -9,8 +9,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use ottla_login::TokenRules;
 use ottla_metadata::broker_key;
+use ottla_metadata::configs::{Layers, split_listener_prefix};
 
-use crate::config::security::ListenerConfigs;
+use crate::config::dynamic::{LISTENER_CONFIGS, with_dynamic_listeners};
+use crate::config::security::{ListenerConfigs, is_store_config};
 use crate::config::{Endpoint, SecurityProtocol, ServerConfig};
 
 const OAUTHBEARER: &str = "OAUTHBEARER";
@@ -46,8 +48,8 @@ pub struct ClientAccess {
     pub requires_certificate: bool,
     /// The listener's `sasl.enabled.mechanisms`.
     pub mechanisms: Vec<String>,
-    /// A token for one of these must not log in here, because another listener reads its groups.
-    pub excluded_audiences: Vec<String>,
+    /// The issuers and audiences whose tokens must not log in here, because another listener decides on them.
+    pub excluded: Vec<(Option<String>, Vec<String>)>,
 }
 
 /// The listeners at which the callers of a service log in.
@@ -57,6 +59,8 @@ pub struct Logins {
     pub listeners: Vec<(String, ClientAccess)>,
     /// Why the tokens of a provider have none.
     pub refusal: Option<String>,
+    /// Whether a listener with SASL is not open, so that its logins are unknown.
+    pub is_incomplete: bool,
 }
 
 impl Logins {
@@ -71,11 +75,18 @@ impl Logins {
         let usable = ranked.iter().filter_map(|it| ClientAccess::to(config, bound, it).ok());
         let usable =
             Vec::from_iter(usable.filter(|it| it.endpoint.protocol.is_sasl() && !it.requires_certificate));
-        let mut logins = Self::default();
+        let is_closed =
+            |it: &Endpoint| it.protocol.is_sasl() && bound.iter().all(|(name, _)| *name != it.listener);
+        let closed = Vec::from_iter(ranked.iter().filter(|it| is_closed(it)));
+        let mut logins = Self { is_incomplete: !closed.is_empty(), ..Self::default() };
         for access in &usable {
             for mechanism in &access.mechanisms {
                 let is_first = logins.listeners.iter().all(|(known, _)| known != mechanism);
+                // The brokers' own password opens no service, unless their listener is the most protected one.
+                let is_internal = access.endpoint.listener == config.inter_broker_listener
+                    && access.endpoint.listener != ranked[0].listener;
                 if is_first
+                    && !is_internal
                     && (mechanism != OAUTHBEARER || matches!(choice, ListenerChoice::Configured { .. }))
                 {
                     logins.listeners.push((mechanism.clone(), access.clone()));
@@ -83,47 +94,84 @@ impl Logins {
             }
         }
         if matches!(choice, ListenerChoice::MostProtected) {
-            logins.add_tokens(&usable, ranked.first().map(|it| &*it.listener), tokens);
+            // The rules of a closed listener are unknown, and it may be the one that reads groups.
+            let may_take_tokens = |it: &Endpoint| {
+                let own = ListenerConfigs::new(&config.layers(), &it.listener, it.protocol).ok();
+                let mechanisms = own.and_then(|it| it.value(broker_key!("sasl.enabled.mechanisms")));
+                mechanisms.is_none_or(|all| all.iter().any(|it| it == OAUTHBEARER))
+            };
+            match closed.iter().find(|it| may_take_tokens(it)) {
+                Some(closed) => {
+                    logins.refusal = Some(format!("the listener {} is not open", closed.listener))
+                }
+                None => logins.add_tokens(&usable, ranked.first().map(|it| &*it.listener), tokens),
+            }
         }
         logins
     }
 
+    /// Adds the listeners for tokens, so that each token has one of them or none.
     fn add_tokens(&mut self, usable: &[ClientAccess], first: Option<&str>, tokens: &[(String, TokenRules)]) {
-        let rules_of =
-            |it: &ClientAccess| Some(&tokens.iter().find(|(name, _)| *name == it.endpoint.listener)?.1);
+        let rules_of = |it: &ClientAccess| tokens.iter().find(|(name, _)| *name == it.endpoint.listener);
         // Unsigned tokens would open a service that has asked for passwords to everyone.
         let offering = usable.iter().filter_map(|it| Some((it, rules_of(it)?)));
-        let mut offering = Vec::from_iter(
-            offering.filter(|(it, rules)| rules.keys.is_some() || Some(&*it.endpoint.listener) == first),
+        let offering = Vec::from_iter(
+            offering.filter(|(_, (name, rules))| rules.keys.is_some() || Some(&**name) == first),
         );
-        offering.sort_by_key(|(_, rules)| rules.groups.is_none());
-        for (at, (access, rules)) in offering.iter().enumerate() {
-            let is_alike = |it: &TokenRules| it.share_provider(rules) && !it.have_other_audiences(rules);
-            if offering[..at].iter().any(|(_, earlier)| is_alike(earlier)) {
-                continue;
+        let rank = |name: &str| offering.iter().position(|(_, it)| it.0 == name);
+        // Whether a token that both listeners take must not log in at the second.
+        let displaces = |(name, rules): &(String, TokenRules), (other, others): &(String, TokenRules)| {
+            if rules.groups.is_some() && rules.groups != others.groups {
+                // Two URLs may have the same keys.
+                return rules
+                    .issuer
+                    .as_ref()
+                    .zip(others.issuer.as_ref())
+                    .is_none_or(|(own, other)| own == other);
             }
-            let differs = |it: &TokenRules| {
-                it.share_provider(rules) && it.groups.is_some() && it.groups != rules.groups
+            let yields = rules.groups != others.groups
+                && (rules.keys.is_none() || rules.user_rules == others.user_rules);
+            rank(name).is_some() && rank(name) < rank(other) && rules.share_provider(others) && !yields
+        };
+        for (access, own @ (name, rules)) in &offering {
+            let rivals = Vec::from_iter(tokens.iter().filter(|it| displaces(it, own)));
+            let is_blocked = |it: &&&(String, TokenRules)| rank(&it.0).is_none() || displaces(own, it);
+            if let Some((other, _)) =
+                rivals.iter().filter(is_blocked).find(|it| !it.1.have_other_audiences(rules))
+            {
+                self.refusal.get_or_insert(format!(
+                    "the listeners {name} and {other} read different groups or users from them; give both the same \
+                     sasl.oauthbearer.groups.* configs"
+                ));
+            }
+            let takes_all = |it: &TokenRules| {
+                (it.issuer.is_none() || it.issuer == rules.issuer)
+                    && (it.audiences.is_empty()
+                        || !rules.audiences.is_empty()
+                            && rules.audiences.iter().all(|own| it.audiences.contains(own)))
             };
-            match tokens.iter().find(|(_, it)| differs(it) && is_alike(it)) {
-                None => {
-                    let others = tokens.iter().filter(|(_, it)| differs(it));
-                    let excluded_audiences = others.flat_map(|(_, it)| it.audiences.clone()).collect();
-                    self.listeners.push((
-                        OAUTHBEARER.to_owned(),
-                        ClientAccess { excluded_audiences, ..(*access).clone() },
-                    ));
-                }
-                Some((other, _)) => {
-                    self.refusal = Some(format!(
-                        "the listeners {} and {other} read different groups from them; give both the same \
-                         sasl.oauthbearer.groups.* configs",
-                        access.endpoint.listener
-                    ));
-                }
+            if !rivals.iter().any(|(_, it)| takes_all(it)) {
+                let excluded =
+                    rivals.iter().map(|(_, it)| (it.issuer.clone(), it.audiences.clone())).collect();
+                self.listeners.push((OAUTHBEARER.to_owned(), ClientAccess { excluded, ..(*access).clone() }));
             }
         }
     }
+}
+
+/// Returns the node's configs with the dynamic ones that its listeners were opened with, except for their stores. It
+/// lacks the listeners that were added dynamically, because the broker does not advertise them.
+pub(super) fn as_opened(config: &ServerConfig, layers: &Layers) -> ServerConfig {
+    let (mut opened, effective) = (config.clone(), with_dynamic_listeners(config, layers).0);
+    for (name, value) in &layers.dynamic_broker {
+        if !is_store_config(split_listener_prefix(name).1) {
+            opened.static_broker.insert(name.clone(), value.clone());
+        }
+    }
+    if LISTENER_CONFIGS.iter().any(|name| layers.dynamic_broker.get(*name).is_some()) {
+        opened.listeners.retain(|it| effective.listeners.iter().any(|kept| kept.listener == it.listener));
+    }
+    opened
 }
 
 impl ClientAccess {
@@ -159,7 +207,7 @@ impl ClientAccess {
             endpoint: endpoint.clone(),
             requires_certificate,
             mechanisms,
-            excluded_audiences: Vec::new(),
+            excluded: Vec::new(),
         })
     }
 }
@@ -224,4 +272,79 @@ fn bootstrap(config: &ServerConfig, endpoint: &Endpoint, mut bound: SocketAddr) 
         config.advertised_listeners.iter().find(|it| it.listener == endpoint.listener).unwrap_or(endpoint);
     let port = if advertised.port == 0 { bound.port() } else { advertised.port };
     Endpoint { host: advertised_host(advertised), port, ..advertised.clone() }.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_auth::sasl::oauthbearer::{ClaimPath, GroupsClaim};
+
+    use super::*;
+    use crate::config::Properties;
+
+    /// Returns the logins of a broker with the listeners APPS and STAFF for tokens, and INTERNAL for passwords.
+    fn logins(
+        dynamic: &[(&str, &str)],
+        tokens: &[(String, TokenRules)],
+    ) -> Vec<(String, String, Vec<String>)> {
+        let mut properties = Properties::default();
+        for (name, value) in [
+            ("node.id", "1"),
+            ("process.roles", "broker"),
+            ("controller.quorum.voters", "2@127.0.0.1:4"),
+            ("controller.listener.names", "CONTROLLER"),
+            ("listeners", "INTERNAL://127.0.0.1:1,APPS://127.0.0.1:2,STAFF://127.0.0.1:3"),
+            (
+                "listener.security.protocol.map",
+                "INTERNAL:SASL_PLAINTEXT,APPS:SASL_PLAINTEXT,STAFF:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+            ),
+            ("inter.broker.listener.name", "INTERNAL"),
+            ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+            ("sasl.enabled.mechanisms", OAUTHBEARER),
+            ("listener.name.internal.sasl.enabled.mechanisms", "PLAIN"),
+        ] {
+            properties.set("test", name, value);
+        }
+        let config = ServerConfig::from_properties(&properties).unwrap().0;
+        let mut layers = config.layers();
+        for (name, value) in dynamic {
+            layers.dynamic_broker.insert((*name).into(), (*value).into());
+        }
+        let bound =
+            config.listeners.iter().map(|it| (it.listener.clone(), (Ipv4Addr::LOCALHOST, it.port).into()));
+        let found = Logins::new(
+            &as_opened(&config, &layers),
+            &Vec::from_iter(bound),
+            &ListenerChoice::MostProtected,
+            tokens,
+        );
+        let excluded = |it: ClientAccess| it.excluded.into_iter().filter_map(|it| it.0).collect();
+        found.listeners.into_iter().map(|(it, at)| (it, at.endpoint.listener.clone(), excluded(at))).collect()
+    }
+
+    #[test]
+    fn passwords_go_to_a_dynamic_mechanism_and_not_to_the_brokers_listener() {
+        assert_eq!(logins(&[], &[]), []);
+        let dynamic = [("listener.name.staff.sasl.enabled.mechanisms", "SCRAM-SHA-256")];
+        assert_eq!(logins(&dynamic, &[]), [("SCRAM-SHA-256".into(), "STAFF".into(), vec![])]);
+    }
+
+    #[test]
+    fn token_never_reaches_a_listener_without_groups_if_one_of_the_two_checks_no_issuer() {
+        let apps = TokenRules { keys: Some("a".into()), ..TokenRules::default() };
+        let groups = Some(GroupsClaim { path: ClaimPath::parse("groups").unwrap(), prefix: String::new() });
+        let staff = TokenRules {
+            issuer: Some("idp".into()),
+            keys: Some("b".into()),
+            groups,
+            ..TokenRules::default()
+        };
+        let found = logins(&[], &[("APPS".into(), apps.clone()), ("STAFF".into(), staff.clone())]);
+        assert_eq!(found[0], (OAUTHBEARER.into(), "APPS".into(), vec!["idp".to_owned()]));
+
+        // The listener that reads groups takes the tokens of any issuer.
+        let (apps, staff) =
+            (TokenRules { issuer: Some("idp".into()), ..apps }, TokenRules { issuer: None, ..staff });
+        let found = logins(&[], &[("APPS".into(), apps), ("STAFF".into(), staff)]);
+        assert_eq!(found, [(OAUTHBEARER.into(), "STAFF".into(), vec![])]);
+    }
 }

@@ -3,8 +3,8 @@
 use ottla_auth::Identity;
 use ottla_auth::sasl::Rejection;
 use ottla_auth::sasl::oauthbearer::{
-    ClaimPath, ClientFirst, GROUP_BYTES_MAX, GroupsClaim, InvalidToken, JwtValidator, StrimziValidator,
-    UnsecuredValidator,
+    ClaimCheck, ClaimPath, ClientFirst, GROUP_BYTES_MAX, GroupsClaim, InvalidToken, JwtValidator,
+    StrimziValidator, UnsecuredValidator,
 };
 use ottla_model::Millis;
 
@@ -34,6 +34,8 @@ pub struct TokenRules {
     pub groups: Option<GroupsClaim>,
     /// A token must name one of these, unless there are none.
     pub audiences: Vec<String>,
+    /// Equal for listeners that make the same further checks of a token, and find the same user in it.
+    pub user_rules: String,
 }
 
 impl TokenRules {
@@ -130,7 +132,16 @@ impl Verifier {
             Self::Strimzi(it, keys) => (&it.issuer, &it.groups, keys, Vec::from_iter(it.audience.clone())),
             Self::Unsecured(_) => return TokenRules::default(),
         };
+        let (check, user_claims) = match self {
+            Self::Signed(it, _) => (
+                &ClaimCheck::default(),
+                &Vec::from_iter(ClaimPath::parse(&it.sub_claim).map(|it| (it, String::new()))),
+            ),
+            Self::Strimzi(it, _) => (&it.check, &it.user_claims),
+            Self::Unsecured(_) => return TokenRules::default(),
+        };
         TokenRules {
+            user_rules: format!("{check:?} {user_claims:?}"),
             issuer: issuer.clone(),
             keys: Some(keys.source.clone()),
             groups: groups.clone(),

@@ -98,7 +98,9 @@ impl Site {
         }
         let change =
             "configs set broker 1 listener.name.apps.sasl.oauthbearer.jwks.endpoint.url=file:/absent --yes";
-        fails(administer(&self.node, change), "allowed.urls")
+        fails(administer(&self.node, change), "allowed.urls")?;
+        let change = "configs set broker 1 listener.name.http.ssl.client.auth=required --yes";
+        fails(administer(&self.node, change), "would have no effect")
     }
 
     fn check_ambiguity(&mut self) -> Result<()> {
@@ -108,6 +110,15 @@ impl Site {
         let for_both = json!({"aud": ["apps", AUDIENCE], "groups": ["temp", 7]});
         ensure!(self.status(&for_both)? == 401, "a token that STAFF rejects has logged in at APPS");
 
+        self.start(&format!("listener.name.apps.sasl.oauthbearer.expected.audience=apps,{AUDIENCE}"))?;
+        self.await_password_login()?;
+        ensure!(self.status(&json!({"aud": "apps"}))? == 200, "a token that only APPS takes is refused");
+        ensure!(self.status(&for_both)? == 401, "a token of a shared audience has logged in at APPS");
+
+        self.start("listener.name.apps.sasl.oauthbearer.sub.claim.name=email")?;
+        self.await_password_login()?;
+        ensure!(self.status(&json!({"email": "e"}))? == 401, "the proxy has chosen one of two users");
+
         self.start("listener.name.apps.sasl.oauthbearer.groups.claim.name=roles")?;
         self.await_password_login()?;
         ensure!(self.status(&json!({"groups": ["dev"]}))? == 401, "the proxy has chosen one of two claims");
@@ -116,12 +127,17 @@ impl Site {
 
     /// A controller stores any config, like a cluster that ran Apache Kafka before.
     fn check_closed(&mut self) -> Result<()> {
-        let config = "listener.name.apps.sasl.oauthbearer.jwks.endpoint.url=file:/absent";
+        let config = "listener.name.staff.sasl.oauthbearer.jwks.endpoint.url=file:/absent";
         let words =
             format!("configs set broker 1 {config} --yes --bootstrap-controller {}", self.node.controller());
         super::site::finish(super::site::command(&words)?)?;
         self.start("")?;
-        fails(administer(&self.node, "cluster health"), "listener APPS of broker 1 is not open")?;
+        fails(administer(&self.node, "cluster health"), "listener STAFF of broker 1 is not open")?;
+        self.await_password_login()?;
+        ensure!(
+            self.status(&json!({"groups": ["temp"]}))? == 401,
+            "a token has logged in without its groups"
+        );
         let (status, _, reason) = http(&format!("http://{}/health/ready", self.http), &[], "")?;
         ensure!(status == 503, "the node is ready: {reason}");
         Ok(())
