@@ -270,7 +270,10 @@ groups:
         annotations:
           summary: "The Iceberg table of {{ $labels.topic }} is not catching up, or its lag is unknown."
       - alert: OttlaIcebergRecordsSkipped
-        expr: increase(ottla_iceberg_skipped_offsets_total[1h]) > 0
+        # A writer finds most such offsets at its start, before the first scrape.
+        expr: >-
+          increase(ottla_iceberg_skipped_offsets_total[1h]) > 0
+          or ottla_iceberg_skipped_offsets_total > 0 unless ottla_iceberg_skipped_offsets_total offset 1h
         labels: {severity: critical}
         annotations:
           summary: "Records of {{ $labels.topic }} were deleted before they were copied to its Iceberg table."

@@ -225,6 +225,12 @@ async fn adopt(
     }
     table.print(format)?;
     plan.after.warning.iter().for_each(|text| warning!("{text}"));
+    if let Some(id) = plan.rolled_back {
+        warning!(
+            "rows that the topic no longer has are only in the rolled-back snapshot {id}; it stays until another tool \
+             expires it"
+        );
+    }
     for (when, offsets) in [("the table has", plan.before.as_ref()), ("the topic has", Some(plan.offsets()))]
     {
         if let Some(source) = offsets.map(|it| &it.source).filter(|_| restart != Restart::Rows) {

@@ -68,6 +68,8 @@ pub struct AdoptPlan {
     pub before: Option<Offsets>,
     /// The state afterwards.
     pub after: TableStatus,
+    /// The snapshot of the stored offsets, if the table has left it behind and still has it.
+    pub rolled_back: Option<i64>,
     table: Table,
 }
 
@@ -114,7 +116,14 @@ impl Inspector {
             None => self.cluster.earliest(&topic).await?,
         };
         let mut status = self.compare(&topic, &offsets).await?;
-        if let Some(version) = version.filter(|_| status.problem.is_none()) {
+        let Some(version) = version else { return Ok(status) };
+        if status.problem.is_some() {
+            // The repair has to precede an adoption.
+            let history = position::history(&self.catalog.files, &version.metadata).await;
+            if offsets.source != topic.source && history.is_ok_and(|it| it.differs()) {
+                status.problem = Some(History::error(name).into());
+            }
+        } else {
             let checked = self.check_table(&topic, &version.metadata, &offsets).await;
             status.warning = matches!(checked, Ok(History::Unknown)).then(|| position::UNVERIFIED.into());
             status.problem = checked.err();
@@ -181,7 +190,11 @@ impl Inspector {
         {
             // Restored properties would make it copy records twice.
             let ends = self.cluster.last_stable_offsets(&topic).await?;
-            if position::is_ahead(&self.catalog.files, &version.metadata, (&history, &kept), &ends).await? {
+            // With another id, the operator consents to that, and may not know of the rollback.
+            if history.differs() && kept.source != topic.source
+                || position::is_ahead(&self.catalog.files, &version.metadata, (&history, &kept), &ends)
+                    .await?
+            {
                 return Err(History::error(name).into());
             }
             kept.positions
@@ -217,13 +230,16 @@ impl Inspector {
         let status = TableStatus { warning, ..self.compare(&topic, &after).await? };
         // The rows may be those of an earlier topic. The next run then asks for an adoption.
         status.problem.clone().filter(|_| restart != Restart::Rows).map_or(Ok(()), Err)?;
+        let rolled_back = version.metadata.anchor().map(|(id, _)| id);
+        let rolled_back =
+            rolled_back.filter(|id| history.differs() && version.metadata.snapshots.contains_key(id));
         let table = Table::new(
             Arc::clone(&self.catalog),
             (version, history),
             after,
             Memory::new(self.config.buffer_bytes).share(),
         )?;
-        Ok(AdoptPlan { before, after: status, table })
+        Ok(AdoptPlan { before, after: status, rolled_back, table })
     }
 
     /// Commits the new offsets with an empty snapshot, which fences any writer that still has the old ones.

@@ -461,6 +461,33 @@ fn rollback_stops_the_table_until_the_repair_has_copied_the_missing_records_once
 }
 
 #[test]
+fn repair_names_and_keeps_the_rolled_back_snapshot_with_rows_that_the_topic_has_deleted() {
+    let mut lake = Lake::start("");
+    lake.copy_each(&["a", "b c"]);
+    let id = lake.metadata("orders").current_snapshot().unwrap().id;
+    prints(&lake.address, "records delete orders --before 2 --yes");
+    lake.edit(|json| set_main(json, 0));
+    lake.configs = "iceberg.snapshot.retention.ms=0".into();
+    lake.expect("repair FILE orders --yes", 0, &format!("only in the rolled-back snapshot {id}"));
+    assert_eq!((lake.values(), lake.metadata("orders").snapshots.contains_key(&id)), ("a c".into(), true));
+}
+
+#[test]
+fn adoption_of_another_id_does_not_accept_a_rollback() {
+    let lake = Lake::start("");
+    lake.copy_each(&["a", "b c"]);
+    prints(&lake.address, "topics delete orders --yes");
+    lake.send("orders --create -p 0", "a b c d");
+    lake.edit(|json| set_main(json, 0));
+    lake.expect("status FILE", 1, "ottla iceberg repair");
+    lake.expect("adopt FILE orders --yes", 1, "ottla iceberg repair");
+    lake.expect("repair FILE orders --yes", 1, "ottla iceberg adopt");
+    lake.expect("adopt FILE orders --yes", 0, "adopted");
+    lake.copy(0, "");
+    assert_eq!(lake.values(), "a b c d");
+}
+
+#[test]
 fn restored_properties_stop_the_table_but_the_expiry_of_all_own_snapshots_does_not() {
     let lake = Lake::start("");
     lake.copy_each(&["a"]);

@@ -12,6 +12,9 @@ const COUNT: &str = "min-snapshots-to-keep";
 
 /// Returns the snapshots older than `retention_ms` that no branch or tag names, and that no retention which a user has
 /// set on the table or on a branch covers. A table with `gc.enabled=false` has none, because it shares its files.
+///
+/// Only ancestors of a branch or a tag expire. Any other snapshot may have been rolled back, and may have the last copy
+/// of its rows.
 pub fn expired_snapshots(table: &TableMetadata, now_ms: i64, retention_ms: i64) -> BTreeSet<i64> {
     let property = |name: &str| table.json["properties"][name].as_str();
     if property("gc.enabled").is_some_and(|it| !it.eq_ignore_ascii_case("true")) {
@@ -22,14 +25,17 @@ pub fn expired_snapshots(table: &TableMetadata, now_ms: i64, retention_ms: i64) 
         |name| property(&format!("history.expire.{name}")).map(|it| it.trim().parse().unwrap_or(i64::MAX));
     let is_older = |snapshot: &Snapshot, age_ms| now_ms.saturating_sub(snapshot.timestamp_ms) > age_ms;
     let age_ms = retention_ms.max(of_table(AGE).unwrap_or(0));
-    let mut expired =
-        BTreeSet::from_iter(table.snapshots.values().filter(|it| is_older(it, age_ms)).map(|it| it.id));
+    let ancestors = |head: &i64| {
+        successors(table.snapshots.get(head), |it| table.snapshots.get(&it.parent_id?))
+            .take(table.snapshots.len())
+    };
+    let reachable = table.refs.values().flat_map(ancestors);
+    let mut expired = BTreeSet::from_iter(reachable.filter(|it| is_older(it, age_ms)).map(|it| it.id));
     for (name, head) in &table.refs {
         let own = &table.json["refs"][name];
         let count =
             own[COUNT].as_i64().or(of_table(COUNT)).filter(|_| own["type"] != "tag").unwrap_or(1).max(1);
-        let ancestors = successors(table.snapshots.get(head), |it| table.snapshots.get(&it.parent_id?));
-        for (index, snapshot) in (0..table.snapshots.len() as i64).zip(ancestors) {
+        for (index, snapshot) in (0..).zip(ancestors(head)) {
             if index >= count && is_older(snapshot, own[AGE].as_i64().unwrap_or(age_ms)) {
                 break;
             }

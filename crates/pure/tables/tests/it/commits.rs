@@ -199,6 +199,12 @@ fn expiry_honours_the_retention_of_the_table_and_of_a_branch() {
     );
 }
 
+#[test]
+fn expiry_keeps_snapshots_that_were_rolled_back() {
+    let table = history(4).0.edited(|json| set_main(json, 2)).unwrap();
+    assert_eq!(expired_snapshots(&table.metadata, 99, 0), [1].into());
+}
+
 fn set_main(json: &mut Value, id: i64) {
     (json["current-snapshot-id"], json["refs"]["main"]["snapshot-id"]) = (id.into(), id.into());
 }
