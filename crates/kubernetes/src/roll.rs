@@ -1,7 +1,8 @@
 //! Replaces the pods whose revision is old.
 //!
-//! Pods that are down come first, and all at once, because the quorum may need several of them. A running node stops
-//! only while all new pods are ready and add no problem, and `can-stop` passes. The active controller comes last.
+//! Pods that are down come first, and all at once, because the quorum may need several of them. While an old node runs,
+//! they wait for the new pods to be ready. A running node stops only while all new pods are ready and add no problem,
+//! and `can-stop` passes. The active controller comes last.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};

@@ -135,6 +135,21 @@ fn roll_ends_at_a_pod_that_never_starts_also_when_it_is_repeated() {
 }
 
 #[test]
+fn roll_leaves_an_old_pod_that_restarts_while_a_new_one_is_not_ready() {
+    let (_cluster, at) = cluster(3);
+    for (status, obstacle) in
+        [(down(), "pod demo-controller-1 is not running"), (ready("False"), "is not ready")]
+    {
+        let release = Release::new(&at);
+        let labels = json!({"controller-revision-hash": "new", "ottla/voters": "3"});
+        release.api.state().objects.get_mut("pods/demo-controller-1").unwrap()["metadata"]["labels"] = labels;
+        release.set_status("pods/demo-controller-1", status);
+        release.set_status("pods/demo-controller-2", down());
+        assert_eq!(release.roll_until(obstacle), NO_CHANGE);
+    }
+}
+
+#[test]
 fn roll_stops_no_running_node_without_evidence() {
     let _timer = Timer::QuorumFetch.set_ms(1000);
     let (mut cluster, at) = cluster(3);
