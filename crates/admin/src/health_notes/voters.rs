@@ -40,7 +40,11 @@ pub fn notes<'a>(
                 configs(id).is_some_and(|it| entries(it, ROLES).any(|role| role == "controller"))
             }
         };
-        if !is_controller {
+        // The leader still lists the lost disk of a voter that has just been replaced.
+        let is_former = voters
+            .iter()
+            .any(|it| it.replica_id == id.0 && it.last_fetch_timestamp > observer.last_fetch_timestamp);
+        if !is_controller || is_former {
             continue;
         }
         // A controller with a new disk has another directory id than the voter with its node id.
