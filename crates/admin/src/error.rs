@@ -96,7 +96,7 @@ pub enum Error {
         entry: String,
     },
     /// A reset by a relative amount needs a committed offset for this partition.
-    #[error("cannot shift the offset of {0}: the group has no committed offset for it")]
+    #[error("cannot shift the offset of {0}: the group has no committed offset for it; name the new offset")]
     NothingToShift(TopicPartition),
     /// No coordinator knows this transactional id.
     #[error("transactional id {0} does not exist: {code}", code = ErrorCode::TransactionalIdNotFound)]

@@ -15,8 +15,8 @@ use crate::select;
 pub struct Args {
     #[command(flatten)]
     connection: Options,
-    /// preferred: the first replica, if it is in the ISR; unclean: any live replica of a leaderless partition, which
-    /// may lose records
+    /// preferred: the first replica, if it is in the ISR; unclean: the best live replica of a leaderless partition,
+    /// which may lose records
     #[arg(value_enum)]
     kind: Kind,
     /// Topics with optional partitions: orders, orders:0,3-5

@@ -117,7 +117,7 @@ pub async fn run(admin: &Admin, args: &Args, format: Format) -> Result<()> {
         );
         outcomes.add_line(&id.to_string(), "retired", line, anyhow::Ok(()));
         if voters.iter().any(|voter| voter.replica_id == id.0) {
-            warning!("node {id} is still a voter; run `ottla quorum remove-voter {id}` before you stop it");
+            warning!("node {id} is still a voter; run `ottla quorum remove-voter {id}` when you stop it");
         }
     }
     if settings.witness.is_none() {

@@ -55,7 +55,7 @@ pub async fn retire(visit: &Visit) -> Outcome {
         && view.quorum.current_voters.iter().any(|voter| voter.replica_id == id.0)
     {
         caveats.push(format!(
-            "node {id} remains a voter; run ottla quorum remove-voter {id} before you stop it for good"
+            "node {id} remains a voter; run ottla quorum remove-voter {id} when you stop it for good"
         ));
     }
     if !caveats.is_empty() {
