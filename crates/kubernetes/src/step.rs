@@ -36,10 +36,7 @@ pub fn next_step(release: &Release) -> Step<'_> {
     };
     let down: Vec<_> = old.iter().copied().filter(|pod| matches!(pod.state, State::Down(_))).collect();
     let mut expected = release.sets.iter().flat_map(|set| set.nodes.clone().map(move |node| (set, node)));
-    // While the old revision runs somewhere and the new one has not proved to, the kubelet restarts an old pod.
-    let unproven =
-        new.iter().find(|pod| pod.state != State::Ready).filter(|_| old.iter().any(|pod| pod.has_joined()));
-    if !down.is_empty() && unproven.is_none() {
+    if !down.is_empty() {
         Step::Delete(down)
     } else if let Some(pod) = release.pods().find(|pod| pod.state == State::Terminating) {
         Step::Wait(pod.describe())

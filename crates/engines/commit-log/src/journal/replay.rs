@@ -117,7 +117,7 @@ pub(crate) fn replay(shared: &DirShared, on_damage: OnDamage) -> Result<ReplayOu
         claim::remove(disk, dir)?;
     }
     let outcome = survey.apply(dir, files, &shared.reserve, Writes::All)?;
-    let has_last_copy = survey.mark_missing_ends(dir, disk)?;
+    let has_last_copy = survey.mark_missing_ends(shared)?;
     unless_disk_full(mark::expect_no_files(disk, dir))?;
     let retire = |path: &PathBuf| {
         if has_last_copy || survey.lost.as_ref().is_some_and(|it| it.path == *path) {
@@ -318,19 +318,28 @@ impl Survey {
         Ok(())
     }
 
-    /// Leaves a marker in each log whose last segment has entries here, and has lost its file but not its index. Returns
-    /// whether there is one.
-    fn mark_missing_ends(&self, dir: &Path, disk: &dyn Disk) -> Result<bool, StorageError> {
-        let mut has_marked = false;
+    /// Leaves a marker in each log whose last segment has entries here, and is missing or empty although its index or
+    /// the listing shows that it was stored. Returns whether there is one.
+    fn mark_missing_ends(&self, shared: &DirShared) -> Result<bool, StorageError> {
+        let (disk, mut has_marked) = (shared.context.files.disk(), false);
         for (log, (dir_name, topic_id)) in &self.logs {
-            let Some((base_offset, (_, end))) = self.last_segments.get(log).zip(self.ends.get(log)) else {
+            let Some((&base_offset, (_, end))) = self.last_segments.get(log).zip(self.ends.get(log)) else {
                 continue;
             };
-            let dir = dir.join(dir_name);
+            let dir = shared.path.join(dir_name);
             let files = disk.list(&dir).unwrap_or_default();
-            let last = |kind| files.iter().filter_map(|it| names::parse_offset_file(&it.name, kind)).max();
-            if last(names::LOG) < Some(*base_offset)
-                && last(names::INDEX) == Some(*base_offset)
+            let last = |kind| {
+                files.iter().filter_map(|it| Some((names::parse_offset_file(&it.name, kind)?, it.len))).max()
+            };
+            let was_synced = || {
+                let Some(partition) = names::parse_topic_partition(dir_name) else { return false };
+                shared.with_stored_checks(|file| {
+                    file.logs.get(&partition).is_some_and(|it| it.synced_end > base_offset)
+                })
+            };
+            let (segment, emptied) = (last(names::LOG), Some((base_offset, 0)));
+            let has_index = last(names::INDEX).is_some_and(|(base, _)| base == base_offset);
+            if (segment < emptied && has_index || segment <= emptied && was_synced())
                 && read_topic_id(disk, &dir)? == Some(*topic_id)
             {
                 Change::Journal(*end).mark(disk, &dir)?;

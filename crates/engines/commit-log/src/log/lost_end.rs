@@ -38,14 +38,14 @@ impl Loader {
             .fold(synced.max(comparison.reached), Offset::max)
     }
 
-    /// Returns the ends that a damaged journal has recorded, unless the segments cannot lack its entries.
+    /// Returns the ends that a journal has recorded. An unknown one counts only if the page cache is lost too.
     fn journalled(&self) -> impl Iterator<Item = Offset> {
-        let counts =
-            self.comparison.is_exact && self.options.is_only_replica && !self.options.trust.is_cache_kept;
-        self.comparison
-            .changes
-            .iter()
-            .filter_map(move |it| if let Change::Journal(end) = it { counts.then_some(*end) } else { None })
+        let counts = |end: &Offset| {
+            let may_lack = *end < Offset::MAX || !self.options.trust.is_cache_kept;
+            self.comparison.is_exact && self.options.is_only_replica && may_lack
+        };
+        let changes = self.comparison.changes.iter();
+        changes.filter_map(|it| if let Change::Journal(end) = it { Some(*end) } else { None }).filter(counts)
     }
 
     /// Returns the offset below which a flaw in the segment `at` is damage, and no write that a crash has torn.
