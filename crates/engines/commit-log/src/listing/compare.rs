@@ -314,7 +314,11 @@ impl Log {
         let lacks_aborts = changed.iter().map(|it| it.txn_digest.entries).sum::<usize>()
             > (if changed.first() == own { segment.txn_index.len() } else { 0 })
             || own.is_some_and(|it| it.txn_digest.entries > segment.txn_index.len());
-        if (lacks_aborts || own.is_some_and(|it| it.is_txn_index_damaged)) && segment.has_damage() {
+        // A restored file has taken over a part of the gap, but not the index that covered it.
+        let is_restored = own.is_none() && known.is_some();
+        if (lacks_aborts || is_restored || own.is_some_and(|it| it.is_txn_index_damaged))
+            && segment.has_damage()
+        {
             segment.txn_index.mark_damaged();
         }
         Ok(())

@@ -361,3 +361,22 @@ fn missing_first_local_segment_of_a_tiered_log_is_a_loss() {
     disk.remove_file(&path_of(&second)).unwrap();
     assert_eq!(proofs(&start(&disk, &config, (2, 3), false).1), [Proof::Loss]);
 }
+
+#[test]
+fn partly_restored_segment_commits_no_aborted_record() {
+    let config = LogConfig { segment_bytes: 300, ..settings() };
+    let intact = running(&config).2;
+    let offsets = |log: &Log| BTreeSet::from_iter(committed(log).iter().map(|it| it.header.base_offset));
+    for index in 1..intact.segment_sizes().len() - 1 {
+        let first = read_all(&intact, intact.segment_sizes()[index].0, 1).remove(0);
+        let (disk, name, _) = without_segment(index, &config);
+        let (dir, log) = start(&disk, &config, (1, 2), false);
+        stop(&dir, log);
+        write(&disk, &name, &first.bytes);
+        let (dir, mut log) = start(&disk, &config, (2, 3), false);
+        give_up(&dir, &mut log).unwrap();
+        log.set_high_watermark(log.log_end_offset());
+        let end = first.header.last_offset();
+        assert!(offsets(&log).range(..=end).all(|it| offsets(&intact).contains(it)), "{name}");
+    }
+}
