@@ -162,7 +162,7 @@ impl LogDirMoves {
         self.running.borrow().clone()
     }
 
-    /// Stops all moves so that the next start can repeat them.
+    /// Stops all moves so that the next start can resume them.
     pub async fn stop(&self) {
         self.end(&self.running(), MoveEnd::Stopped);
         let _ = self.running.subscribe().wait_for(Vec::is_empty).await;
@@ -329,9 +329,13 @@ impl LogDirMoves {
             dir.remove_dir(&path)?;
             return Ok(None);
         };
-        // Beside a damaged source, it may have the only copy of some records.
-        if std::mem::take(&mut task.is_unproven) && handle.view().damage().is_empty() {
-            future.truncate_fully_and_start_at(handle.log_start_offset(), clock::now())?;
+        if task.is_unproven {
+            match is_intact_copy(&mut future, handle.view(), || moving.end_wanted.get().is_none())? {
+                None => return Ok(Some(future)),
+                Some(true) => {}
+                Some(false) => future.truncate_fully_and_start_at(handle.log_start_offset(), clock::now())?,
+            }
+            task.is_unproven = false;
         }
         let copied = match copy(&handle, &mut future) {
             Err(
@@ -378,6 +382,31 @@ impl LogDirMoves {
 /// Syncs the whole log. Blocks.
 pub fn sync(log: &mut Log) -> Result<(), StorageError> {
     log.sync_job(SyncKind::Checkpoint).map_or(Ok(()), |job| log.complete_sync(job.run()))
+}
+
+/// Reads a future log back, and returns whether it lacks nothing before its end, or `None` once `is_wanted` is false.
+fn is_intact_copy(
+    future: &mut Log,
+    source: &LogStatus,
+    is_wanted: impl Fn() -> bool,
+) -> Result<Option<bool>, StorageError> {
+    let start = source.log_start_offset();
+    // A missing segment of a compacted log looks like a cleaned one.
+    if future.config().cleanup_compact
+        || future.log_start_offset() > start
+        || future.local_start_offset() > source.local_start_offset().max(start)
+    {
+        return Ok(Some(false));
+    }
+    sync(future)?;
+    while let Some(mut job) = future.scrub_job(clock::now())? {
+        while job.step()?.is_some() {
+            if !is_wanted() {
+                return Ok(None);
+            }
+        }
+    }
+    Ok(Some(future.damage().is_empty() && future.reindex_job().is_none()))
 }
 
 /// Copies the next chunk to the future log. Returns the number of bytes copied.
