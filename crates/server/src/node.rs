@@ -61,7 +61,7 @@ use crate::quorum::controller_endpoints;
 use crate::roles::MetricsSource;
 pub use crate::roles::Node;
 use crate::security::Security;
-use crate::services::{ClusterWatch, Host, RunningServices};
+use crate::services::{ClusterWatch, Host, RunningServices, as_opened};
 use crate::storage::{self, Directories};
 use crate::telemetry::Telemetry;
 use ottla_rpc::{NodeAddress, RpcNetwork};
@@ -252,12 +252,14 @@ impl RunningNode {
             node.broker().scrubs.start(data_dirs, directories.metadata.log_dir.clone())
         };
         let scrubs;
+        let mut opened = ServerConfig::clone(&config);
         if config.roles.broker {
             let mut listeners = DynamicListeners::new(&node.broker().context, &network, &security, machine);
             let changed = Arc::clone(&publisher.changed);
             let (role, clients) =
                 start_broker(&node, registration, publisher, &mut listeners, clients, &mut fault).await?;
             broker_role = Some(role);
+            opened = as_opened(&config, &node.broker().context.layers(), &listeners.wanted);
             scrubs = start_scrubs();
             let open: Vec<_> =
                 clients.iter().map(|port| (port.endpoint.listener.clone(), port.address)).collect();
@@ -294,7 +296,7 @@ impl RunningNode {
         http.iter().for_each(|http| http.begin_serving(&http_runtime));
         let host = Host {
             config: &config,
-            layers: &node.broker().context.layers(),
+            opened: &opened,
             bound: &addresses,
             http: http.as_ref(),
             ports: &service_ports,

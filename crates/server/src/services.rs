@@ -12,13 +12,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_metadata::configs::Layers;
 use ottla_runtime::watch;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+pub(crate) use self::access::as_opened;
 pub use self::access::{ClientAccess, ListenerChoice, Logins, NodeAccess, advertised_host};
 pub use self::cluster::ClusterWatch;
 use crate::broker::notices::{Notices, Subject};
@@ -74,8 +74,8 @@ pub struct ServiceContext<'a> {
 /// The parts of a node that its services use.
 pub(crate) struct Host<'a> {
     pub config: &'a ServerConfig,
-    /// The broker's configs with the dynamic ones.
-    pub layers: &'a Layers,
+    /// The same with the broker's listeners as it has [opened](as_opened) them.
+    pub opened: &'a ServerConfig,
     /// The addresses of the Kafka listeners.
     pub bound: &'a [(String, SocketAddr)],
     pub http: Option<&'a NodeHttp>,
@@ -153,12 +153,11 @@ pub(crate) struct RunningServices {
 impl RunningServices {
     /// Starts the services on `runtime`, if the node is a broker.
     pub fn start(services: &[Service], host: &Host<'_>, runtime: &Handle) -> Self {
-        let &Host { config, layers, bound, http, ports, security, cluster, notices } = host;
-        let opened = access::as_opened(config, layers);
+        let &Host { config, opened, bound, http, ports, security, cluster, notices } = host;
         let ((is_stopping, stop), mut tasks) = (watch::channel(false), JoinSet::new());
         for Service { name, listener, port, start } in services.iter().filter(|_| config.roles.broker) {
-            let (client, stop) = (ClientAccess::new(&opened, bound, listener), StopSignal(stop.clone()));
-            let logins = Logins::new(&opened, bound, listener, &security.token_rules());
+            let (client, stop) = (ClientAccess::new(opened, bound, listener), StopSignal(stop.clone()));
+            let logins = Logins::new(opened, bound, listener, &security.token_rules());
             if port.is_some_and(|port| host.is_open(port)) {
                 let chosen =
                     logins.listeners.iter().map(|(it, at)| format!("{it} at {}", at.endpoint.listener));

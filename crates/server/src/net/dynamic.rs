@@ -26,6 +26,8 @@ pub struct DynamicListeners {
     machine: Arc<dyn ottla_transport::Network>,
     /// The listeners whose ports are bound.
     bound: Vec<Endpoint>,
+    /// The listeners that should be open, with their protocols.
+    pub wanted: Vec<Endpoint>,
     /// The values of [`LISTENER_CONFIGS`] that were applied last.
     applied: [Option<ConfigValue>; 2],
 }
@@ -45,10 +47,10 @@ impl DynamicListeners {
         security: &Arc<Security>,
         machine: Arc<dyn ottla_transport::Network>,
     ) -> Self {
-        let bound = broker.config.broker_listeners().cloned().collect();
+        let bound = Vec::from_iter(broker.config.broker_listeners().cloned());
         let applied = LISTENER_CONFIGS.map(|name| broker.config.layers().broker(name));
         let (broker, network, security) = (Arc::clone(broker), Arc::clone(network), Arc::clone(security));
-        Self { broker, network, security, machine, bound, applied }
+        Self { broker, network, security, machine, wanted: bound.clone(), bound, applied }
     }
 
     /// Applies the current metadata to the ports of the file, before any of them listens.
@@ -176,6 +178,7 @@ impl DynamicListeners {
             let protocol = effective.security_protocol(&endpoint.listener).or(of_file);
             protocol.map(|protocol| endpoint.protocol = protocol).is_some()
         });
+        self.wanted.clone_from(&wanted);
         self.forget_closed(|name| wanted.iter().all(|it| it.listener != name));
         // Only a controller accepts a new protocol for an open listener. That ends plaintext service at once, and
         // otherwise applies at the next start.

@@ -11,7 +11,6 @@ use ottla_login::TokenRules;
 use ottla_metadata::broker_key;
 use ottla_metadata::configs::{Layers, split_listener_prefix};
 
-use crate::config::dynamic::{LISTENER_CONFIGS, with_dynamic_listeners};
 use crate::config::security::{ListenerConfigs, is_store_config};
 use crate::config::{Endpoint, SecurityProtocol, ServerConfig};
 
@@ -159,18 +158,20 @@ impl Logins {
     }
 }
 
-/// Returns the node's configs with the dynamic ones that its listeners were opened with, except for their stores. It
-/// lacks the listeners that were added dynamically, because the broker does not advertise them.
-pub(super) fn as_opened(config: &ServerConfig, layers: &Layers) -> ServerConfig {
-    let (mut opened, effective) = (config.clone(), with_dynamic_listeners(config, layers).0);
+/// Returns the node's configs with the `listeners` that its broker has opened or failed to open, and with their dynamic
+/// configs except for the stores. It lacks an added listener that is not advertised, which no client can use.
+pub(crate) fn as_opened(config: &ServerConfig, layers: &Layers, listeners: &[Endpoint]) -> ServerConfig {
+    let mut opened = config.clone();
     for (name, value) in &layers.dynamic_broker {
         if !is_store_config(split_listener_prefix(name).1) {
             opened.static_broker.insert(name.clone(), value.clone());
         }
     }
-    if LISTENER_CONFIGS.iter().any(|name| layers.dynamic_broker.get(*name).is_some()) {
-        opened.listeners.retain(|it| effective.listeners.iter().any(|kept| kept.listener == it.listener));
-    }
+    let advertises_all = !config.static_broker.contains_key(broker_key!("advertised.listeners").name());
+    let is_usable =
+        |it: &&Endpoint| advertises_all || config.listeners.iter().any(|own| own.listener == it.listener);
+    opened.listeners =
+        config.controller_listeners().chain(listeners.iter().filter(is_usable)).cloned().collect();
     opened
 }
 
@@ -312,7 +313,7 @@ mod tests {
         let bound =
             config.listeners.iter().map(|it| (it.listener.clone(), (Ipv4Addr::LOCALHOST, it.port).into()));
         let found = Logins::new(
-            &as_opened(&config, &layers),
+            &as_opened(&config, &layers, &config.listeners),
             &Vec::from_iter(bound),
             &ListenerChoice::MostProtected,
             tokens,

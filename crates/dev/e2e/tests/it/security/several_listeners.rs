@@ -1,5 +1,6 @@
 //! The HTTP proxy of a node with several listeners, and the listeners that cannot serve logins.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
@@ -30,7 +31,39 @@ pub fn run() -> Result<()> {
     let mut site = Site { node, provider, listeners: [passwords, apps, staff], proxy, http };
     let outcome =
         site.check_choice().and_then(|()| site.check_ambiguity()).and_then(|()| site.check_closed());
-    site.node.explained(outcome)
+    site.node.explained(outcome).and_then(|()| check_added())
+}
+
+/// A listener with passwords that only a dynamic config has ends the anonymous use of the proxy at the next start.
+fn check_added() -> Result<()> {
+    let [added, proxy] = free_ports()?;
+    let mut node = Node::formatted(Implementation::Ottla, &format!("rest.proxy.listener={proxy}"), &[])?;
+    let file = fs::read_to_string(node.properties())?;
+    let lines = file.lines().filter(|it| !it.starts_with("advertised.listeners"));
+    fs::write(node.properties(), Vec::from_iter(lines).join("\n"))?;
+    node.launch()?;
+    let words = format!(
+        "configs set broker 1 --yes listeners=PLAINTEXT://{},CONTROLLER://{},ADDED://{added} \
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,ADDED:SASL_PLAINTEXT \
+         listener.name.added.sasl.enabled.mechanisms=PLAIN",
+        node.address(),
+        node.controller()
+    );
+    let mut change = super::site::command(&format!("{words} -b {}", node.bootstrap()))?;
+    change.arg(
+        "listener.name.added.plain.sasl.jaas.config=\
+         org.apache.kafka.common.security.plain.PlainLoginModule required user_pat=\"p\";",
+    );
+    super::site::finish(change)?;
+    node.stop()?;
+    node.launch()?;
+    for (headers, expected) in [(&[][..], "401"), (&[("Authorization", "Basic cGF0OnA=")], "200")] {
+        let url = format!("http://{proxy}/topics");
+        node.explained(eventually_within(TIMEOUT, || {
+            says(&http(&url, headers, "")?.0.to_string(), expected)
+        }))?;
+    }
+    Ok(())
 }
 
 impl Site {

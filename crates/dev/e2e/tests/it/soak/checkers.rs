@@ -1,4 +1,5 @@
-//! The checks for lost, duplicated, early and reordered records. Each covers one partition, whose records are numbered from 0.
+//! The checks for lost, duplicated, early and reordered records. Each covers one partition, whose records are numbered
+//! from 0.
 //!
 //! Their memory does not grow with the duration of the soak.
 
