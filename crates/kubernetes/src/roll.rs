@@ -1,8 +1,8 @@
 //! Replaces the pods whose revision is old.
 //!
-//! Pods that are down come first, and all at once, because the quorum may need several of them. While an old node runs,
-//! they wait for the new pods to be ready. A running node stops only while all new pods are ready and add no problem,
-//! and `can-stop` passes. The active controller comes last.
+//! Pods that are down come first, and all at once, because the quorum may need several of them. While the new values
+//! are unproven, the kubelet first gets time to restart them. A running node stops only while all new pods are ready
+//! and add no problem, and `can-stop` passes. The active controller comes last.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -27,6 +27,8 @@ use crate::step::{Step, by_revision, next_step};
 
 /// The time limit of one request to the cluster. A broker that has not responded by then does not count as in sync.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(6);
+/// How many of those limits an old pod that is down gets for a restart with its own values.
+const RESTART_TIMEOUTS: u32 = 5;
 /// The number of restarts after which a new pod counts as failed.
 const RESTARTS_MAX: u64 = 3;
 /// The time after which a problem that a new pod adds ends the roll.
@@ -43,6 +45,8 @@ struct Roll<'a> {
     witnesses: BTreeSet<NodeId>,
     /// The restarts of each new pod, by uid, when the roll first saw it.
     restarts: HashMap<String, u64>,
+    /// Since when each old pod that was down has not joined the cluster again.
+    down_since: HashMap<NodeId, Instant>,
 }
 
 /// Returns once all pods have the current revision and are ready.
@@ -54,6 +58,7 @@ pub async fn run(job: &Job, admin: &Admin) -> Result<()> {
         problem_since: None,
         witnesses: BTreeSet::new(),
         restarts: HashMap::new(),
+        down_since: HashMap::new(),
     };
     job.until(async || roll.advance().await).await?;
     job.done("all pods are up to date and in sync");
@@ -71,7 +76,13 @@ impl Roll<'_> {
         self.witnesses.extend(old.iter().map(|pod| pod.node).chain(controllers.nodes.clone().map(NodeId)));
         old.retain(|pod| pod.state != State::Terminating);
         let ready_since = self.ready_since.take();
+        self.down_since.retain(|node, _| old.iter().any(|pod| pod.node == *node && !pod.has_joined()));
+        let is_unproven = new.iter().any(|pod| pod.state != State::Ready)
+            || release.pods().any(|pod| pod.state == State::Terminating);
         let step = match next_step(&release) {
+            Step::Delete(pods) if is_unproven && old.iter().any(|pod| pod.has_joined()) => {
+                self.await_restart(pods)
+            }
             // A cluster that has never formed cannot be asked, and must still be able to get correct configs.
             Step::Wait(_) | Step::Stop(_) if !old.is_empty() && self.serves_nothing(&release).await => {
                 Step::Delete(old)
@@ -114,6 +125,17 @@ impl Roll<'_> {
         match running.is_empty() {
             true => problems::finish(self.job).map(Poll::Ready),
             false => self.stop_one(running, controllers.nodes.len(), &found).await.map(Poll::Pending),
+        }
+    }
+
+    /// Waits for these pods for a limited time, because the quorum may need them to get the new values.
+    fn await_restart<'p>(&mut self, pods: Vec<&'p Pod>) -> Step<'p> {
+        let limit = Timer::JobContact.or(CHECK_TIMEOUT) * RESTART_TIMEOUTS;
+        let mut is_recent =
+            |pod: &&&Pod| self.down_since.entry(pod.node).or_insert_with(Instant::now).elapsed() < limit;
+        match Vec::from_iter(pods.iter().filter(&mut is_recent)).first() {
+            Some(pod) => Step::Wait(format!("{}, and may restart with its former values", pod.describe())),
+            None => Step::Delete(pods),
         }
     }
 

@@ -135,18 +135,18 @@ fn roll_ends_at_a_pod_that_never_starts_also_when_it_is_repeated() {
 }
 
 #[test]
-fn roll_leaves_an_old_pod_that_restarts_while_a_new_one_is_not_ready() {
+fn roll_gives_an_old_pod_limited_time_to_restart_while_a_new_one_is_not_ready() {
     let (_cluster, at) = cluster(3);
-    for (status, obstacle) in
-        [(down(), "pod demo-controller-1 is not running"), (ready("False"), "is not ready")]
-    {
-        let release = Release::new(&at);
-        let labels = json!({"controller-revision-hash": "new", "ottla/voters": "3"});
-        release.api.state().objects.get_mut("pods/demo-controller-1").unwrap()["metadata"]["labels"] = labels;
-        release.set_status("pods/demo-controller-1", status);
-        release.set_status("pods/demo-controller-2", down());
-        assert_eq!(release.roll_until(obstacle), NO_CHANGE);
-    }
+    let release = Release::new(&at);
+    let labels = json!({"controller-revision-hash": "new", "ottla/voters": "3"});
+    release.api.state().objects.get_mut("pods/demo-controller-1").unwrap()["metadata"]["labels"] = labels;
+    release.set_status("pods/demo-controller-1", ready("False"));
+    release.set_status("pods/demo-controller-2", down());
+    let _timer = Timer::JobContact.set_ms(100);
+    let mut job = crate::node::Node::spawn(&mut release.command("roll demo --timeout 2m"));
+    job.wait_for("may restart with its former values");
+    job.wait_for("deleted it");
+    assert_eq!(release.api.changes(), ["DELETE pods/demo-controller-2"]);
 }
 
 #[test]
