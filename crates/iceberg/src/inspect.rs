@@ -230,7 +230,9 @@ impl Inspector {
         let status = TableStatus { warning, ..self.compare(&topic, &after).await? };
         // The rows may be those of an earlier topic. The next run then asks for an adoption.
         status.problem.clone().filter(|_| restart != Restart::Rows).map_or(Ok(()), Err)?;
-        let rolled_back = version.metadata.anchor().map(|(id, _)| id);
+        let stored_ms = before.as_ref().and_then(|it| it.committed_ms);
+        let is_restored = matches!(&history, History::EndsAt(it) if it.committed_ms > stored_ms);
+        let rolled_back = version.metadata.anchor().map(|(id, _)| id).filter(|_| !is_restored);
         let rolled_back =
             rolled_back.filter(|id| history.differs() && version.metadata.snapshots.contains_key(id));
         let table = Table::new(
