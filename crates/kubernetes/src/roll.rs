@@ -77,8 +77,9 @@ impl Roll<'_> {
         old.retain(|pod| pod.state != State::Terminating);
         let ready_since = self.ready_since.take();
         self.down_since.retain(|node, _| old.iter().any(|pod| pod.node == *node && !pod.has_joined()));
-        let is_unproven = new.iter().any(|pod| pod.state != State::Ready)
-            || release.pods().any(|pod| pod.state == State::Terminating);
+        // A pod that is stopping or missing will return with the new values.
+        let expected: usize = release.sets.iter().map(|set| set.nodes.len()).sum();
+        let is_unproven = old.len() + new.iter().filter(|pod| pod.state == State::Ready).count() < expected;
         let step = match next_step(&release) {
             Step::Delete(pods) if is_unproven && old.iter().any(|pod| pod.has_joined()) => {
                 self.await_restart(pods)
