@@ -99,7 +99,9 @@ fn quota_of_the_source_is_named_and_leaves_the_lag_known() {
         }
         set_quota(&mut source.client().await, ("user", None), "consumer_byte_rate", Some(1000.0)).await;
         destination.create_mirrored().await;
-        let first = destination.await_error("throttles the mirror's user").await;
+        destination.await_error("throttles the mirror's user").await;
+        // The throttle is reported before its response is handled.
+        let first = destination.await_report(|it| it.last_response_time_ms > 0).await;
         // Without a throttle, a response of this age would make the lag unknown.
         let report = destination
             .await_report(|_| ottla_runtime::clock::now().0 > first.last_response_time_ms + 1500)
