@@ -190,7 +190,7 @@ impl Inspector {
         {
             // Restored properties would make it copy records twice.
             let ends = self.cluster.last_stable_offsets(&topic).await?;
-            // With another id, the operator consents to that, and may not know of the rollback.
+            // An operator who adopts a new id may not know of the rollback, so it needs a repair first.
             if history.differs() && kept.source != topic.source
                 || position::is_ahead(&self.catalog.files, &version.metadata, (&history, &kept), &ends)
                     .await?

@@ -27,7 +27,7 @@ use crate::step::{Step, by_revision, next_step};
 
 /// The time limit of one request to the cluster. A broker that has not responded by then does not count as in sync.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(6);
-/// How many of those limits an old pod that is down gets for a restart with its own values.
+/// The time that an old pod gets to restart with its former values, as a multiple of [`CHECK_TIMEOUT`].
 const RESTART_TIMEOUTS: u32 = 5;
 /// The number of restarts after which a new pod counts as failed.
 const RESTARTS_MAX: u64 = 3;
