@@ -18,6 +18,7 @@ use tracing::warn;
 use super::format::{self, BLOCK_BYTES, Entry, Header, HeaderError};
 use super::segment_sync::sync_segments;
 use super::{JournalConfig, SegmentKey, mark};
+use crate::checkpoint::{REPLICATION_CHECKPOINT, parse_offsets};
 use crate::claim;
 use crate::dir_shared::DirShared;
 use crate::disk::{Disk, read_file};
@@ -28,7 +29,7 @@ use crate::listing::changes::Change;
 use crate::names::{self, METADATA_TOPIC};
 use crate::reserve::{Priority, Reserve};
 use crate::segment::remove_if_there;
-use crate::text_file::{is_same_topic, read_topic_id};
+use crate::text_file::{is_same_topic, read_lossy, read_topic_id};
 
 /// What replay does with a damaged journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,6 +152,8 @@ struct Survey {
     ends: BTreeMap<u64, (u64, Offset)>,
     /// For each log number, the base offset of its last segment with an entry.
     last_segments: BTreeMap<u64, Offset>,
+    /// For each segment with entries that were not written, the first offset in those.
+    skipped: BTreeMap<SegmentKey, Offset>,
     lost: Option<Lost>,
     /// The first damage that is worse than one lost commit.
     damage: Option<StorageError>,
@@ -318,12 +321,19 @@ impl Survey {
         Ok(())
     }
 
-    /// Leaves a marker in each log whose last segment has entries here, and is missing or empty although its index or
-    /// the listing shows that it was stored. Returns whether there is one.
+    /// Leaves a marker in each log whose last segment could not take its entries, although its index, the listing or
+    /// the high watermark shows that what precedes them was stored. Returns whether there is one.
     fn mark_missing_ends(&self, shared: &DirShared) -> Result<bool, StorageError> {
         let (disk, mut has_marked) = (shared.context.files.disk(), false);
+        let checkpoint = read_lossy(disk, &shared.path.join(REPLICATION_CHECKPOINT))?.unwrap_or_default();
+        let high_watermarks = parse_offsets(&checkpoint).unwrap_or_default();
         for (log, (dir_name, topic_id)) in &self.logs {
             let Some((&base_offset, (_, end))) = self.last_segments.get(log).zip(self.ends.get(log)) else {
+                continue;
+            };
+            let Some((&first, partition)) =
+                self.skipped.get(&(*log, base_offset)).zip(names::parse_topic_partition(dir_name))
+            else {
                 continue;
             };
             let dir = shared.path.join(dir_name);
@@ -331,17 +341,15 @@ impl Survey {
             let last = |kind| {
                 files.iter().filter_map(|it| Some((names::parse_offset_file(&it.name, kind)?, it.len))).max()
             };
-            let was_synced = || {
-                let Some(partition) = names::parse_topic_partition(dir_name) else { return false };
-                shared.with_stored_checks(|file| {
-                    file.logs.get(&partition).is_some_and(|it| it.synced_end > base_offset)
-                })
+            let synced = shared.with_stored_checks(|file| file.logs.get(&partition).map(|it| it.synced_end));
+            let stored = synced.max(high_watermarks.get(&partition).copied()).unwrap_or_default();
+            let was_stored = match last(names::LOG).filter(|(base, _)| *base >= base_offset) {
+                None => stored > base_offset || last(names::INDEX).is_some_and(|it| it.0 == base_offset),
+                Some((base, _)) if base > base_offset => false,
+                Some((_, 0)) => stored > base_offset,
+                Some(_) => stored >= first,
             };
-            let (segment, emptied) = (last(names::LOG), Some((base_offset, 0)));
-            let has_index = last(names::INDEX).is_some_and(|(base, _)| base == base_offset);
-            if (segment < emptied && has_index || segment <= emptied && was_synced())
-                && read_topic_id(disk, &dir)? == Some(*topic_id)
-            {
+            if was_stored && read_topic_id(disk, &dir)? == Some(*topic_id) {
                 Change::Journal(*end).mark(disk, &dir)?;
                 has_marked = true;
             }
@@ -351,7 +359,7 @@ impl Survey {
 
     /// Writes the entries in order, and syncs their segments.
     fn apply(
-        &self,
+        &mut self,
         dir: &Path,
         files: &Arc<FileCache>,
         reserve: &Reserve,
@@ -367,7 +375,7 @@ impl Survey {
             overwritten.map_or(Ok(()), |it| it.check_same_log(bytes, position))
         })?;
         self.lost.iter().try_for_each(|lost| self.mark_losses(lost, dir, files))?;
-        let (mut writes, mut written_bytes) = (0, 0);
+        let (mut writes, mut written_bytes, mut skipped) = (0, 0, BTreeMap::new());
         self.visit_bytes(files.disk(), |segment, position, bytes| {
             let destination = segments.get_mut(&segment).and_then(Option::as_mut);
             // An entry past the end follows a write that was never synced, so it was not acknowledged. After a
@@ -378,9 +386,12 @@ impl Survey {
             {
                 destination.write(bytes, position, reserve)?;
                 (writes, written_bytes) = (writes + 1, written_bytes + bytes.len() as u64);
+            } else if let Ok(header) = BatchHeader::parse(bytes) {
+                skipped.entry(segment).or_insert(header.base_offset);
             }
             Ok(())
         })?;
+        self.skipped = skipped;
         let handles: Vec<_> = segments.values().flatten().map(|destination| &destination.file).collect();
         sync_segments(&handles, JournalConfig::default().sync_threads_max)?;
         Ok(self.lost.as_ref().map_or(ReplayOutcome::Replayed { writes, bytes: written_bytes }, |lost| {

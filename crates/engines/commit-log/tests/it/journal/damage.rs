@@ -108,6 +108,33 @@ fn journal_is_kept_and_its_end_is_marked_if_the_last_segment_is_missing() {
 }
 
 #[test]
+fn journal_is_kept_if_the_high_watermark_proves_that_the_last_segment_was_longer() {
+    const SEGMENT: &str = "00000000000000000000.log";
+    for (kept_bytes, is_checkpointed) in
+        [(None, true), (Some(0), true), (Some(2000), true), (Some(2000), false)]
+    {
+        let mut workload = Workload::after(&[Large(0), Sync(0)]);
+        if is_checkpointed {
+            workload.dir.checkpoint_high_watermarks().unwrap();
+        }
+        workload.run(&[Small(0), Commit]).unwrap();
+        let disk = workload.disk.crash(CrashImage::LoseUnsynced);
+        let content = read_file(&disk, &path_of(SEGMENT)).unwrap();
+        let files = file_names(&disk).into_iter().filter(|name| name.starts_with("00000000000000000000."));
+        files.for_each(|name| disk.remove_file(&path_of(&name)).unwrap());
+        kept_bytes.into_iter().for_each(|len| write(&disk, SEGMENT, &content[..len]));
+        let dir = open_dir(disk.clone(), DIR);
+        dir.replay_journal(OnDamage::Fail).unwrap();
+        let is_marked = file_names(&disk).contains(&format!("{:020}.journal.unlisted", 10));
+        assert_eq!(
+            (is_marked, !dir.kept_files().is_empty()),
+            (is_checkpointed, is_checkpointed),
+            "{kept_bytes:?}"
+        );
+    }
+}
+
+#[test]
 fn one_damaged_commit_costs_only_its_own_batch() {
     for (file, position, bytes, commit) in [
         (0, 4096 + 200, &b"x"[..], 1),
