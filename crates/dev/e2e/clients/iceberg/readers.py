@@ -81,6 +81,7 @@ class Readers:
     def connect(self):
         """Opens DuckDB, and installs its extensions from their packages."""
         connection = duckdb.connect(config={"autoinstall_known_extensions": False})
+        connection.sql("SET enable_progress_bar = false")
         for extension in ["httpfs", "avro", "iceberg"]:
             import_extension(extension, con=connection)
             connection.load_extension(extension)
