@@ -145,13 +145,17 @@ impl CheckedScan {
         Ok(Some(Damage::new(Flaw::Gap, at.position..at.position, at.offset..end)))
     }
 
-    /// Returns whether this segment or the next has gaps between its good batches, and records that.
+    /// Returns whether this segment, the next or the last closed one has gaps between its good batches, and records
+    /// that. Another program that was killed before its cleaner's checkpoint may have left no other evidence.
     #[cold]
     fn is_compacted(&self) -> Result<bool, StorageError> {
         let Origin { view, segment, changes } = &self.origin;
         let segments = view.shared.segments.load_full();
-        let later = segments.iter().filter(|it| it.base_offset > segment.base_offset && it.size_bytes() > 0);
-        for segment in [segment].into_iter().chain(later.take(1)) {
+        let is_later = |it: &&Arc<Segment>| it.base_offset > segment.base_offset && it.size_bytes() > 0;
+        let next = segments.iter().find(is_later);
+        let last_closed = segments.iter().rev().skip(1).find(is_later);
+        let last_closed = last_closed.filter(|last| next.is_some_and(|next| !Arc::ptr_eq(next, last)));
+        for segment in [segment].into_iter().chain(next).chain(last_closed) {
             let mut whole = Origin::as_of(view, segment, *changes).scan(Reads::LONG)?;
             segment.log.blocking(|| {
                 while !whole.inspection.is_sparse && whole.inspection.next()?.is_some() {}
