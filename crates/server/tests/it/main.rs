@@ -40,6 +40,7 @@ mod replicas;
 mod replication;
 mod request_limits;
 mod rpc;
+mod scrub;
 mod security;
 mod share_fetch;
 mod share_groups;

@@ -147,8 +147,11 @@ impl Scrubs {
         let (state, name) = (log.scrub_state(), log.partition());
         let parts = name.topic.bytes().map(i32::from).chain([name.partition, self.broker.node_id.0]);
         let seed = || parts.fold(0, |hash: u64, part| hash.wrapping_mul(0x0100_0000_01b3) ^ part as u64);
+        let now = clock::now();
         match state.last_pass {
             _ if interval_ms < 0 => Millis::MAX,
+            // The clock has been set back, so the time since then is unknown.
+            last_pass if last_pass.unwrap_or(state.known_since) > now => now,
             Some(began) => began + interval_ms,
             None => state.known_since + Random::new(seed()).below(interval_ms.max(1) as u64) as i64,
         }
