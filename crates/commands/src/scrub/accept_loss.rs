@@ -55,6 +55,9 @@ pub async fn run(connection: &Options, args: &Args) -> Result<()> {
     if plan.ranges.iter().any(|it| it.is_compacted) {
         warning!("{partition} is compacted, so deleted keys can return if you give up these offsets");
     }
+    note!(
+        "a transaction that ended at these offsets is aborted with its earlier records, unless the log proves its commit"
+    );
     args.consent
         .confirm(&format!("permanently give up {} of {partition}", describe_offsets(&plan.offsets)))?;
     print(partition, plan.apply(admin.client()).await, connection.output)
