@@ -1,6 +1,7 @@
 //! A node starts on a log directory that a crash or an operator has damaged, and serves every record that is left.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use rustix::process::Signal;
@@ -91,6 +92,8 @@ fn lost_end_is_a_problem_until_it_is_accepted_and_a_deleted_start_is_a_note() {
     });
     let health = || ottla(["cluster", "health", "-b", node.address()]);
     ottla_poll::until(|| stdout(&health()).contains("orders-0 has lost offsets 30 to 39"));
+    let preview = ottla(["scrub", "accept-loss", "orders:0", "-b", node.address()]);
+    assert!(stderr(&preview).contains("is aborted with its earlier records"), "{preview:?}");
     run(&node, &["scrub", "accept-loss", "orders:0", "--yes"]);
     assert!(run(&node, &["cluster", "health"]).contains("orders-0 lacks the records at offsets 0 to 9"));
     assert!(run(&node, &["scrub", "status"]).contains("00000000000000000000.9.0.damaged"));
@@ -98,6 +101,29 @@ fn lost_end_is_a_problem_until_it_is_accepted_and_a_deleted_start_is_a_note() {
     assert_eq!(run(&node, &["kafka-get-offsets", "--topic", "orders"]), "orders:0:40\n");
     fs::remove_file(home.data().join("orders-0/00000000000000000000.9.0.damaged")).unwrap();
     assert!(!run(&node, &["cluster", "health"]).contains("orders-0"));
+}
+
+#[test]
+fn later_records_survive_if_a_damaged_segment_is_restored_while_the_node_runs() {
+    let home = Home::new();
+    let mut node = restart_after(&home, |_| ());
+    let (segment, copy) = (home.data().join("orders-0/00000000000000000030.log"), home.path().join("copy"));
+    fs::copy(&segment, &copy).unwrap();
+    fs::File::options().write(true).open(&segment).unwrap().write_all_at(b"X", 1000).unwrap();
+    // The records below must not start a segment because of their time.
+    run(&node, &["configs", "set", "topic", "orders", &format!("segment.ms={}", i64::MAX)]);
+    run(&node, &["scrub", "run", "orders"]);
+    node.wait_for("records are lost");
+
+    run(&node, &["produce", "orders", "--value", "before"]);
+    fs::rename(&copy, &segment).unwrap();
+    run(&node, &["produce", "orders", "--value", "after"]);
+    assert!(node.stop(Signal::TERM).success());
+
+    let node = home.start(&[]);
+    run(&node, &["scrub", "run", "orders", "--wait"]);
+    let values = run(&node, &["consume", "orders", "--until-end"]);
+    assert_eq!(values.lines().skip(40).collect::<Vec<_>>(), ["before", "after"]);
 }
 
 #[test]

@@ -153,6 +153,13 @@ impl<'a> Attempt<'a> {
                 error!(%partition, %offsets, %kept_file, "gave up lost records at an operator's request");
             }
             losses.losses.extend(lost);
+        } else if !is_complete {
+            // An operator may replace the file once it is reported, which would lose all later appends to it.
+            match run_long_here(|| close_segments_below(self.handle, segment.base_offset + 1)) {
+                Err(error) if !error.is_full() => return Err(error),
+                // If the disk is full, the next attempt closes the segment.
+                _ => {}
+            }
         }
         let left = self.segment(segment.base_offset).map(|it| it.ranges).unwrap_or_default();
         for (damage, outcome) in segment.ranges.iter().zip(outcomes) {
@@ -482,7 +489,7 @@ impl<'a> Attempt<'a> {
             // Nothing has changed since the last attempt.
         } else if status.state == RepairState::Lost {
             let offsets = status.missing.iter().map(show).collect::<Vec<_>>().join(", ");
-            error!(%path, %offsets, "records are lost: {cause}. Restore the file and restart the broker, or let consumers pass with `ottla scrub accept-loss {}:{}`", name.topic, name.partition);
+            error!(%path, %offsets, "records are lost: {cause}. Stop the broker and restore the file, or let consumers pass with `ottla scrub accept-loss {}:{}`", name.topic, name.partition);
         } else {
             warn!(%path, offsets = %show(&damage.offsets), "cannot repair a damaged range yet: {cause}");
         }
