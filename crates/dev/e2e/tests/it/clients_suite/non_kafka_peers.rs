@@ -45,16 +45,16 @@ pub fn are_identified() -> Result<()> {
 
 /// Returns a key store with a self-signed certificate.
 fn keys() -> Result<PathBuf> {
-    let path = artifacts::target_dir().join("self-signed.p12");
-    if !path.exists() {
+    let dir = artifacts::made("self-signed", &[], |dir| {
         let mut keytool = process::bound("keytool");
         let arguments =
             "-genkeypair -alias a -keyalg EC -dname CN=localhost -storetype PKCS12 -storepass secret";
-        keytool.args(arguments.split(' ')).arg("-keystore").arg(&path);
+        keytool.args(arguments.split(' ')).arg("-keystore").arg(dir.join("keys.p12"));
         let output = process::output(keytool, Duration::from_secs(60))?;
         ensure!(output.status.success(), "keytool: {}", String::from_utf8_lossy(&output.stdout));
-    }
-    Ok(path)
+        Ok(())
+    })?;
+    Ok(dir.join("keys.p12"))
 }
 
 fn error_at(bootstrap: &str) -> Result<String> {
