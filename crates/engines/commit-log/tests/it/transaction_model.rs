@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_commit_log::{Log, LogDir, SimDisk, SyncKind};
-use ottla_model::{Millis, Offset};
+use ottla_model::{Millis, Offset, ProducerId};
 use ottla_record::control::TransactionResult;
 use proptest::prelude::*;
 
@@ -54,6 +54,10 @@ struct Written {
     /// `None` for a marker.
     key: Option<u8>,
     aborts: bool,
+    /// -1 for a marker.
+    sequence: i32,
+    /// Whether a compaction covered this batch while its producer had a later one, so that it may be gone.
+    is_superseded: bool,
 }
 
 struct Model {
@@ -69,6 +73,22 @@ impl Model {
         let of_producer =
             self.written[..end.0 as usize].iter().enumerate().filter(|(_, it)| it.producer == producer);
         of_producer.rev().take_while(|(_, it)| it.key.is_some()).last().map(|(offset, _)| offset)
+    }
+
+    /// Returns the offset of the producer's last batch other than a marker.
+    fn last_batch(&self, producer: i64) -> Option<usize> {
+        self.written.iter().rposition(|it| it.producer == producer && it.key.is_some())
+    }
+
+    /// Returns the sequence that the log must accept from the producer.
+    ///
+    /// As in Apache Kafka, compaction keeps the last batch of a producer, even if that is uncommitted. After its
+    /// truncation, state that is rebuilt from the log can lack the batch before it.
+    fn next_sequence(&self, producer: i64, log: &Log) -> i32 {
+        let Some(last) = self.last_batch(producer).map(|offset| self.written[offset]) else { return 0 };
+        let state = log.active_producers().find(|state| state.producer_id == ProducerId(producer));
+        let known = state.filter(|_| last.is_superseded).map(|state| state.last_sequence());
+        known.unwrap_or(last.sequence) + 1
     }
 
     /// Returns the last stable offset of `log` if the markers below `end` count.
@@ -119,10 +139,15 @@ impl Model {
         match step {
             Step::Produce { producer, key, aborts } => {
                 let aborts = outcome(producer).unwrap_or(aborts);
-                let sequence =
-                    self.written.iter().filter(|it| it.producer == producer && it.key.is_some()).count();
-                append(&mut log, keyed(producer, sequence as i32, &key.to_string()));
-                self.written.push(Written { producer, key: Some(key), aborts });
+                let sequence = self.next_sequence(producer, &log);
+                append(&mut log, keyed(producer, sequence, &key.to_string()));
+                self.written.push(Written {
+                    producer,
+                    key: Some(key),
+                    aborts,
+                    sequence,
+                    is_superseded: false,
+                });
             }
             Step::End { producer } => {
                 let aborts = outcome(producer).unwrap_or(true);
@@ -131,7 +156,13 @@ impl Model {
                     producer,
                     if aborts { TransactionResult::Abort } else { TransactionResult::Commit },
                 );
-                self.written.push(Written { producer, key: None, aborts });
+                self.written.push(Written {
+                    producer,
+                    key: None,
+                    aborts,
+                    sequence: -1,
+                    is_superseded: false,
+                });
             }
             Step::Replicate(128..) => log.set_high_watermark(log_end),
             Step::Replicate(n) => log.set_high_watermark(between(high_watermark, log_end, n)),
@@ -147,6 +178,10 @@ impl Model {
             Step::Compact => {
                 self.now = self.now + 600;
                 self.compacted_to = self.compacted_to.max(log.last_stable_offset());
+                for offset in 0..log.last_stable_offset().0 as usize {
+                    let has_successor = self.last_batch(self.written[offset].producer) > Some(offset);
+                    self.written[offset].is_superseded |= has_successor;
+                }
                 compact(&dir, &mut log, self.now);
             }
             Step::Checkpoint => {
