@@ -19,7 +19,7 @@ use ottla_model::{ErrorCode, NodeId, TopicPartition};
 use ottla_protocol::api::describe_backup::DescribeBackupRequest;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_protocol::api::describe_tiering::DescribeTieringRequest;
+use ottla_protocol::api::describe_tiering::ExtendedDescribeTieringRequest;
 use ottla_protocol::api::diagnose::{DiagnoseRequest, ExtendedDiagnoseRequest, NodeFinding};
 use ottla_protocol::{PrivateKey, Request};
 
@@ -475,7 +475,7 @@ impl Probe<'_> {
 
     async fn tiering(&self, node: NodeId) {
         self.health().tiers_pending += 1;
-        let request = DescribeTieringRequest { topics: None, problems_only: true };
+        let request = ExtendedDescribeTieringRequest { topics: None, problems_only: true };
         if let Ok(response) = tiering::describe(self.client, node, request).await {
             let mut health = self.health();
             health.tiers_pending -= 1;
@@ -574,7 +574,7 @@ fn address(host: &str, port: i32) -> String {
 #[cfg(test)]
 mod tests {
     use ottla_client::admin::QuorumDescription;
-    use ottla_protocol::api::describe_tiering::TieringStore;
+    use ottla_protocol::api::describe_tiering::ExtendedTieringStore;
     use ottla_protocol::api::scrub::{ScrubDamage, ScrubResponse};
 
     use super::*;
@@ -634,7 +634,8 @@ mod tests {
         health.tiers_pending = 1;
         assert!(health.problems()[0].1.ends_with("the state of tiered storage did not arrive in time"));
 
-        let store = TieringStore { damages: vec!["x is missing".into()], outage: None, ..Default::default() };
+        let store =
+            ExtendedTieringStore { damages: vec!["x is missing".into()], outage: None, ..Default::default() };
         health.tiers.stores.extend([1, 2].map(|id| (NodeId(id), store.clone())));
         let replica = |index| ((TopicPartition::new("t", index), NodeId(1)), "corrupt".to_owned());
         health.tiers.problems.extend((0..7).map(replica));

@@ -14,8 +14,10 @@ use ottla_client::{Admin, Client, Error, Result, Target};
 use ottla_model::{NodeId, TopicPartition};
 pub use ottla_protocol::api::describe_backup::DescribeBackupResponse;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
-pub use ottla_protocol::api::describe_tiering::TieringStore;
-use ottla_protocol::api::describe_tiering::{DescribeTieringRequest, DescribeTieringResponse};
+pub use ottla_protocol::api::describe_tiering::ExtendedTieringStore;
+use ottla_protocol::api::describe_tiering::{
+    ExtendedDescribeTieringRequest, ExtendedDescribeTieringResponse,
+};
 
 use crate::selection;
 
@@ -26,7 +28,7 @@ pub const ENABLE: &str = "remote.storage.enable";
 #[derive(Clone, Debug, Default)]
 pub struct Tiers {
     /// The store as each broker sees it. Empty without DESCRIBE on the cluster.
-    pub stores: BTreeMap<NodeId, TieringStore>,
+    pub stores: BTreeMap<NodeId, ExtendedTieringStore>,
     /// Each broker's part of the backup. Only a health check fills it.
     pub backups: BTreeMap<NodeId, DescribeBackupResponse>,
     /// Why the segments of a replica are not being copied or deleted.
@@ -61,7 +63,8 @@ impl Tiers {
     /// Describes the stores of all live brokers, and those of `topics` that are tiered.
     pub async fn fetch(admin: &Admin, metadata: &Metadata, topics: &[Arc<str>], timeout: Duration) -> Self {
         let topics = Some(topics.iter().map(|name| (&**name).into()).collect());
-        let (client, request) = (admin.client(), DescribeTieringRequest { topics, problems_only: false });
+        let (client, request) =
+            (admin.client(), ExtendedDescribeTieringRequest { topics, problems_only: false });
         let mut calls = Vec::new();
         for id in metadata.brokers.keys() {
             calls.push(client.within(timeout, "DescribeTiering", describe(client, *id, request.clone())));
@@ -114,7 +117,7 @@ impl Tiers {
     }
 
     /// Adds the response of one broker.
-    pub(crate) fn add(&mut self, broker: NodeId, response: DescribeTieringResponse) {
+    pub(crate) fn add(&mut self, broker: NodeId, response: ExtendedDescribeTieringResponse) {
         let outage = response.store.as_ref().and_then(|store| {
             let state = if store.is_split { "left unchanged" } else { "unavailable" };
             Some(format!("the object store is {state}: {}", store.outage.as_ref()?))
@@ -168,8 +171,8 @@ impl Tiers {
 pub(crate) async fn describe(
     client: &Client,
     broker: NodeId,
-    request: DescribeTieringRequest,
-) -> Result<DescribeTieringResponse> {
+    request: ExtendedDescribeTieringRequest,
+) -> Result<ExtendedDescribeTieringResponse> {
     let response = client.call_private(Target::Node(broker), request).await?;
     Error::check(response.error_code, None::<&str>).map(|()| response)
 }
@@ -223,9 +226,9 @@ mod tests {
 
     use super::*;
 
-    fn response(outage: Option<&str>, replica: TieringPartition) -> DescribeTieringResponse {
-        DescribeTieringResponse {
-            store: Some(TieringStore { outage: outage.map(Into::into), ..Default::default() }),
+    fn response(outage: Option<&str>, replica: TieringPartition) -> ExtendedDescribeTieringResponse {
+        ExtendedDescribeTieringResponse {
+            store: Some(ExtendedTieringStore { outage: outage.map(Into::into), ..Default::default() }),
             topics: vec![TieringTopic { name: "t".into(), partitions: vec![replica] }],
             ..Default::default()
         }

@@ -2,7 +2,7 @@
 
 use anyhow::{Error, anyhow};
 use ottla_admin::units::plural;
-use ottla_protocol::api::rebuild_tier::{RebuildConflict, RebuildOutline};
+use ottla_protocol::api::rebuild_tier::{ExtendedRebuildOutline, RebuildConflict};
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Side {
@@ -13,7 +13,7 @@ pub enum Side {
 }
 
 /// Returns both logs and both choices.
-pub fn describe(conflict: &RebuildConflict, outline: &RebuildOutline) -> Error {
+pub fn describe(conflict: &RebuildConflict, outline: &ExtendedRebuildOutline) -> Error {
     anyhow!(
         "it accepts no writes, because its log ends at offset {} and another in the store at offset {}. With `--keep \
          log`, {}. With `--keep tier`, {}",
@@ -25,7 +25,7 @@ pub fn describe(conflict: &RebuildConflict, outline: &RebuildOutline) -> Error {
 }
 
 /// Returns what a choice gives up. `outline` is the rebuild that follows if the tier is kept.
-pub fn outcome(conflict: &RebuildConflict, outline: &RebuildOutline, side: Side) -> String {
+pub fn outcome(conflict: &RebuildConflict, outline: &ExtendedRebuildOutline, side: Side) -> String {
     let RebuildConflict {
         log_end_offset: log_end, tier_end_offset: tier_end, log_loss_offset: log_loss, ..
     } = *conflict;
@@ -47,7 +47,7 @@ pub fn outcome(conflict: &RebuildConflict, outline: &RebuildOutline, side: Side)
             let mut text = format!(
                 "it gives up {lost}, aborts the store's open transactions, and continues at offset {tier_end}"
             );
-            let RebuildOutline { log_start_offset: start, retained_offset: retained, .. } = *outline;
+            let ExtendedRebuildOutline { log_start_offset: start, retained_offset: retained, .. } = *outline;
             if outline.hole_start_offset >= 0 {
                 let (first, last) = (outline.hole_start_offset, outline.hole_end_offset - 1);
                 text += &format!(". The store lacks at least the offsets {first} to {last}");

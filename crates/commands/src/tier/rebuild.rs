@@ -13,8 +13,8 @@ use ottla_client::metadata::Metadata;
 use ottla_client::{Admin, Client, Error, Target};
 use ottla_model::{ErrorCode, NodeId, TopicPartition, Uuid};
 use ottla_protocol::api::rebuild_tier::{
-    KEEP_LOG, KEEP_TIER, LOWER, PREVIEW, REGISTER, RebuildConflict, RebuildOutline, RebuildPartition,
-    RebuildResult, RebuildTierRequest,
+    ExtendedRebuildOutline, ExtendedRebuildPartition, ExtendedRebuildResult, ExtendedRebuildTierRequest,
+    KEEP_LOG, KEEP_TIER, LOWER, PREVIEW, REGISTER, RebuildConflict,
 };
 
 use super::conflict::{self, Side};
@@ -64,7 +64,7 @@ struct Planned {
     partition: Partition,
     /// The leader's log start offset before any change.
     log_start: i64,
-    outline: RebuildOutline,
+    outline: ExtendedRebuildOutline,
 }
 
 /// One replica's share of a request: the broker, the partition, and the log start offset to lower to or -1.
@@ -229,7 +229,7 @@ async fn preview(
         partitions.into_iter().zip(results).filter(|(it, _)| !untiered.contains(&it.topic_id))
     {
         let previewed = match result {
-            Ok(RebuildResult { log_start_offset, plan: Some(outline), .. }) => {
+            Ok(ExtendedRebuildResult { log_start_offset, plan: Some(outline), .. }) => {
                 Ok((log_start_offset, outline))
             }
             Ok(_) => Err(anyhow!("its leader has changed; run the command again")),
@@ -286,7 +286,7 @@ async fn align_starts(
 }
 
 /// Sends one step to the brokers, and returns the results in the same order.
-async fn send(client: &Client, step: i8, steps: &[Step<'_>]) -> Vec<Result<RebuildResult, Error>> {
+async fn send(client: &Client, step: i8, steps: &[Step<'_>]) -> Vec<Result<ExtendedRebuildResult, Error>> {
     let mut by_broker = BTreeMap::<NodeId, Vec<usize>>::new();
     steps.iter().enumerate().for_each(|(at, (broker, ..))| by_broker.entry(*broker).or_default().push(at));
     let calls = by_broker.iter().map(async |(broker, places)| {
@@ -295,14 +295,14 @@ async fn send(client: &Client, step: i8, steps: &[Step<'_>]) -> Vec<Result<Rebui
             let partitions = places.iter().map(|at| {
                 let (_, Partition { name, topic_id, conflict, .. }, log_start_offset) = steps[*at];
                 let conflict = conflict.clone();
-                RebuildPartition {
+                ExtendedRebuildPartition {
                     topic_id: *topic_id,
                     partition_index: name.partition,
                     log_start_offset,
                     conflict,
                 }
             });
-            let request = RebuildTierRequest { step, partitions: partitions.collect() };
+            let request = ExtendedRebuildTierRequest { step, partitions: partitions.collect() };
             let response = client.call_private(Target::Node(*broker), request).await;
             let response =
                 response.and_then(|it| Error::check(it.error_code, None::<&str>).map(|()| it.partitions));
@@ -350,8 +350,12 @@ fn table(plans: &[Planned]) -> Table {
 
 /// Says what follows from a plan, and what it leaves out.
 fn remark(Planned { partition: Partition { name, .. }, log_start, outline }: &Planned, args: &Args) {
-    let RebuildOutline { log_start_offset: start, lowest_offset: lowest, retained_offset: retained, .. } =
-        *outline;
+    let ExtendedRebuildOutline {
+        log_start_offset: start,
+        lowest_offset: lowest,
+        retained_offset: retained,
+        ..
+    } = *outline;
     outline.unusable.iter().for_each(|reason| warning!("{name}: leaving out the manifest {reason}"));
     if start < *log_start {
         warning!(

@@ -45,7 +45,7 @@ use ottla_protocol::api::list_partition_reassignments::{
 use ottla_protocol::api::renew_delegation_token::{
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
-use ottla_protocol::api::report_logs::{ReportLogsRequest, ReportLogsResponse};
+use ottla_protocol::api::report_logs::{ExtendedReportLogsRequest, ReportLogsResponse};
 use ottla_protocol::api::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use ottla_protocol::api::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 use ottla_protocol::api::update_features::UpdateFeaturesRequest;
@@ -464,7 +464,7 @@ impl Controller {
     }
 
     /// Stores where a broker's logs end. Ignores the partitions that have a leader or another leader epoch.
-    pub fn report_logs(&mut self, now: Monotonic, request: &ReportLogsRequest) -> ReportLogsResponse {
+    pub fn report_logs(&mut self, now: Monotonic, request: &ExtendedReportLogsRequest) -> ReportLogsResponse {
         if let Err(rejection) = self.cluster().check_epoch(NodeId(request.broker_id), request.broker_epoch) {
             return ReportLogsResponse { error_code: rejection.code.code(), ..Default::default() };
         }

@@ -8,7 +8,7 @@ use std::fmt;
 
 use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
-use ottla_protocol::api::report_logs::ReportLogsRequest;
+use ottla_protocol::api::report_logs::ExtendedReportLogsRequest;
 
 /// A topic id and a partition index.
 pub(crate) type PartitionKey = (Uuid, i32);
@@ -33,7 +33,11 @@ pub(crate) struct LogReport {
 impl LogReports {
     /// Stores the reports that match `image`, and returns the partitions for which they are new. The caller has checked
     /// the broker's epoch.
-    pub fn insert(&mut self, image: &MetadataImage, request: &ReportLogsRequest) -> Vec<PartitionKey> {
+    pub fn insert(
+        &mut self,
+        image: &MetadataImage,
+        request: &ExtendedReportLogsRequest,
+    ) -> Vec<PartitionKey> {
         let replica = NodeId(request.broker_id);
         let mut changed = Vec::new();
         for topic in &request.topics {

@@ -27,7 +27,7 @@ use ottla_protocol::api::describe_quorum::{
 };
 use ottla_protocol::api::envelope::EnvelopeRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
-use ottla_protocol::api::report_logs::ReportLogsRequest;
+use ottla_protocol::api::report_logs::ExtendedReportLogsRequest;
 use ottla_protocol::api::watch_broker::WatchBrokerRequest;
 use ottla_protocol::{ApiKey, Request, Versions};
 use parking_lot::Mutex;
@@ -150,7 +150,7 @@ impl ControllerClient {
     pub async fn report_logs(
         &self,
         connection: &mut Option<(NodeAddress, NodeClient)>,
-        request: ReportLogsRequest,
+        request: ExtendedReportLogsRequest,
     ) {
         let (leader, inner) = (self.leader(), &self.0);
         if leader.leader == Some(inner.node_id) {

@@ -41,7 +41,7 @@ use ottla_protocol::api::incremental_alter_configs::{
 use ottla_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
-use ottla_protocol::api::report_logs::{ReportLogsRequest, ReportLogsResponse};
+use ottla_protocol::api::report_logs::{ExtendedReportLogsRequest, ReportLogsResponse};
 use ottla_protocol::api::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use ottla_protocol::api::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 use ottla_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -325,7 +325,7 @@ impl ControllerHandle {
 
     pub async fn report_logs(
         &self,
-        request: ReportLogsRequest,
+        request: ExtendedReportLogsRequest,
     ) -> Result<ReportLogsResponse, ControllerError> {
         let decide =
             move |now, controller: &mut Controller| Outcome::answer(controller.report_logs(now, &request));

@@ -27,7 +27,9 @@ use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use ottla_protocol::api::report_logs::{ReportLogsRequest, ReportedLog, ReportedTopic};
+use ottla_protocol::api::report_logs::{
+    ExtendedReportLogsRequest, ExtendedReportedLog, ExtendedReportedTopic,
+};
 use ottla_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -359,7 +361,7 @@ impl World {
         let broker_id = brokers(words).next().unwrap();
         let (topic, index) = topic_partition(words.plain().nth(1).unwrap());
         let topic_id = self.cluster.controller.image().topics.id(topic).unwrap();
-        let log = ReportedLog {
+        let log = ExtendedReportedLog {
             partition_index: index,
             leader_epoch: self.cluster.partition(topic, index).leader_epoch.0
                 + words.number("leader-epoch", 0) as i32,
@@ -367,10 +369,10 @@ impl World {
             end_offset: words.number("end", 0),
             lost_end_offset: words.number("lost", 0),
         };
-        let request = ReportLogsRequest {
+        let request = ExtendedReportLogsRequest {
             broker_id,
             broker_epoch: self.epochs[&broker_id] + words.number("broker-epoch", 0),
-            topics: vec![ReportedTopic { topic_id, partitions: vec![log] }],
+            topics: vec![ExtendedReportedTopic { topic_id, partitions: vec![log] }],
         };
         let code = self.cluster.controller.report_logs(self.cluster.now, &request).error_code;
         if code != 0 {

@@ -2,36 +2,54 @@
 
 use ottla_model::Uuid;
 
-use crate::Message;
+use crate::{Message, PrivateKey, PrivateRequest};
 
-/// Reports to the active controller where a broker's logs end, for the partitions that have no leader. If a partition
-/// has no ISR and no eligible leader replica, the controller elects the best log.
-#[derive(Message, Clone, Debug, PartialEq)]
-#[message(request, key = 20004, versions = "0", flexible = "0+")]
-pub struct ReportLogsRequest {
-    pub broker_id: i32,
-    pub broker_epoch: i64,
-    pub topics: Vec<ReportedTopic>,
+/// Defines the messages with further fields. Programs construct the existing structs, so those cannot gain any.
+macro_rules! messages {
+    ($request:ident, $topic:ident, $log:ident { $($more:tt)* }) => {
+        /// Reports to the active controller where a broker's logs end, for the partitions that have no leader. If a
+        /// partition has no ISR and no eligible leader replica, the controller elects the best log.
+        #[derive(Message, Clone, Debug, PartialEq)]
+        #[message(request, key = 20004, versions = "0", flexible = "0+")]
+        pub struct $request {
+            pub broker_id: i32,
+            pub broker_epoch: i64,
+            pub topics: Vec<$topic>,
+        }
+
+        #[derive(Message, Clone, Debug, PartialEq)]
+        pub struct $topic {
+            pub topic_id: Uuid,
+            pub partitions: Vec<$log>,
+        }
+
+        /// The end of one replica's log, before any gap above its recovery point.
+        #[derive(Message, Clone, Debug, PartialEq)]
+        pub struct $log {
+            pub partition_index: i32,
+            /// The partition's leader epoch in the broker's metadata.
+            pub leader_epoch: i32,
+            /// The leader epoch of the last batch, or -1 if there is none.
+            pub last_epoch: i32,
+            pub end_offset: i64,
+            $($more)*
+        }
+    };
 }
 
-#[derive(Message, Clone, Debug, PartialEq)]
-pub struct ReportedTopic {
-    pub topic_id: Uuid,
-    pub partitions: Vec<ReportedLog>,
+messages!(ReportLogsRequest, ReportedTopic, ReportedLog {});
+
+messages! {
+    ExtendedReportLogsRequest, ExtendedReportedTopic, ExtendedReportedLog {
+        /// The end of the committed records that the log has lost after `end_offset`, or 0.
+        #[field(versions = "0+", tag = 0, ignorable)]
+        pub lost_end_offset: i64,
+    }
 }
 
-/// The end of one replica's log, before any gap above its recovery point.
-#[derive(Message, Clone, Debug, PartialEq)]
-pub struct ReportedLog {
-    pub partition_index: i32,
-    /// The partition's leader epoch in the broker's metadata.
-    pub leader_epoch: i32,
-    /// The leader epoch of the last batch, or -1 if there is none.
-    pub last_epoch: i32,
-    pub end_offset: i64,
-    /// The end of the committed records that the log has lost after `end_offset`, or 0.
-    #[field(versions = "0+", tag = 0, ignorable)]
-    pub lost_end_offset: i64,
+impl PrivateRequest for ExtendedReportLogsRequest {
+    const KEY: PrivateKey = PrivateKey::ReportLogs;
+    type Response = ReportLogsResponse;
 }
 
 /// The response to [`ReportLogsRequest`].

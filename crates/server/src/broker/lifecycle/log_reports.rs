@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, LeaderEpoch, Uuid};
-use ottla_protocol::api::report_logs::{ReportLogsRequest, ReportedLog, ReportedTopic};
+use ottla_protocol::api::report_logs::{
+    ExtendedReportLogsRequest, ExtendedReportedLog, ExtendedReportedTopic,
+};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -67,17 +69,17 @@ impl LogReporter {
         }
     }
 
-    fn requests(&self, epoch: BrokerEpoch) -> Vec<ReportLogsRequest> {
+    fn requests(&self, epoch: BrokerEpoch) -> Vec<ExtendedReportLogsRequest> {
         let leaderless = self.leaderless.lock().clone();
         let logs: Vec<_> = leaderless
             .into_iter()
             .filter_map(|(key, epoch)| Some((key.0, self.report(key, epoch)?)))
             .collect();
-        let topic = |logs: &[(Uuid, ReportedLog)]| ReportedTopic {
+        let topic = |logs: &[(Uuid, ExtendedReportedLog)]| ExtendedReportedTopic {
             topic_id: logs[0].0,
             partitions: logs.iter().map(|(_, log)| log.clone()).collect(),
         };
-        let request = |logs: &[(Uuid, ReportedLog)]| ReportLogsRequest {
+        let request = |logs: &[(Uuid, ExtendedReportedLog)]| ExtendedReportLogsRequest {
             broker_id: self.broker.node_id.0,
             broker_epoch: epoch.0,
             topics: logs.chunk_by(|a, b| a.0 == b.0).map(topic).collect(),
@@ -86,7 +88,11 @@ impl LogReporter {
     }
 
     /// Returns `None` for an offline replica, whose log is unknown.
-    fn report(&self, (topic_id, index): (Uuid, i32), leader_epoch: LeaderEpoch) -> Option<ReportedLog> {
+    fn report(
+        &self,
+        (topic_id, index): (Uuid, i32),
+        leader_epoch: LeaderEpoch,
+    ) -> Option<ExtendedReportedLog> {
         let handle = self.partitions.by_id(topic_id, index).ok().filter(|it| !it.view().is_offline())?;
         let ((end, _), epochs) = (handle.view().fetch_position(), handle.view().epochs());
         // No checksum covers a batch's epoch, and one that the partition has never had would win.
@@ -94,7 +100,7 @@ impl LogReporter {
         let end = impossible.map_or(end, |entry| entry.start_offset.min(end));
         // The latest epoch of a former leader may have no batch.
         let last_epoch = epochs.epoch_of(end + -1).unwrap_or(LeaderEpoch::NONE);
-        Some(ReportedLog {
+        Some(ExtendedReportedLog {
             partition_index: index,
             leader_epoch: leader_epoch.0,
             last_epoch: last_epoch.0,

@@ -2,7 +2,8 @@
 
 use ottla_model::ErrorCode;
 use ottla_protocol::api::rebuild_tier::{
-    KEEP_LOG, PREVIEW, REGISTER, RebuildConflict, RebuildOutline, RebuildPartition, RebuildTierRequest,
+    ExtendedRebuildOutline, ExtendedRebuildPartition, ExtendedRebuildTierRequest, KEEP_LOG, PREVIEW,
+    REGISTER, RebuildConflict,
 };
 
 use super::TOPICS;
@@ -94,12 +95,12 @@ pub async fn request(
     topic: &'static str,
     step: i8,
     conflict: Option<RebuildConflict>,
-) -> Result<RebuildOutline, ErrorCode> {
+) -> Result<ExtendedRebuildOutline, ErrorCode> {
     let host = Some(session.leader(partition(topic)).node).filter(|host| *host > 0);
     let host = host.ok_or(ErrorCode::LeaderNotAvailable)?;
     let partitions =
-        vec![RebuildPartition { topic_id: session.topic_id(topic), conflict, ..Default::default() }];
-    let response = session.client.ask_private(host, &RebuildTierRequest { step, partitions }).await;
+        vec![ExtendedRebuildPartition { topic_id: session.topic_id(topic), conflict, ..Default::default() }];
+    let response = session.client.ask_private(host, &ExtendedRebuildTierRequest { step, partitions }).await;
     let result = response.and_then(|mut it| it.partitions.pop()).ok_or(ErrorCode::NetworkException)?;
     session.note(format!("host {host} has run step {step} of the rebuild of {topic}: {result:?}"));
     let plan = result.plan.or((step > REGISTER && result.error_code == 0).then(Default::default));

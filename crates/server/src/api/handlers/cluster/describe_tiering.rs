@@ -10,8 +10,8 @@ use ottla_auth::acl::Operation;
 use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::describe_tiering::{
-    DescribeTieringRequest, DescribeTieringResponse, TieringPartition, TieringRemote, TieringStore,
-    TieringTopic,
+    ExtendedDescribeTieringRequest, ExtendedDescribeTieringResponse, ExtendedTieringStore, TieringPartition,
+    TieringRemote, TieringTopic,
 };
 
 use crate::api::access::Access;
@@ -24,10 +24,10 @@ const HIDDEN_CAUSE: &str = "showing the cause needs the DESCRIBE permission on t
 pub async fn handle(
     broker: &Arc<Broker>,
     context: &RequestContext,
-    request: DescribeTieringRequest,
-) -> DescribeTieringResponse {
+    request: ExtendedDescribeTieringRequest,
+) -> ExtendedDescribeTieringResponse {
     let (Some(tiering), Some(location)) = (&broker.tiering, &broker.context.config.store) else {
-        return DescribeTieringResponse {
+        return ExtendedDescribeTieringResponse {
             error_code: ErrorCode::UnsupportedVersion.code(),
             ..Default::default()
         };
@@ -49,17 +49,17 @@ pub async fn handle(
     }
     let topics =
         topics.into_iter().map(|(name, partitions)| TieringTopic { name: Str::from(&*name), partitions });
-    DescribeTieringResponse {
+    ExtendedDescribeTieringResponse {
         store: sees_store.then(|| store(&location.to_string(), tiering)),
         topics: topics.collect(),
         ..Default::default()
     }
 }
 
-fn store(location: &str, tiering: &Tiering) -> TieringStore {
+fn store(location: &str, tiering: &Tiering) -> ExtendedTieringStore {
     let storage = tiering.storage();
     let cache = storage.cache_usage();
-    TieringStore {
+    ExtendedTieringStore {
         location: location.into(),
         outage: tiering.store_problem().as_deref().map(Str::from),
         damages: storage.store().damages().iter().map(|damage| Str::from(&**damage)).collect(),

@@ -6,8 +6,8 @@ use futures_util::stream::{self, StreamExt};
 use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::rebuild_tier::{
-    KEEP_LOG, KEEP_TIER, LOWER, PREVIEW, REGISTER, RebuildConflict, RebuildOutline, RebuildPartition,
-    RebuildResult, RebuildTierRequest, RebuildTierResponse,
+    ExtendedRebuildOutline, ExtendedRebuildPartition, ExtendedRebuildResult, ExtendedRebuildTierRequest,
+    ExtendedRebuildTierResponse, KEEP_LOG, KEEP_TIER, LOWER, PREVIEW, REGISTER, RebuildConflict,
 };
 
 use crate::api::audit;
@@ -23,16 +23,17 @@ const UNUSABLE_MAX: usize = 10;
 pub async fn handle(
     broker: &Arc<Broker>,
     context: &RequestContext,
-    request: RebuildTierRequest,
-) -> RebuildTierResponse {
-    let failed = |error: ErrorCode| RebuildTierResponse { error_code: error.code(), ..Default::default() };
+    request: ExtendedRebuildTierRequest,
+) -> ExtendedRebuildTierResponse {
+    let failed =
+        |error: ErrorCode| ExtendedRebuildTierResponse { error_code: error.code(), ..Default::default() };
     let Some(tiering) = &broker.tiering else { return failed(ErrorCode::UnsupportedVersion) };
-    let RebuildTierRequest { step, partitions } = request;
+    let ExtendedRebuildTierRequest { step, partitions } = request;
     if ![PREVIEW, LOWER, REGISTER, KEEP_LOG, KEEP_TIER].contains(&step) {
         return failed(ErrorCode::InvalidRequest);
     }
     let (mut wait, mut steps) = (LogWait::new(&broker.partitions), Vec::new());
-    for RebuildPartition { topic_id, partition_index, log_start_offset, conflict } in partitions {
+    for ExtendedRebuildPartition { topic_id, partition_index, log_start_offset, conflict } in partitions {
         wait.ready(TopicRef::Id(topic_id), partition_index).await;
         let found = broker.partitions.by_id(topic_id, partition_index);
         let found = found.and_then(|it| {
@@ -64,7 +65,7 @@ pub async fn handle(
                 }
                 _ => {}
             }
-            Ok(RebuildResult {
+            Ok(ExtendedRebuildResult {
                 log_start_offset: log_start.0,
                 plan: rebuild.map(outline),
                 ..Default::default()
@@ -73,12 +74,12 @@ pub async fn handle(
     }
     let outcomes: Vec<Result<_, TierError>> =
         stream::iter(steps).buffered(PARTITIONS_IN_FLIGHT_MAX).collect().await;
-    let failure = |error: TierError| RebuildResult {
+    let failure = |error: TierError| ExtendedRebuildResult {
         error_code: error.error_code().code(),
         error_message: Some(error.to_string().into()),
         ..Default::default()
     };
-    RebuildTierResponse {
+    ExtendedRebuildTierResponse {
         partitions: outcomes.into_iter().map(|it| it.unwrap_or_else(failure)).collect(),
         ..Default::default()
     }
@@ -103,9 +104,9 @@ async fn run(
     }
 }
 
-fn outline(Rebuild { plan, retained_offset, hole, unusable, conflict }: Rebuild) -> RebuildOutline {
+fn outline(Rebuild { plan, retained_offset, hole, unusable, conflict }: Rebuild) -> ExtendedRebuildOutline {
     let hole = hole.unwrap_or(Offset::NONE..Offset::NONE);
-    RebuildOutline {
+    ExtendedRebuildOutline {
         log_start_offset: plan.log.log_start.0,
         lowest_offset: plan.lowest_start.0,
         segments: plan.added.len() as i32,
