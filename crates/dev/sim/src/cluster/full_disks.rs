@@ -21,14 +21,22 @@ pub(super) fn fill_one(world: &mut World, ms_max: u64) -> Result<(), String> {
     let id = 1 + world.random.below(BROKERS.into()) as i32;
     fill(world, id);
     await_writes(world, ms_max)?;
-    world.wait(ms_max, "the full broker is unfenced and in no ISR", |world| {
+    let has_withdrawn = |world: &World| {
         world.hosts[id as usize - 1].node().is_some_and(|node| {
             let image = node.image();
             let topics = [TOPIC, OFFSETS_TOPIC].into_iter().filter_map(|name| image.topics.by_name(name));
             let mut partitions = topics.flat_map(|topic| topic.partitions.values());
             image.cluster.is_alive(NodeId(id)) && partitions.all(|it| !it.isr.contains(&NodeId(id)))
         })
-    })?;
+    };
+    let (what, half_ms) = ("the full broker is unfenced and in no ISR", ms_max / 2);
+    let refill_at = world.now_ms + half_ms;
+    world.wait(half_ms, what, |world| has_withdrawn(world) || world.now_ms >= refill_at)?;
+    // Log directories share the disk, so deletions in the first to fill up can free all the space that another needs.
+    if !has_withdrawn(world) && world.hosts[id as usize - 1].log_dirs().len() > 1 {
+        fill(world, id);
+    }
+    world.wait(half_ms, what, has_withdrawn)?;
     await_writes(world, ms_max)?;
     free(world, id);
     world.wait(ms_max, "the broker with space is in sync again", World::is_whole)
