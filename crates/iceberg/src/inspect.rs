@@ -189,7 +189,7 @@ impl Inspector {
             && let Some(kept) = stored_offsets(&version.metadata, name)?
         {
             // Restored properties would make it copy records twice.
-            let ends = self.cluster.last_stable_offsets(&topic).await?;
+            let ends = position::no_ends(&topic);
             // An operator who adopts a new id may not know of the rollback, so it needs a repair first.
             if history.differs() && kept.source != topic.source
                 || position::is_ahead(&self.catalog.files, &version.metadata, (&history, &kept), &ends)

@@ -143,10 +143,8 @@ pub async fn actual(
         History::EndsAt(offsets) => {
             let is_restored = stored.committed_ms < offsets.committed_ms;
             let has_restarted = if is_restored { offsets.has_restarted } else { stored.has_restarted };
-            let ends = cluster.last_stable_offsets(topic).await?.into_iter();
-            let ranges = ends.map(|(it, end)| (it, offsets.position(it).offset..end));
-            let ranges = BTreeMap::from_iter(ranges.filter(|it| !it.1.is_empty()));
-            let found = find_rows(files, table, ranges, -1, Scan::All).await?;
+            let found =
+                find_rows(files, table, ranges_past(&offsets, &no_ends(topic)), -1, Scan::All).await?;
             if has_restarted != Some(false) && !found.is_empty() {
                 return Err(ambiguous());
             }
@@ -158,9 +156,7 @@ pub async fn actual(
             }
             (offsets, found)
         }
-        History::Unknown => {
-            (stored.clone(), rows_past(files, table, stored, &cluster.check(topic, stored).await?).await?)
-        }
+        History::Unknown => (stored.clone(), rows_past(files, table, stored, &no_ends(topic)).await?),
         History::Behind if stored.has_restarted == Some(true) => return Err(ambiguous()),
         History::Behind => {
             let (mut actual, starts) = (stored.clone(), cluster.earliest(topic).await?);
@@ -206,11 +202,22 @@ async fn rows_past(
     stored: &Offsets,
     log_ends: &ByPartition,
 ) -> Result<Found> {
-    let ranges =
-        log_ends.iter().map(|(partition, end)| (*partition, stored.position(*partition).offset..*end));
-    let ranges =
-        BTreeMap::from_iter(ranges.filter(|it| !it.1.is_empty() && stored.has_restarted == Some(false)));
-    find_rows(files, table, ranges, table.anchor().map_or(-1, |it| it.1), Scan::Last).await
+    if stored.has_restarted != Some(false) {
+        return Ok(Found::new());
+    }
+    let after = table.anchor().map_or(-1, |it| it.1);
+    find_rows(files, table, ranges_past(stored, log_ends), after, Scan::Last).await
+}
+
+/// Returns the log ends for an adoption or a repair, which limit nothing. After a failover, the log may be a copy that
+/// ends before the rows do.
+pub fn no_ends(topic: &Topic) -> ByPartition {
+    topic.partitions.iter().map(|it| (it.partition, i64::MAX)).collect()
+}
+
+fn ranges_past(offsets: &Offsets, ends: &ByPartition) -> BTreeMap<i32, Range<i64>> {
+    let ranges = ends.iter().map(|(partition, end)| (*partition, offsets.position(*partition).offset..*end));
+    ranges.filter(|it| !it.1.is_empty()).collect()
 }
 
 /// Returns the rows in each of the `ranges` that has any. It reads only the files that have been written after a

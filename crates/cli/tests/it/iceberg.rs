@@ -487,6 +487,48 @@ fn adoption_of_another_id_does_not_accept_a_rollback() {
     assert_eq!(lake.values(), "a b c d");
 }
 
+/// Returns a table with the rows `a b c`, whose topic has been replaced by a copy that ends at `a`. `change` edits the
+/// table, and gets the properties that it had after `a`.
+fn lake_ahead_of_a_copy(change: impl FnOnce(&mut Value, Value)) -> Lake {
+    let lake = Lake::start("");
+    lake.copy_each(&["a"]);
+    let old = lake.metadata("orders").json()["properties"].clone();
+    lake.copy_each(&["b c"]);
+    lake.edit(|json| change(json, old));
+    prints(&lake.address, "topics delete orders --yes");
+    lake.send("orders --create -p 0", "a");
+    lake
+}
+
+/// Checks that the table is adopted only once the copy has reached its rows, and then gets each record once.
+#[track_caller]
+fn assert_rows_past_the_log_end_count(lake: &Lake) {
+    lake.expect("adopt FILE orders --yes", 1, "ottla iceberg repair");
+    lake.expect("repair FILE orders --yes", 1, "ottla iceberg adopt");
+    lake.expect("adopt FILE orders --yes", 1, "past the log end");
+    lake.send("orders -p 0", "b c d");
+    lake.expect("adopt FILE orders --yes", 0, "adopted");
+    lake.copy(0, "");
+    assert_eq!(lake.values(), "a b c d");
+}
+
+#[test]
+fn rows_that_another_engine_has_added_count_also_past_the_end_of_a_lagging_copy() {
+    assert_rows_past_the_log_end_count(&lake_ahead_of_a_copy(|json, _| {
+        json["snapshots"][1]["summary"] = json!({"operation": "append"});
+    }));
+}
+
+#[test]
+fn rows_without_a_history_count_also_past_the_end_of_a_lagging_copy() {
+    assert_rows_past_the_log_end_count(&lake_ahead_of_a_copy(|json, old| {
+        json["properties"] = old;
+        expire_all_but(json, 1);
+        json["snapshots"][0]["parent-snapshot-id"].take();
+        json["metadata-log"] = json!([]);
+    }));
+}
+
 #[test]
 fn restored_properties_stop_the_table_but_the_expiry_of_all_own_snapshots_does_not() {
     let lake = Lake::start("");
