@@ -90,6 +90,29 @@ fn letters_wait_while_an_acl_denies_their_topic_to_the_brokers() {
 }
 
 #[test]
+fn combined_node_does_not_create_a_topic_that_an_acl_denies_to_the_brokers() {
+    let builder = TestBroker::builder()
+        .property("allow.everyone.if.no.acl.found", true)
+        .property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    let broker = start(builder.property("errors.deadletterqueue.auto.create.topics.enable", true));
+    let run = |words: &str| prints(&broker.bootstrap_servers(), words);
+    add_job(run);
+    run(&format!("configs set group g {NAME}=dlq.a {COPY}"));
+    // A grant on the cluster would cover all topics.
+    run("acls add User:* --operation all --cluster");
+    run("acls add User:* --deny --operation create --cluster");
+    run("acls add User:* --operation all --topic dlq.a");
+    run("acls add User:* --deny --operation create --topic dlq.a");
+    run("consume t --share --group g -n 1 --ack reject");
+    let exists = || run("topics list").contains("dlq.a");
+    until(|| exists() || notes(run).contains("the dead letters of group g wait for topic dlq.a"));
+    assert!(!exists());
+    run("acls remove User:* --deny --operation create --topic dlq.a --yes");
+    until(exists);
+    assert_eq!(run("consume dlq.a --from-beginning -n 1"), "job\n");
+}
+
+#[test]
 fn letters_wait_while_a_policy_rejects_their_topic_and_health_says_so_beforehand() {
     let broker =
         start(TestBroker::builder().property("errors.deadletterqueue.auto.create.topics.enable", true));

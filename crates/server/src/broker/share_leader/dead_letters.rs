@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_auth::acl::{PermissionType, ResourceType, WILDCARD};
+use ottla_auth::acl::{Operation, PermissionType, ResourceType, WILDCARD};
 use ottla_commit_log::{ReadError, ReadLimit};
 use ottla_delivery::{Cause, DeadLetters};
 use ottla_metadata::configs::TopicKey;
@@ -228,7 +228,8 @@ impl DeadLetterWriter {
         let count = batch.record_count() as usize;
         let batch = batch.build();
         // Only a listener knows the brokers' principal. A missing grant is excused, as it is between brokers.
-        let is_checked = destination.leader == self.broker.node_id && self.may_be_denied(&image, topic);
+        let is_checked =
+            destination.leader == self.broker.node_id && self.may_be_denied(Operation::Write, topic);
         let sent = if is_checked {
             Some(destination.produce_as_client(&self.client, batch.clone()).await)
         } else {
@@ -252,11 +253,12 @@ impl DeadLetterWriter {
         Ok(count)
     }
 
-    fn may_be_denied(&self, image: &MetadataImage, topic: &str) -> bool {
+    fn may_be_denied(&self, operation: Operation, topic: &str) -> bool {
         self.broker.authorizer.is_some()
-            && image.acls.iter().any(|(_, it)| {
+            && self.broker.image().acls.iter().any(|(_, it)| {
                 (it.permission_type, it.resource_type)
                     == (PermissionType::Deny.id(), ResourceType::Topic.id())
+                    && [operation.id(), Operation::All.id()].contains(&it.operation)
                     && (*it.resource_name == *WILDCARD || topic.starts_with(&*it.resource_name))
             })
     }
@@ -324,8 +326,14 @@ impl DeadLetterWriter {
         }];
         let request =
             CreateTopicsRequest { topics, validate_only: creation == Creation::Trial, ..Default::default() };
-        let result =
-            self.broker.controller.create_topics(request).await.ok().and_then(|mut it| it.topics.pop());
+        // The controller of this node would get the request without a principal.
+        let response = if self.broker.config.roles.controller && self.may_be_denied(Operation::Create, topic)
+        {
+            self.client.call_remote(self.broker.node_id, request).await.ok()
+        } else {
+            self.broker.controller.create_topics(request).await.ok()
+        };
+        let result = response.and_then(|mut it| it.topics.pop());
         match result.as_ref().and_then(|it| ErrorCode::from_code(it.error_code)) {
             // The replication factor is invalid while too few brokers are running.
             None
