@@ -4,11 +4,14 @@
 //! the old one would delete the segments that are listed afterwards.
 
 use std::ops::Range;
+use std::sync::Arc;
 
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::rebuild_tier::RebuildConflict;
 use ottla_tier::{
-    CatalogEntry, Facts, LastBatch, ObjectKeys, Owner, RebuildPlan, SegmentObject, SegmentState,
+    CatalogEntry, Facts, LastBatch, ObjectKeys, Owner, RebuildPlan, RemoteSegment, SegmentObject,
+    SegmentState,
 };
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -22,6 +25,8 @@ use crate::broker::partition::PartitionHandle;
 
 /// The most segments in a batch of records, each of which has about 150 bytes and its leader epochs.
 const SEGMENTS_PER_BATCH: usize = 256;
+/// The most segments that are looked up in the store at once.
+const LOOKUPS_IN_FLIGHT_MAX: usize = 16;
 
 /// What a rebuild does to one partition.
 #[derive(Debug)]
@@ -145,16 +150,34 @@ pub async fn lower(shared: &Shared, handle: &PartitionHandle, offset: Offset) ->
 
 /// Lists the segments of a plan on the leader. An interrupted call leaves a hole, and can be repeated.
 pub async fn register(shared: &Shared, handle: &PartitionHandle) -> Result<Rebuild, TierError> {
-    let rebuild = plan(shared, handle, None).await?;
+    let mut rebuild = plan(shared, handle, None).await?;
     if rebuild.conflict.is_some() {
         return Err(TierError::Conflict { topic: handle.name.topic.clone(), index: handle.name.partition });
     }
-    for segments in rebuild.plan.added.chunks(SEGMENTS_PER_BATCH) {
+    let planned = std::mem::take(&mut rebuild.plan.added);
+    for segments in planned.chunks(SEGMENTS_PER_BATCH) {
         shared.metadata.advance(segments, SegmentState::CopyStarted).await?;
-        shared.metadata.advance(segments, SegmentState::CopyFinished).await?;
+        // The catalog forgets a deletion that has finished, so only the store shows one since the plan. A later one
+        // is recorded after the start, and takes precedence.
+        let stored = still_stored(shared, segments).await?;
+        shared.metadata.advance(&stored, SegmentState::CopyFinished).await?;
+        rebuild.plan.added.extend(stored);
+    }
+    if rebuild.plan.added.len() < planned.len() {
+        rebuild.hole = Snapshot::take(shared, handle).await?.tier.hole();
     }
     if let count @ 1.. = rebuild.plan.added.len() {
         info!(partition = %handle.name, count, "listed the store's segments in the tier's metadata again");
     }
     Ok(rebuild)
+}
+
+/// Returns those of `segments` whose objects are in the store.
+async fn still_stored(
+    shared: &Shared,
+    segments: &[Arc<RemoteSegment>],
+) -> Result<Vec<Arc<RemoteSegment>>, TierError> {
+    let lookups = Vec::from_iter(segments.iter().map(|it| shared.storage.has(it)));
+    let found: Vec<bool> = stream::iter(lookups).buffered(LOOKUPS_IN_FLIGHT_MAX).try_collect().await?;
+    Ok(segments.iter().zip(found).filter(|(_, is_found)| *is_found).map(|(it, _)| it.clone()).collect())
 }

@@ -57,6 +57,33 @@ fn truncated_metadata_is_a_hole_without_a_restart_and_a_rebuild_closes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rebuild_does_not_list_a_segment_that_is_deleted_after_its_plan() {
+    let (node, mut client, store) = start(1, "").await;
+    let metadata = node.running.node.broker().partitions.by_name(METADATA_TOPIC, 0).unwrap();
+    metadata.run(|it| it.delete_records(Offset(2 * 3))).await.unwrap();
+    until_async(async || problem(&node).is_some_and(|it| it.contains("the offsets 0 to 11 are neither")))
+        .await;
+    let log = segments(&store).remove(0);
+    let (bytes, deleter, deleted) = (store.object(&log).unwrap(), Arc::downgrade(&store), log.clone());
+    // The plan reads the manifests after it has listed the objects.
+    store.set_faults(move |action, key| {
+        if action == "read" && key == deleted.replace(".log", ".rsm-manifest") {
+            deleter.upgrade().unwrap().remove(&deleted);
+        }
+        Fault::default()
+    });
+    let outline = rebuild(&node, REGISTER).await;
+    assert_eq!((outline.segments, outline.hole_start_offset, outline.hole_end_offset), (2, 0, 4));
+
+    fail(&store, Outcome::Succeed);
+    store.insert(&log, bytes);
+    assert_eq!(rebuild(&node, REGISTER).await.segments, 1);
+    until_async(async || problem(&node).is_none()).await;
+    check_log(&mut client, 0..41).await;
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn log_that_was_trimmed_before_it_was_tiered_has_no_hole_without_its_checkpoint() {
     let store = MemoryStore::new();
     let node = TestNode::start_in(environment(&store), CONFIGS).await;
