@@ -24,6 +24,11 @@ fn followers_accept_references_again_after_their_pause() {
 }
 
 #[test]
+fn follower_resumes_after_a_download_that_overtakes_its_sync() {
+    passed(run(574_591_742, 15, None));
+}
+
+#[test]
 fn leader_that_compares_followers_with_its_log_end_shrinks_the_isr() {
     let failure = run(0, 0, Some(PlantedBug::CompareWithLogEnd)).unwrap_err();
     assert!(failure.what.contains("the ISR shrinks"), "{}", failure.what);

@@ -458,6 +458,10 @@ impl Fetcher {
                     self.moved_log_starts.push((followed.key, followed.handle.clone()));
                 }
                 if moved {
+                    // A download is appended even during a wait for a sync, whose offset is then too low to end it.
+                    if log.is_durable {
+                        followed.state.synced(log.end);
+                    }
                     self.session.touch(slot);
                 }
                 if !log.is_durable {
