@@ -24,6 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::clock::TestClock;
 use crate::command::Command;
 use crate::faults::{Armed, Fault, Faults};
+use crate::ports;
 use crate::security::{Files, Security};
 
 /// The reason why a test broker did not start.
@@ -254,7 +255,7 @@ impl TestBrokerBuilder {
             faults: Arc::default(),
             running: None,
         };
-        let starting = broker.spawn()?;
+        let starting = broker.spawn(Vec::new())?;
         Ok((broker, starting))
     }
 }
@@ -397,7 +398,7 @@ impl TestBroker {
     /// running is killed first.
     ///
     /// # Panics
-    /// Panics if the broker fails to start.
+    /// Panics if the broker fails to start, for example because one of its ports stays in use for five seconds.
     pub async fn restart(&mut self) {
         self.kill().await;
         // A later setting of the same name wins.
@@ -406,7 +407,7 @@ impl TestBroker {
         self.overrides.push(format!("listeners={listener}://{address},CONTROLLER://{controller}"));
         let restarted = async {
             (self.config, _) = config::load(None, &self.security.beneath(&self.overrides))?;
-            let starting = self.spawn()?;
+            let starting = self.spawn(vec![address, controller])?;
             starting.wait().await
         };
         let started =
@@ -422,7 +423,8 @@ impl TestBroker {
         }
     }
 
-    fn spawn(&mut self) -> Result<Starting, StartError> {
+    /// Starts the node on a new thread, once the addresses of its previous run have been released.
+    fn spawn(&mut self, previous: Vec<SocketAddr>) -> Result<Starting, StartError> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -445,6 +447,7 @@ impl TestBroker {
             .spawn(move || {
                 clock::set_for_thread(Some(Arc::new(wall.clone())));
                 inherit_timers();
+                ports::wait_for_release(&previous);
                 runtime.block_on(run(environment, config, listener, wall, report, inbox));
                 drop(runtime);
                 drop(end);

@@ -1,15 +1,14 @@
 //! A cluster of test brokers, each of which is both broker and controller.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use ottla_server::storage::{self, InitialController, Quorum};
-use socket2::{Domain, Socket, Type};
 
 #[cfg(doc)]
 use crate::TestClock;
 use crate::broker::{TestBroker, TestBrokerBuilder};
+use crate::ports::HeldPort;
 use crate::security::Files;
 
 /// The step by which time advances. It is well below the shortest timeout between nodes, which is two seconds.
@@ -118,28 +117,5 @@ impl TestCluster {
             }
             left -= step;
         }
-    }
-}
-
-/// A reserved port: bound but not listening, so the broker can bind it and no other socket is assigned it.
-struct HeldPort {
-    /// `None` except on Linux: other systems do not let the broker bind a port that another socket has bound.
-    _socket: Option<Socket>,
-    port: u16,
-}
-
-impl HeldPort {
-    fn new() -> Self {
-        let hold = || {
-            let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-            socket.set_reuse_address(true)?;
-            socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
-            let address = socket.local_addr()?.as_socket_ipv4();
-            Ok::<_, std::io::Error>(Self {
-                _socket: cfg!(target_os = "linux").then_some(socket),
-                port: address.map_or(0, |address| address.port()),
-            })
-        };
-        hold().expect("failed to reserve a port on the loopback address")
     }
 }

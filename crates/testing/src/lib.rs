@@ -29,6 +29,7 @@ mod clock;
 mod cluster;
 mod command;
 mod faults;
+mod ports;
 mod security;
 
 pub use broker::{StartError, TestBroker, TestBrokerBuilder};

@@ -1,3 +1,5 @@
+use std::net::TcpListener;
+use std::pin::pin;
 use std::time::Duration;
 
 use ottla_poll::{until, until_async};
@@ -29,6 +31,22 @@ async fn it_starts_at_once_and_keeps_what_it_was_given_over_kills_and_stops() {
         let (start, end, bytes) = Wire::to(&broker).fetch("t", 0).unwrap().unwrap();
         assert!((start, end) == (0, 2) && bytes > 0, "{start} {end} {bytes}");
     }
+}
+
+/// The listener here stands for the copy that a child process of another test has until it executes its program.
+#[tokio::test]
+async fn restart_waits_until_its_ports_are_released() {
+    let mut broker = TestBroker::start().await;
+    Wire::to(&broker).create_topic("t", 1);
+    for address in [broker.address(), broker.controller_address()] {
+        broker.kill().await;
+        let copy = TcpListener::bind(address).unwrap();
+        let mut restart = pin!(broker.restart());
+        assert!(tokio::time::timeout(Duration::from_millis(100), &mut restart).await.is_err());
+        drop(copy);
+        restart.await;
+    }
+    assert_eq!(Wire::to(&broker).produce("t", broker.clock().now(), "a").unwrap(), Ok(0));
 }
 
 /// Half an hour of silence takes no time.
