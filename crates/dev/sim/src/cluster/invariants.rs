@@ -149,11 +149,16 @@ fn check_in_sync(
     };
     let committed = committed_end(&handle, wiped);
     let in_sync = handle.replicas.load();
+    // The ISR can grow and shrink to the same set before the leader's metadata shows either change. The first change
+    // has then replaced the ELR.
+    let latest = nodes.iter().filter_map(|(_, image)| image.topics.partition(topic_id, partition));
+    let latest = latest.max_by_key(|latest| latest.partition_epoch).unwrap_or(known);
+    let is_eligible = |id| known.elr.contains(&id) && latest.elr.contains(&id);
     for (follower, follows) in nodes {
         let id = follower.id();
         let state = if known.isr.contains(&id) && in_sync.in_sync.contains(&id) {
             "in sync"
-        } else if known.elr.contains(&id) && known.isr == in_sync.in_sync && is_registered(follower, image) {
+        } else if is_eligible(id) && known.isr == in_sync.in_sync && is_registered(follower, image) {
             "eligible to lead"
         } else {
             continue;

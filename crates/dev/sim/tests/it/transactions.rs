@@ -2,7 +2,7 @@
 
 use ottla_sim::cluster::transactions::{Event, run};
 
-use crate::cluster::repeated;
+use crate::cluster::{passed, repeated};
 
 /// Seed 0 starts at `transaction.version` 0 and is upgraded to 2.
 #[test]
@@ -24,4 +24,10 @@ fn transactions_are_atomic_and_repeatable_under_faults_and_an_upgrade() {
     ] {
         assert!(first.counts.get(event) > 0, "the run has no {event:?}: {}", first.counts);
     }
+}
+
+/// A leader adds a follower and removes it again before its metadata shows either change.
+#[test]
+fn eligible_replica_in_outdated_metadata_may_lack_committed_records() {
+    passed(run(794_882_930, 20, None));
 }
