@@ -182,7 +182,10 @@ impl<R: LogRecord> Driver<R> {
             let written = undelivered.iter().rfind(|batch: &&Committed<R>| !batch.records.is_empty());
             let begun =
                 written.and_then(|batch| log.epochs().entries().iter().find(|it| it.epoch == batch.epoch));
-            lineage.committed = begun.map_or(Offset::ZERO, |it| it.start_offset + 1).max(log.listed_end());
+            // An epoch that has begun before the log start offset is listed as beginning there, with any batch.
+            let is_cut = |offset| offset > Offset::ZERO && offset <= log.log_start_offset();
+            let first_end = begun.map(|it| it.start_offset + i64::from(!is_cut(it.start_offset)));
+            lineage.committed = first_end.unwrap_or_default().max(log.listed_end());
         }
         let driver = Self {
             lineage,

@@ -61,9 +61,12 @@ impl Lineage {
     }
 
     /// Compares the response to a redirected fetch, and empties it. `None` stands for a failed request.
+    ///
+    /// A leader before the `current` epoch is not compared, because it may lack what has been committed since.
     pub fn compare(
         &mut self,
         id: RequestId,
+        current: LeaderEpoch,
         reply: Option<&mut Reply>,
         log: &Log,
     ) -> Result<(), OtherLineage> {
@@ -85,7 +88,8 @@ impl Lineage {
         );
         fetched.high_watermark = Offset::NONE;
         if !response.error.is_ok()
-            || self.round.is_none_or(|(current, _)| current != epoch)
+            || epoch != current
+            || self.round.is_none_or(|(compared, _)| compared != epoch)
             || self.samples.pop_if(|it| *it == own).is_none()
         {
             return Ok(());

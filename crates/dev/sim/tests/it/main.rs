@@ -25,3 +25,14 @@ fn the_same_seed_gives_the_same_trace() {
     }
     assert_ne!(clean(1).trace, clean(2).trace);
 }
+
+#[test]
+fn replica_gives_up_uncommitted_records_that_directly_follow_its_snapshot() {
+    clean(44_836_474);
+    clean(196_216_744);
+}
+
+#[test]
+fn late_response_of_a_former_leader_does_not_stop_the_new_one() {
+    clean(218_381_000);
+}

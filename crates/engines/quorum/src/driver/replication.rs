@@ -59,7 +59,7 @@ impl<R: LogRecord> Driver<R> {
         id: RequestId,
         mut result: Result<Reply, Failure>,
     ) -> Result<(), QuorumError> {
-        self.lineage.compare(id, result.as_mut().ok(), &self.log)?;
+        self.lineage.compare(id, self.raft.epoch(), result.as_mut().ok(), &self.log)?;
         let Reply { mut response, records } = match result {
             Ok(reply) => reply,
             Err(failure) => return self.step(now, Event::Answered { id, result: Err(failure) }),
