@@ -48,13 +48,21 @@ struct Log<'a> {
 
 impl Log<'_> {
     /// Returns the source's offset within the records that both logs are known to share.
-    fn clamp(&self, theirs: &GroupOffset, ours: Option<&GroupOffset>) -> GroupOffset {
+    fn clamp(&self, theirs: &GroupOffset, position: &Position<'_>) -> GroupOffset {
         let end = match self.phase {
             // The leader no longer compares the logs by itself, and may not have for long.
-            Phase::Stopping => self.report.alignment_offset.max(ours.map_or(0, |it| it.offset)),
+            Phase::Stopping => self.report.alignment_offset.max(position.offset()).max(0),
             _ => i64::MAX,
         };
-        let offset = theirs.offset.min(end).min(self.report.high_watermark).max(self.report.log_start_offset);
+        // A new leader's high watermark can be behind the one that an earlier copy was clamped to.
+        let reached = position.offset().min(position.pending().map_or(i64::MAX, |it| it.offset));
+        let committed = match self.phase {
+            Phase::Mirroring | Phase::Stopping if reached <= self.report.log_end_offset => {
+                self.report.high_watermark.max(reached)
+            }
+            _ => self.report.high_watermark,
+        };
+        let offset = theirs.offset.min(end).min(committed).max(self.report.log_start_offset);
         GroupOffset { offset, metadata: theirs.metadata.clone() }
     }
 }
@@ -214,11 +222,8 @@ impl Planner<'_> {
             let ours = local.offsets.get(of);
             let theirs =
                 remote.and_then(|it| it.offsets.get(of)).filter(|it| log.is_prefix && it.offset >= 0);
-            let position = Position {
-                ours,
-                theirs: theirs.map(|it| log.clamp(it, ours)),
-                receipt: local.receipts.get(of),
-            };
+            let mut position = Position { ours, theirs: None, receipt: local.receipts.get(of) };
+            position.theirs = theirs.map(|it| log.clamp(it, &position));
             let wanted = self.plan_position(of, (&position, log), local, &mut commit);
             let ours = position.ours.map(|it| it.offset);
             if self.verifies(&of.topic) && wanted.is_none_or(|it| Some(it) == ours) {

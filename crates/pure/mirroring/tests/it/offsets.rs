@@ -317,6 +317,19 @@ fn copy_that_has_waited_for_members_is_committed_after_a_failover() {
 }
 
 #[test]
+fn copied_offset_stays_if_a_new_leader_reports_an_earlier_high_watermark() {
+    for state in ["MIRRORING", "STOPPING"] {
+        let mut world = copied(60);
+        commit(world.theirs(), 95);
+        world.set("mirror.state", state);
+        world.report().high_watermark = 20;
+        assert_eq!(world.sync(), 60, "{state}");
+        commit(world.theirs(), 40);
+        assert_eq!(world.sync(), 40, "{state}");
+    }
+}
+
+#[test]
 fn last_sync_raises_an_offset_only_within_the_records_that_both_logs_share() {
     for (common_end, expected) in [(100, 95), (50, 50), (10, 30), (-1, 30)] {
         let mut world = copied(30);
