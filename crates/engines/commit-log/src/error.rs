@@ -107,6 +107,8 @@ pub enum AppendError {
         "Out of order sequence number for producer {producer_id}: {sequence} (incoming seq. number), {last} (current end sequence number)"
     )]
     OutOfOrderSequence { producer_id: ProducerId, sequence: i32, last: i32 },
+    #[error("cannot check the sequence of producer {producer_id} until a damaged segment has been repaired")]
+    UncheckedSequence { producer_id: ProducerId },
     #[error("Expected transactional write from producer {producer_id}")]
     NotTransactional { producer_id: ProducerId },
     #[error("Record was not part of an ongoing transaction")]
@@ -126,6 +128,7 @@ impl AppendError {
             Self::UnexpectedOffset { .. } => ErrorCode::UnknownServerError,
             Self::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             Self::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            Self::UncheckedSequence { .. } => ErrorCode::KafkaStorageError,
             Self::NotTransactional { .. } | Self::NotVerified { .. } => ErrorCode::InvalidTxnState,
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             Self::Corrupt(_) => ErrorCode::CorruptMessage,

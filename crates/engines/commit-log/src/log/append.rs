@@ -76,7 +76,12 @@ impl Log {
                 duplicate: true,
             });
         }
-        let marker = checked?;
+        let marker = checked.map_err(|error| match error {
+            AppendError::OutOfOrderSequence { producer_id, .. } if self.awaits_producers() => {
+                AppendError::UncheckedSequence { producer_id }
+            }
+            error => error,
+        })?;
         let header = stamped.header;
         let staged = Staged {
             base_offset: header.base_offset,

@@ -2,6 +2,9 @@
 
 use ottla_commit_log::disk::{Disk, read_file, write_file_atomically};
 
+use ottla_model::ErrorCode;
+use ottla_record::ValidBatch;
+
 use super::*;
 
 #[test]
@@ -84,6 +87,29 @@ fn lost_marker_can_be_given_up_without_indexes_and_snapshots() {
         "{:?}",
         offsets(&left)
     );
+}
+
+#[test]
+fn producer_whose_last_batch_is_damaged_may_retry_until_the_repair() {
+    let (disk, dir, mut log) = transactional_log(&settings());
+    stage(&mut log, producer_batch(9, 0, 0, 1, false), 2, CLIENT);
+    let last = stage(&mut log, producer_batch(9, 0, 1, 1, false), 2, CLIENT).base_offset;
+    stage(&mut log, batch(1, 3, NOW.0), 2, CLIENT);
+    settle(&dir, &mut log);
+    let original = all(&log);
+    flip_records(&disk, &log, &[last.0]);
+    stop(&dir, log);
+    let snapshots = file_names(&disk).into_iter().filter(|it| it.ends_with("snapshot"));
+    snapshots.for_each(|name| disk.remove_file(&path_of(&name)).unwrap());
+    let (_, dir, mut log) = restart(&disk, &settings());
+    let code = |log: &mut Log, sequence| {
+        let batch = ValidBatch::trusted(producer_batch(9, 0, sequence, 1, false));
+        log.stage(batch, LeaderEpoch(2), CLIENT, NOW).err().map(|error| error.error_code())
+    };
+    assert_eq!(code(&mut log, 2), Some(ErrorCode::KafkaStorageError));
+    repair_from(&dir, &mut log, &original).unwrap();
+    assert_eq!(code(&mut log, 3), Some(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!(code(&mut log, 2), None);
 }
 
 #[test]
