@@ -51,3 +51,8 @@ fn diverged_replica_is_a_source_only_with_the_planted_bug() {
 fn the_same_seed_gives_the_same_trace_of_repairs() {
     repeated(|| run(1, 1, None));
 }
+
+#[test]
+fn aborted_records_stay_hidden_if_a_copied_prefix_restores_an_earlier_marker() {
+    passed(run(295_264_123, 10, None));
+}

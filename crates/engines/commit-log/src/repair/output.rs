@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_model::{LeaderEpoch, Millis, Offset};
+use ottla_model::{LeaderEpoch, Millis, Offset, ProducerId};
 
 use crate::epoch_cache::EpochCache;
 use crate::error::StorageError;
@@ -37,6 +37,8 @@ pub(super) struct Output {
     pub producers: ProducerStates,
     /// The entries of the old transaction indexes, by their markers.
     pub old_aborts: BTreeMap<Offset, AbortedTxn>,
+    /// The offset after each producer's last marker so far.
+    marker_ends: BTreeMap<ProducerId, Offset>,
     pub epochs: Arc<EpochCache>,
     /// The runs of batches that contradict `epochs`.
     pub unexpected_epochs: Vec<(LeaderEpoch, Range<Offset>)>,
@@ -53,6 +55,7 @@ impl Output {
             next_offset: first.base_offset,
             producers: ProducerStates::default(),
             old_aborts: BTreeMap::new(),
+            marker_ends: BTreeMap::new(),
             epochs: Arc::default(),
             unexpected_epochs: Vec::new(),
         })
@@ -66,6 +69,13 @@ impl Output {
         }
         let old = self.old_aborts.get(&header.last_offset()).copied();
         let old = old.filter(|_| batch.marker().is_some_and(|marker| marker.aborted));
+        let old = old.map(|old| AbortedTxn {
+            first_offset: old.first_offset.max(self.earliest_start(old.producer_id)),
+            ..old
+        });
+        if batch.marker().is_some() {
+            self.marker_ends.insert(header.producer_id, header.next_offset());
+        }
         // The old entry may know of records that have been deleted, and the new one of records that have returned.
         let aborted =
             replay_batch(batch, &mut self.producers).into_iter().chain(old).reduce(|new, old| AbortedTxn {
@@ -88,6 +98,12 @@ impl Output {
         }
         self.next_offset = header.next_offset();
         self.writer.add(batch.bytes, header)
+    }
+
+    /// Returns the lowest offset at which the producer's current transaction can begin. An index or a snapshot that was
+    /// rebuilt from a compacted log can name a lower one, if the cleaner had removed the previous transaction's marker.
+    pub fn earliest_start(&self, producer: ProducerId) -> Offset {
+        self.marker_ends.get(&producer).copied().unwrap_or(Offset::ZERO)
     }
 
     /// Adds a batch that the repair has built.

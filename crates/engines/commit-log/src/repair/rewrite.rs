@@ -100,7 +100,8 @@ impl RewriteJob {
         // The later indexes know only the transactions that were open in the old segments.
         let open = output.producers.open_transactions();
         let known = self.open_at_end().unwrap_or_default();
-        let are_known = open.iter().all(|(id, first)| known.get(id).is_some_and(|known| known <= first));
+        let are_known = open.iter().all(|(id, first)| known.get(id).is_some_and(|known| known <= first))
+            && known.iter().all(|(id, known)| *known >= output.earliest_start(*id));
         if !are_known {
             let view = &self.repair.origin.view;
             view.integrity.state.lock().gaps.raise_compacted_end(view.log_end_offset().min(self.end + 1));
