@@ -38,6 +38,7 @@ pub(crate) fn wait_for_release(addresses: &[SocketAddr]) {
     let started = Instant::now();
     let is_in_use = |&address| bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
     while addresses.iter().any(is_in_use) && started.elapsed() < RELEASE_TIMEOUT {
+        // tidy: thread::sleep, because no event reports that another process has closed a socket.
         std::thread::sleep(Duration::from_millis(1));
     }
 }
