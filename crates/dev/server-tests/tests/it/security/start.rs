@@ -32,7 +32,7 @@ async fn problems(kafka_opts: &str, protocol: &str, extra: &str) -> Vec<String> 
 async fn each_cause_is_reported_once_before_anything_is_written() {
     let extra = format!(
         "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SSL,SECURE:SSL\n\
-         ssl.keystore.location={}/../engines/tls/testdata/server.jks\nssl.keystore.password=guessed-secret\n\
+         ssl.keystore.location={}/../../engines/tls/testdata/server.jks\nssl.keystore.password=guessed-secret\n\
          sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
          listener.name.plaintext.plain.sasl.jaas.config={PLAIN_MODULE} user_alice=\"alice-secret\"\n",
         env!("CARGO_MANIFEST_DIR")

@@ -81,7 +81,7 @@ pub async fn check_group_of_one_member(node: &TestNode, kind: &str, epoch: i32) 
 
 /// Checks that the reference lists every name and every limit of a page.
 pub fn check_documented(page: &str) {
-    let docs = include_str!("../../../../docs/operations/monitoring.md");
+    let docs = include_str!("../../../../../docs/operations/monitoring.md");
     let is_documented = |name: &str| {
         let is_listed = |(at, _): (usize, &str)| {
             docs.contains(&format!("`{}`", &name[..=at])) && docs.contains(&format!("`{}`", &name[at + 1..]))

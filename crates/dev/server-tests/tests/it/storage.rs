@@ -13,7 +13,7 @@ use crate::quorum::{CLUSTER, config, format};
 const SNAPSHOT: &str = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
 
 fn golden(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/golden/dirs").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../testdata/golden/dirs").join(name)
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn a_feature_needs_the_metadata_version_that_it_is_written_with() {
 #[test]
 fn snapshots_of_kafka_are_read() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../testdata/golden/metadata/quorum/__cluster_metadata-0");
+        .join("../../../testdata/golden/metadata/quorum/__cluster_metadata-0");
     let mut records = Vec::new();
     for id in snapshot::list(&RealDisk, &directory).unwrap() {
         records.push(snapshot::read(&RealDisk, &directory.join(id.file_name())).unwrap().records.len());

@@ -52,7 +52,7 @@ async fn unsuitable_key_store_is_rejected_and_the_old_one_serves_on() {
     let extra = authority.identity("node") + &authority.trust() + "inter.broker.listener.name=SECURE\n";
     let secured = Secured::start("SSL", &extra).await;
     let hosts = ["127.0.0.1", ADDED_HOST];
-    let protected = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../engines/tls/testdata/server.p12"));
+    let protected = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../engines/tls/testdata/server.p12"));
     for (path, kind, cause) in [
         (authority.issue("a", "other name", &hosts), "PEM", "other name"),
         (authority.issue("b", "node", &[ADDED_HOST]), "PEM", "127.0.0.1"),

@@ -40,7 +40,7 @@ async fn certificate_that_no_mapping_rule_matches_is_rejected_instead_of_anonymo
 
 #[tokio::test]
 async fn listener_without_a_trust_store_uses_the_one_of_kafka_opts() {
-    let stores = concat!(env!("CARGO_MANIFEST_DIR"), "/../engines/tls/testdata");
+    let stores = concat!(env!("CARGO_MANIFEST_DIR"), "/../../engines/tls/testdata");
     let options = format!(
         "-Djavax.net.ssl.trustStore={stores}/truststore.p12 -Djavax.net.ssl.trustStorePassword=store-secret"
     );

@@ -20,7 +20,7 @@ use crate::quorum::{config, create, open, start};
 const PARTITION: &str = "__cluster_metadata-0";
 
 fn golden(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/golden").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../testdata/golden").join(name)
 }
 
 /// A log directory with a golden metadata log and the `meta.properties` that belongs to it.
