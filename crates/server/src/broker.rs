@@ -3,7 +3,7 @@
 //! Each part receives the parts that it needs and has no pointer back to [`Broker`], which only assembles them.
 //! `cargo xtask tidy` checks the order in which the modules may import each other.
 
-mod auto_topics;
+pub(crate) mod auto_topics;
 pub mod callers;
 pub mod context;
 pub mod coordinator_runtime;
@@ -26,7 +26,7 @@ mod producer_ids;
 pub mod reconcile;
 pub mod remote_replication;
 pub mod repair;
-mod replication;
+pub(crate) mod replication;
 pub mod schemas;
 pub(crate) mod session;
 pub(crate) mod share_groups;

@@ -2,10 +2,10 @@
 
 pub mod client;
 mod event_loop;
-mod events;
+pub(crate) mod events;
 mod full_disk;
 mod handle;
-mod known_controllers;
+pub(crate) mod known_controllers;
 mod leadership;
 mod probe;
 pub mod registration;

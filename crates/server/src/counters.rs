@@ -3,12 +3,12 @@
 //! Counters on the produce and fetch paths are relaxed atomics that belong to one thread, connection or partition, and
 //! their readers sum them. Every node has a [`Load`]. [`Counters`] exist only on a node with `http.listener`.
 
-mod clients;
-mod connection;
+pub(crate) mod clients;
+pub(crate) mod connection;
 mod counter;
-mod load;
-mod requests;
-mod traffic;
+pub(crate) mod load;
+pub(crate) mod requests;
+pub(crate) mod traffic;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,10 @@
 //! The node: broker and controller in one process, their APIs, and the wiring between the pure cores.
 //!
-//! Modules import downwards only, in this order: `development`, `node`, `environment`, `services`, `http`, `metrics`,
-//! `net`, `api`, `roles`, `broker`, `telemetry`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`, `quorum`,
-//! `negotiation`, `security`, `threads`, `counters`, `config`. `cargo xtask tidy` checks it.
+//! Modules import downwards only, in this order: `internals`, `development`, `node`, `environment`, `services`, `http`,
+//! `metrics`, `net`, `api`, `roles`, `broker`, `telemetry`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`,
+//! `quorum`, `negotiation`, `security`, `threads`, `counters`, `config`. `cargo xtask tidy` checks it.
+//!
+//! The tests are in the package `ottla-server-tests`.
 
 pub mod api;
 mod authorizer;
@@ -26,3 +28,6 @@ pub mod services;
 pub mod storage;
 mod telemetry;
 mod threads;
+
+#[doc(hidden)]
+pub mod internals;

@@ -6,13 +6,13 @@
 
 mod certificates;
 mod delivery;
-mod groups;
+pub(crate) mod groups;
 mod journal;
 mod limits;
 mod mirrors;
 mod partitions;
 mod quorum;
-mod recent;
+pub(crate) mod recent;
 mod remote_replication;
 mod requests;
 mod scrub;

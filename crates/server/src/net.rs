@@ -2,10 +2,10 @@
 //! [`crate::api`].
 
 mod connection;
-mod descriptors;
+pub(crate) mod descriptors;
 mod dynamic;
 mod gate;
-mod limits;
+pub(crate) mod limits;
 mod listeners;
 mod login_failure;
 mod sasl;

@@ -4,7 +4,7 @@
 //! atomic load here. With one, it costs a search of the rules, a hash and a short lock.
 
 mod limits;
-mod meters;
+pub(crate) mod meters;
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //! Services start when the node serves clients, and stop while it still does. Their code is outside this crate; the
 //! binary or a test passes them in the node's environment.
 
-mod access;
+pub(crate) mod access;
 mod cluster;
 
 use std::fmt;

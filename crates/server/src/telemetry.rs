@@ -6,10 +6,10 @@
 
 mod collector;
 mod exporter;
-mod identity;
-mod instances;
-mod otlp;
-mod subscriptions;
+pub(crate) mod identity;
+pub(crate) mod instances;
+pub(crate) mod otlp;
+pub(crate) mod subscriptions;
 
 use std::sync::Arc;
 

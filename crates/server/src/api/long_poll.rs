@@ -95,7 +95,7 @@ pub struct LongPoll {
 
 impl LongPoll {
     /// Waits for `event`. Returns `None` if it has not happened by `deadline`.
-    async fn until<T>(&self, deadline: Instant, event: impl Future<Output = T>) -> Option<T> {
+    pub async fn until<T>(&self, deadline: Instant, event: impl Future<Output = T>) -> Option<T> {
         let mut event = pin!(event);
         poll_fn(|cx| {
             if let Poll::Ready(output) = event.as_mut().poll(cx) {
@@ -115,25 +115,5 @@ impl LongPoll {
             Poll::Pending
         })
         .await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::future::pending;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn each_wait_ends_at_its_own_deadline() {
-        let (long_poll, begun) = (LongPoll::default(), Instant::now());
-        let at = |ms| begun + Duration::from_millis(ms);
-        assert_eq!(long_poll.until(at(500), sleep_until(at(10))).await, Some(()));
-        // An earlier deadline than the last, and then later ones before and after the timer has fired.
-        assert_eq!(long_poll.until(at(100), pending::<()>()).await, None);
-        assert_eq!(Instant::now(), at(100));
-        assert_eq!(long_poll.until(at(200), sleep_until(at(150))).await, Some(()));
-        assert_eq!(long_poll.until(at(700), pending::<()>()).await, None);
-        assert_eq!(Instant::now(), at(700));
     }
 }

@@ -13,24 +13,24 @@ use ottla_protocol::api::produce::ProduceResponse;
 use ottla_protocol::api::renew_delegation_token::RenewDelegationTokenResponse;
 use ottla_protocol::{ApiKey, Message, RequestKey, Segment};
 
-const FIELD: &str = "ThrottleTimeMs";
+pub const FIELD: &str = "ThrottleTimeMs";
 /// The frame length and the correlation id.
 const PREFIX_BYTES: usize = 8;
 
 /// Returns the position of the field among those of a response, if this version has it.
-fn field_index(key: RequestKey, version: i16) -> Option<usize> {
+pub fn field_index(key: RequestKey, version: i16) -> Option<usize> {
     let mut fields =
         key.response_schema().body.fields.iter().filter(|field| field.versions.contains(version));
     fields.position(|field| field.name == FIELD)
 }
 
 /// Returns the offset of the body in a frame. Nodes send no tagged fields in response headers.
-fn body_offset(key: RequestKey, version: i16) -> usize {
+pub fn body_offset(key: RequestKey, version: i16) -> usize {
     PREFIX_BYTES + usize::from(key.response_header_version(version) > 0)
 }
 
 /// Returns the throttle time of a response that starts with it, and 0 for any other.
-pub(super) fn read_leading(segments: &[Segment], key: RequestKey, version: i16) -> i32 {
+pub fn read_leading(segments: &[Segment], key: RequestKey, version: i16) -> i32 {
     if field_index(key, version) != Some(0) {
         return 0;
     }
@@ -39,7 +39,7 @@ pub(super) fn read_leading(segments: &[Segment], key: RequestKey, version: i16) 
 }
 
 /// Sets the throttle time of a response, if this version has one.
-pub(super) fn write(segments: &mut Vec<Segment>, key: RequestKey, version: i16, ms: i32) {
+pub fn write(segments: &mut Vec<Segment>, key: RequestKey, version: i16, ms: i32) {
     let start = body_offset(key, version);
     match field_index(key, version) {
         None => {}
@@ -55,7 +55,7 @@ pub(super) fn write(segments: &mut Vec<Segment>, key: RequestKey, version: i16, 
     }
 }
 
-fn in_memory(segments: &[Segment]) -> impl Iterator<Item = &[u8]> {
+pub fn in_memory(segments: &[Segment]) -> impl Iterator<Item = &[u8]> {
     segments.iter().map_while(|segment| match segment {
         Segment::Bytes(bytes) => Some(&bytes[..]),
         Segment::External { .. } => None,
@@ -103,62 +103,4 @@ fn encode_again(key: RequestKey, version: i16, body: Bytes, ms: i32) -> Option<B
         ExpireDelegationToken: ExpireDelegationTokenResponse,
         DescribeDelegationToken: DescribeDelegationTokenResponse
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_protocol::api::fetch::FetchResponse;
-    use ottla_protocol::{Decoder, Tree};
-
-    use super::*;
-
-    #[test]
-    fn throttle_time_is_set_in_every_version_however_the_frame_is_split() {
-        fn check<M: Message>(key: ApiKey) {
-            let key = RequestKey::from(key);
-            for version in M::VERSIONS.iter().filter(|version| field_index(key, *version).is_some()) {
-                let start = body_offset(key, version);
-                let frame = [&vec![7; start][..], &M::default().encode_to_bytes(version).unwrap()].concat();
-                let mut segments =
-                    frame.chunks(3).map(|chunk| Segment::Bytes(Bytes::copy_from_slice(chunk))).collect();
-                write(&mut segments, key, version, 70_000);
-                let written = Bytes::from(in_memory(&segments).collect::<Vec<_>>().concat());
-                assert_eq!((written.len(), &written[..start]), (frame.len(), &frame[..start]));
-                let response = M::decode(&mut Decoder::new(written.slice(start..)), version).unwrap();
-                assert_eq!(
-                    response.tree(version).field(FIELD),
-                    Some(&Tree::Int(70_000)),
-                    "{key:?} {version}"
-                );
-                let expected = if key == ApiKey::Fetch { 70_000 } else { 0 };
-                assert_eq!(read_leading(&segments, key, version), expected);
-            }
-        }
-        check::<FetchResponse>(ApiKey::Fetch);
-        check::<ProduceResponse>(ApiKey::Produce);
-        check::<ApiVersionsResponse>(ApiKey::ApiVersions);
-        check::<OffsetDeleteResponse>(ApiKey::OffsetDelete);
-        check::<DescribeDelegationTokenResponse>(ApiKey::DescribeDelegationToken);
-    }
-
-    #[test]
-    fn every_response_has_the_field_first_or_can_be_encoded_again() {
-        use ApiKey::*;
-        let is_later = |key: &ApiKey| {
-            key.stable_versions().iter().any(|version| field_index((*key).into(), version) > Some(0))
-        };
-        let later: Vec<ApiKey> = ApiKey::ALL.iter().copied().filter(is_later).collect();
-        assert_eq!(
-            later,
-            [
-                Produce,
-                ApiVersions,
-                CreateDelegationToken,
-                RenewDelegationToken,
-                ExpireDelegationToken,
-                DescribeDelegationToken,
-                OffsetDelete
-            ]
-        );
-    }
 }

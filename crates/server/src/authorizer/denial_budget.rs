@@ -9,28 +9,28 @@ use std::time::Duration;
 use ottla_runtime::log_levels::AUDIT;
 use parking_lot::Mutex;
 
-const WINDOW: Duration = Duration::from_secs(10);
+pub const WINDOW: Duration = Duration::from_secs(10);
 /// The most denials that are logged per window, and the most principals whose denials are counted separately.
-const DENIALS_MAX: usize = 200;
+pub const DENIALS_MAX: usize = 200;
 /// The most denials of one principal that are logged per window. The rest of the budget remains for the others.
-const PRINCIPAL_DENIALS_MAX: usize = 50;
+pub const PRINCIPAL_DENIALS_MAX: usize = 50;
 
 /// The denials of the current window, if one is open.
 #[derive(Default)]
-pub struct DenialBudget(Arc<Mutex<Option<Window>>>);
+pub struct DenialBudget(pub Arc<Mutex<Option<Window>>>);
 
 #[derive(Default)]
-struct Window {
-    logged: usize,
-    by_principal: BTreeMap<String, Counts>,
+pub struct Window {
+    pub logged: usize,
+    pub by_principal: BTreeMap<String, Counts>,
     /// The denials of the principals that `by_principal` had no room for.
-    omitted_of_others: usize,
+    pub omitted_of_others: usize,
 }
 
 #[derive(Default)]
-struct Counts {
+pub struct Counts {
     logged: usize,
-    omitted: usize,
+    pub omitted: usize,
 }
 
 impl DenialBudget {
@@ -75,26 +75,5 @@ impl Drop for Window {
                 "audit: omitted denials of other principals of the last {}s", WINDOW.as_secs()
             );
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn flood_is_limited_per_principal_and_in_total_until_the_window_ends() {
-        let budget = DenialBudget::default();
-        assert_eq!((0..1000).filter(|_| budget.admit("User:noisy")).count(), PRINCIPAL_DENIALS_MAX);
-        let of_others = (0..1000).filter(|number| budget.admit(&format!("User:{number}"))).count();
-        assert_eq!(of_others, DENIALS_MAX - PRINCIPAL_DENIALS_MAX);
-        let counted = budget.0.lock().as_ref().map(|window| {
-            let omitted: usize = window.by_principal.values().map(|counts| counts.omitted).sum();
-            (window.by_principal.len(), window.logged + omitted + window.omitted_of_others)
-        });
-        assert_eq!(counted, Some((DENIALS_MAX, 2000)));
-        // The clock is paused, so this takes no time.
-        tokio::time::sleep(2 * WINDOW).await;
-        assert!(budget.admit("User:noisy"));
     }
 }

@@ -25,7 +25,7 @@ use crate::controller::ControllerError;
 /// The most topics that one request creates. The client requests the others again.
 const TOPICS_PER_REQUEST_MAX: usize = 1_000;
 /// The most failed creations that are remembered. Those that expire first make room.
-const ERRORS_MAX: usize = 1_000;
+pub const ERRORS_MAX: usize = 1_000;
 
 /// The result of a CreateTopics request.
 type Outcome = Result<CreateTopicsResponse, ControllerError>;
@@ -114,10 +114,10 @@ impl AutoTopics {
 
 /// The message of each topic's last failed creation, and the time at which it expires.
 #[derive(Default)]
-struct RecentErrors(BTreeMap<Str, (Str, Monotonic)>);
+pub struct RecentErrors(BTreeMap<Str, (Str, Monotonic)>);
 
 impl RecentErrors {
-    fn get(&self, topic: &str, now: Monotonic) -> Option<&Str> {
+    pub fn get(&self, topic: &str, now: Monotonic) -> Option<&Str> {
         self.0.get(topic).filter(|(_, expiry)| now < *expiry).map(|(message, _)| message)
     }
 
@@ -137,7 +137,7 @@ impl RecentErrors {
         }
     }
 
-    fn insert(&mut self, topic: Str, message: Str, expiry: Monotonic) {
+    pub fn insert(&mut self, topic: Str, message: Str, expiry: Monotonic) {
         self.0.insert(topic, (message, expiry));
         if self.0.len() > ERRORS_MAX
             && let Some(first) =
@@ -171,7 +171,7 @@ fn log_outcome(outcome: &Outcome) {
     }
 }
 
-fn automatic_topic(config: &ServerConfig, name: Str) -> CreatableTopic {
+pub fn automatic_topic(config: &ServerConfig, name: Str) -> CreatableTopic {
     let topic = |partitions: i32, replicas: i16, configs: &[(&str, String)]| CreatableTopic {
         name: name.clone(),
         num_partitions: partitions,
@@ -239,30 +239,5 @@ fn automatic_topic(config: &ServerConfig, name: Str) -> CreatableTopic {
             let replicas = own(broker_key!("default.replication.factor"), defaults.replication_factor);
             topic(partitions, replicas as i16, &[])
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config;
-
-    #[test]
-    fn error_is_forgotten_when_it_expires_or_when_it_is_the_first_to_expire_in_a_full_cache() {
-        let mut errors = RecentErrors::default();
-        for at in 0..=ERRORS_MAX as i64 {
-            errors.insert(at.to_string().into(), "failed".into(), Monotonic(10 + at));
-        }
-        let is_known = |name, now| errors.get(name, Monotonic(now)).is_some();
-        assert_eq!([is_known("0", 0), is_known("1", 10), is_known("1", 11)], [false, true, false]);
-    }
-
-    /// The controller's defaults must not apply, because it may be another process with different configs.
-    #[test]
-    fn auto_created_topic_uses_the_brokers_defaults() {
-        let overrides = ["num.partitions=7".to_owned(), "default.replication.factor=2".to_owned()];
-        let (config, _) = config::load(None, &overrides).unwrap();
-        let topic = automatic_topic(&config, "orders".into());
-        assert_eq!((topic.num_partitions, topic.replication_factor), (7, 2));
     }
 }

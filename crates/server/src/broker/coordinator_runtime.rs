@@ -13,10 +13,8 @@
 
 mod config;
 mod host;
-mod load;
+pub(crate) mod load;
 mod runtime;
-#[cfg(test)]
-mod tests;
 
 pub use config::RuntimeConfig;
 pub use host::{MarkerTarget, OutboundResponse, OutboundSender};

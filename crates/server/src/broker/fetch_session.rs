@@ -5,9 +5,7 @@
 //! partitions. A fetch that does not fit is served without a session. Only opening and closing a session lock the
 //! cache.
 
-mod session;
-#[cfg(test)]
-mod tests;
+pub(crate) mod session;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -28,11 +26,11 @@ pub use session::{Report, Reread, Session, SessionPartition, TopicKey};
 /// The first Fetch version that identifies topics by id.
 pub const TOPIC_ID_VERSION: i16 = 13;
 /// The idle time after which a consumer's session may be evicted for a new one, and a follower's is removed.
-const IDLE_BEFORE_EVICTION: Duration = Duration::from_secs(120);
+pub const IDLE_BEFORE_EVICTION: Duration = Duration::from_secs(120);
 /// The idle time after which a consumer's session ends its subscriptions, so that it costs producers nothing.
-const IDLE_BEFORE_UNSUBSCRIBING: Duration = Duration::from_secs(5);
+pub const IDLE_BEFORE_UNSUBSCRIBING: Duration = Duration::from_secs(5);
 /// The estimated memory of a partition in a session. An empty session costs as much as two partitions.
-const PARTITION_BYTES: usize = 512;
+pub const PARTITION_BYTES: usize = 512;
 /// The longest valid topic name. The estimate does not cover longer names, so a session cannot have them.
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// The most partitions of a session that a network thread reads.
@@ -41,7 +39,7 @@ const SMALL_SESSION_PARTITIONS_MAX: usize = 2_000;
 /// The sessions of all consumers, or of all followers, of a broker.
 pub struct FetchSessions {
     slots_max: usize,
-    budget: Arc<Budget>,
+    pub budget: Arc<Budget>,
     sessions: ArcSwap<OrdMap<i32, Arc<Cached>>>,
     /// Locked while `sessions` is being replaced.
     ids: Mutex<SessionIds>,

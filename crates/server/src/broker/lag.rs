@@ -2,7 +2,7 @@
 //!
 //! Nothing runs between requests, and no connection is opened before the first one.
 
-mod cache;
+pub(crate) mod cache;
 mod lookup;
 
 use std::future::ready;

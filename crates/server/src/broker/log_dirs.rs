@@ -3,11 +3,11 @@
 mod assignments;
 mod cleaner;
 mod maintenance;
-mod moves;
+pub(crate) mod moves;
 mod removal;
 mod scrub;
 mod states;
-mod withdrawals;
+pub(crate) mod withdrawals;
 
 pub use cleaner::Cleaner;
 pub use maintenance::{Maintenance, TICK, checkpoint, checkpoint_all, watch};

@@ -17,13 +17,13 @@
 
 mod aligner;
 mod fetcher;
-mod led;
+pub(crate) mod led;
 mod local;
 mod position;
 mod recorder;
 mod router;
-mod source;
-mod throttle;
+pub(crate) mod source;
+pub(crate) mod throttle;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

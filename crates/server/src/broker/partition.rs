@@ -8,7 +8,7 @@ mod committer;
 mod damage;
 mod delivery_limit;
 mod follower;
-mod follower_task;
+pub(crate) mod follower_task;
 mod leadership;
 mod log_wait;
 mod read;
@@ -18,7 +18,7 @@ mod registry;
 mod releases;
 mod replica;
 mod settings;
-mod shard;
+pub(crate) mod shard;
 mod syncer;
 mod table;
 mod unverified;
@@ -34,8 +34,6 @@ pub use log_wait::LogWait;
 pub use read::{Read, ReadBudget, ReadOffsets, Subscription};
 pub use registry::{Partitions, TopicRef};
 pub use releases::SharedReleases;
-#[cfg(test)]
-pub(crate) use replica::tests;
 pub use replica::{
     Committer, DirSync, IsrChangeSink, MirrorWriteError, Partition, PartitionHandle, ReplicaContext, Shard,
     ShardState, write_rejection,

@@ -3,7 +3,7 @@
 //! Each purpose has its own client, because a connection serves one request at a time. A request is sent once; retries
 //! belong to the caller. The generic functions here only convert types, because they are compiled for every API.
 
-mod batches;
+pub(crate) mod batches;
 mod connections;
 
 use std::sync::Arc;

@@ -12,7 +12,7 @@ mod counters;
 mod download;
 mod led;
 mod object;
-mod probe;
+pub(crate) mod probe;
 mod settings;
 mod shared;
 mod uploader;

@@ -8,12 +8,12 @@
 //! epochs and producers. Partitions with remote replication have a separate fetcher.
 
 mod fetcher;
-mod fetcher_count;
+pub(crate) mod fetcher_count;
 mod fetcher_inbox;
 mod fetcher_session;
 mod fetchers;
-mod isr_changes;
-mod quota;
+pub(crate) mod isr_changes;
+pub(crate) mod quota;
 mod tiered_topics;
 
 use std::sync::Arc;

@@ -21,11 +21,11 @@ use crate::config::ServerConfig;
 /// `controller.quorum.fetch.timeout.ms`, but the old controller resigns only after 1.5 times that timeout.
 #[derive(Debug)]
 pub struct Session {
-    timeout: Duration,
+    pub timeout: Duration,
     /// `broker.session.timeout.ms`
-    full_timeout: Duration,
+    pub full_timeout: Duration,
     /// The send time of the last heartbeat that the controller accepted while the broker was unfenced.
-    last_heard: parking_lot::Mutex<Option<Instant>>,
+    pub last_heard: parking_lot::Mutex<Option<Instant>>,
 }
 
 impl Session {
@@ -52,38 +52,9 @@ impl Session {
         self.last_heard.lock().is_none_or(|sent| now.saturating_duration_since(sent) >= self.full_timeout)
     }
 
-    pub(super) fn record_heartbeat(&self, sent: Instant, response: &BrokerHeartbeatResponse) {
+    pub fn record_heartbeat(&self, sent: Instant, response: &BrokerHeartbeatResponse) {
         if response.error_code == 0 && !response.is_fenced {
             *self.last_heard.lock() = Some(sent);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_model::ErrorCode;
-
-    use super::*;
-
-    #[test]
-    fn session_is_extended_only_by_accepted_unfenced_heartbeats() {
-        let (timeout, full_timeout) = (Duration::from_secs(9), Duration::from_secs(18));
-        let session = Session { timeout, full_timeout, last_heard: parking_lot::Mutex::default() };
-        let begun = Instant::now();
-        let after = |seconds| begun + Duration::from_secs(seconds);
-        let taken = BrokerHeartbeatResponse { error_code: 0, is_fenced: false, ..Default::default() };
-        let fenced = BrokerHeartbeatResponse { is_fenced: true, ..taken.clone() };
-        let stale =
-            BrokerHeartbeatResponse { error_code: ErrorCode::StaleBrokerEpoch.code(), ..taken.clone() };
-        assert!(!session.is_alive(begun), "no heartbeat was accepted yet");
-        session.record_heartbeat(begun, &taken);
-        assert!(session.is_alive(after(8)));
-        assert!(!session.is_alive(after(9)));
-        session.record_heartbeat(after(8), &fenced);
-        session.record_heartbeat(after(8), &stale);
-        assert!(!session.is_alive(after(9)), "neither response extends the session");
-        session.record_heartbeat(after(8), &taken);
-        assert!(session.is_alive(after(16)));
-        assert!(!session.has_expired(after(25)) && session.has_expired(after(26)));
     }
 }

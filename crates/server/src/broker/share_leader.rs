@@ -11,7 +11,7 @@
 //! Invariant: the table has at most one state for each share-partition, and replaces it only after its last write.
 //! Partitions know nothing of this module, and cost nothing without share consumers.
 
-mod batch_cache;
+pub(crate) mod batch_cache;
 mod dead_letters;
 mod group;
 mod kept_pauses;
@@ -20,9 +20,9 @@ mod led_partition;
 mod load;
 mod persister;
 mod report;
-mod schedule;
+pub(crate) mod schedule;
 mod session;
-mod span_budget;
+pub(crate) mod span_budget;
 mod turn;
 
 use std::collections::BTreeMap;

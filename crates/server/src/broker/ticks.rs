@@ -18,10 +18,10 @@ pub struct Ticks {
     /// Ticks are at multiples of the interval from this time.
     origin: Instant,
     /// The latest tick for which each thread has a timer. `None` once the node stops.
-    timers: Mutex<Option<Vec<Timer>>>,
+    pub timers: Mutex<Option<Vec<Timer>>>,
 }
 
-struct Timer {
+pub struct Timer {
     thread: ThreadId,
     at: Instant,
     /// Has no permits, and is closed at the tick.
@@ -78,24 +78,5 @@ impl Ticks {
     /// Ends all pauses, also later ones.
     pub fn stop(&self) {
         self.timers.lock().take().into_iter().flatten().for_each(|timer| timer.passed.close());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn pauses_share_a_timer_and_end_at_a_multiple_of_the_interval_or_at_the_stop() {
-        let mut layers = Layers::default();
-        assert!(!Ticks::new(&layers).is_enabled());
-        layers.dynamic_default.insert("fetch.coalesce.ms".into(), "5".into());
-        let (ticks, begun) = (Ticks::new(&layers), Instant::now());
-        let at = |ms| begun + Duration::from_millis(ms);
-        assert_eq!([0, 4, 5].map(|ms| ticks.after(at(ms))), [5, 5, 10].map(at));
-        tokio::join!(ticks.wait(at(5)), ticks.wait(at(5)));
-        assert_eq!((Instant::now(), ticks.timers.lock().as_ref().unwrap().len()), (at(5), 1));
-        tokio::join!(ticks.wait(at(10)), async { ticks.stop() }, ticks.wait(at(10)));
-        assert_eq!(Instant::now(), at(5));
     }
 }

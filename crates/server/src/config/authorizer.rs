@@ -6,7 +6,7 @@ use ottla_metadata::broker_key;
 use super::properties::{Properties, Property};
 
 /// The only value of `authorizer.class.name` besides the empty one.
-const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 /// The authorizer's own configs, which are not in Kafka's config table. They are read at the start only.
@@ -22,7 +22,7 @@ pub struct AuthorizerConfig {
 
 impl AuthorizerConfig {
     /// Returns `None` if `authorizer.class.name` is empty or not set.
-    pub(super) fn read(properties: &Properties, problems: &mut Vec<String>) -> Option<Self> {
+    pub fn read(properties: &Properties, problems: &mut Vec<String>) -> Option<Self> {
         let mut reject = |property: &Property, why: &str| problems.push(format!("{property}: {why}"));
         let class = properties
             .get(broker_key!("authorizer.class.name").name())
@@ -54,41 +54,5 @@ impl AuthorizerConfig {
     /// the ACLs cannot be loaded until the quorum has formed.
     pub fn starts_early(&self, controller_listener: &str) -> bool {
         self.early_listeners.as_ref().is_none_or(|names| names.iter().any(|name| name == controller_listener))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(text: &str) -> (AuthorizerConfig, Vec<String>) {
-        let text = format!("authorizer.class.name={STANDARD_AUTHORIZER}\n{text}");
-        let mut problems = Vec::new();
-        (AuthorizerConfig::read(&Properties::parse("f", &text).unwrap(), &mut problems).unwrap(), problems)
-    }
-
-    #[test]
-    fn defaults_deny_and_start_controller_listeners_early() {
-        let (config, problems) = read("allow.everyone.if.no.acl.found=yes");
-        assert!(
-            problems.is_empty() && config.policy == Policy::default() && config.starts_early("CONTROLLER")
-        );
-    }
-
-    #[test]
-    fn given_values_are_read_as_in_kafka() {
-        let (config, _) = read(
-            "super.users=User:a; User:b\nallow.everyone.if.no.acl.found=TRUE \nearly.start.listeners=x, quorum",
-        );
-        assert_eq!(config.policy.super_users, ["User:a", "User:b"]);
-        assert!(config.policy.allow_everyone_if_no_acl_found);
-        assert!(config.starts_early("QUORUM") && !config.starts_early("CONTROLLER"));
-    }
-
-    #[test]
-    fn super_user_without_a_type_stops_the_start() {
-        let expected = "f, line 2: super.users=admin: expected a string in format principalType:principalName but got \
-             admin";
-        assert_eq!(read("super.users=admin").1, [expected]);
     }
 }

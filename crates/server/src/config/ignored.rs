@@ -72,25 +72,3 @@ pub fn is_ignored_on_broker(name: &str) -> bool {
     let is_rejected = configs::broker(name).is_some_and(|def| !def.support.takes_effect());
     !has_effect(name) || is_rejected || READ_AT_START.contains(&name) || POLICY_CONFIGS.contains(&name)
 }
-
-#[cfg(test)]
-mod tests {
-    use ottla_metadata::{MetadataDelta, MetadataImage, Provenance};
-    use ottla_protocol::records::metadata::ConfigRecord;
-
-    use super::*;
-
-    #[test]
-    fn topic_config_that_only_an_older_release_accepts_gets_a_warning() {
-        let before = MetadataImage::default();
-        let mut delta = MetadataDelta::new(&before);
-        let (resource_name, name, value) = ("orders".into(), "segment.bytes".into(), Some("1000".into()));
-        delta.replay(&ConfigRecord { resource_type: 2, resource_name, name, value }.into()).unwrap();
-        let (after, topic) =
-            (delta.apply(Provenance::NONE), ConfigResource::new(ConfigResourceType::Topic, "orders"));
-        assert_eq!(
-            ignored_dynamic_configs(NodeId(1), [&topic], &before.configs, &after.configs),
-            ["topic orders: the dynamic config segment.bytes has an invalid value and is ignored"]
-        );
-    }
-}

@@ -12,7 +12,7 @@ use super::properties::Properties;
 pub(super) const DIRECTORIES: [&str; 4] = ["log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"];
 
 /// The configs without which a node would start, and allow more.
-pub(super) const RESTRICTIONS: &[&str] = &[
+pub const RESTRICTIONS: &[&str] = &[
     "alter.config.policy.class.name",
     "authorizer.class.name",
     "connections.max.reauth.ms",
@@ -54,7 +54,7 @@ pub(super) const RESTRICTIONS: &[&str] = &[
 pub(super) const ALLOW_LISTS: [&str; 2] = ["allowlist.pattern", "allowed.paths"];
 
 /// The names that other distributions, images and clients have for a protection, each before Kafka's.
-pub(super) const ALIASES: [(&str, &str); 17] = [
+pub const ALIASES: [(&str, &str); 17] = [
     ("authorizer", "authorizer.class.name"),
     ("authorizer.class", "authorizer.class.name"),
     ("client.auth", "ssl.client.auth"),

@@ -30,7 +30,7 @@ impl TelemetryConfig {
 }
 
 /// Parses a collector's URL. One without a path gets OTLP's path for metrics.
-fn metrics_url(text: &str) -> Result<Uri, &'static str> {
+pub fn metrics_url(text: &str) -> Result<Uri, &'static str> {
     const INVALID: &str = "is not an http or https URL, such as http://localhost:4318";
     let url: Uri = text.parse().map_err(|_| INVALID)?;
     let (Some(scheme @ ("http" | "https")), Some(authority)) = (url.scheme_str(), url.authority()) else {
@@ -45,25 +45,4 @@ fn metrics_url(text: &str) -> Result<Uri, &'static str> {
     let path = if url.path() == "/" { "/v1/metrics" } else { url.path() };
     let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
     format!("{scheme}://{authority}{path}{query}").parse().map_err(|_| INVALID)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn url_without_a_path_gets_the_path_for_metrics() {
-        for (text, expected) in [
-            ("http://c:4318", "http://c:4318/v1/metrics"),
-            ("https://[::1]/?a=b", "https://[::1]/v1/metrics?a=b"),
-            ("http://c/api/v1/otlp/v1/metrics", "http://c/api/v1/otlp/v1/metrics"),
-        ] {
-            assert_eq!(metrics_url(text).unwrap(), expected);
-        }
-        for text in
-            ["c:4318", "grpc://c:4317", "http://", "http://:1", "http://c:99999", "http://u:p@c", "/v1"]
-        {
-            assert!(metrics_url(text).is_err(), "{text}");
-        }
-    }
 }

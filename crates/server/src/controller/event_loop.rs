@@ -68,7 +68,7 @@ pub(super) type BackgroundJob = Box<dyn FnOnce(Millis) + Send>;
 pub(super) type RunInBackground = Box<dyn FnMut(BackgroundJob) -> std::io::Result<()> + Send>;
 
 /// The state of the controller thread.
-pub(super) struct ControllerThread {
+pub struct ControllerThread {
     pub driver: Driver,
     pub loader: MetadataLoader,
     /// Sends a request to another quorum node.

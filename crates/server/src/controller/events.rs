@@ -4,7 +4,7 @@
 //! restart. Later ones read only what has been committed since.
 
 mod mirrors;
-mod replay;
+pub(crate) mod replay;
 
 use std::io;
 use std::path::PathBuf;

@@ -134,7 +134,7 @@ impl Default for QuorumLeader {
 
 /// Whether a decision's records may be written as several batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Atomicity {
+pub enum Atomicity {
     Atomic,
     Splittable,
 }
@@ -142,13 +142,13 @@ pub(super) enum Atomicity {
 /// The recipient of a response. A client's response waits until this node has applied the change, so that the client
 /// sees it here. Brokers apply their own images, and would be fenced if they had to wait for this node's disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Recipient {
+pub enum Recipient {
     Client,
     Broker,
 }
 
 /// The records that a request produced, and the callback to run when they are committed or abandoned.
-pub(super) struct Decision {
+pub struct Decision {
     pub recipient: Recipient,
     pub records: Vec<MetadataRecord>,
     pub atomicity: Atomicity,
@@ -162,7 +162,7 @@ pub(super) type Release = Box<dyn FnOnce(Result<(), ControllerError>) + Send>;
 pub(super) type Decide =
     Box<dyn FnOnce(Monotonic, Result<&mut Controller, ControllerError>, &Raft) -> Decision + Send>;
 
-pub(super) enum Message {
+pub enum Message {
     /// A client's request, which holds its place in the inbox even if the client has disconnected.
     Limited(Box<Message>, OwnedSemaphorePermit),
     Decide(Decide),

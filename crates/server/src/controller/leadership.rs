@@ -13,7 +13,7 @@ use crate::config::ServerConfig;
 
 /// The intervals of the active controller's periodic tasks.
 #[derive(Clone, Copy)]
-pub(super) struct Intervals {
+pub struct Intervals {
     /// 0 disables no-op records.
     no_op_ms: i64,
     /// `None` disables automatic leader rebalancing.
@@ -39,7 +39,7 @@ impl Intervals {
 type Pending = VecDeque<(Offset, Release)>;
 
 /// A term as the active controller.
-pub(super) struct Active {
+pub struct Active {
     pub epoch: LeaderEpoch,
     pub controller: Controller,
     /// Responses that wait for the commit.

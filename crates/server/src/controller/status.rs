@@ -37,7 +37,7 @@ pub struct QuorumTotals {
 
 /// Derives the totals from the log's progress.
 #[derive(Default)]
-pub(super) struct QuorumMeter {
+pub struct QuorumMeter {
     totals: QuorumTotals,
     log_end: Option<Offset>,
     /// The end of the last append whose commit was or is being timed.

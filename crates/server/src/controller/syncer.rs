@@ -7,7 +7,7 @@ use super::handle::Message;
 use ottla_runtime::loops::{self, Loop};
 
 /// Hands jobs to the thread, which ends when this is dropped.
-pub(super) struct Syncer {
+pub struct Syncer {
     /// No sync is in progress.
     pub is_idle: bool,
     jobs: mpsc::UnboundedSender<SyncJob>,

@@ -121,12 +121,12 @@ impl ConnectionMeter {
         self.requests.get()
     }
 
-    pub(super) fn read(&self) -> Reading {
+    pub fn read(&self) -> Reading {
         self.reading(Counter::get, |slot| slot.load(Ordering::Relaxed))
     }
 
     /// Returns the values, and starts again at zero. Only the connection's task may call it.
-    pub(super) fn take(&self) -> Reading {
+    pub fn take(&self) -> Reading {
         self.reading(Counter::take, |slot| slot.swap(0, Ordering::Relaxed))
     }
 
@@ -184,25 +184,4 @@ fn distinct(marks: impl Iterator<Item = TopicMark>) -> Vec<TopicMark> {
         }
     }
     topics
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn meter_keeps_the_last_eight_topics_with_the_most_recent_first() {
-        let meter = ConnectionMeter::default();
-        (1..=10).chain([5, 5, 3]).for_each(|id| meter.used(Uuid::from_u128(id)));
-        assert_eq!(
-            meter.take().topics,
-            [3, 5, 10, 9, 8, 7, 6, 4].map(|id| TopicMark::of(Uuid::from_u128(id)))
-        );
-        assert_eq!(meter.read(), Reading::default());
-    }
-
-    #[test]
-    fn long_name_is_cut_between_characters() {
-        assert_eq!(shortened(&"€".repeat(2000)), "€".repeat(341));
-    }
 }

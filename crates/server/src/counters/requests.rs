@@ -14,9 +14,9 @@ pub const BUCKET_BOUNDS_US: [u64; 17] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000, 5_000_000, 10_000_000, 30_000_000,
 ];
-const BUCKETS: usize = BUCKET_BOUNDS_US.len() + 1;
+pub const BUCKETS: usize = BUCKET_BOUNDS_US.len() + 1;
 /// More than the highest version of any API.
-const VERSIONS: usize = 24;
+pub const VERSIONS: usize = 24;
 const KINDS: usize = RequestKey::COUNT + 1;
 /// Threads beyond this number share stripes.
 const STRIPES: usize = 64;
@@ -111,31 +111,5 @@ impl RequestCounters {
             Some((RequestKind(kind), totals?))
         };
         (0..KINDS).filter_map(of_kind).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn requests_of_all_threads_are_summed_by_bucket_and_version() {
-        let counters = RequestCounters::default();
-        std::thread::scope(|scope| {
-            for (version, us) in [(3, 100), (3, 101), (13, 60_000_000)] {
-                let counters = &counters;
-                scope
-                    .spawn(move || counters.record(RequestKind::PRODUCE, version, Duration::from_micros(us)));
-            }
-        });
-        let mut expected = RequestTotals { sum_us: 60_000_201, ..RequestTotals::default() };
-        (expected.buckets[0], expected.buckets[1], expected.buckets[BUCKETS - 1]) = (1, 1, 1);
-        (expected.versions[3], expected.versions[13]) = (2, 1);
-        assert_eq!(counters.totals(), [(RequestKind::PRODUCE, expected)]);
-    }
-
-    #[test]
-    fn every_version_of_every_api_has_a_counter() {
-        assert!(RequestKey::all().all(|key| !key.request_schema().versions.contains(VERSIONS as i16)));
     }
 }

@@ -35,9 +35,9 @@ struct Position {
 
 /// The series of one broker's groups, before the high watermarks are known.
 #[derive(Default)]
-struct Series {
+pub struct Series {
     bytes: usize,
-    omitted: usize,
+    pub omitted: usize,
     states: BTreeMap<(&'static str, &'static str), usize>,
     members: Vec<(Labels, usize)>,
     share_members: Vec<(Labels, usize)>,
@@ -95,7 +95,7 @@ fn write_time_lag(page: &mut Page, lags: &[(&Labels, TimeLag)]) {
 
 impl Series {
     /// Reserves room for `lines` lines, or counts them as omitted. Escaping at most doubles a group id.
-    fn has_room(&mut self, lines: usize, group_id: &str, topic: &str) -> bool {
+    pub fn has_room(&mut self, lines: usize, group_id: &str, topic: &str) -> bool {
         let bytes = lines.saturating_mul(LINE_BYTES + 2 * group_id.len() + topic.len());
         let has_room = bytes <= SERIES_BYTES_MAX - self.bytes;
         match has_room {
@@ -164,18 +164,5 @@ impl Series {
             .samples(self.share_partitions.iter().filter_map(|it| Some((&it.labels, lag(it)?))));
         page.gauge("ottla_group_series_omitted", "Series of groups that did not fit on this page.")
             .value(self.omitted);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn group_that_does_not_fit_is_omitted_and_leaves_room_for_others() {
-        let mut series = Series::default();
-        assert!(!series.has_room(2_000, &"g".repeat(32_000), "t"));
-        assert!(series.has_room(200_000, "g", "t"));
-        assert_eq!(series.omitted, 2_000);
     }
 }

@@ -10,11 +10,11 @@ use ottla_auth::quota::{Rate, TokenBucket, Window};
 use ottla_model::Monotonic;
 use parking_lot::Mutex;
 
-const SHARDS: usize = 16;
-const SHARD_METERS_MAX: usize = 4096;
+pub const SHARDS: usize = 16;
+pub const SHARD_METERS_MAX: usize = 4096;
 
 /// What a quota entity has used.
-pub(super) trait Meter: Default {
+pub trait Meter: Default {
     /// Returns whether a new meter would give the same results.
     fn is_idle(&mut self, window: Window, now: Monotonic) -> bool;
 }
@@ -32,14 +32,14 @@ impl Meter for TokenBucket {
 }
 
 #[derive(Default)]
-pub(super) struct Meters<M> {
+pub struct Meters<M> {
     hasher: RandomState,
-    shards: [Mutex<Shard<M>>; SHARDS],
+    pub shards: [Mutex<Shard<M>>; SHARDS],
 }
 
 #[derive(Default)]
-struct Shard<M> {
-    meters: BTreeMap<u64, M>,
+pub struct Shard<M> {
+    pub meters: BTreeMap<u64, M>,
     /// The meter of all entities that found `meters` full.
     overflow: M,
     swept: Monotonic,
@@ -72,27 +72,5 @@ impl<M: Meter> Meters<M> {
             true => measure(shard.meters.entry(hash).or_default()),
             false => measure(&mut shard.overflow),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn entities_beyond_the_limit_share_a_meter_until_others_are_idle() {
-        let (meters, window) = (Meters::<Rate>::default(), Window { samples: 11, sample_ms: 1000 });
-        let was_idle = |entity: usize, now| {
-            meters.with(entity, window, now, |rate| {
-                let was_idle = rate.is_idle(window, now);
-                rate.record(1, window, now);
-                was_idle
-            })
-        };
-        let capacity = SHARDS * SHARD_METERS_MAX;
-        let with_own_meter = (0..2 * capacity).filter(|entity| was_idle(*entity, Monotonic(0))).count();
-        assert_eq!(with_own_meter, capacity + SHARDS);
-        assert!((0..1000).all(|entity| was_idle(2 * capacity + entity, Monotonic(11_000))));
-        assert_eq!(meters.shards.iter().map(|shard| shard.lock().meters.len()).sum::<usize>(), 1000);
     }
 }

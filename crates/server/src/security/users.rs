@@ -47,7 +47,7 @@ pub struct Users<'a> {
 }
 
 impl<'a> Users<'a> {
-    pub(super) fn new(image: Arc<MetadataImage>, stored: Option<&'a StoredUsers>) -> Self {
+    pub fn new(image: Arc<MetadataImage>, stored: Option<&'a StoredUsers>) -> Self {
         let stored = stored.filter(|_| image.features.metadata_version().is_none());
         Self { image, stored }
     }
@@ -71,40 +71,4 @@ impl CredentialStore for Users<'_> {
 fn credential(fields: [&bytes::Bytes; 3], iterations: i32) -> ScramCredential {
     let [salt, stored_key, server_key] = fields.map(|bytes| bytes.to_vec());
     ScramCredential { salt, stored_key, server_key, iterations }
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_metadata::MetadataDelta;
-    use ottla_protocol::records::metadata::{
-        FeatureLevelRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
-    };
-
-    use super::*;
-
-    fn user(name: &str, iterations: i32) -> MetadataRecord {
-        UserScramCredentialRecord { name: name.into(), mechanism: 1, iterations, ..Default::default() }.into()
-    }
-
-    #[test]
-    fn formatted_credentials_count_only_until_the_log_or_the_image_has_metadata() {
-        let version =
-            MetadataRecord::from(FeatureLevelRecord { name: "metadata.version".into(), feature_level: 27 });
-        let bootstrap = [version.clone(), user("changed", 1), user("deleted", 1), user("unknown", 1)];
-        let removal = RemoveUserScramCredentialRecord { name: "deleted".into(), mechanism: 1 };
-        let log =
-            [version.clone(), user("changed", 1), user("deleted", 1), user("changed", 2), removal.into()];
-        let iterations = |image: &MetadataImage, log: &[MetadataRecord]| {
-            let stored = StoredUsers::new(log.iter(), &bootstrap);
-            let users = Users::new(Arc::new(image.clone()), Some(&stored));
-            let of = |name| users.scram_credential(ScramMechanism::Sha256, name).map(|it| it.iterations);
-            ["changed", "deleted", "unknown"].map(of)
-        };
-        let empty = MetadataImage::default();
-        assert_eq!(iterations(&empty, &[]), [Some(1); 3]);
-        assert_eq!(iterations(&empty, &log), [Some(2), None, None]);
-        let mut delta = MetadataDelta::new(&empty);
-        delta.replay(&version).unwrap();
-        assert_eq!(iterations(&delta.apply(empty.provenance), &log), [None; 3]);
-    }
 }

@@ -40,17 +40,4 @@ impl Identity {
             ("node_id", self.node_id.0.to_string().into()),
         ]
     }
-
-    #[cfg(test)]
-    pub(super) fn example(instance: u128, connection: &std::sync::Arc<ConnectionMeter>) -> Self {
-        Self {
-            instance_id: Uuid::from_u128(instance),
-            client_id: "app".into(),
-            software: None,
-            address: ([127, 0, 0, 1], 50_000).into(),
-            principal: "User:alice".into(),
-            node_id: NodeId(1),
-            connection: std::sync::Arc::downgrade(connection),
-        }
-    }
 }

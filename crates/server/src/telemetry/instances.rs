@@ -11,9 +11,9 @@ use super::subscriptions::Subscription;
 use crate::counters::{ConnectionMeter, Usage, shortened};
 
 /// Beyond this number, the least recently used instance is forgotten. Its next request is then not throttled.
-const INSTANCES_MAX: usize = 16_384;
+pub const INSTANCES_MAX: usize = 16_384;
 /// An idle instance is forgotten after three push intervals, but no sooner than this.
-const IDLE_MS_MIN: i64 = 60_000;
+pub const IDLE_MS_MIN: i64 = 60_000;
 
 /// The instance id and the principal. Clients choose their ids, and one user must not be able to throttle another.
 type Key = (Uuid, Str);
@@ -22,8 +22,8 @@ type Key = (Uuid, Str);
 #[derive(Default)]
 pub struct Instances {
     /// Each instance with its key in `by_use`.
-    by_key: HashMap<Key, (u64, Instance)>,
-    by_use: BTreeMap<u64, Key>,
+    pub by_key: HashMap<Key, (u64, Instance)>,
+    pub by_use: BTreeMap<u64, Key>,
     uses: u64,
 }
 
@@ -70,7 +70,7 @@ impl Instances {
 }
 
 impl Instance {
-    fn new(now: Monotonic, client: &Identity, subscription: &Subscription) -> Self {
+    pub fn new(now: Monotonic, client: &Identity, subscription: &Subscription) -> Self {
         Self {
             connection: Weak::clone(&client.connection),
             version: subscription.version,
@@ -125,56 +125,5 @@ impl Instance {
         self.needs_subscription =
             matches!(outcome, Err(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType));
         outcome
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-
-    const EARLY: Result<(), ErrorCode> = Err(ErrorCode::ThrottlingQuotaExceeded);
-
-    fn subscription(version: u64, interval_ms: i32) -> Subscription {
-        Subscription { id: 0, metrics: Vec::new(), interval_ms, version }
-    }
-
-    #[test]
-    fn only_the_first_and_the_terminating_push_may_be_early() {
-        let client = Identity::example(7, &Arc::default());
-        let mut instance = Instance::new(Monotonic(0), &client, &subscription(0, 1000));
-        assert_eq!([0, 999].map(|at| instance.subscribe(Monotonic(at))), [Ok(()), EARLY]);
-        let pushes = [500, 1499, 1500].map(|at| instance.push(Monotonic(at), false, Ok(())));
-        assert_eq!(pushes, [Ok(()), EARLY, Ok(())]);
-        let last = [1501, 9000].map(|at| instance.push(Monotonic(at), true, Ok(())));
-        assert_eq!(last, [Ok(()), Err(ErrorCode::InvalidRequest)]);
-    }
-
-    #[test]
-    fn instance_starts_afresh_for_another_principal_version_or_connection() {
-        let (mut instances, connection) = (Instances::default(), Arc::default());
-        let mut subscribe = |client: &Identity, version| {
-            instances.touch(Monotonic(0), client, &subscription(version, 1000)).subscribe(Monotonic(0))
-        };
-        let alice = Identity::example(7, &connection);
-        let bob = Identity { principal: "User:bob".into(), ..Identity::example(7, &connection) };
-        assert_eq!([&alice, &bob, &alice].map(|client| subscribe(client, 0)), [Ok(()), Ok(()), EARLY]);
-        assert_eq!([1, 1].map(|version| subscribe(&alice, version)), [Ok(()), EARLY]);
-        drop(connection);
-        assert_eq!(subscribe(&alice, 1), Ok(()));
-    }
-
-    #[test]
-    fn table_forgets_the_least_recently_used_and_the_idle_instances() {
-        let (mut instances, connection) = (Instances::default(), Arc::default());
-        let mut subscribe = |id: usize, at| {
-            let client = Identity::example(id as u128, &connection);
-            instances.touch(Monotonic(at), &client, &subscription(0, 1000)).subscribe(Monotonic(at))
-        };
-        (0..INSTANCES_MAX).for_each(|id| subscribe(id, 0).unwrap());
-        assert_eq!([0, INSTANCES_MAX, 0, 1].map(|id| subscribe(id, 0)), [EARLY, Ok(()), EARLY, Ok(())]);
-        subscribe(0, IDLE_MS_MIN).unwrap();
-        assert_eq!((instances.by_key.len(), instances.by_use.len()), (1, 1));
     }
 }

@@ -38,7 +38,7 @@ pub struct Subscription {
     /// Prefixes of metric names.
     pub metrics: Vec<String>,
     pub interval_ms: i32,
-    pub(super) version: u64,
+    pub version: u64,
 }
 
 impl Subscriptions {

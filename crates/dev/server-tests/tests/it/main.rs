@@ -18,6 +18,7 @@ mod fake_coordinator;
 mod forwarded_acls;
 mod full_disk;
 mod golden_metadata;
+mod internals;
 mod journal;
 mod listeners;
 mod log_dir_moves;

@@ -113,7 +113,7 @@ pub const PARTS: &[Part] = &[
     part("bench-tests", Full(Packages), &[], || run(&mut cargo("test --workspace --bin ottla-bench"))),
     part("portable", Full(Packages), &[], || {
         run(&mut cargo(
-            "test --package ottla-transport --package ottla-server --features ottla-transport/portable",
+            "test --package ottla-transport --package ottla-server-tests --features ottla-transport/portable",
         ))
     }),
     part("gssapi", Full(Packages), &[GSSAPI], || {

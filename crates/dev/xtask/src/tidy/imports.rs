@@ -38,6 +38,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "environment",
             "node",
             "development",
+            "internals",
         ],
     ),
     (

@@ -24,7 +24,7 @@ use crate::broker::partition::{
 };
 
 /// The interval of a busy consumer's rechecks. With the default `fetch.max.wait.ms`, an idle one has the same.
-pub(super) const CONSUMER_RECHECK: Duration = Duration::from_millis(500);
+pub const CONSUMER_RECHECK: Duration = Duration::from_millis(500);
 const FOLLOWER_RECHECK: Duration = Duration::from_millis(100);
 /// The high watermark and log start offset of a partition that the next response must include.
 const NOT_SENT: (Offset, Offset) = (Offset::NONE, Offset::NONE);
@@ -171,7 +171,7 @@ impl SessionPartition {
             .map(|handle| self.subscribe(handle, waiter))
     }
 
-    pub(super) fn subscribe(&mut self, handle: Arc<PartitionHandle>, waiter: &Arc<Waiter>) {
+    pub fn subscribe(&mut self, handle: Arc<PartitionHandle>, waiter: &Arc<Waiter>) {
         self.subscription = Some(Subscription::new(handle, waiter, self.index));
     }
 

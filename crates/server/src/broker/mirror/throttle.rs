@@ -9,7 +9,7 @@ use tokio::time::Instant;
 const FETCHES_PER_SECOND: u64 = 4;
 
 #[derive(Default)]
-pub struct Throttle(Pacer);
+pub struct Throttle(pub Pacer);
 
 impl Throttle {
     pub fn apply_configs(&self, layers: &Layers) {
@@ -26,22 +26,5 @@ impl Throttle {
     /// Charges the response to a fetch that was sent at `sent_at`.
     pub fn record(&self, bytes: usize, sent_at: Instant) {
         self.0.charge(bytes as u64, sent_at);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[test]
-    fn fetch_gets_a_quarter_of_the_rate_once_the_earlier_bytes_are_within_it() {
-        let (throttle, now) = (Throttle::default(), Instant::now());
-        assert_eq!(throttle.allowance(now), Ok(usize::MAX));
-        throttle.0.set_rate(Some(1000));
-        throttle.record(2000, now);
-        let paid_at = now + Duration::from_secs(2);
-        assert_eq!((throttle.allowance(now), throttle.allowance(paid_at)), (Err(paid_at), Ok(250)));
     }
 }

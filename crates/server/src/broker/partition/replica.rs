@@ -134,7 +134,7 @@ pub struct Partition {
     pub(super) read_only: Option<MirrorState>,
     /// Wakes the journal's thread. It is set while the log uses the journal.
     journal: Option<Waker>,
-    context: Arc<ReplicaContext>,
+    pub context: Arc<ReplicaContext>,
     /// Written appends that are waiting for a sync before they are acknowledged.
     unsynced: VecDeque<Written>,
     role: Role,
@@ -257,7 +257,7 @@ impl Partition {
         }
     }
 
-    fn set_durability(&mut self, durability: Durability) {
+    pub fn set_durability(&mut self, durability: Durability) {
         self.durability = durability;
         self.handle.durable.store(durability == Durability::Fsync, Ordering::Relaxed);
         let committer = self.sync.committer.as_ref().filter(|_| durability == Durability::Fsync);
@@ -715,6 +715,3 @@ impl ShardedPartition for Partition {
         }
     }
 }
-
-#[cfg(test)]
-pub(crate) mod tests;

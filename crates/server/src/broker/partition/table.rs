@@ -19,7 +19,7 @@ const PARTS: usize = 128;
 pub struct PartitionTable {
     /// A fixed hasher keeps the iteration order over all partitions deterministic. This is safe because clients cannot
     /// choose topic ids to cause collisions.
-    by_id: SplitMap<Uuid, FixedState>,
+    pub by_id: SplitMap<Uuid, FixedState>,
     by_name: SplitMap<Arc<str>, RandomState>,
 }
 
@@ -92,7 +92,7 @@ impl TopicPartitions {
 /// A lookup hashes the key once and follows one more pointer than in a plain hash map, whatever the number of topics. A
 /// persistent trie would follow one pointer per level, for every partition of every produce and fetch request.
 #[derive(Clone)]
-struct SplitMap<K, S> {
+pub struct SplitMap<K, S> {
     hasher: S,
     parts: [Arc<Part<K>>; PARTS],
 }
@@ -129,7 +129,7 @@ impl<K: Clone + Eq + Hash, S: BuildHasher> SplitMap<K, S> {
         Some(topic)
     }
 
-    fn values(&self) -> impl Iterator<Item = &Arc<TopicPartitions>> {
+    pub fn values(&self) -> impl Iterator<Item = &Arc<TopicPartitions>> {
         self.parts.iter().flat_map(|part| part.iter()).map(|(_, topic)| topic)
     }
 }
@@ -137,47 +137,4 @@ impl<K: Clone + Eq + Hash, S: BuildHasher> SplitMap<K, S> {
 /// Selects a part by the middle bits of a hash, because each part uses the lowest and highest bits itself.
 fn part_of(hash: u64) -> usize {
     (hash >> 32) as usize % PARTS
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn topic(name: &str, id: u128) -> TopicPartitions {
-        TopicPartitions { name: name.into(), id: Uuid::from_u128(id), partitions: vec![None] }
-    }
-
-    fn table_of(count: u128) -> PartitionTable {
-        let mut table = PartitionTable::default();
-        (0..count).for_each(|id| table.insert(topic(&format!("t-{id}"), id)));
-        table
-    }
-
-    fn has(table: &PartitionTable, name: &str) -> bool {
-        table.by_name(name, 0).err() == Some(ErrorCode::NotLeaderOrFollower)
-    }
-
-    #[test]
-    fn changes_do_not_affect_an_earlier_table() {
-        let before = table_of(1_000);
-        let mut after = before.clone();
-        (0..500).for_each(|id| drop(after.remove(Uuid::from_u128(id)).unwrap()));
-        after.insert(topic("new", 1_000));
-        for id in 0..1_000 {
-            let (name, uuid) = (format!("t-{id}"), Uuid::from_u128(id));
-            assert!(has(&before, &name) && before.topic_by_id(uuid).is_some());
-            assert_eq!((has(&after, &name), after.topic_by_id(uuid).is_some()), (id >= 500, id >= 500));
-        }
-        assert!(has(&after, "new") && !has(&before, "new"));
-    }
-
-    #[test]
-    fn change_copies_only_a_small_part_of_the_table() {
-        let before = table_of(10_000);
-        let mut after = before.clone();
-        after.insert(topic("new", 10_000));
-        // The two maps hold one reference to a topic each, and every copied part adds one.
-        let copied = before.by_id.values().filter(|topic| Arc::strong_count(topic) > 2).count();
-        assert!((1..500).contains(&copied), "{copied} topics were copied");
-    }
 }

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::connections::Connections;
 
 /// Requests in flight per destination. One is not enough: its response waits for the slowest of its calls.
-const IN_FLIGHT_MAX: usize = 4;
+pub const IN_FLIGHT_MAX: usize = 4;
 
 /// The subject by which a response identifies a call's result. Calls with equal keys never share a request.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,7 +37,7 @@ pub enum Dispatch {
 
 /// A call or a reply of any type.
 pub type Erased = Box<dyn Any + Send>;
-type Replies = Result<Vec<(CallKey, Erased)>, ErrorCode>;
+pub type Replies = Result<Vec<(CallKey, Erased)>, ErrorCode>;
 type Recipient = oneshot::Sender<Result<Erased, ErrorCode>>;
 /// The broker, API and group that the calls of a request have in common.
 type Destination = (NodeId, ApiKey, Option<Str>);
@@ -58,17 +58,17 @@ pub struct Batches {
 }
 
 #[derive(Default)]
-struct Queue {
-    unsent: VecDeque<Queued>,
+pub struct Queue {
+    pub unsent: VecDeque<Queued>,
     /// The number of tasks that send this queue's calls.
-    senders: usize,
+    pub senders: usize,
 }
 
-struct Queued {
-    key: CallKey,
-    entries: usize,
-    call: Erased,
-    recipient: Recipient,
+pub struct Queued {
+    pub key: CallKey,
+    pub entries: usize,
+    pub call: Erased,
+    pub recipient: Recipient,
 }
 
 /// The calls of one request, and the recipients of their replies.
@@ -126,7 +126,7 @@ impl Batches {
 
 impl Queue {
     /// Adds a call. Returns whether the caller must start a sending task.
-    fn push(&mut self, call: Queued, dispatch: Dispatch) -> bool {
+    pub fn push(&mut self, call: Queued, dispatch: Dispatch) -> bool {
         let joins_others = dispatch == Dispatch::AfterYield && !self.unsent.is_empty();
         let needs_sender = !joins_others && self.senders < IN_FLIGHT_MAX;
         self.senders += usize::from(needs_sender);
@@ -135,7 +135,7 @@ impl Queue {
     }
 
     /// Removes the oldest calls that fit into one request, and discards those that were withdrawn.
-    fn take(&mut self, entries_max: usize) -> Option<Batch> {
+    pub fn take(&mut self, entries_max: usize) -> Option<Batch> {
         let (mut calls, mut recipients, mut entries) = (Vec::new(), BTreeMap::new(), 0);
         while let Some(next) = self.unsent.pop_front_if(|next| {
             calls.is_empty() || (entries + next.entries <= entries_max && !recipients.contains_key(&next.key))
@@ -151,7 +151,7 @@ impl Queue {
 }
 
 /// Passes each recipient its reply or an error. A send fails if the caller has stopped waiting.
-fn complete(mut recipients: BTreeMap<CallKey, Recipient>, replies: Replies, omitted: ErrorCode) {
+pub fn complete(mut recipients: BTreeMap<CallKey, Recipient>, replies: Replies, omitted: ErrorCode) {
     let error = replies.as_ref().err().copied().unwrap_or(omitted);
     for (key, reply) in replies.unwrap_or_default() {
         if let Some(recipient) = recipients.remove(&key) {
@@ -159,48 +159,4 @@ fn complete(mut recipients: BTreeMap<CallKey, Recipient>, replies: Replies, omit
         }
     }
     recipients.into_values().for_each(|recipient| _ = recipient.send(Err(error)));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn call(producer: i64, entries: usize) -> (Queued, oneshot::Receiver<Result<Erased, ErrorCode>>) {
-        let (recipient, reply) = oneshot::channel();
-        (Queued { key: CallKey::Producer(producer), entries, call: Box::new(producer), recipient }, reply)
-    }
-
-    fn number(value: Erased) -> i64 {
-        *value.downcast().unwrap()
-    }
-
-    #[test]
-    fn call_starts_a_sender_while_a_slot_is_free_unless_it_joins_a_yielding_one() {
-        for (dispatch, senders) in [(Dispatch::Promptly, IN_FLIGHT_MAX), (Dispatch::AfterYield, 1)] {
-            let mut queue = Queue::default();
-            assert_eq!((0..9).filter(|id| queue.push(call(*id, 1).0, dispatch)).count(), senders);
-        }
-    }
-
-    #[test]
-    fn calls_share_a_request_unless_it_is_full_or_a_key_repeats_or_they_are_withdrawn() {
-        let calls = [(1, 1), (2, 1), (1, 1), (3, 9), (4, 11), (5, 1), (6, 1)];
-        let (unsent, mut replies): (_, Vec<_>) = calls.into_iter().map(|(id, size)| call(id, size)).unzip();
-        replies[5].close();
-        let mut queue = Queue { unsent, senders: 1 };
-        let next = || Some(Vec::from_iter(queue.take(10)?.0.into_iter().map(number)));
-        assert_eq!(Vec::from_iter(std::iter::from_fn(next)), [vec![1, 2], vec![1, 3], vec![4], vec![6]]);
-    }
-
-    #[test]
-    fn each_call_gets_its_own_reply_or_an_error() {
-        let (omitted, failed) = (ErrorCode::UnknownServerError, ErrorCode::RequestTimedOut);
-        let partial: Replies = Ok(vec![(CallKey::Producer(2), Box::new(20i64))]);
-        for (outcome, expected) in [(partial, [Err(omitted), Ok(20)]), (Err(failed), [Err(failed); 2])] {
-            let (unsent, replies): (_, Vec<_>) = [call(1, 1), call(2, 1)].into_iter().unzip();
-            complete(Queue { unsent, senders: 1 }.take(10).unwrap().1, outcome, omitted);
-            let replies = replies.into_iter().map(|mut reply| reply.try_recv().unwrap().map(number));
-            assert_eq!(Vec::from_iter(replies), expected);
-        }
-    }
 }

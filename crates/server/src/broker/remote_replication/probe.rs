@@ -150,7 +150,7 @@ impl<'a> Load<'a> {
 
 /// The lengths of the first pause and of the trials of an outage.
 #[derive(Default)]
-struct Backoff {
+pub struct Backoff {
     /// The relapses in a row, up to [`DOUBLINGS_MAX`].
     doublings: u32,
     /// When the previous outage has ended.
@@ -158,37 +158,20 @@ struct Backoff {
 }
 
 impl Backoff {
-    fn begin_outage(&mut self, step: Duration) {
+    pub fn begin_outage(&mut self, step: Duration) {
         let is_relapse = self.recovered.is_some_and(|time| time.elapsed() < step * RELAPSE_STEPS);
         self.doublings = if is_relapse { DOUBLINGS_MAX.min(self.doublings + 1) } else { 0 };
     }
 
-    fn end_outage(&mut self) {
+    pub fn end_outage(&mut self) {
         self.recovered = Some(Instant::now());
     }
 
-    fn pause_steps(&self) -> u32 {
+    pub fn pause_steps(&self) -> u32 {
         1 << self.doublings
     }
 
-    fn trial_steps(&self) -> u32 {
+    pub fn trial_steps(&self) -> u32 {
         2 << self.doublings
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn pause_and_trial_double_with_each_relapse_until_the_store_has_worked_for_five_minutes() {
-        let (mut backoff, mut lengths) = (Backoff::default(), Vec::new());
-        for working_seconds in [0, 1, 299, 1, 1, 1, 1, 300] {
-            tokio::time::advance(Duration::from_secs(working_seconds)).await;
-            backoff.begin_outage(Duration::from_secs(1));
-            lengths.push((backoff.pause_steps(), backoff.trial_steps()));
-            backoff.end_outage();
-        }
-        assert_eq!(lengths, [(1, 2), (2, 4), (4, 8), (8, 16), (16, 32), (32, 64), (32, 64), (1, 2)]);
     }
 }

@@ -41,14 +41,14 @@ pub struct IsrChanges {
 }
 
 #[derive(Default)]
-struct State {
-    waiting: Changes,
+pub struct State {
+    pub waiting: Changes,
     /// Whether a task is sending the waiting changes.
     sending: bool,
 }
 
 impl State {
-    fn queue(&mut self, partition: &Arc<PartitionHandle>, change: AlterIsr) {
+    pub fn queue(&mut self, partition: &Arc<PartitionHandle>, change: AlterIsr) {
         self.waiting.insert((partition.topic_id, partition.name.partition), (Arc::clone(partition), change));
     }
 }
@@ -181,27 +181,5 @@ fn result_of(data: &AlterPartitionResponsePartitionData) -> AlterOutcome {
             isr: data.isr.iter().map(|id| NodeId(*id)).collect(),
         },
         code => AlterOutcome::Rejected(code),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_commit_log::SimDisk;
-
-    use super::*;
-    use crate::broker::partition::tests::durable_partition;
-
-    /// If both changes were in one request, the second would receive the result of the first.
-    #[tokio::test]
-    async fn newer_change_replaces_the_queued_one() {
-        let (shard, slot) = durable_partition(&SimDisk::new()).await;
-        let partition = shard.run(move |state| Arc::clone(&state.partition(slot).unwrap().handle)).await;
-        let mut state = State::default();
-        for epoch in [0, 1] {
-            let (leader_epoch, partition_epoch) = (LeaderEpoch(0), PartitionEpoch(epoch));
-            state.queue(&partition, AlterIsr { leader_epoch, partition_epoch, isr: Vec::new() });
-        }
-        let epochs: Vec<i32> = state.waiting.values().map(|(_, change)| change.partition_epoch.0).collect();
-        assert_eq!(epochs, [1]);
     }
 }

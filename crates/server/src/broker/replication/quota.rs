@@ -50,14 +50,14 @@ impl ReplicationQuotas {
 #[derive(Default)]
 pub struct Meter {
     /// The start time and byte count of each sample.
-    samples: Mutex<VecDeque<(Monotonic, u64)>>,
+    pub samples: Mutex<VecDeque<(Monotonic, u64)>>,
 }
 
 /// The sample resolution, which is finer than any configurable sample size.
-const GRAIN_MS: i64 = 100;
+pub const GRAIN_MS: i64 = 100;
 /// About a quarter of an hour. The cap is needed because old samples are otherwise dropped only when the rate is
 /// queried, which does not happen while all replicas are in sync.
-const SAMPLES_MAX: usize = 10_000;
+pub const SAMPLES_MAX: usize = 10_000;
 
 impl Meter {
     /// Returns whether the rate exceeds the config `rate`. `window` has the configs for the number of samples and for
@@ -86,7 +86,7 @@ impl Meter {
     }
 
     /// Returns bytes per second over the window, or since the window's first byte, but over at least one sample.
-    fn rate(&self, count: i64, sample_ms: i64, now: Monotonic) -> f64 {
+    pub fn rate(&self, count: i64, sample_ms: i64, now: Monotonic) -> f64 {
         let window_ms = count.saturating_mul(sample_ms);
         let mut samples = self.samples.lock();
         while samples.pop_front_if(|(began, _)| now - *began >= window_ms).is_some() {}
@@ -94,33 +94,5 @@ impl Meter {
         let elapsed_ms = (now - *first).max(sample_ms);
         let bytes: u64 = samples.iter().map(|(_, bytes)| bytes).sum();
         bytes as f64 * 1000.0 / elapsed_ms as f64
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rate_covers_the_window_and_decays_when_idle() {
-        let meter = Meter::default();
-        assert_eq!(meter.rate(11, 1000, Monotonic(0)), 0.0);
-        meter.record(500, Monotonic(0));
-        meter.record(500, Monotonic(50));
-        assert_eq!(meter.rate(11, 1000, Monotonic(50)), 1000.0, "the rate covers at least one sample");
-        meter.record(3000, Monotonic(2000));
-        assert_eq!(meter.rate(11, 1000, Monotonic(2000)), 2000.0);
-        assert_eq!(meter.rate(11, 1000, Monotonic(10_000)), 400.0);
-        assert_eq!(meter.rate(11, 1000, Monotonic(12_000)), 300.0, "the first second has left the window");
-        assert_eq!(meter.rate(11, 1000, Monotonic(20_000)), 0.0);
-    }
-
-    #[test]
-    fn samples_are_capped_when_the_rate_is_never_queried() {
-        let meter = Meter::default();
-        for sample in 0..2 * SAMPLES_MAX as i64 {
-            meter.record(1, Monotonic(sample * GRAIN_MS));
-        }
-        assert_eq!(meter.samples.lock().len(), SAMPLES_MAX);
     }
 }

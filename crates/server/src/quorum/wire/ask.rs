@@ -193,7 +193,7 @@ impl Requester {
         }
     }
 
-    fn vote(&self, vote: &Vote) -> VoteRequest {
+    pub fn vote(&self, vote: &Vote) -> VoteRequest {
         let voter = vote.voter.unwrap_or(NO_VOTER);
         let partition = VoteRequestPartitionData {
             partition_index: 0,
@@ -210,7 +210,7 @@ impl Requester {
         VoteRequest { cluster_id, voter_id: voter.id.0, topics: vec![topic] }
     }
 
-    fn voted(&self, response: VoteResponse) -> Result<Reply, RequestError> {
+    pub fn voted(&self, response: VoteResponse) -> Result<Reply, RequestError> {
         let data = response.topics.first().and_then(|topic| topic.partitions.first());
         let head = self.partition_head(
             response.error_code,
@@ -221,7 +221,7 @@ impl Requester {
         Ok(reply(head, ResponseBody::Vote { granted }))
     }
 
-    fn begin_quorum_epoch(&self, begin: &BeginQuorumEpoch) -> BeginQuorumEpochRequest {
+    pub fn begin_quorum_epoch(&self, begin: &BeginQuorumEpoch) -> BeginQuorumEpochRequest {
         let voter = begin.voter.unwrap_or(NO_VOTER);
         let partition = BeginQuorumEpochRequestPartitionData {
             partition_index: 0,
@@ -246,7 +246,7 @@ impl Requester {
         }
     }
 
-    fn begun_quorum_epoch(&self, response: BeginQuorumEpochResponse) -> Result<Reply, RequestError> {
+    pub fn begun_quorum_epoch(&self, response: BeginQuorumEpochResponse) -> Result<Reply, RequestError> {
         let data = response.topics.first().and_then(|topic| topic.partitions.first());
         let head = self.partition_head(
             response.error_code,
@@ -256,7 +256,7 @@ impl Requester {
         Ok(reply(head, ResponseBody::BeginQuorumEpoch))
     }
 
-    fn end_quorum_epoch(&self, end: &EndQuorumEpoch) -> EndQuorumEpochRequest {
+    pub fn end_quorum_epoch(&self, end: &EndQuorumEpoch) -> EndQuorumEpochRequest {
         let candidate =
             |key: &ReplicaKey| ReplicaInfo { candidate_id: key.id.0, candidate_directory_id: key.directory };
         let partition = EndQuorumEpochRequestPartitionData {
@@ -272,7 +272,7 @@ impl Requester {
         EndQuorumEpochRequest { cluster_id, topics: vec![topic], leader_endpoints: Vec::new() }
     }
 
-    fn ended_quorum_epoch(&self, response: EndQuorumEpochResponse) -> Result<Reply, RequestError> {
+    pub fn ended_quorum_epoch(&self, response: EndQuorumEpochResponse) -> Result<Reply, RequestError> {
         let data = response.topics.first().and_then(|topic| topic.partitions.first());
         let head = self.partition_head(
             response.error_code,
@@ -345,7 +345,7 @@ impl Requester {
         Ok(Reply { records, ..reply(head, ResponseBody::Fetch(fetched)) })
     }
 
-    fn fetch_snapshot(&self, fetch: &FetchSnapshot) -> FetchSnapshotRequest {
+    pub fn fetch_snapshot(&self, fetch: &FetchSnapshot) -> FetchSnapshotRequest {
         let partition = FetchSnapshotRequestPartitionSnapshot {
             partition: 0,
             current_leader_epoch: fetch.epoch.0,
@@ -366,7 +366,7 @@ impl Requester {
         }
     }
 
-    fn fetched_snapshot(&self, response: FetchSnapshotResponse) -> Result<Reply, RequestError> {
+    pub fn fetched_snapshot(&self, response: FetchSnapshotResponse) -> Result<Reply, RequestError> {
         let data = response.topics.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
         let endpoint = response.node_endpoints.first().map(|e| (&*e.host, e.port));
         // Apache Kafka 4.4.0 fails to encode any partition error and returns this error instead.
@@ -415,79 +415,4 @@ fn reply(head: Head, body: ResponseBody) -> Reply {
 fn with_message(mut reply: Reply, message: Option<Str>) -> Reply {
     reply.response.message = message.map(String::from);
     reply
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use ottla_protocol::{Decoder, Message, RequestHeader, ResponseHeader};
-    use serde_json::Value;
-
-    use super::*;
-    use crate::quorum::wire::serve::QuorumRequest;
-
-    /// Exchanges captured between Apache Kafka 4.4.0 nodes, and between them and a client; see testdata/golden.
-    const FRAMES: &str = include_str!("../../../../../testdata/golden/frames/frames.jsonl");
-
-    fn bytes(frame: &Value) -> Bytes {
-        let hex = frame.as_str().unwrap();
-        (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
-    }
-
-    /// Checks that the request and response of every captured exchange of `R` about the metadata partition decode and
-    /// re-encode to the same bytes. Returns the number of exchanges.
-    fn exchanges<R: QuorumRequest>(
-        write: impl Fn(&Requester, Request) -> Option<R>,
-        read: impl Fn(&Requester, R::Response) -> Result<Reply, RequestError>,
-    ) -> usize {
-        let mut count = 0;
-        for frame in FRAMES.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()) {
-            let version = frame["version"].as_i64().unwrap() as i16;
-            if frame["api"] != R::KEY as i16 {
-                continue;
-            }
-            let mut d = Decoder::new(bytes(&frame["request"]));
-            RequestHeader::decode_frame(&mut d).unwrap();
-            let captured = R::decode(&mut d, version).unwrap();
-            let Some(request) = captured.read() else { continue };
-            let cluster_id = captured.cluster_id().unwrap_or_default().into();
-            let requester = Requester { cluster_id, listener: "CONTROLLER".into(), timeout_ms: 2000 };
-            // The schema-driven client omits fields that nodes always set.
-            if frame["from"].as_str().unwrap().starts_with("broker/controller") {
-                let again = write(&requester, request).expect("a request of its own kind");
-                assert_eq!(again.encode_to_bytes(version), captured.encode_to_bytes(version), "{:?}", R::KEY);
-            }
-            let mut d = Decoder::new(bytes(&frame["response"]));
-            ResponseHeader::decode(&mut d, R::KEY.response_header_version(version)).unwrap();
-            let response = R::Response::decode(&mut d, version).unwrap();
-            let again = R::response(read(&requester, response.clone()).unwrap(), "CONTROLLER", version);
-            assert_eq!(again.encode_to_bytes(version), response.encode_to_bytes(version), "{:?}", R::KEY);
-            count += 1;
-        }
-        count
-    }
-
-    #[test]
-    fn captured_kafka_exchanges_round_trip() {
-        let vote = |requester: &Requester, request| match request {
-            Request::Vote(vote) => Some(requester.vote(&vote)),
-            _ => None,
-        };
-        assert_eq!(exchanges::<VoteRequest>(vote, Requester::voted), 4);
-        let begin = |requester: &Requester, request| match request {
-            Request::BeginQuorumEpoch(begin) => Some(requester.begin_quorum_epoch(&begin)),
-            _ => None,
-        };
-        assert_eq!(exchanges::<BeginQuorumEpochRequest>(begin, Requester::begun_quorum_epoch), 4);
-        let end = |requester: &Requester, request| match request {
-            Request::EndQuorumEpoch(end) => Some(requester.end_quorum_epoch(&end)),
-            _ => None,
-        };
-        assert_eq!(exchanges::<EndQuorumEpochRequest>(end, Requester::ended_quorum_epoch), 4);
-        let fetch_snapshot = |requester: &Requester, request| match request {
-            Request::FetchSnapshot(fetch) => Some(requester.fetch_snapshot(&fetch)),
-            _ => None,
-        };
-        assert_eq!(exchanges::<FetchSnapshotRequest>(fetch_snapshot, Requester::fetched_snapshot), 1);
-    }
 }

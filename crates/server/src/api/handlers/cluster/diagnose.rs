@@ -9,7 +9,7 @@ mod events;
 mod findings;
 mod lag;
 mod load;
-mod metrics;
+pub(crate) mod metrics;
 mod remote_replication;
 
 use ottla_model::Millis;

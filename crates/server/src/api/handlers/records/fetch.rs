@@ -6,8 +6,8 @@
 //! A fetch that finds too little data waits until a partition grows, or on a delayed or scheduled topic until the next
 //! due time. In a session, it reads the idle partitions only every 500 ms, and before it responds without records.
 
-mod coalescing;
-mod consumer;
+pub(crate) mod coalescing;
+pub(crate) mod consumer;
 mod follower;
 mod passes;
 mod repair;

@@ -166,7 +166,7 @@ pub fn start<'a>(
 }
 
 /// Leaves one entry per topic that has partitions, and the last entry of each partition, as Apache Kafka does.
-fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
+pub fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
     topics.retain(|topic| !topic.partition_data.is_empty());
     if !repeats::any(topics, |topic| (topic.topic_id, &topic.name))
         && !topics.iter().any(|topic| has_repeated(&topic.partition_data))
@@ -185,7 +185,7 @@ fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
 }
 
 /// Returns whether a partition is named twice. Usually no two indexes even have the same low bits.
-fn has_repeated(partitions: &[PartitionProduceData]) -> bool {
+pub fn has_repeated(partitions: &[PartitionProduceData]) -> bool {
     let seen = partitions.iter().fold(0u128, |seen, data| seen | 1 << (data.index & 127));
     seen.count_ones() as usize != partitions.len() && repeats::any(partitions, |data| data.index)
 }
@@ -471,38 +471,5 @@ impl PendingProduce<'_> {
 
     pub fn context(&self) -> &RequestContext {
         &self.context
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn last_entry_wins_when_a_partition_is_repeated() {
-        let topic = |name: &'static str, partitions: &[(i32, &'static [u8])]| TopicProduceData {
-            name: name.into(),
-            partition_data: partitions
-                .iter()
-                .map(|&(index, bytes)| PartitionProduceData {
-                    index,
-                    records: Some(Records::Bytes(Bytes::from_static(bytes))),
-                })
-                .collect(),
-            ..Default::default()
-        };
-        let unique = vec![topic("a", &[(0, b"1"), (1, b"2")]), topic("b", &[(0, b"3")])];
-        assert!(!has_repeated(&topic("a", &[(0, b"1"), (128, b"2"), (-128, b"3")]).partition_data));
-        let mut topics = unique.clone();
-        drop_repeated(&mut topics);
-        assert_eq!(topics, unique);
-        let mut topics = vec![
-            topic("a", &[(0, b"1"), (1, b"2"), (0, b"3"), (0, b"4")]),
-            topic("b", &[(0, b"5")]),
-            topic("a", &[(1, b"6")]),
-            topic("b", &[(0, b"7")]),
-        ];
-        drop_repeated(&mut topics);
-        assert_eq!(topics, [topic("a", &[(0, b"4"), (1, b"6")]), topic("b", &[(0, b"7")])]);
     }
 }

@@ -24,7 +24,7 @@ pub async fn page(node: &Node, context: &RequestContext) -> Bytes {
 }
 
 /// Returns the names and unescaped values of the labels in one line of a page.
-fn labels(line: &str) -> impl Iterator<Item = (&str, String)> {
+pub fn labels(line: &str) -> impl Iterator<Item = (&str, String)> {
     let mut rest = line.split_once('{').filter(|_| !line.starts_with('#')).map_or("", |(_, labels)| labels);
     std::iter::from_fn(move || {
         let (name, quoted) = rest.trim_start_matches(',').split_once("=\"")?;
@@ -39,20 +39,4 @@ fn labels(line: &str) -> impl Iterator<Item = (&str, String)> {
         rest = characters.as_str();
         Some((name, value))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_http::metrics::{Labels, Page};
-
-    use super::*;
-
-    #[test]
-    fn labels_are_read_as_they_were_written() {
-        let (mut page, group) = (Page::default(), "a\",topic=\"b\\n\n{é}");
-        page.gauge("lag", "Help {topic=\"x\"}.").sample(&Labels::of("group", group).and("topic", "t"), 1);
-        let page = page.finish();
-        let found: Vec<_> = page.lines().flat_map(labels).collect();
-        assert_eq!(found, [("group", group.to_owned()), ("topic", "t".to_owned())]);
-    }
 }

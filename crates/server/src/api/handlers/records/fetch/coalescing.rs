@@ -31,18 +31,7 @@ pub fn responded(ticks: &Ticks, context: &RequestContext, found: &Found<'_>, now
 }
 
 /// Returns whether a client is a schema registry, whose writes wait for its reads, or a mirror.
-fn is_exempt(client_id: &str) -> bool {
+pub fn is_exempt(client_id: &str) -> bool {
     let mirror = client_id.strip_prefix("mirror-").and_then(|rest| rest.rsplit_once("-broker-"));
     client_id == "ottla-registry" || mirror.is_some_and(|(_, node)| node.parse::<u32>().is_ok())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_client_ids_of_registries_and_mirrors_are_exempt() {
-        assert!(is_exempt("ottla-registry") && is_exempt("mirror-eu-broker-west-broker-3"));
-        assert!(!is_exempt("mirror-maker-broker-app") && !is_exempt("ottla"));
-    }
 }

@@ -263,7 +263,7 @@ fn reads_in_rack(broker: &Broker) -> bool {
 /// A broker that has lost contact with the controller may have been replaced by a new leader with a longer log.
 /// OFFSET_OUT_OF_RANGE for an offset past the log end would make the consumer reset its position and commit it. While
 /// another broker may be the leader, NOT_LEADER_OR_FOLLOWER makes the consumer look up the leader instead.
-fn read_error_code(error: &ReadError, is_alive: impl FnOnce() -> bool) -> ErrorCode {
+pub fn read_error_code(error: &ReadError, is_alive: impl FnOnce() -> bool) -> ErrorCode {
     match error {
         ReadError::OffsetOutOfRange { offset, log_end, .. } if offset > log_end && !is_alive() => {
             ErrorCode::NotLeaderOrFollower
@@ -298,22 +298,4 @@ fn replica_in_rack(broker: &Broker, handle: &PartitionHandle, rack: &str, offset
             && is_in_rack(follower.replica)
     });
     candidates.max_by_key(|follower| follower.log_end).map(|follower| follower.replica)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn possibly_deposed_leader_returns_not_leader_for_offset_past_log_end() {
-        let read = |offset| ReadError::OffsetOutOfRange {
-            offset: Offset(offset),
-            log_start: Offset(10),
-            log_end: Offset(20),
-        };
-        assert_eq!(read_error_code(&read(21), || true), ErrorCode::OffsetOutOfRange);
-        assert_eq!(read_error_code(&read(21), || false), ErrorCode::NotLeaderOrFollower);
-        // An offset below the log start offset is out of range on every replica.
-        assert_eq!(read_error_code(&read(9), || false), ErrorCode::OffsetOutOfRange);
-    }
 }

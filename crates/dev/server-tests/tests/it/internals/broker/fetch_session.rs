@@ -1,15 +1,22 @@
 //! Tests of the cache of sessions, of the partitions that a pass reads, and of a session's effect on the ISR.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
 use ottla_commit_log::SimDisk;
-use ottla_model::{BrokerEpoch, Monotonic, Offset, PartitionEpoch};
+use ottla_model::{BrokerEpoch, ErrorCode, Monotonic, NodeId, Offset, PartitionEpoch};
 use ottla_protocol::Str;
-use ottla_protocol::api::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
+use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 use ottla_replication::{FollowerFetch, Registration};
+use ottla_server::broker::partition::{Partition, PartitionHandle, ReadOffsets};
+use ottla_server::internals::{
+    FetchSessions, IDLE_BEFORE_EVICTION, IDLE_BEFORE_UNSUBSCRIBING, PARTITION_BYTES, Report, Reread,
+    SessionFetch, SessionIds,
+};
+use tokio::time::Instant;
 
-use super::*;
-use crate::broker::partition::tests::{append_at, durable_partition, registration};
-use crate::broker::partition::{Partition, PartitionHandle, ReadOffsets};
+use crate::internals::broker::partition::replica::{append_at, durable_partition, registration};
 
 const NONE: [i32; 0] = [];
 const OFFSETS: ReadOffsets =
@@ -136,7 +143,7 @@ fn first_pass_is_due_for_new_named_unsent_and_rechecked_partitions_only() {
     assert!(unsent.has_due);
     harness.pass(&unsent, true);
     assert!(!harness.begin(request(id, 4, &[])).unwrap().has_due);
-    harness.now += session::CONSUMER_RECHECK;
+    harness.now += ottla_server::internals::CONSUMER_RECHECK;
     assert!(harness.begin(request(id, 5, &[])).unwrap().has_due);
 }
 
@@ -149,7 +156,7 @@ async fn idle_partition_is_read_only_when_it_is_named_or_has_changed() {
     [2, 0, 2].into_iter().for_each(|partition| harness.change(partition));
     assert_eq!(harness.pass(&fetch, true)[0], [0, 2]);
     assert_eq!(harness.fetch(request(id, 2, &[]))[0], NONE);
-    harness.now += session::CONSUMER_RECHECK;
+    harness.now += ottla_server::internals::CONSUMER_RECHECK;
     assert_eq!(harness.fetch(request(id, 3, &[]))[0], [0, 1, 2], "all partitions are read periodically");
 }
 

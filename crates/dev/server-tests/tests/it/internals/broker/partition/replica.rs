@@ -1,25 +1,29 @@
 //! Tests of a partition on a disk that fails or loses unsynced data.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_commit_log::{
-    Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, ReadLimit, SimDisk, TailBudget,
-    Tiering,
+    AppendOrigin, Disk, Disposition, FileCache, Log, LogConfig, LogContext, LogDir, OpenMode, ReadLimit,
+    SimDisk, TailBudget, Tiering,
 };
 use ottla_metadata::configs::ownership::given_up_name;
-use ottla_metadata::{LeaderRecoveryState, MetadataDelta, Provenance};
-use ottla_model::{Millis, PartitionEpoch, TopicPartition};
+use ottla_metadata::{LeaderRecoveryState, MetadataDelta, MetadataImage, Provenance};
+use ottla_model::{
+    ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Offset, PartitionEpoch, TopicPartition, Uuid,
+};
 use ottla_protocol::records::metadata::ConfigRecord;
-use ottla_record::validate::{self, ValidBatch};
-use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch};
-use ottla_replication::EpochEnd;
+use ottla_record::validate::{ProduceRules, ValidBatch};
+use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch, validate};
+use ottla_replication::{AlterIsr, EpochEnd, Registration};
+use ottla_server::broker::partition::{
+    Acks, AppendOutcome, Completion, Correction, DirSync, Durability, IsrChangeSink, Partition,
+    PartitionHandle, ProduceTicket, ReadBudget, ReplicaContext, Replicated, Shard, ShardState, Slot,
+    StagedAppend, Subscription,
+};
 use tokio::sync::oneshot;
-
-use super::*;
-use crate::broker::partition::follower_task::{Correction, Replicated};
-use crate::broker::partition::{ProduceTicket, ReadBudget, Subscription};
 
 struct NoController;
 

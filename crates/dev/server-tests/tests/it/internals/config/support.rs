@@ -1,13 +1,12 @@
 //! Checks that every row of the config table is treated as its status says.
 
-use ottla_metadata::configs::{self, ConfigDef, Support};
-use ottla_metadata::{ConfigsImage, MetadataDelta, MetadataImage};
+use ottla_metadata::configs::{ConfigDef, Support};
+use ottla_metadata::{ConfigsImage, MetadataDelta, MetadataImage, configs};
 use ottla_model::ConfigResourceType::{Broker, ClientMetrics, Group, Topic};
 use ottla_model::{ConfigResourceType, NodeId};
 use ottla_protocol::records::metadata::ConfigRecord;
-
-use super::dynamic::READ_AT_START;
-use super::{DEFAULT_PROPERTIES, Properties, ignored_dynamic_configs, load};
+use ottla_server::config::{DEFAULT_PROPERTIES, Properties, ignored_dynamic_configs, load};
+use ottla_server::internals::READ_AT_START;
 
 /// Returns a value with which the built-in properties stay valid: the current or default one if there is any.
 fn harmless_value(def: &ConfigDef) -> String {

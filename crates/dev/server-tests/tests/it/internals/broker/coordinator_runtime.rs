@@ -1,36 +1,36 @@
 //! Tests of a coordinator whose partition changes leaders.
 
-use ottla_commit_log::{
-    Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget,
-};
-use ottla_model::{Monotonic, NodeId, Now, PartitionEpoch, TopicPartition, Uuid};
-use ottla_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
-use ottla_record::validate::ProduceRules;
-use ottla_replication::Registration;
-
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_commit_log::{
+    Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget,
+};
 use ottla_coordinator::group::{CoordinatorConfig, GroupCoordinator, Request, Response};
 use ottla_coordinator::{
     Actions, ClientContext, DecodeRecordError, Event, ImageUpdate, Replayed, StateMachine, TransactionResult,
 };
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerId};
+use ottla_model::{
+    ErrorCode, LeaderEpoch, Millis, Monotonic, NodeId, Now, Offset, PartitionEpoch, ProducerId,
+    TopicPartition, Uuid,
+};
 use ottla_protocol::Str;
+use ottla_protocol::api::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use ottla_record::Compression;
+use ottla_record::validate::ProduceRules;
+use ottla_replication::Registration;
+use ottla_server::broker::coordinator_runtime::{CoordinatorRuntime, RuntimeConfig};
+use ottla_server::broker::leadership::{LeadershipListener, ReplicaRole};
+use ottla_server::broker::partition::{DirSync, Partition, PartitionHandle, Shard};
+use ottla_server::internals::replay_log;
 use tokio::time::timeout;
 
-use super::load::replay_log;
-use super::{CoordinatorRuntime, RuntimeConfig};
-use crate::broker::leadership::{LeadershipListener, ReplicaRole};
-use crate::broker::partition::tests::handle_of;
-use crate::broker::partition::tests::replica_context;
-use crate::broker::partition::{DirSync, Partition, PartitionHandle, Shard};
+use crate::internals::broker::partition::replica::{handle_of, replica_context};
 
 const SELF: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
@@ -84,7 +84,7 @@ impl Host {
             partition_epoch: PartitionEpoch(partition_epoch),
         };
         let slot = self.partition.slot;
-        let apply = move |state: &mut crate::broker::partition::ShardState| {
+        let apply = move |state: &mut ottla_server::broker::partition::ShardState| {
             state.partition(slot).unwrap().apply(&registration, Monotonic(1));
         };
         self.partition.shard.run(apply).await;

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
 
-use ottla_metadata::configs::{self, ConfigDef, Support, UpdateMode};
-
-use super::DEFAULT_PROPERTIES;
-use super::dynamic::READ_AT_START;
+use ottla_metadata::configs;
+use ottla_metadata::configs::{ConfigDef, Support, UpdateMode};
+use ottla_server::config::DEFAULT_PROPERTIES;
+use ottla_server::internals::READ_AT_START;
 
 /// The text above this line of the page is written by hand.
-const MARKER: &str = "<!-- Generated from here on. Run `UPDATE_EXPECT=1 cargo test -p ottla-server --lib config::reference`. -->\n";
+const MARKER: &str = "<!-- Generated from here on. Run `UPDATE_EXPECT=1 cargo test -p ottla-server-tests config::reference`. -->\n";
 
 /// Ignored configs are listed as `prefix.*` when at least this many share the prefix.
 const FAMILY_SIZE_MIN: usize = 4;
@@ -128,14 +128,7 @@ fn wrapped(names: &[String]) -> String {
 
 /// Appends the code under `path` to `code`, without tests and without the files that only validate configs.
 fn read_code(path: &Path, code: &mut String) {
-    let skipped = [
-        "config/dynamic.rs",
-        "config/reference.rs",
-        "config/rules.rs",
-        "config/support.rs",
-        "config/support_tests.rs",
-        "tests.rs",
-    ];
+    let skipped = ["config/dynamic.rs", "config/rules.rs", "config/support.rs", "tests.rs"];
     if path.is_dir() {
         for entry in std::fs::read_dir(path).unwrap() {
             read_code(&entry.unwrap().path(), code);
@@ -150,7 +143,7 @@ fn read_code(path: &Path, code: &mut String) {
 
 #[test]
 fn configuration_page_matches_the_config_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../", "docs/configuration.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/configuration.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (written, _) = page.split_once(MARKER).expect("the page contains the marker");
     let expected = format!("{written}{MARKER}{}", reference());
@@ -181,7 +174,7 @@ fn every_honoured_config_is_named_by_the_code_of_a_node() {
         "../engines/tls/src",
         "../engines/login/src",
     ] {
-        read_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(directory), &mut code);
+        read_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../server").join(directory), &mut code);
     }
     let between_quotes: BTreeSet<&str> = code.split('"').collect();
     let is_named = |name: &str| match name {

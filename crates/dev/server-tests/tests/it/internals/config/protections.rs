@@ -3,10 +3,9 @@
 use std::fs;
 
 use ottla_metadata::configs;
+use ottla_server::config::{DEFAULT_PROPERTIES, ServerConfig, check_system_properties};
+use ottla_server::internals::{ALIASES, RESTRICTIONS};
 use ottla_settings::SystemProperties;
-
-use super::protections::{ALIASES, RESTRICTIONS};
-use super::{DEFAULT_PROPERTIES, ServerConfig, check_system_properties};
 
 const SECURED: &str = "listeners=PLAINTEXT://:1,CONTROLLER://:2,EXTERNAL://:3,SASL_IN://:4\n\
     listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTERNAL:SSL,SASL_IN:SASL_SSL\n\
@@ -17,7 +16,9 @@ const SECURED: &str = "listeners=PLAINTEXT://:1,CONTROLLER://:2,EXTERNAL://:3,SA
 fn load(lines: &str) -> Result<ServerConfig, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, format!("{DEFAULT_PROPERTIES}{SECURED}{lines}")).unwrap();
-    super::load(Some(file.path()), &[]).map(|(config, _)| config).map_err(|error| error.to_string())
+    ottla_server::config::load(Some(file.path()), &[])
+        .map(|(config, _)| config)
+        .map_err(|error| error.to_string())
 }
 
 fn value(lines: &str, name: &str) -> Option<String> {
@@ -80,7 +81,7 @@ fn misspelling_that_loses_no_protection_is_ignored() {
     ] {
         assert_eq!(value(lines, "listener.name.external.ssl.client.auth"), None, "{lines}");
     }
-    assert!(super::load(None, &["ssl.client.auht=required".to_owned()]).is_ok());
+    assert!(ottla_server::config::load(None, &["ssl.client.auht=required".to_owned()]).is_ok());
 }
 
 #[test]
@@ -121,7 +122,9 @@ fn directory_loses_quotes_and_comment_unless_it_is_formatted_with_them() {
 
 #[test]
 fn log_dir_overrides_the_built_in_directory() {
-    assert!(super::load(None, &["log.dir=own".to_owned()]).unwrap().0.log_dirs[0].ends_with("own"));
+    assert!(
+        ottla_server::config::load(None, &["log.dir=own".to_owned()]).unwrap().0.log_dirs[0].ends_with("own")
+    );
 }
 
 #[test]
@@ -174,7 +177,8 @@ fn node_that_is_only_a_broker_starts_with_policy_classes_and_strimzis_principal_
         "process.roles=broker listeners=PLAINTEXT://127.0.0.1:1 {builder} listener.name.plaintext.{builder} \
          create.topic.policy.class.name=x.Policy alter.config.policy.class.name=x.Policy"
     );
-    let (_, warnings) = super::load(None, &Vec::from_iter(overrides.split(' ').map(String::from))).unwrap();
+    let (_, warnings) =
+        ottla_server::config::load(None, &Vec::from_iter(overrides.split(' ').map(String::from))).unwrap();
     assert_eq!(warnings.len(), 2, "{warnings:?}");
     assert!(warnings.iter().all(|it| it.contains("policy.class.name is ignored")), "{warnings:?}");
 }
