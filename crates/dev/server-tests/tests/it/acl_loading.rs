@@ -9,7 +9,6 @@ use ottla_protocol::ApiKey;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::api::create_acls::AclCreation;
-use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::fetch::FetchRequest;
 use ottla_server::environment::Environment;
 use ottla_server::node::Node;
@@ -21,15 +20,12 @@ use crate::authorization::AUTHORIZER;
 use crate::cluster::{Cluster, Voters, hold_port, within};
 use crate::node::{TestNode, frame_of};
 use crate::pipeline::Recorder;
+use crate::requests::describe_controllers;
 
 /// The configs of a controller with a second listener, which would open every resource if it had no ACLs.
 const CONTROLLER: &str = "process.roles=controller\nlisteners=CONTROLLER://127.0.0.1:0,LATE://127.0.0.1:0\n\
     controller.listener.names=CONTROLLER,LATE\nearly.start.listeners=CONTROLLER\n\
     allow.everyone.if.no.acl.found=true\n";
-
-fn describe_controllers() -> DescribeClusterRequest {
-    DescribeClusterRequest { endpoint_type: 2, ..Default::default() }
-}
 
 #[tokio::test]
 async fn controller_without_a_quorum_serves_only_super_users_and_only_on_early_listeners() {

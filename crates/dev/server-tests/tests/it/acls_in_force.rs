@@ -7,7 +7,6 @@ use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::api::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use ottla_protocol::api::create_acls::{AclCreation, CreateAclsRequest};
 use ottla_protocol::api::create_topics::CreateTopicsRequest;
-use ottla_protocol::api::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse};
 use ottla_protocol::api::list_groups::ListGroupsRequest;
@@ -18,14 +17,14 @@ use ottla_protocol::decode_response;
 use ottla_record::control::TransactionResult;
 use ottla_server::node::Node;
 
-use crate::authorization::{
-    AUTHORIZER, commit, delete_topic, init_producer, metadata_of, produce_to, secured_node,
-};
+use crate::authorization::{AUTHORIZER, secured_node};
 use crate::cluster::within;
 use crate::node::{Client, TestNode, frame_of};
-use crate::pipeline::envelope_of;
-use crate::quorum::create;
-use crate::transaction_requests::{Producer, error, fetch_committed, stable_offset, write_marker};
+use crate::requests::transactions::{Producer, error, stable_offset, write_marker};
+use crate::requests::{
+    commit, create, delete_topic, deletion_of, envelope_of, fetch_committed, init_producer, metadata_of,
+    produce_to,
+};
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
@@ -51,19 +50,6 @@ pub async fn add(node: &Node, acls: impl IntoIterator<Item = AclCreation>) {
     let request = CreateAclsRequest { creations: acls.into_iter().collect() };
     let response = node.controller().create_acls(request).await.unwrap();
     assert!(response.results.iter().all(|result| result.error_code == 0), "{response:?}");
-}
-
-pub fn deletion_of(acl: AclCreation) -> DeleteAclsRequest {
-    let filter = DeleteAclsFilter {
-        resource_type_filter: acl.resource_type,
-        resource_name_filter: Some(acl.resource_name),
-        pattern_type_filter: acl.resource_pattern_type,
-        principal_filter: Some(acl.principal),
-        host_filter: Some(acl.host),
-        operation: acl.operation,
-        permission_type: acl.permission_type,
-    };
-    DeleteAclsRequest { filters: vec![filter] }
 }
 
 pub async fn remove(node: &Node, acl: AclCreation) {

@@ -15,11 +15,10 @@ use ottla_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestTopic,
 };
 use ottla_protocol::api::delete_groups::DeleteGroupsRequest;
-use ottla_protocol::api::delete_records::{DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_protocol::api::delete_records::DeleteRecordsRequest;
 use ottla_protocol::api::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
 };
-use ottla_protocol::api::describe_groups::DescribeGroupsRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use ottla_protocol::api::metadata::MetadataRequest;
 use ottla_protocol::api::offset_delete::{OffsetDeleteRequest, OffsetDeleteRequestTopic};
@@ -27,12 +26,12 @@ use tempfile::NamedTempFile;
 use tracing::Dispatch;
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
 
-use crate::authorization::{AUTHORIZER, commit, delete_topic, produce_to};
+use crate::authorization::AUTHORIZER;
 use crate::cluster::within;
-use crate::configs::{BROKER, resource, set};
+use crate::configs::{BROKER, set};
 use crate::node::TestNode;
-use crate::quorum::create;
-use crate::transaction_requests::find_coordinator;
+use crate::requests::transactions::find_coordinator;
+use crate::requests::{commit, create, delete_records, delete_topic, describe_groups, produce_to, resource};
 
 /// The lines that this thread has written to the audit log.
 pub struct AuditLog {
@@ -72,10 +71,6 @@ impl AuditLog {
 fn entry(api: &str, change: &str) -> String {
     let origin = format!("principal=\"User:ANONYMOUS\" host=127.0.0.1 api={api} listener=PLAINTEXT");
     format!("INFO audit: changed {origin} change=\"{change}\"")
-}
-
-fn describe_groups(ids: impl IntoIterator<Item = String>) -> DescribeGroupsRequest {
-    DescribeGroupsRequest { groups: ids.into_iter().map(Into::into).collect(), ..Default::default() }
 }
 
 #[tokio::test]
@@ -162,8 +157,7 @@ async fn deletions_and_resets_are_logged_and_a_series_of_commits_only_at_its_sta
     let topics = vec![OffsetDeleteRequestTopic { name: "t".into(), partitions: vec![Default::default()] }];
     client.send(&OffsetDeleteRequest { group_id: "g".into(), topics }, 0).await;
     client.send(&DeleteGroupsRequest { groups_names: vec!["g".into(), "unknown".into()] }, 2).await;
-    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions: vec![Default::default()] }];
-    client.send(&DeleteRecordsRequest { topics, timeout_ms: 0 }, 2).await;
+    client.send(&DeleteRecordsRequest { timeout_ms: 0, ..delete_records("t", 0) }, 2).await;
     for _ in 0..2 {
         client.send(&delete_topic(None, topic_id), 6).await;
     }

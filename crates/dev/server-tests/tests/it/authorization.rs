@@ -12,9 +12,6 @@ use ottla_poll::pause;
 use ottla_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use ottla_protocol::api::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use ottla_protocol::api::alter_configs::{AlterConfigsRequest, AlterConfigsResource};
-use ottla_protocol::api::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
-};
 use ottla_protocol::api::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
 use ottla_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
 use ottla_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
@@ -22,7 +19,6 @@ use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePart
 use ottla_protocol::api::delete_groups::DeleteGroupsRequest;
 use ottla_protocol::api::delete_records::{DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_protocol::api::delete_share_group_offsets::DeleteShareGroupOffsetsRequest;
-use ottla_protocol::api::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::describe_groups::DescribeGroupsRequest;
@@ -38,14 +34,12 @@ use ottla_protocol::api::fetch::FetchRequest;
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
-use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
 use ottla_protocol::api::join_group::JoinGroupRequest;
 use ottla_protocol::api::leave_group::LeaveGroupRequest;
 use ottla_protocol::api::list_groups::ListGroupsRequest;
 use ottla_protocol::api::list_offsets::{ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::api::list_transactions::ListTransactionsRequest;
-use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
-use ottla_protocol::api::offset_commit::{OffsetCommitRequest, OffsetCommitRequestTopic};
+use ottla_protocol::api::metadata::MetadataRequest;
 use ottla_protocol::api::offset_delete::OffsetDeleteRequest;
 use ottla_protocol::api::offset_fetch::OffsetFetchRequest;
 use ottla_protocol::api::offset_for_leader_epoch::{OffsetForLeaderEpochRequest, OffsetForLeaderTopic};
@@ -65,11 +59,12 @@ use ottla_server::api::{Acl, required_acl};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::cluster::within;
-use crate::configs::resource;
 use crate::node::{Client, TestNode, frame_of};
-use crate::quorum::create;
-use crate::replication::produce;
-use crate::transaction_requests::{Producer, fetch_committed, find_coordinator, stable_offset};
+use crate::requests::transactions::{Producer, find_coordinator, stable_offset};
+use crate::requests::{
+    commit, coordinator_of, create, delete_topic, fetch_committed, init_producer, metadata_of, produce,
+    produce_to, reassign, resource,
+};
 
 pub const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
@@ -96,36 +91,6 @@ pub async fn secured_node(extra: &str) -> (TestNode, Uuid) {
     .await;
     assert_eq!(stable_offset(&mut client).await, Ok(0));
     (node.restart_with(&format!("{AUTHORIZER}{extra}")).await, topic_id)
-}
-
-pub fn commit(topic: &str) -> OffsetCommitRequest {
-    let topic = OffsetCommitRequestTopic {
-        name: topic.into(),
-        partitions: vec![Default::default()],
-        ..Default::default()
-    };
-    OffsetCommitRequest { group_id: "g".into(), topics: vec![topic], ..Default::default() }
-}
-
-pub fn init_producer(transactional_id: Option<&str>) -> InitProducerIdRequest {
-    let transactional_id = transactional_id.map(Into::into);
-    InitProducerIdRequest { transactional_id, transaction_timeout_ms: 60_000, ..Default::default() }
-}
-
-pub fn produce_to(topic: &str) -> ProduceRequest {
-    let mut request = produce(Uuid::ZERO, b"value", 1, 30_000);
-    request.topic_data[0].name = topic.into();
-    request
-}
-
-pub fn metadata_of(name: Option<&str>, topic_id: Uuid) -> MetadataRequest {
-    let topics = Some(vec![MetadataRequestTopic { topic_id, name: name.map(Into::into) }]);
-    MetadataRequest { topics, ..Default::default() }
-}
-
-pub fn delete_topic(name: Option<&str>, topic_id: Uuid) -> DeleteTopicsRequest {
-    let topics = vec![DeleteTopicState { name: name.map(Into::into), topic_id }];
-    DeleteTopicsRequest { topics, ..Default::default() }
 }
 
 /// An encoded request, and the only error code that a principal without rights may find in its response.
@@ -269,8 +234,7 @@ fn cluster_samples() -> Vec<Sample> {
     let denied = ClusterAuthorizationFailed;
     let markers = vec![Producer::new(1, 0).marker("t", TransactionResult::Abort)];
     let loggers = vec![resource(8, "1", &[("root", 0, Some("INFO"))])];
-    let share =
-        FindCoordinatorRequest { key_type: 2, coordinator_keys: vec!["k".into()], ..Default::default() };
+    let share = coordinator_of(2, "k");
     let mut samples = vec![
         sample(init_producer(None), 5, denied),
         sample(AddPartitionsToTxnRequest::default(), 4, denied),
@@ -353,9 +317,7 @@ async fn cluster_apis_report_the_denial_where_clients_read_it() {
     let denied = ClusterAuthorizationFailed.code();
     let node = TestNode::start(AUTHORIZER).await;
     let mut client = node.client().await;
-    let partitions = vec![ReassignablePartition { partition_index: 3, replicas: None }];
-    let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
-    let response = client.send(&AlterPartitionReassignmentsRequest { topics, ..Default::default() }, 0).await;
+    let response = client.send(&reassign([3], None), 0).await;
     assert_eq!((response.error_code, response.responses[0].partitions[0].error_code), (denied, denied));
     assert_eq!(client.send(&DescribeLogDirsRequest { topics: None }, 4).await.error_code, denied);
     assert!(client.send(&DescribeLogDirsRequest { topics: None }, 2).await.results.is_empty());

@@ -12,8 +12,8 @@ use ottla_record::BatchBuilder;
 use crate::cluster::within;
 use crate::log_dirs::create_topic;
 use crate::node::TestNode;
-use crate::replication::{error_of, produce};
-use crate::share_fetch::dead_letters::create_with;
+use crate::replication::error_of;
+use crate::requests::{create_with, produce};
 
 const CONFIG: &str = "log.cleanup.policy=compact\nlog.cleaner.min.cleanable.ratio=0\nlog.cleaner.backoff.ms=10\n\
                         log.roll.ms=1\n";

@@ -7,11 +7,7 @@ use std::time::Duration;
 use ottla_commit_log::RealDisk;
 use ottla_model::{ErrorCode, Millis, Offset, Uuid};
 use ottla_poll::pause;
-use ottla_protocol::api::create_topics::CreateTopicsRequest;
-use ottla_protocol::api::describe_quorum::{
-    DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
-    DescribeQuorumResponsePartitionData,
-};
+use ottla_protocol::api::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponsePartitionData};
 use ottla_protocol::api::envelope::EnvelopeRequest;
 use ottla_protocol::api::fetch::FetchRequest;
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
@@ -29,7 +25,8 @@ use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 
 use crate::node::QuorumGuard;
-use crate::quorum::{create, id};
+use crate::quorum::id;
+use crate::requests::{create, describe_quorum_request};
 
 /// A generous timeout that only a hang reaches.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -227,7 +224,7 @@ impl Cluster {
 
     /// Creates a topic through `broker`, and waits until it is in the metadata of all running nodes.
     pub async fn create_topic(&self, broker: usize, name: &str) {
-        let request = CreateTopicsRequest { timeout_ms: 30_000, ..create(name, 1) };
+        let request = create(name, 1);
         let response = within(self.client(broker).await.call(&request)).await.unwrap();
         assert_eq!(response.topics[0].error_code, 0, "{response:?}");
         for (node, _) in self.running() {
@@ -269,15 +266,6 @@ impl Cluster {
         }
         claimed_leaders
     }
-}
-
-fn describe_quorum_request() -> DescribeQuorumRequest {
-    let partition = DescribeQuorumRequestPartitionData { partition_index: 0 };
-    let topic = DescribeQuorumRequestTopicData {
-        topic_name: "__cluster_metadata".into(),
-        partitions: vec![partition],
-    };
-    DescribeQuorumRequest { topics: vec![topic] }
 }
 
 async fn connect(port: u16) -> NodeClient {

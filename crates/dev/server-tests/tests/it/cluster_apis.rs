@@ -15,18 +15,15 @@ use ottla_protocol::api::alter_client_quotas::{
     AlterClientQuotasRequestEntryData as QuotaEntryData, OpData,
 };
 use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
-use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
-use ottla_protocol::api::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::api::describe_client_quotas::{ComponentData, DescribeClientQuotasRequest};
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
 };
-use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::api::list_offsets::ListOffsetsRequest;
 use ottla_protocol::api::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
@@ -36,19 +33,13 @@ use ottla_runtime::clock::{self, Clock};
 
 use crate::node::{Client, TestNode};
 use crate::replication::{self, Peer};
+use crate::requests::{coordinator_of, create, delete_topic, list_offsets};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_directories_follow_topic_creation_growth_and_deletion() {
     let node = TestNode::start("log.segment.delete.delay.ms=1\n").await;
     let mut client = node.client().await;
-    let topic = CreatableTopic {
-        name: Str::from("orders"),
-        num_partitions: 2,
-        replication_factor: -1,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let created = client.send(&request, 7).await.topics.remove(0);
+    let created = client.send(&create("orders", 2), 7).await.topics.remove(0);
     assert_eq!((created.error_code, created.num_partitions, created.replication_factor), (0, 2, 1));
     assert_eq!(created.configs.map(|configs| configs.len() > 30), Some(true));
     let topic = CreatePartitionsTopic { name: Str::from("orders"), count: 3, assignments: None };
@@ -58,8 +49,7 @@ async fn partition_directories_follow_topic_creation_growth_and_deletion() {
     assert_eq!(live(&node), 3, "the directories exist when the response arrives");
 
     // Delete by the topic id from the response, as kafka-clients does.
-    let state = DeleteTopicState { topic_id: created.topic_id, name: None };
-    let request = DeleteTopicsRequest { topics: vec![state], ..Default::default() };
+    let request = delete_topic(None, created.topic_id);
     let deleted = client.send(&request, 6).await.responses.remove(0);
     assert_eq!((deleted.error_code, deleted.name.as_deref()), (0, Some("orders")));
     let unknown = client.send(&request, 6).await.responses.remove(0);
@@ -193,14 +183,7 @@ async fn controller_aborts_an_open_metadata_transaction_on_restart() {
         file.write_all(&batch.to_bytes()).unwrap();
     };
     let node = node.restart(leave_open).await;
-    let topic = CreatableTopic {
-        name: Str::from("whole"),
-        num_partitions: 1,
-        replication_factor: -1,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..Default::default() };
-    let created = node.client().await.send(&request, 7).await.topics.remove(0);
+    let created = node.client().await.send(&create("whole", 1), 7).await.topics.remove(0);
     assert_eq!(created.error_code, 0, "{:?}", created.error_message);
     let node = node.restart(|| ()).await;
     let image = node.running.node.image();
@@ -238,17 +221,11 @@ async fn wall_clock_jump_does_not_fence_brokers() {
     clock::set_for_thread(Some(clock.clone()));
     let node = TestNode::start("").await;
     let _peer = Peer::register(&node, 2, 9).await;
-    let topic = |name| CreatableTopic {
-        name: Str::from(name),
-        num_partitions: 1,
-        replication_factor: -1,
-        ..Default::default()
-    };
+
     let mut client = node.client().await;
     for (name, ahead_ms) in [("before", 0), ("after", 3_600_000), ("back", -3_600_000)] {
         clock.0.store(ahead_ms, Ordering::Relaxed);
-        let request = CreateTopicsRequest { topics: vec![topic(name)], ..Default::default() };
-        assert_eq!(client.send(&request, 7).await.topics[0].error_code, 0);
+        assert_eq!(client.send(&create(name, 1), 7).await.topics[0].error_code, 0);
     }
     // The image contains every record that was written before the last topic.
     let is_fenced = node.running.node.image().cluster.broker(NodeId(2)).unwrap().fenced;
@@ -266,8 +243,7 @@ fn values(batch: Batch) -> Vec<Bytes> {
 async fn single_node_has_no_transaction_coordinator_with_the_default_replication_factor() {
     let node = TestNode::start("").await;
     let mut client = node.client().await;
-    let request =
-        FindCoordinatorRequest { key_type: 1, coordinator_keys: vec!["t".into()], ..Default::default() };
+    let request = coordinator_of(1, "t");
     let found = client.send(&request, 4).await.coordinators.remove(0);
     assert_eq!((found.error_code, found.node_id), (ErrorCode::CoordinatorNotAvailable.code(), -1));
     let request = InitProducerIdRequest {
@@ -306,9 +282,7 @@ async fn write_txn_markers_ends_a_transaction_of_another_coordinator() {
 }
 
 async fn last_stable_offset(client: &mut Client) -> i64 {
-    let partition = ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp: -1 };
-    let topics = vec![ListOffsetsTopic { name: "t".into(), partitions: vec![partition] }];
-    let request = ListOffsetsRequest { replica_id: -1, isolation_level: 1, topics, ..Default::default() };
+    let request = ListOffsetsRequest { isolation_level: 1, ..list_offsets("t", -1) };
     client.send(&request, 7).await.topics[0].partitions[0].offset
 }
 
@@ -332,7 +306,7 @@ async fn wall_clock_jump_expels_no_member_of_a_group() {
     let configs = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n";
     let node = TestNode::start(configs).await;
     let mut client = node.client().await;
-    crate::transaction_requests::find_coordinator(&mut client, 0, "g").await;
+    crate::requests::transactions::find_coordinator(&mut client, 0, "g").await;
     let join = JoinGroupRequest {
         group_id: "g".into(),
         session_timeout_ms: 100_000,

@@ -1,25 +1,20 @@
 //! The config APIs on a running node. Error codes and messages are those of Apache Kafka 4.4.0.
 
-use ottla_model::Millis;
+use ottla_protocol::Str;
 use ottla_protocol::api::alter_configs::{self, AlterConfigsRequest};
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
-use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResult,
 };
 use ottla_protocol::api::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsRequestCursor, TopicRequest,
 };
-use ottla_protocol::api::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
+use ottla_protocol::api::incremental_alter_configs::AlterConfigsResource;
 use ottla_protocol::api::list_config_resources::ListConfigResourcesRequest;
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_protocol::{Records, Str};
-use ottla_record::{BatchBuilder, Compression};
 use ottla_server::broker::partition::Durability;
 
 use crate::node::{Client, TestNode};
+use crate::requests::{alter_configs, create_all, produce_to, resource};
 
 const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;
@@ -28,14 +23,7 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 async fn create(client: &mut Client, name: &str, partitions: i32) {
-    let topic = CreatableTopic {
-        name: name.into(),
-        num_partitions: partitions,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-    let response = client.send(&request, 7).await;
+    let response = client.send(&create_all(&[(name, partitions)]), 7).await;
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
@@ -60,21 +48,8 @@ pub async fn value(client: &mut Client, kind: i8, name: &str, key: &str) -> (Str
     (entry.value.map(|value| value.to_string()).unwrap_or_default(), entry.config_source)
 }
 
-pub fn resource(kind: i8, name: &str, changes: &[(&str, i8, Option<&str>)]) -> AlterConfigsResource {
-    let config = |&(name, config_operation, value): &(&str, i8, Option<&str>)| AlterableConfig {
-        name: name.into(),
-        config_operation,
-        value: value.map(Str::from),
-    };
-    AlterConfigsResource {
-        resource_type: kind,
-        resource_name: name.into(),
-        configs: changes.iter().map(config).collect(),
-    }
-}
-
 pub async fn alter(client: &mut Client, resources: Vec<AlterConfigsResource>) -> Vec<(i16, String)> {
-    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    let request = alter_configs(resources);
     let responses = client.send(&request, 1).await.responses;
     responses
         .into_iter()
@@ -332,13 +307,6 @@ async fn flush_messages_syncs_before_the_acknowledgement() {
 }
 
 async fn produce(client: &mut Client, topic: &str) {
-    let mut batch = BatchBuilder::new(Compression::NONE);
-    batch.append(Millis(1), None, Some(b"v"));
-    let partition = PartitionProduceData { index: 0, records: Some(Records::from(batch.build())) };
-    let topic =
-        TopicProduceData { name: topic.into(), partition_data: vec![partition], ..Default::default() };
-    let request =
-        ProduceRequest { acks: 1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() };
-    let response = client.send(&request, 9).await;
+    let response = client.send(&produce_to(topic), 9).await;
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "{response:?}");
 }

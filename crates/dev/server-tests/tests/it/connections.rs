@@ -13,13 +13,12 @@ use ottla_model::{Millis, Uuid};
 use ottla_poll::pause;
 use ottla_protocol::Records;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
-use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::api::fetch::FetchRequest;
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_protocol::api::produce::ProduceRequest;
 use ottla_record::{BatchBuilder, Batches};
 use ottla_runtime::threads::{Placement, Threads};
 use ottla_server::environment::Environment;
@@ -30,6 +29,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, Sleep, timeout};
 
 use crate::node::{TestNode, frame_of};
+use crate::requests::{create_with, fetch_from, long_poll_fetch, produce_batch};
 
 /// The smallest `segment.bytes` that Kafka accepts.
 const SEGMENT_BYTES: usize = 1 << 20;
@@ -37,16 +37,7 @@ const SEGMENT_BYTES: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn create_topic(node: &TestNode) -> Uuid {
-    let segment_bytes =
-        CreatableTopicConfig { name: "segment.bytes".into(), value: Some(SEGMENT_BYTES.to_string().into()) };
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        configs: vec![segment_bytes],
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    let request = create_with("t", 1, &[("segment.bytes", &SEGMENT_BYTES.to_string())]);
     node.client().await.send(&request, 7).await.topics.remove(0).topic_id
 }
 
@@ -54,12 +45,6 @@ fn batch(value: &[u8]) -> Bytes {
     let mut builder = BatchBuilder::default();
     builder.append(Millis(1), None, Some(value));
     builder.build()
-}
-
-fn produce(topic_id: Uuid, acks: i16, batch: Bytes) -> ProduceRequest {
-    let data = PartitionProduceData { index: 0, records: Some(Records::Bytes(batch)) };
-    let topic = TopicProduceData { topic_id, partition_data: vec![data], ..Default::default() };
-    ProduceRequest { acks, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }
 }
 
 /// The producer's pipeline is never empty, some of its frames are large, and the consumer waits in long polls.
@@ -74,7 +59,7 @@ async fn no_request_is_lost_or_reordered_while_connections_move_between_threads(
     let value = |offset: i64| offset.to_be_bytes().repeat(if offset % 50 == 0 { 40_000 } else { 10 });
     let producing = async {
         for offset in -4..RECORDS {
-            let frame = frame_of(&produce(topic_id, -1, batch(&value(offset + 4))), 13);
+            let frame = frame_of(&produce_batch((topic_id, 0), -1, batch(&value(offset + 4))), 13);
             producer.stream().write_all(&frame).await.unwrap();
             if offset >= 0 {
                 let response = producer.receive::<ProduceRequest>(13).await;
@@ -85,10 +70,11 @@ async fn no_request_is_lost_or_reordered_while_connections_move_between_threads(
     let consuming = async {
         let mut fetch_offset = 0;
         while fetch_offset < RECORDS {
-            let partitions =
-                vec![FetchPartition { fetch_offset, partition_max_bytes: 2_000, ..Default::default() }];
-            let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
-            let request = FetchRequest { topics, min_bytes: 1, max_wait_ms: 600_000, ..Default::default() };
+            let request = FetchRequest {
+                min_bytes: 1,
+                max_wait_ms: 600_000,
+                ..fetch_from(topic_id, [(0, fetch_offset)], 2_000)
+            };
             let records = consumer.send(&request, 17).await.responses[0].partitions[0].records.clone();
             for batch in Batches::new(records.unwrap().to_bytes().unwrap()) {
                 let record = batch.unwrap().records().unwrap().next().unwrap().unwrap();
@@ -112,7 +98,7 @@ async fn all_pipelined_requests_get_responses_after_half_close() {
     let mut client = node.client().await;
     client
         .stream()
-        .write_all(&frame_of(&produce(topic_id, 1, batch(b"one of many")), 13).repeat(1_000))
+        .write_all(&frame_of(&produce_batch((topic_id, 0), 1, batch(b"one of many")), 13).repeat(1_000))
         .await
         .unwrap();
     client.stream().shutdown().await.unwrap();
@@ -130,7 +116,11 @@ async fn records_sent_before_disconnect_are_appended() {
     let mut producer = node.client().await;
     let batch = batch(b"one of many");
     let bytes = 1_000 * batch.len();
-    producer.stream().write_all(&frame_of(&produce(topic_id, 0, batch), 13).repeat(1_000)).await.unwrap();
+    producer
+        .stream()
+        .write_all(&frame_of(&produce_batch((topic_id, 0), 0, batch), 13).repeat(1_000))
+        .await
+        .unwrap();
     drop(producer);
     let fetch = long_poll_fetch(topic_id, bytes);
     let response = timeout(TIMEOUT, node.client().await.send(&fetch, 17)).await.expect("a response arrives");
@@ -145,7 +135,7 @@ async fn fetch_returns_without_waiting_at_the_end_of_a_segment() {
     let topic_id = create_topic(&node).await;
     let mut client = node.client().await;
     for _ in 0..2 {
-        client.send(&produce(topic_id, 1, batch(&[7; SEGMENT_BYTES / 3 * 2])), 13).await;
+        client.send(&produce_batch((topic_id, 0), 1, batch(&[7; SEGMENT_BYTES / 3 * 2])), 13).await;
     }
     let result = timeout(TIMEOUT, client.send(&long_poll_fetch(topic_id, SEGMENT_BYTES), 13)).await;
     let records = result.expect("a response arrives").responses.remove(0).partitions.remove(0).records;
@@ -178,24 +168,10 @@ async fn incremental_fetch_wakes_for_a_partition_that_it_does_not_name() {
     let frames = [frame_of(&ApiVersionsRequest::default(), 0), frame_of(&next, 13)].concat();
     consumer.stream().write_all(&frames).await.unwrap();
     consumer.receive::<ApiVersionsRequest>(0).await;
-    producer.send(&produce(topic_id, 1, batch(b"v")), 13).await;
+    producer.send(&produce_batch((topic_id, 0), 1, batch(b"v")), 13).await;
     let response = timeout(TIMEOUT, consumer.receive::<FetchRequest>(13)).await.expect("the fetch wakes");
     let records = response.responses[0].partitions[0].records.as_ref().unwrap();
     assert_eq!((response.session_id, records.len()), (session_id, batch(b"v").len()));
-}
-
-/// Returns a fetch that waits up to an hour for `min_bytes`.
-fn long_poll_fetch(topic_id: Uuid, min_bytes: usize) -> FetchRequest {
-    let partition =
-        FetchPartition { partition_max_bytes: i32::MAX, current_leader_epoch: -1, ..Default::default() };
-    FetchRequest {
-        max_wait_ms: 3_600_000,
-        min_bytes: min_bytes as i32,
-        max_bytes: i32::MAX,
-        session_epoch: -1,
-        topics: vec![FetchTopic { topic_id, partitions: vec![partition], ..Default::default() }],
-        ..Default::default()
-    }
 }
 
 /// A JoinGroup request waits for other members. The response to the request before it is still sent immediately.

@@ -12,13 +12,13 @@ use ottla_protocol::api::consumer_group_heartbeat::{
 use ottla_protocol::api::offset_commit::OffsetCommitRequest;
 
 use crate::acls_in_force::{add, allow, remove};
-use crate::authorization::{commit, secured_node};
+use crate::authorization::secured_node;
 use crate::cluster::within;
-use crate::configs::{alter, resource};
+use crate::configs::alter;
 use crate::metrics::{HTTP, check_group_of_one_member};
 use crate::node::{Client, TestNode};
-use crate::quorum::create;
-use crate::transaction_requests::{error, find_coordinator};
+use crate::requests::transactions::{error, find_coordinator};
+use crate::requests::{commit, create, resource};
 
 const CONFIG: &str = "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n\
     group.consumer.assignment.interval.ms=0\n";

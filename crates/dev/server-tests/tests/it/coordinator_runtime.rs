@@ -12,7 +12,6 @@ use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Now, Offset, ProducerId};
 use ottla_poll::pause;
 use ottla_protocol::AnyMessage;
-use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_record::Compression;
 use ottla_rpc::RpcNetwork;
@@ -26,6 +25,7 @@ use ottla_server::broker::peers::PeerClient;
 use ottla_server::config::ServerConfig;
 
 use crate::node::TestNode;
+use crate::requests::create;
 
 /// Counts the records of its partition, and responds with text.
 #[derive(Default)]
@@ -146,10 +146,7 @@ impl OutboundSender for Sender {
 }
 
 async fn create_topic(node: &TestNode, name: &'static str) {
-    let topic =
-        CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    assert_eq!(node.client().await.send(&request, 7).await.topics[0].error_code, 0);
+    assert_eq!(node.client().await.send(&create(name, 1), 7).await.topics[0].error_code, 0);
 }
 
 /// Returns a runtime that leads the only partition of the topic `probe`.

@@ -4,16 +4,15 @@ use ottla_auth::acl::{Operation, ResourceType};
 use ottla_model::{ErrorCode, Uuid};
 use ottla_poll::pause;
 use ottla_protocol::PrivateKey;
-use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::diagnose::{DiagnoseRequest, DiagnoseResponse};
 use ottla_protocol::api::fetch::FetchRequest;
 
 use crate::acls_in_force::{add, allow};
-use crate::authorization::{delete_topic, produce_to, secured_node};
+use crate::authorization::secured_node;
 use crate::cluster::within;
 use crate::node::{Client, TestNode, frame_of};
-use crate::quorum::create;
-use crate::replication::{PEER, Peer, batch, create_topic, fetch};
+use crate::replication::{Peer, create_topic};
+use crate::requests::{PEER, batch, create, delete_topic, fetch, produce_to, software};
 use crate::tiering_state::send;
 
 fn all() -> DiagnoseRequest {
@@ -31,14 +30,6 @@ async fn until(client: &mut Client, is_expected: impl Fn(&DiagnoseResponse) -> b
         }
     })
     .await
-}
-
-fn software(name: &str) -> ApiVersionsRequest {
-    ApiVersionsRequest {
-        client_software_name: name.into(),
-        client_software_version: "1.2".into(),
-        ..Default::default()
-    }
 }
 
 fn consume(topic_id: Uuid) -> FetchRequest {

@@ -19,7 +19,8 @@ use tempfile::TempDir;
 
 use crate::cluster::within;
 use crate::node::TestNode;
-use crate::quorum::{config, create};
+use crate::quorum::config;
+use crate::requests::create;
 
 const BROKER: NodeId = NodeId(2);
 const PARTITIONS: i32 = 4;

@@ -6,14 +6,13 @@ use ottla_poll::pause;
 use ottla_protocol::Request;
 use ottla_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use ottla_protocol::api::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
-use ottla_protocol::api::create_topics::CreateTopicsRequest;
 use ottla_protocol::api::end_txn::EndTxnRequest;
 use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
 
 use crate::cluster::{Cluster, Voters, within};
 use crate::node::Client;
-use crate::quorum::create;
-use crate::transaction_requests::*;
+use crate::requests::transactions::*;
+use crate::requests::{create, fetch_committed};
 
 const PARTITIONS: i32 = 3;
 const OFFSETS: &str = "__consumer_offsets";
@@ -37,7 +36,7 @@ pub fn configs(nodes: usize) -> String {
 
 pub async fn create_topics(cluster: &Cluster) {
     let mut client = connect(cluster, 1).await;
-    let request = CreateTopicsRequest { timeout_ms: 30_000, ..create("t", PARTITIONS) };
+    let request = create("t", PARTITIONS);
     assert_eq!(client.send(&request, 7).await.topics[0].error_code, 0);
     find_coordinator(&mut client, 0, "g").await;
     find_coordinator(&mut client, 1, "any").await;

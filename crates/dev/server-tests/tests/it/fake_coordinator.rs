@@ -16,8 +16,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::within;
 use crate::node::TestNode;
-use crate::quorum::create;
-use crate::replication::{PEER, Peer};
+use crate::replication::Peer;
+use crate::requests::{PEER, create};
 
 /// The coordinator of every transactional id.
 pub struct FakeCoordinator {

@@ -5,16 +5,16 @@ use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::api::alter_configs::{AlterConfigsRequest, AlterConfigsResource};
 use ottla_protocol::api::create_acls::{AclCreation, CreateAclsRequest};
 
-use crate::acls_in_force::{allow, deletion_of};
+use crate::acls_in_force::allow;
 use crate::audit_log::AuditLog;
-use crate::authorization::{AUTHORIZER, metadata_of};
+use crate::authorization::AUTHORIZER;
 use crate::cluster::{Cluster, Voters, within};
 use crate::configs::set;
 use crate::exactly_once::connect;
 use crate::node::Client;
-use crate::quorum::create;
+use crate::requests::transactions::error;
+use crate::requests::{create, deletion_of, metadata_of};
 use crate::security::log_in;
-use crate::transaction_requests::error;
 
 /// The nodes are `User:ANONYMOUS` to the controllers, and `alice` to each other.
 const CONFIGS: &str = r#"

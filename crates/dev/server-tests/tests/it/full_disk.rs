@@ -5,12 +5,12 @@ use std::sync::Arc;
 use ottla_commit_log::disk::SimFault;
 use ottla_commit_log::{Disk, OpenMode, SimDisk};
 use ottla_model::{ConfigResourceType, ErrorCode};
-use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
 use ottla_server::environment::Environment;
 
 use crate::configs::set;
 use crate::node::TestNode;
-use crate::replication::{create_topic, error_of, produce};
+use crate::replication::{create_topic, error_of};
+use crate::requests::{delete_topic_by_name, produce};
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
 
@@ -39,7 +39,7 @@ async fn controller_rejects_changes_in_time_to_restart_and_delete_a_topic() {
     let node = node.restart_in(environment, || ()).await;
     let mut client = node.client().await;
     assert_eq!(set(&mut client, TOPIC, "t", "retention.ms", "1000").await.0, 0);
-    let request = DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() };
+    let request = delete_topic_by_name("t");
     assert_eq!(client.send(&request, 5).await.responses[0].error_code, 0);
     node.running.stop().await;
 }

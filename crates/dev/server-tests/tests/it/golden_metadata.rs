@@ -15,7 +15,8 @@ use ottla_server::quorum::batches::{BatchData, ControlData, read_batch};
 use ottla_server::quorum::snapshot::{self, SnapshotHead};
 use ottla_server::storage::OpenError;
 
-use crate::quorum::{config, create, open, start};
+use crate::quorum::{config, open, start};
+use crate::requests::create;
 
 const PARTITION: &str = "__cluster_metadata-0";
 

@@ -8,9 +8,6 @@ use ottla_commit_log::disk::{CrashImage, SimDamage, read_file};
 use ottla_commit_log::{Disk, METADATA_TOPIC, MetaProperties, SimDisk, names};
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Records;
-use ottla_protocol::api::create_topics::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
 use ottla_protocol::api::fetch::{FetchResponse, FetchableTopicResponse, PartitionData};
 use ottla_protocol::api::produce::PartitionProduceData;
 use ottla_protocol::api::scrub::{
@@ -21,7 +18,8 @@ use tokio::net::TcpListener;
 
 use crate::cluster::within;
 use crate::node::{Client, TestNode};
-use crate::replication::{FakeLeader, PEER, Peer, Received, produce, stamped};
+use crate::replication::{FakeLeader, Peer, Received, stamped};
+use crate::requests::{PEER, create_assigned, produce};
 use crate::tiering_state::send;
 
 const PARTITIONS: i32 = 12;
@@ -49,17 +47,8 @@ impl Fixture {
             Peer::register(&node, PEER, leader.local_addr().unwrap().port()).await;
             replicas.insert(0, PEER);
         }
-        let assign =
-            |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: replicas.clone() };
-        let topic = CreatableTopic {
-            name: "t".into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: (0..PARTITIONS).map(assign).collect(),
-            configs: vec![CreatableTopicConfig { name: name.into(), value: Some(value.into()) }],
-        };
+        let request = create_assigned("t", &[&replicas[..]; PARTITIONS as usize], &[(name, value)]);
         let mut client = node.client().await;
-        let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
         let topic_id = client.send(&request, 7).await.topics[0].topic_id;
         Self { disk, node, client, topic_id }
     }

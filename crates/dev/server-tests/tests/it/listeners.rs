@@ -12,8 +12,9 @@ use ottla_transport::{BoundPort, ListenError, ListenOptions, Network, Pending, S
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
 
-use crate::configs::{BROKER, alter, resource, set};
+use crate::configs::{BROKER, alter, set};
 use crate::node::{Client, TestNode};
+use crate::requests::resource;
 
 /// A generous timeout that only a hang reaches.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,9 +6,6 @@ use std::time::Duration;
 
 use ottla_model::{ErrorCode, NodeId, Offset, Uuid};
 use ottla_poll::pause;
-use ottla_protocol::api::alter_replica_log_dirs::{
-    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
-};
 use ottla_server::broker::Broker;
 use ottla_server::broker::log_dirs::Move;
 use tempfile::TempDir;
@@ -17,8 +14,8 @@ use tokio::runtime::Builder;
 use crate::configs::{BROKER, set};
 use crate::log_dirs::copy;
 use crate::node::TestNode;
-use crate::quorum::create;
-use crate::replication::{FETCH_VERSION, PEER, Peer, batch, create_topic, error_of, fetch, latest, produce};
+use crate::replication::{FETCH_VERSION, Peer, create_topic, error_of, latest};
+use crate::requests::{PEER, batch, create, fetch, move_to_log_dir, produce};
 
 /// A partition moves to another directory and back while records are produced. The controller tracks its directory.
 #[tokio::test(flavor = "multi_thread")]
@@ -33,9 +30,7 @@ async fn partition_keeps_all_records_when_moved_under_load() {
     let dir_of = || broker.partitions.by_id(topic_id, 0).unwrap().dir_id;
     for path in paths.iter().chain(&paths) {
         let id = broker.log_dirs.opened().iter().find(|dir| dir.dir.path().ends_with(path)).unwrap().id;
-        let topic = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] };
-        let dir = AlterReplicaLogDir { path: path.as_str().into(), topics: vec![topic] };
-        let response = client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
+        let response = client.send(&move_to_log_dir(&["t"], path), 2).await;
         assert_eq!(response.results[0].partitions[0].error_code, 0);
         let moved = async {
             let mut in_progress = true;
@@ -68,11 +63,7 @@ async fn partition_keeps_all_records_when_moved_under_load() {
         let left: Vec<_> = paths.iter().filter(|other| *other != path).collect();
         assert!(!Path::new(left[0]).join("t-0").exists());
     }
-    let unknown = AlterReplicaLogDir {
-        path: "/nowhere".into(),
-        topics: vec![AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] }],
-    };
-    let response = client.send(&AlterReplicaLogDirsRequest { dirs: vec![unknown] }, 2).await;
+    let response = client.send(&move_to_log_dir(&["t"], "/nowhere"), 2).await;
     assert_eq!(response.results[0].partitions[0].error_code, ErrorCode::LogDirNotFound.code());
     node.running.stop().await;
 }
@@ -84,9 +75,7 @@ fn names(dir: &Path) -> Vec<String> {
 
 /// Requests a move to another log directory and returns the error code of the response.
 async fn request_move(node: &TestNode, path: &Path) -> i16 {
-    let topic = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] };
-    let dir = AlterReplicaLogDir { path: path.display().to_string().into(), topics: vec![topic] };
-    let response = node.client().await.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
+    let response = node.client().await.send(&move_to_log_dir(&["t"], path.to_str().unwrap()), 2).await;
     response.results[0].partitions[0].error_code
 }
 
@@ -389,9 +378,7 @@ async fn throttled_move_does_not_delay_shutdown() {
     let mut client = node.client().await;
     client.send(&produce(topic_id, &[0; 1000], -1, 1000), 13).await;
     let to = if paths[0].join("t-0").exists() { 1 } else { 0 };
-    let topic = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] };
-    let dir = AlterReplicaLogDir { path: paths[to].display().to_string().into(), topics: vec![topic] };
-    client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
+    client.send(&move_to_log_dir(&["t"], paths[to].to_str().unwrap()), 2).await;
     let running = |node: &TestNode| node.running.node.broker().log_dir_moves.running();
     let futures = || names(&paths[to]).iter().filter(|name| name.ends_with("-future")).count();
     while running(&node).iter().all(|moving| moving.log_end_offset() == Offset(0)) {

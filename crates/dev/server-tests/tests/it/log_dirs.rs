@@ -10,10 +10,6 @@ use ottla_commit_log::{FileCache, LogContext, OpenDirError, RealDisk, TailBudget
 use ottla_metadata::MetadataImage;
 use ottla_metadata::features::MetadataVersion;
 use ottla_model::{ErrorCode, NodeId};
-use ottla_protocol::api::alter_replica_log_dirs::{
-    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
-};
-use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_server::config::ServerConfig;
@@ -23,6 +19,7 @@ use tempfile::TempDir;
 use crate::configs::{BROKER, set};
 use crate::node::TestNode;
 use crate::quorum::{CLUSTER, config, format};
+use crate::requests::{create, move_to_log_dir};
 
 /// The formatted directories `a` and `b` of a node. The metadata log is stored in `a`.
 struct TwoDirs {
@@ -176,9 +173,7 @@ async fn node_starts_with_an_offline_directory_and_uses_it_after_repair() {
         assert_eq!((of(&a).error_code, of(&a).topics.len()), (0, 2));
         let storage_error = ErrorCode::KafkaStorageError.code();
         assert_eq!((of(&b).error_code, of(&b).topics.len(), of(&b).total_bytes), (storage_error, 0, -1));
-        let topic = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] };
-        let dir = AlterReplicaLogDir { path: of(&b).log_dir.clone(), topics: vec![topic] };
-        let response = client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
+        let response = client.send(&move_to_log_dir(&["t"], &of(&b).log_dir), 2).await;
         assert_eq!(response.results[0].partitions[0].error_code, storage_error);
 
         let node = node
@@ -218,9 +213,7 @@ async fn cordoned_directory_gets_no_new_partitions() {
     let long = "t".repeat(249);
     create_topic(&node, &long, 1).await;
     await_leader(&node, &long, 0, 1).await;
-    let topic = |name: &str| AlterReplicaLogDirTopic { name: name.into(), partitions: vec![0] };
-    let dir = AlterReplicaLogDir { path: of(&b).log_dir.clone(), topics: vec![topic("t"), topic(&long)] };
-    let response = client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
+    let response = client.send(&move_to_log_dir(&["t", &long], &of(&b).log_dir), 2).await;
     let codes: Vec<i16> = response.results.iter().map(|topic| topic.partitions[0].error_code).collect();
     let expected = [ErrorCode::InvalidReplicaAssignment, ErrorCode::InvalidTopicException];
     assert_eq!(codes, expected.map(ErrorCode::code));
@@ -265,14 +258,7 @@ pub fn copy(from: &Path, to: &Path) {
 }
 
 pub async fn create_topic(node: &TestNode, name: &str, partitions: i32) {
-    let topic = CreatableTopic {
-        name: name.into(),
-        num_partitions: partitions,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let created = node.client().await.send(&request, 7).await.topics.remove(0);
+    let created = node.client().await.send(&create(name, partitions), 7).await.topics.remove(0);
     assert_eq!(created.error_code, 0, "{:?}", created.error_message);
 }
 

@@ -1,18 +1,14 @@
 //! Broker maintenance on real nodes: the `balancer.` configs, the moves of leaders, and `/health/in-sync`.
 
 use ottla_model::{ErrorCode, NodeId};
-use ottla_protocol::api::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
-};
-use ottla_protocol::api::create_topics::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
-use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use ottla_server::node::RunningNode;
 
 use crate::cluster::{Cluster, Voters, hold_port, within};
-use crate::configs::{BROKER, alter, resource, set, value};
+use crate::configs::{BROKER, alter, set, value};
 use crate::metrics::{HTTP, request};
 use crate::node::TestNode;
-use crate::replication::{PEER, Peer, create_topic};
+use crate::replication::{Peer, create_topic};
+use crate::requests::{PEER, alter_configs, create_assigned, reassign, resource};
 
 const MAINTENANCE: &str = "balancer.maintenance.brokers";
 const APPEND: i8 = 2;
@@ -43,23 +39,11 @@ async fn broker_in_maintenance_leads_nothing_across_a_restart_and_then_leads_aga
     // Its restart also replaces the controller.
     let id = cluster.active().await;
     let other = id % 3 + 1;
-    let assignment = |partition_index| CreatableReplicaAssignment {
-        partition_index,
-        broker_ids: (0..3).map(|step| (partition_index + step) % 3 + 1).collect(),
-    };
-    let assignments = (0..3).map(assignment).collect();
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments,
-        configs: vec![],
-    };
-    let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+    let create = create_assigned("t", &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[]);
     assert_eq!(cluster.client(other).await.call(&create).await.unwrap().topics[0].error_code, 0);
     let edit = async |cluster: &Cluster, operation| {
         let resources = vec![resource(BROKER, "", &[(MAINTENANCE, operation, Some(&id.to_string()))])];
-        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let request = alter_configs(resources);
         assert_eq!(cluster.client(other).await.call(&request).await.unwrap().responses[0].error_code, 0);
     };
     let is_drained = |leaders: &[i32]| leaders.len() == 3 && !leaders.contains(&(id as i32));
@@ -147,13 +131,7 @@ async fn replica_that_is_being_added_does_not_keep_a_node_out_of_sync() {
     let (port, node) = (hold_port(), TestNode::start(HTTP).await);
     Peer::register(&node, PEER, port.local_addr().unwrap().port()).await;
     create_topic(&node, &[PEER], &[]).await;
-    let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(vec![1]) }];
-    let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
-    let moved = node
-        .client()
-        .await
-        .send(&AlterPartitionReassignmentsRequest { topics, ..Default::default() }, 0)
-        .await;
+    let moved = node.client().await.send(&reassign([0], Some(&[1])), 0).await;
     assert_eq!(moved.responses[0].partitions[0].error_code, 0);
     let node = node.restart(|| ()).await;
     within(async { while request(&node.running, IN_SYNC).await.0 != 200 {} }).await;

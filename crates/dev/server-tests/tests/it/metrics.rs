@@ -13,13 +13,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::audit_log::AuditLog;
-use crate::authorization::{commit, delete_topic, produce_to};
 use crate::cluster::{Cluster, Voters, within};
 use crate::node::{TestNode, frame_of};
-use crate::quorum::create;
 use crate::quotas::{LONG_WINDOW, set_quota};
-use crate::replication::batch;
-use crate::transaction_requests::{fetch_committed, find_coordinator};
+use crate::requests::transactions::find_coordinator;
+use crate::requests::{batch, commit, commit_offset, create, delete_topic, fetch_committed, produce_to};
 
 pub const HTTP: &str = "http.listener=127.0.0.1:0\n";
 const CONFIGS: &str =
@@ -54,9 +52,11 @@ pub async fn check_group_of_one_member(node: &TestNode, kind: &str, epoch: i32) 
     for _ in 0..3 {
         client.send(&produce_to("t"), 12).await;
     }
-    let mut request =
-        OffsetCommitRequest { member_id: "a".into(), generation_id_or_member_epoch: epoch, ..commit("t") };
-    request.topics[0].partitions[0].committed_offset = 1;
+    let request = OffsetCommitRequest {
+        member_id: "a".into(),
+        generation_id_or_member_epoch: epoch,
+        ..commit_offset("t", 1)
+    };
     assert_eq!(client.send(&request, 9).await.topics[0].partitions[0].error_code, 0);
     let page = scrape(&node.running).await;
     for (series, expected) in [

@@ -13,23 +13,20 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Millis, ProducerEpoch, ProducerId, Uuid};
 use ottla_poll::until_async;
-use ottla_protocol::api::create_topics::{CreatableTopicConfig, CreateTopicsRequest};
-use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_protocol::api::fetch::{FetchRequest, PartitionData};
 use ottla_protocol::api::mirrors::{MirrorPartition, MirrorsRequest, MirrorsResponse};
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_protocol::api::produce::ProduceRequest;
 use ottla_protocol::{Records, Request};
 use ottla_record::{Batch, BatchBuilder, Batches};
 use ottla_runtime::clock;
 use ottla_server::node::RunningNode;
 
-use crate::authorization::delete_topic;
 use crate::cluster::within;
-use crate::configs::{alter, resource};
+use crate::configs::alter;
 use crate::node::{Client, TestNode};
-use crate::quorum::create;
+use crate::requests::transactions::error;
+use crate::requests::{create_with, delete_records, delete_topic, fetch_committed, produce_batch, resource};
 use crate::tiering_state;
-use crate::transaction_requests::{error, fetch_committed};
 
 /// Lets a test write transactions without a coordinator.
 const UNVERIFIED: &str = "transaction.partition.verification.enable=false\n";
@@ -136,13 +133,7 @@ impl Site {
     }
 
     pub async fn create(&self, configs: Configs<'_>) -> Result<Uuid, (ErrorCode, String)> {
-        let mut request = CreateTopicsRequest { timeout_ms: 30_000, ..create("t", -1) };
-        let config = |&(name, value): &(&str, &str)| CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
-        };
-        request.topics[0].configs = configs.iter().map(config).collect();
-        let created = self.send(&request, 7).await.topics.remove(0);
+        let created = self.send(&create_with("t", -1, configs), 7).await.topics.remove(0);
         match created.error_code {
             0 => Ok(created.topic_id),
             code => Err((error(code), created.error_message.unwrap_or_default().to_string())),
@@ -166,10 +157,8 @@ impl Site {
     }
 
     async fn produce_to(&self, index: i32, batch: Bytes) -> Result<i64, ErrorCode> {
-        let partition_data = vec![PartitionProduceData { index, records: Some(Records::Bytes(batch)) }];
-        let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
         let request =
-            ProduceRequest { transactional_id: Some("x".into()), acks: -1, timeout_ms: 30_000, topic_data };
+            ProduceRequest { transactional_id: Some("x".into()), ..produce_batch(("t", index), -1, batch) };
         let result = self.send(&request, 11).await.responses.remove(0).partition_responses.remove(0);
         if result.error_code == 0 { Ok(result.base_offset) } else { Err(error(result.error_code)) }
     }
@@ -182,9 +171,7 @@ impl Site {
     }
 
     async fn delete_records(&self, offset: i64) -> ErrorCode {
-        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
-        let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
-        let response = self.send(&DeleteRecordsRequest { topics, timeout_ms: 30_000 }, 2).await;
+        let response = self.send(&delete_records("t", offset), 2).await;
         error(response.topics[0].partitions[0].error_code)
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::api::fetch::FetchRequest;
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::api::list_offsets::ListOffsetsRequest;
 use ottla_protocol::api::produce::ProduceRequest;
 use ottla_timers::Timer;
 use tokio::io::AsyncWriteExt;
@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use crate::cluster::within;
 use crate::node::{Client, TestNode, frame_of};
-use crate::quorum::create;
-use crate::replication::{create_topic, error_of, fetch, produce};
+use crate::replication::{create_topic, error_of};
+use crate::requests::{create, fetch, list_offsets, produce};
 use crate::timers::with_timer;
 
 /// Creates a topic whose log is not created until the returned sender is dropped. Also returns its name and its id.
@@ -62,10 +62,7 @@ async fn requests_wait_for_a_new_log_without_delaying_other_connections() {
     let mut producer = send(&node, &frame_of(&produce(new, b"v", -1, 30_000), 13).repeat(3)).await;
     let request = FetchRequest { replica_state: Default::default(), ..fetch(new, -1, (0, -1), Some(0)) };
     let mut consumer = send(&node, &frame_of(&request, 17)).await;
-    let partition = ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp: -2 };
-    let topics = vec![ListOffsetsTopic { name: name.as_str().into(), partitions: vec![partition] }];
-    let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-    let mut lister = send(&node, &frame_of(&request, 7)).await;
+    let mut lister = send(&node, &frame_of(&list_offsets(&name, -2), 7)).await;
 
     let mut other = node.client().await;
     for offset in 0..20 {

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::create_topics::CreateTopicsRequest;
-use ottla_protocol::api::envelope::EnvelopeRequest;
 use ottla_protocol::{
     ApiKey, Encoder, Listener, Message, RequestHeader, RequestKey, Segment, decode_response,
 };
@@ -18,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::audit_log::AuditLog;
 use crate::authorization::AUTHORIZER;
 use crate::node::{TestNode, frame_of};
-use crate::quorum::create;
+use crate::requests::{create, envelope_of};
 
 /// Records the key of each request, and whether it was forwarded.
 #[derive(Debug, Default)]
@@ -93,15 +92,6 @@ async fn every_advertised_api_reaches_the_hook_and_the_authorize_stage() {
         }
     }
     node.running.stop().await;
-}
-
-pub fn envelope_of(frame: Vec<u8>, user: &str, address: [u8; 4]) -> EnvelopeRequest {
-    let principal = [b"\0\0\x05User", &[user.len() as u8 + 1][..], user.as_bytes(), b"\0\0"].concat();
-    EnvelopeRequest {
-        request_data: Bytes::from(frame).split_off(4),
-        request_principal: Some(principal.into()),
-        client_host_address: Bytes::copy_from_slice(&address),
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

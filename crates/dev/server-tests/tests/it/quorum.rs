@@ -7,8 +7,6 @@ use ottla_commit_log::{FileCache, LogContext, RealDisk, TailBudget};
 use ottla_metadata::MetadataImage;
 use ottla_model::{BrokerEpoch, Millis, NodeId, Uuid};
 use ottla_protocol::Str;
-use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
-use ottla_protocol::api::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -23,6 +21,8 @@ use ottla_server::controller::{self, ControllerClient, ControllerError, Options,
 use ottla_server::metadata::{MetadataHandle, MetadataLoader};
 use ottla_server::quorum::snapshot;
 use ottla_server::storage::{self, Directories, FormatOptions, Quorum};
+
+use crate::requests::{create, delete_topic};
 
 pub const CLUSTER: &str = "DFF4aVFKT9OXlxhwrJUsDg";
 
@@ -108,16 +108,6 @@ async fn join(
     lifecycle
 }
 
-pub fn create(name: &str, num_partitions: i32) -> CreateTopicsRequest {
-    let topic = CreatableTopic {
-        name: Str::from(name),
-        num_partitions,
-        replication_factor: -1,
-        ..CreatableTopic::default()
-    };
-    CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() }
-}
-
 fn without_provenance(image: &MetadataImage) -> MetadataImage {
     MetadataImage { provenance: ottla_metadata::Provenance::NONE, ..image.clone() }
 }
@@ -150,11 +140,7 @@ async fn a_node_formats_leads_decides_and_comes_back() {
     assert_eq!(again.topics[0].error_message.as_deref(), Some("Topic 'orders' already exists."));
 
     running.controller.create_topics(create("gone", 1)).await.unwrap();
-    let name = Some(Str::from("gone"));
-    let delete = DeleteTopicsRequest {
-        topics: vec![DeleteTopicState { name, ..DeleteTopicState::default() }],
-        ..DeleteTopicsRequest::default()
-    };
+    let delete = delete_topic(Some("gone"), Uuid::ZERO);
     assert_eq!(running.controller.delete_topics(delete).await.unwrap().responses[0].error_code, 0);
     assert!(running.metadata.image().topics.by_name("gone").is_none());
 

@@ -2,22 +2,20 @@
 
 use std::time::Duration;
 
-use ottla_model::{ErrorCode, Millis};
+use ottla_model::ErrorCode;
 use ottla_protocol::api::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasRequestEntityData, AlterClientQuotasRequestEntryData, OpData,
 };
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
-use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
-use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
-use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use ottla_protocol::api::fetch::{FetchRequest, FetchResponse};
 use ottla_protocol::api::metadata::MetadataRequest;
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_record::BatchBuilder;
+use ottla_protocol::api::produce::ProduceRequest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
 use crate::node::{Client, TestNode, frame_of};
+use crate::requests::{batch, create_all, delete_topic_by_name, fetch_from, produce_batch};
 
 /// Two samples of an hour, so that a quota of 1 allows 3,600 at once, and the test's own duration hardly matters.
 pub const LONG_WINDOW: &str = "quota.window.num=2\nquota.window.size.seconds=3600\n";
@@ -36,39 +34,15 @@ pub async fn set_quota(client: &mut Client, entity: (&str, Option<&str>), key: &
     assert_eq!(response.entries[0].error_code, 0, "{response:?}");
 }
 
-fn create(topics: &[(&str, i32)]) -> CreateTopicsRequest {
-    let topic = |&(name, num_partitions): &(&str, i32)| CreatableTopic {
-        name: name.into(),
-        num_partitions,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    CreateTopicsRequest {
-        topics: topics.iter().map(topic).collect(),
-        timeout_ms: 60_000,
-        ..Default::default()
-    }
-}
-
 async fn node_with_topic(configs: &str) -> (TestNode, Client) {
     let node = TestNode::start(configs).await;
     let mut client = node.client().await;
-    assert_eq!(client.send(&create(&[("t", 1)]), 7).await.topics[0].error_code, 0);
+    assert_eq!(client.send(&create_all(&[("t", 1)]), 7).await.topics[0].error_code, 0);
     (node, client)
 }
 
 fn produce(acks: i16, bytes: usize) -> ProduceRequest {
-    let mut builder = BatchBuilder::default();
-    builder.append(Millis(1), None, Some(&vec![0; bytes]));
-    let data = PartitionProduceData { index: 0, records: Some(builder.build().into()) };
-    let topic = TopicProduceData { name: "t".into(), partition_data: vec![data], ..Default::default() };
-    ProduceRequest { acks, timeout_ms: 60_000, topic_data: vec![topic], ..Default::default() }
-}
-
-fn fetch(fetch_offset: i64) -> FetchRequest {
-    let partition = FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
-    let topic = FetchTopic { topic: "t".into(), partitions: vec![partition], ..Default::default() };
-    FetchRequest { topics: vec![topic], ..Default::default() }
+    produce_batch(("t", 0), acks, batch(&vec![0; bytes]))
 }
 
 fn fetched_bytes(response: &FetchResponse) -> usize {
@@ -111,19 +85,25 @@ async fn fetch_beyond_the_quota_is_empty_and_is_not_counted() {
         client.send(&produce(1, bytes), 12).await;
     }
     set_quota(&mut client, ("user", None), "consumer_byte_rate", Some(1.0)).await;
-    let first = client.send(&FetchRequest { session_epoch: 0, ..fetch(0) }, 12).await;
+    let first =
+        client.send(&FetchRequest { session_epoch: 0, ..fetch_from("t", [(0, 0)], 1 << 20) }, 12).await;
     assert_eq!(
         (fetched_bytes(&first), first.throttle_time_ms),
         (2070, 0),
         "the response is cut to the window's quota"
     );
-    let next = FetchRequest { session_id: first.session_id, session_epoch: 1, ..fetch(1) };
+    let next =
+        FetchRequest { session_id: first.session_id, session_epoch: 1, ..fetch_from("t", [(0, 1)], 1 << 20) };
     let incremental = client.send(&next, 12).await;
     assert_eq!((incremental.responses.len(), incremental.session_id), (0, first.session_id));
     assert!(incremental.throttle_time_ms > 400_000, "{incremental:?}");
-    let full = node.client().await.send(&FetchRequest { session_epoch: 0, ..fetch(1) }, 12).await;
+    let full = node
+        .client()
+        .await
+        .send(&FetchRequest { session_epoch: 0, ..fetch_from("t", [(0, 1)], 1 << 20) }, 12)
+        .await;
     assert_eq!((full.responses.len(), full.session_id, full.throttle_time_ms > 0), (0, 0, true));
-    let smaller = node.client().await.send(&fetch(2), 12).await;
+    let smaller = node.client().await.send(&fetch_from("t", [(0, 2)], 1 << 20), 12).await;
     assert_eq!((fetched_bytes(&smaller) > 1000, smaller.throttle_time_ms), (true, 0));
     node.running.stop().await;
 }
@@ -133,7 +113,7 @@ async fn batch_larger_than_the_whole_window_is_delivered_and_throttled() {
     let (node, mut client) = node_with_topic(LONG_WINDOW).await;
     client.send(&produce(1, 5000), 12).await;
     set_quota(&mut client, ("user", None), "consumer_byte_rate", Some(1.0)).await;
-    let response = client.send(&fetch(0), 12).await;
+    let response = client.send(&fetch_from("t", [(0, 0)], 1 << 20), 12).await;
     assert!(fetched_bytes(&response) > 5000 && response.throttle_time_ms > 1_400_000);
     node.running.stop().await;
 }
@@ -148,9 +128,13 @@ async fn request_percentage_throttles_any_api_for_at_most_one_sample_but_no_foll
     assert_eq!(client.send(&ApiVersionsRequest::default(), 2).await.throttle_time_ms, 1000);
     assert!(began.elapsed() >= Duration::from_secs(1));
     assert_eq!(node.client().await.send(&produce(1, 1), 12).await.throttle_time_ms, 1000);
-    let consumer = node.client().await.send(&fetch(0), 12).await;
+    let consumer = node.client().await.send(&fetch_from("t", [(0, 0)], 1 << 20), 12).await;
     assert_eq!((consumer.throttle_time_ms, fetched_bytes(&consumer) > 0), (1000, true));
-    let follower = node.client().await.send(&FetchRequest { replica_id: 2, ..fetch(0) }, 12).await;
+    let follower = node
+        .client()
+        .await
+        .send(&FetchRequest { replica_id: 2, ..fetch_from("t", [(0, 0)], 1 << 20) }, 12)
+        .await;
     assert_eq!(follower.throttle_time_ms, 0);
     node.running.stop().await;
 }
@@ -161,17 +145,16 @@ async fn mutation_quota_rejects_new_clients_and_only_throttles_old_ones() {
     let (node, mut client) = node_with_topic("controller.quota.window.size.seconds=100\n").await;
     // The bucket holds 11 mutations.
     set_quota(&mut client, ("user", None), "controller_mutation_rate", Some(0.01)).await;
-    let overdrawing = client.send(&create(&[("a", 10), ("b", 3)]), 7).await;
+    let overdrawing = client.send(&create_all(&[("a", 10), ("b", 3)]), 7).await;
     assert_eq!((overdrawing.topics[1].error_code, overdrawing.throttle_time_ms), (0, 0));
-    let rejected = client.send(&create(&[("c", 1)]), 7).await;
+    let rejected = client.send(&create_all(&[("c", 1)]), 7).await;
     assert_eq!(rejected.topics[0].error_code, EXCEEDED);
     assert!((100_000..=200_000).contains(&rejected.throttle_time_ms), "{rejected:?}");
 
     let topic = CreatePartitionsTopic { name: "t".into(), count: 2, assignments: None };
     let grow = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 60_000, validate_only: false };
     assert_eq!(node.client().await.send(&grow, 3).await.results[0].error_code, EXCEEDED);
-    let delete =
-        DeleteTopicsRequest { topic_names: vec!["a".into()], timeout_ms: 60_000, ..Default::default() };
+    let delete = delete_topic_by_name("a");
     assert_eq!(node.client().await.send(&delete, 5).await.responses[0].error_code, EXCEEDED);
     let permitted = node.client().await.send(&delete, 4).await;
     assert_eq!(permitted.responses[0].error_code, 0);

@@ -16,9 +16,9 @@ use tokio::io::AsyncWriteExt;
 use crate::cluster::within;
 use crate::log_dir_moves::move_to;
 use crate::node::{Client, TestNode, frame_of};
-use crate::quorum::create;
-use crate::replication::{FETCH_VERSION, PEER, Peer, create_topic, fetch, latest};
-use crate::transaction_requests::*;
+use crate::replication::{FETCH_VERSION, Peer, create_topic, latest};
+use crate::requests::transactions::*;
+use crate::requests::{PEER, create, fetch, fetch_committed};
 
 const CONFIGS: &str = "transaction.partition.verification.enable=false\n";
 

@@ -9,7 +9,8 @@ use ottla_server::broker::leadership::LeadershipListeners;
 use ottla_server::broker::reconcile::Reconciler;
 
 use crate::node::TestNode;
-use crate::replication::{error_of, produce, stamped};
+use crate::replication::{error_of, stamped};
+use crate::requests::produce;
 
 /// The ids of successive topics with the same name. Each is deleted in the image that creates the next. The ids are not
 /// in ascending order.

@@ -20,7 +20,7 @@ use self::zones::*;
 use crate::configs::set;
 use crate::metrics::{check_documented, scrape, value};
 use crate::node::TestNode;
-use crate::quorum::create;
+use crate::requests::{create, produce_batch};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_in_other_racks_get_only_references_and_the_same_bytes() {
@@ -76,10 +76,10 @@ async fn held_upload_delays_acks_1_but_no_other_topic_until_the_config_is_remove
     for calls in [&zones.store.reads, &zones.store.writes] {
         let started = calls.started();
         calls.set(Behaviour::Hang);
-        send(&mut client, &produce(("t", 0), 1, batch(0, None))).await;
+        send(&mut client, &produce_batch(("t", 0), 1, batch(0, None))).await;
         until_async(async || calls.started() > started).await;
         for key in 0..5 {
-            send(&mut other, &produce(("plain", 0), -1, batch(key, None))).await;
+            send(&mut other, &produce_batch(("plain", 0), -1, batch(key, None))).await;
             acknowledged(&mut other).await.unwrap();
         }
     }
@@ -119,7 +119,7 @@ async fn follower_downloads_the_next_object_while_it_waits_for_the_previous_one(
     let (mut client, reads) = (zones.client(1).await, zones.store.reads.started());
     zones.store.reads.set(Behaviour::Hang);
     for count in 1..=3 {
-        send(&mut client, &produce(("t", 0), -1, batch(0, None))).await;
+        send(&mut client, &produce_batch(("t", 0), -1, batch(0, None))).await;
         until_async(async || zones.store.reads.started() == reads + 2 * count).await;
     }
     zones.store.reads.set(Behaviour::Work);
@@ -140,7 +140,7 @@ async fn write_sequence(zones: &Zones, index: i32, is_done: &AtomicBool) -> i32 
             };
             let (mut client, mut is_written) = (zones.client(leader).await, true);
             for sequence in next..next + 5 {
-                send(&mut client, &produce(("t", index), -1, batch(0, Some(sequence)))).await;
+                send(&mut client, &produce_batch(("t", index), -1, batch(0, Some(sequence)))).await;
             }
             for _ in 0..5 {
                 match acknowledged(&mut client).await {

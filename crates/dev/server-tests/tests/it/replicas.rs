@@ -7,16 +7,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ottla_model::{ErrorCode, Millis, NodeId};
+use ottla_model::{ErrorCode, NodeId};
 use ottla_poll::pause;
-use ottla_protocol::Records;
-use ottla_protocol::api::create_topics::CreateTopicsRequest;
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_record::{BatchBuilder, Batches, Compression};
+use ottla_record::Batches;
 use ottla_rpc::NodeClient;
 
 use crate::cluster::{Cluster, Voters, within};
-use crate::quorum::create;
+use crate::requests::{batch, create, produce_batch};
 
 const PARTITIONS: i32 = 4;
 /// `replica.lag.time.max.ms`: how long a leader would wait for a replica whose shutdown was not reported.
@@ -65,12 +62,7 @@ impl Producer {
             Some(client) => client,
             None => cluster.client(leader.0 as usize).await,
         };
-        let mut builder = BatchBuilder::new(Compression::NONE);
-        builder.append(Millis(1), None, Some(value.as_bytes()));
-        let data = PartitionProduceData { index: partition, records: Some(Records::Bytes(builder.build())) };
-        let topic = TopicProduceData { topic_id, partition_data: vec![data], ..Default::default() };
-        let request =
-            ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data: vec![topic] };
+        let request = produce_batch((topic_id, partition), -1, batch(value.as_bytes()));
         // A broker that stops closes its connections; the next attempt opens another one.
         let response = client.call(&request).await.ok()?;
         self.clients.insert(leader, client);
@@ -116,7 +108,7 @@ fn is_fully_replicated(cluster: &Cluster) -> bool {
 async fn acknowledged_records_are_on_every_replica_after_rolling_restart() {
     let extra = "min.insync.replicas=2\nreplica.fetch.wait.max.ms=100\n";
     let mut cluster = Cluster::start(3, Voters::Dynamic, extra).await;
-    let mut request = CreateTopicsRequest { timeout_ms: 30_000, ..create("orders", PARTITIONS) };
+    let mut request = create("orders", PARTITIONS);
     request.topics[0].replication_factor = 3;
     let response = within(cluster.client(1).await.call(&request)).await.unwrap();
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");

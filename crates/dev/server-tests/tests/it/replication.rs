@@ -8,40 +8,32 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_metadata::features::SUPPORTED;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, Offset, Uuid};
 use ottla_protocol::api::alter_partition::{
     AlterPartitionRequest, AlterPartitionRequestPartitionData, AlterPartitionRequestTopicData, BrokerState,
-};
-use ottla_protocol::api::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
 use ottla_protocol::api::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::api::broker_registration::{BrokerRegistrationRequest, Feature, Listener};
-use ottla_protocol::api::create_topics::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
-use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_protocol::api::create_topics::CreatableReplicaAssignment;
 use ottla_protocol::api::fetch::{
-    EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchableTopicResponse,
-    PartitionData, ReplicaState,
+    EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };
 use ottla_protocol::api::list_offsets::{
-    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
-    ListOffsetsTopic, ListOffsetsTopicResponse,
+    ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::{ApiKey, Decoder, Message, Records, RequestHeader, Segment, encode_response};
-use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch};
+use ottla_record::{Batch, StampedBatch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 pub use self::fake_leader::{FakeLeader, Received};
 use crate::configs::{BROKER, set};
 use crate::node::{Client, TestNode, frame_of};
-use crate::quorum::create;
+use crate::requests::{
+    PEER, batch, create, create_assigned, delete_records, fetch, list_offsets, produce, reassign,
+};
 
-pub const PEER: i32 = 2;
 pub const FETCH_VERSION: i16 = 17;
 /// The ListOffsets timestamp that selects the record with the largest timestamp.
 const MAX_TIMESTAMP: i64 = -3;
@@ -121,17 +113,7 @@ impl Peer {
 }
 
 pub async fn create_topic(node: &TestNode, replicas: &[i32], configs: &[(&str, &str)]) -> Uuid {
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() }],
-        configs: configs
-            .iter()
-            .map(|(name, value)| CreatableTopicConfig { name: (*name).into(), value: Some((*value).into()) })
-            .collect(),
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    let request = create_assigned("t", &[replicas], configs);
     let created = node.client().await.send(&request, 7).await.topics.remove(0);
     assert_eq!(created.error_code, 0, "{:?}", created.error_message);
     created.topic_id
@@ -139,64 +121,14 @@ pub async fn create_topic(node: &TestNode, replicas: &[i32], configs: &[(&str, &
 
 /// Creates a topic whose partitions have the node as leader and [`PEER`] as follower.
 async fn create_partitions(node: &TestNode, count: i32) -> Uuid {
-    let assignment =
-        |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: vec![1, PEER] };
-    let assignments = (0..count).map(assignment).collect();
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    let request = create_assigned("t", &vec![&[1, PEER][..]; count as usize], &[]);
     node.client().await.send(&request, 7).await.topics[0].topic_id
-}
-
-pub fn batch(value: &[u8]) -> Bytes {
-    let mut builder = BatchBuilder::new(Compression::NONE);
-    builder.append(Millis(1), None, Some(value));
-    builder.build()
 }
 
 /// Returns a batch with its offset and leader epoch set, as stored in a leader's log.
 pub fn stamped(value: &[u8], offset: i64, epoch: i32) -> Bytes {
     let batch = Batch::parse(&batch(value)).unwrap();
     StampedBatch::restamp(batch, Offset(offset), LeaderEpoch(epoch)).to_bytes()
-}
-
-pub fn produce(topic_id: Uuid, value: &[u8], acks: i16, timeout_ms: i32) -> ProduceRequest {
-    let data = PartitionProduceData { index: 0, records: Some(Records::Bytes(batch(value))) };
-    ProduceRequest {
-        transactional_id: None,
-        acks,
-        timeout_ms,
-        topic_data: vec![TopicProduceData { topic_id, partition_data: vec![data], ..Default::default() }],
-    }
-}
-
-pub fn fetch(topic_id: Uuid, broker_epoch: i64, session: (i32, i32), offset: Option<i64>) -> FetchRequest {
-    let partition = offset.map(|fetch_offset| FetchPartition {
-        partition: 0,
-        fetch_offset,
-        current_leader_epoch: 0,
-        last_fetched_epoch: if fetch_offset > 0 { 0 } else { -1 },
-        log_start_offset: 0,
-        partition_max_bytes: 1 << 20,
-        ..Default::default()
-    });
-    let topic =
-        partition.map(|partition| FetchTopic { topic_id, partitions: vec![partition], ..Default::default() });
-    FetchRequest {
-        replica_state: ReplicaState { replica_id: PEER, replica_epoch: broker_epoch },
-        max_wait_ms: 100,
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        session_id: session.0,
-        session_epoch: session.1,
-        topics: topic.into_iter().collect(),
-        ..Default::default()
-    }
 }
 
 pub fn error_of(response: &ottla_protocol::api::produce::ProduceResponse) -> (Option<ErrorCode>, i64) {
@@ -210,9 +142,7 @@ pub async fn latest(client: &mut Client) -> i64 {
 
 /// Sends ListOffsets for a time or a special timestamp. Retries until a node that has just started becomes leader.
 async fn offset_at(client: &mut Client, timestamp: i64) -> i64 {
-    let partition = ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp };
-    let topic = ListOffsetsTopic { name: "t".into(), partitions: vec![partition] };
-    let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+    let request = list_offsets("t", timestamp);
     let leads = async {
         loop {
             let listed = client.send(&request, 7).await.topics[0].partitions[0].clone();
@@ -554,10 +484,7 @@ async fn follower_ignores_fenced_response_to_a_fetch_from_an_older_epoch() {
     assert_eq!((request.current_leader_epoch, request.fetch_offset, session), (0, 1, (5, 1)));
 
     // Removing a replica bumps the leader epoch without changing the leader.
-    let partition = ReassignablePartition { partition_index: 0, replicas: Some(vec![PEER, 1]) };
-    let topic = ReassignableTopic { name: "t".into(), partitions: vec![partition] };
-    let request = AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
-    let response = node.client().await.send(&request, 1).await;
+    let response = node.client().await.send(&reassign([0], Some(&[PEER, 1])), 1).await;
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
     let (second, request, session) = leader.fetched(topic_id).await;
     assert_eq!((request.current_leader_epoch, request.fetch_offset, session), (1, 1, (5, 2)));
@@ -662,9 +589,7 @@ async fn delete_records_completes_after_follower_advances_its_log_start() {
     let request = fetch(topic_id, peer.epoch, (0, 0), Some(2));
     let session = follower.send(&request, FETCH_VERSION).await.session_id;
     let deleting = tokio::spawn(async move {
-        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
-        let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
-        let mut response = client.send(&DeleteRecordsRequest { topics, timeout_ms: 30_000 }, 2).await;
+        let mut response = client.send(&delete_records("t", 1), 2).await;
         response.topics.remove(0).partitions.remove(0)
     });
     let (mut epoch, mut received) = (1, None);

@@ -6,23 +6,24 @@ use bytes::Bytes;
 use ottla_model::{ErrorCode, Millis};
 use ottla_poll::pause;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
-use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_protocol::api::create_topics::CreateTopicsRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::envelope::EnvelopeRequest;
-use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::api::fetch::{FetchPartition, FetchRequest};
 use ottla_protocol::api::incremental_alter_configs::{AlterConfigsResource, IncrementalAlterConfigsRequest};
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_protocol::api::list_groups::ListGroupsRequest;
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_protocol::api::produce::ProduceRequest;
 use ottla_protocol::api::update_features::UpdateFeaturesRequest;
-use ottla_protocol::{Listener, Records, Request, Str, decode_response};
+use ottla_protocol::{Listener, Request, Str, decode_response};
 use ottla_record::{BatchBuilder, Codec, Compression};
 use ottla_timers::Timer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use crate::node::{Client, TestNode, frame_of};
+use crate::requests::{create_with, fetch_from, produce_batches};
 use crate::timers::with_timer;
 
 const INVALID_REQUEST: i16 = ErrorCode::InvalidRequest.code();
@@ -35,17 +36,7 @@ const LITTLE_MEMORY: &str = "memory.limit.bytes=67108864\n";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn create_topic(client: &mut Client, name: &str, retention_ms: &str) -> ottla_model::Uuid {
-    let configs =
-        vec![CreatableTopicConfig { name: "retention.ms".into(), value: Some(retention_ms.into()) }];
-    let topic = CreatableTopic {
-        name: name.into(),
-        num_partitions: 2,
-        replication_factor: 1,
-        configs,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    client.send(&request, 7).await.topics[0].topic_id
+    client.send(&create_with(name, 2, &[("retention.ms", retention_ms)]), 7).await.topics[0].topic_id
 }
 
 async fn is_closed_by<R: Request>(node: &TestNode, request: &R, version: i16) -> bool {
@@ -55,16 +46,12 @@ async fn is_closed_by<R: Request>(node: &TestNode, request: &R, version: i16) ->
 }
 
 fn fetch(partitions: std::ops::Range<i32>, (session_id, session_epoch): (i32, i32)) -> FetchRequest {
-    let partitions = partitions.map(|partition| FetchPartition { partition, ..Default::default() }).collect();
-    let topics = vec![FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
-    FetchRequest { session_id, session_epoch, topics, ..Default::default() }
+    let positions = partitions.map(|partition| (partition, 0));
+    FetchRequest { session_id, session_epoch, ..fetch_from("t", positions, 0) }
 }
 
 fn produce(batches: Vec<Bytes>) -> ProduceRequest {
-    let data = |(index, batch)| PartitionProduceData { index, records: Some(Records::Bytes(batch)) };
-    let partition_data = (0..).zip(batches).map(data).collect();
-    let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-    ProduceRequest { acks: 1, timeout_ms: 10_000, topic_data, ..Default::default() }
+    produce_batches("t", 1, (0..).zip(batches))
 }
 
 fn batch(codec: Codec, value_bytes: usize) -> Bytes {

@@ -13,8 +13,6 @@ use std::ops::Range;
 use ottla_model::{ErrorCode, Millis, Uuid};
 use ottla_poll::{pause, until_async};
 use ottla_protocol::Records;
-use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
-use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use ottla_protocol::api::initialize_share_group_state::{self as initialize, InitializeStateData};
 use ottla_protocol::api::read_share_group_state_summary::{self as summary, ReadStateSummaryData};
 use ottla_protocol::api::share_acknowledge::{
@@ -29,11 +27,10 @@ use ottla_store::MemoryStore;
 use tokio::io::AsyncWriteExt;
 
 use crate::cluster::within;
-use crate::configs::resource;
 use crate::node::{Client, TestNode, frame_of};
-use crate::quorum::create;
 use crate::remote_replication::zones::Zones;
-use crate::transaction_requests::error;
+use crate::requests::transactions::error;
+use crate::requests::{self, alter_configs, coordinator_of, create, resource};
 use crate::{replication, tiering};
 
 const VERSION: i16 = 2;
@@ -76,8 +73,7 @@ impl Topic {
 
     async fn initialize(&mut self, state_epoch: i32, start_offset: i64) {
         // This creates the state topic.
-        let coordinator_keys = vec![format!("g:{}:0", self.id).into()];
-        let find = FindCoordinatorRequest { key_type: 2, coordinator_keys, ..Default::default() };
+        let find = coordinator_of(2, &format!("g:{}:0", self.id));
         let code = error(self.client.send(&find, 6).await.coordinators[0].error_code);
         assert!(matches!(code, ErrorCode::None | ErrorCode::CoordinatorNotAvailable), "{code}");
         for partition in 0..self.partitions {
@@ -119,7 +115,7 @@ impl Topic {
         numbers.for_each(|it| {
             batch.append(timestamp, Some(it.to_string().as_bytes()), Some(&vec![b'v'; bytes]))
         });
-        let mut request = replication::produce(self.id, b"", -1, 30_000);
+        let mut request = requests::produce(self.id, b"", -1, 30_000);
         let data = &mut request.topic_data[0].partition_data[0];
         (data.index, data.records) = (partition, Some(Records::Bytes(batch.build())));
         let mut produce = async || replication::error_of(&self.client.send(&request, 13).await).0;
@@ -138,8 +134,7 @@ impl Topic {
     async fn configure_group(&mut self, configs: &[(&str, &str)]) {
         let changes: Vec<_> = configs.iter().map(|(name, value)| (*name, 0, Some(*value))).collect();
         let resources = vec![resource(32, "g", &changes)];
-        let response =
-            self.client.send(&IncrementalAlterConfigsRequest { resources, validate_only: false }, 1).await;
+        let response = self.client.send(&alter_configs(resources), 1).await;
         assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
 
@@ -284,11 +279,7 @@ async fn records_that_were_replicated_by_reference_are_delivered_in_order() {
     let zones = Zones::start(CONFIGS, &[]).await;
     let (leader, id) = (zones.cluster.node(1), zones.replica(1, 0).topic_id);
     let mut topic = Topic { id, partitions: 1, client: connect(leader).await };
-    let find = FindCoordinatorRequest {
-        key_type: 2,
-        coordinator_keys: vec![format!("g:{id}:0").into()],
-        ..Default::default()
-    };
+    let find = coordinator_of(2, &format!("g:{id}:0"));
     let mut coordinator = -1;
     until_async(async || {
         coordinator = topic.client.send(&find, 6).await.coordinators[0].node_id;

@@ -22,21 +22,18 @@ use ottla_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic,
 };
-use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::api::read_share_group_state::{self as read, ReadShareGroupStateRequest};
 use ottla_protocol::api::share_group_describe::{DescribedGroup, ShareGroupDescribeRequest};
 use ottla_protocol::api::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use ottla_protocol::api::write_share_group_state::{self as write, StateBatch, WriteShareGroupStateRequest};
 
 use crate::acls_in_force::{add, allow, remove};
-use crate::authorization::{AUTHORIZER, delete_topic};
+use crate::authorization::AUTHORIZER;
 use crate::cluster::{Cluster, Voters, within};
 use crate::metrics::{HTTP, check_documented, scrape, value};
 use crate::node::{Client, TestNode};
-use crate::quorum::create;
-use crate::replication::produce;
-use crate::transaction_requests::{error, find_coordinator};
+use crate::requests::transactions::{error, find_coordinator};
+use crate::requests::{coordinator_of, create, delete_topic, list_offsets, produce};
 
 const CONFIG: &str = "offsets.topic.num.partitions=1\ngroup.share.assignment.interval.ms=0\n";
 const ONE_NODE: &str = "offsets.topic.replication.factor=1\nshare.coordinator.state.topic.num.partitions=1\n\
@@ -196,8 +193,7 @@ async fn delete_group(client: &mut Client) -> ErrorCode {
 }
 
 async fn find_share_coordinator(client: &mut Client, key: &str) -> Result<i32, ErrorCode> {
-    let request =
-        FindCoordinatorRequest { key_type: 2, coordinator_keys: vec![key.into()], ..Default::default() };
+    let request = coordinator_of(2, key);
     let found = when_ready(client, &request, 6, |response| response.coordinators[0].error_code)
         .await
         .coordinators
@@ -280,9 +276,7 @@ async fn log_is_pruned_below_the_last_snapshot_and_emptied_when_the_topic_is_del
     alter(&mut client).await.unwrap();
     read_state(&mut client, t).await;
     let await_log_start = async |client: &mut Client, offset: i64| {
-        let partitions = vec![ListOffsetsPartition { timestamp: -2, ..Default::default() }];
-        let topics = vec![ListOffsetsTopic { name: "__share_group_state".into(), partitions }];
-        let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+        let request = list_offsets("__share_group_state", -2);
         within(async {
             while client.send(&request, 7).await.topics[0].partitions[0].offset != offset {
                 pause().await;

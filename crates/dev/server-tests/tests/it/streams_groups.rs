@@ -13,12 +13,12 @@ use ottla_protocol::api::streams_group_heartbeat::{
 use ottla_protocol::api::streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest;
 
 use crate::acls_in_force::{add, allow, remove};
-use crate::authorization::{commit, secured_node};
+use crate::authorization::secured_node;
 use crate::cluster::within;
 use crate::metrics::{HTTP, check_group_of_one_member};
 use crate::node::{Client, TestNode};
-use crate::quorum::create;
-use crate::transaction_requests::{error, find_coordinator};
+use crate::requests::transactions::{error, find_coordinator};
+use crate::requests::{commit, create};
 
 const CONFIG: &str = "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n\
     group.streams.initial.rebalance.delay.ms=0\ngroup.streams.assignment.interval.ms=0\n\

@@ -9,9 +9,7 @@ use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::get_telemetry_subscriptions::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
 };
-use ottla_protocol::api::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
+use ottla_protocol::api::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::api::push_telemetry::PushTelemetryRequest;
 use ottla_record::compression::compress;
 use ottla_record::{Codec, Compression};
@@ -20,6 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::metrics::{HTTP, check_documented, scrape, value};
 use crate::node::{Client, TestNode};
+use crate::requests::alter_configs;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const EXPORTED: &str = "ottla_telemetry_exported_total";
@@ -86,7 +85,7 @@ async fn set_subscription(client: &mut Client, name: &str, configs: &[(&str, &st
     };
     let configs = configs.iter().map(config).collect();
     let resources = vec![AlterConfigsResource { resource_type: 16, resource_name: name.into(), configs }];
-    let response = client.send(&IncrementalAlterConfigsRequest { resources, validate_only: false }, 1).await;
+    let response = client.send(&alter_configs(resources), 1).await;
     assert_eq!(response.responses[0].error_code, 0);
 }
 

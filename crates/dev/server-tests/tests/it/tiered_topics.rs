@@ -14,7 +14,8 @@ use tracing::subscriber::DefaultGuard;
 
 use crate::cluster::within;
 use crate::node::TestNode;
-use crate::replication::{FakeLeader, PEER, Peer, create_topic, fetch_response};
+use crate::replication::{FakeLeader, Peer, create_topic, fetch_response};
+use crate::requests::PEER;
 
 /// The errors that are logged on this thread. On a single-threaded runtime, that includes all of a node's.
 struct Errors {

@@ -12,14 +12,9 @@ use std::time::Duration;
 use ottla_model::{ErrorCode, Millis, Offset};
 use ottla_poll::until_async;
 use ottla_protocol::Records;
-use ottla_protocol::api::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
-};
-use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::api::diagnose::{DiagnoseRequest, NextRecordQuery};
-use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_protocol::api::fetch::{FetchRequest, PartitionData};
+use ottla_protocol::api::list_offsets::ListOffsetsRequest;
 use ottla_record::{BatchBuilder, Batches};
 use ottla_server::environment::Environment;
 use ottla_store::{Fault, MemoryStore, Outcome};
@@ -28,14 +23,16 @@ use ottla_timers::Timer;
 use tempfile::TempDir;
 
 use crate::cluster::{Cluster, Voters, within};
-use crate::configs::{alter, resource};
+use crate::configs::alter;
 use crate::exactly_once::connect;
 use crate::log_dir_moves::move_to;
 use crate::node::{Client, TestNode};
-use crate::quorum::create;
+use crate::requests::transactions::error;
+use crate::requests::{
+    create, delete_topic_by_name, fetch_from, list_offsets, produce_batch, reassign, resource,
+};
 use crate::tiering_state::send;
 use crate::timers::with_timer;
-use crate::transaction_requests::error;
 
 pub const CONFIGS: &str = "remote.log.storage.system.enable=true\nremote.storage.url=file:///replaced\n\
     remote.log.manager.task.interval.ms=50\nlog.retention.check.interval.ms=50\nlog.segment.delete.delay.ms=0\n\
@@ -69,9 +66,7 @@ pub async fn await_local_start(client: &mut Client, offset: i64) {
 }
 
 async fn list(client: &mut Client, timestamp: i64) -> Result<i64, ErrorCode> {
-    let partitions = vec![ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp }];
-    let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
-    let request = ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics, timeout_ms: 1_000 };
+    let request = ListOffsetsRequest { timeout_ms: 1_000, ..list_offsets("t", timestamp) };
     let found = client.send(&request, 11).await.topics.remove(0).partitions.remove(0);
     if found.error_code == 0 { Ok(found.offset) } else { Err(error(found.error_code)) }
 }
@@ -86,29 +81,16 @@ async fn write(client: &mut Client, index: i32, offsets: std::ops::Range<i64>) {
 async fn write_at(client: &mut Client, index: i32, offset: i64, timestamp: Millis) {
     let mut batch = BatchBuilder::default();
     batch.append(timestamp, None, Some(&[offset as u8; 1000]));
-    let partition_data = vec![PartitionProduceData { index, records: Some(Records::Bytes(batch.build())) }];
-    let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data };
+    let request = produce_batch(("t", index), -1, batch.build());
     let written = client.send(&request, 11).await.responses.remove(0).partition_responses.remove(0);
     assert_eq!((written.error_code, written.base_offset), (0, offset));
 }
 
 /// Fetches from one offset for each partition, from the first on, and requests no waiting time.
 async fn fetch(client: &mut Client, offsets: &[i64]) -> Vec<PartitionData> {
-    let partitions = (0..).zip(offsets).map(|(partition, offset)| FetchPartition {
-        partition,
-        fetch_offset: *offset,
-        partition_max_bytes: 2500,
-        ..Default::default()
-    });
-    let topics =
-        vec![FetchTopic { topic: "t".into(), partitions: partitions.collect(), ..Default::default() }];
-    client
-        .send(&FetchRequest { min_bytes: 1, topics, ..Default::default() }, 12)
-        .await
-        .responses
-        .remove(0)
-        .partitions
+    let positions = (0..).zip(offsets.iter().copied());
+    let request = FetchRequest { min_bytes: 1, ..fetch_from("t", positions, 2500) };
+    client.send(&request, 12).await.responses.remove(0).partitions
 }
 
 /// Returns the offsets of a partition's records, and checks their values.
@@ -290,8 +272,7 @@ async fn read_only_tier_is_served_and_disabling_deletes_it() {
 async fn objects_of_a_topic_that_was_deleted_during_an_outage_are_deleted_after_a_restart() {
     let (node, mut client, store) = start(2, "").await;
     fail(&store, Outcome::Fail);
-    let request =
-        DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 30_000, ..Default::default() };
+    let request = delete_topic_by_name("t");
     assert_eq!(client.send(&request, 5).await.responses[0].error_code, 0);
     let node = node.restart_in(environment(&store), || fail(&store, Outcome::Succeed)).await;
     until_async(async || objects(&store).is_empty()).await;
@@ -331,9 +312,7 @@ async fn move_replica(skips_all: bool, expected_local_start: i64) {
     write(&mut client, 0, 0..41).await;
     until_async(async || list(&mut client, LATEST_TIERED).await == Ok(39)).await;
     await_local_start(&mut client, 20).await;
-    let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(vec![second as i32]) }];
-    let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
-    let request = AlterPartitionReassignmentsRequest { timeout_ms: 30_000, topics, ..Default::default() };
+    let request = reassign([0], Some(&[second as i32]));
     assert_eq!(client.send(&request, 0).await.responses[0].partitions[0].error_code, 0);
     let mut client = connect(&cluster, second).await;
     until_async(async || list(&mut client, -1).await == Ok(41)).await;

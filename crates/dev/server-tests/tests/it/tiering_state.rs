@@ -16,12 +16,11 @@ use ottla_timers::Timer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::acls_in_force::{add, allow};
-use crate::authorization::{AUTHORIZER, produce_to};
+use crate::authorization::AUTHORIZER;
 use crate::cluster::within;
 use crate::metrics::{HTTP, check_documented, scrape, value};
 use crate::node::{Client, TestNode};
-use crate::quorum::create;
-use crate::replication::batch;
+use crate::requests::{batch, create, produce_to};
 use crate::tiering::{CONFIGS, configure, environment};
 use crate::timers::with_timer;
 

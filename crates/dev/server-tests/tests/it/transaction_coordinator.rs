@@ -11,7 +11,6 @@ use ottla_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
     AddPartitionsToTxnTransaction,
 };
-use ottla_protocol::api::create_topics::CreateTopicsRequest;
 use ottla_protocol::api::describe_producers::{DescribeProducersRequest, TopicRequest};
 use ottla_protocol::api::describe_transactions::{DescribeTransactionsRequest, TransactionState};
 use ottla_protocol::api::end_txn::EndTxnRequest;
@@ -25,8 +24,8 @@ use crate::cluster::{Cluster, Voters, within};
 use crate::cluster_apis::AdjustableClock;
 use crate::exactly_once::connect;
 use crate::node::{Client, TestNode};
-use crate::quorum::create;
-use crate::transaction_requests::error;
+use crate::requests::create;
+use crate::requests::transactions::error;
 
 const STATE: &str = "__transaction_state";
 const ONE_NODE: &str = "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
@@ -48,7 +47,7 @@ async fn start(extra: &str) -> (TestNode, Client) {
 }
 
 async fn create_topic(client: &mut Client) {
-    let request = CreateTopicsRequest { timeout_ms: 30_000, ..create("t", 3) };
+    let request = create("t", 3);
     assert_eq!(client.send(&request, 7).await.topics[0].error_code, 0);
 }
 

@@ -1,7 +1,6 @@
 //! Tests requests with repeated, negative or unknown fields. The expected responses are those of Apache Kafka 4.4.0.
 
 use ottla_model::{ErrorCode, Uuid};
-use ottla_protocol::Str;
 use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -10,9 +9,6 @@ use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
 use ottla_protocol::api::list_groups::ListGroupsRequest;
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use ottla_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use ottla_protocol::api::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -25,7 +21,8 @@ use ottla_protocol::api::write_txn_markers::{
 
 use crate::cluster::within;
 use crate::node::{Client, TestNode};
-use crate::replication::{create_topic, error_of, fetch, latest, produce};
+use crate::replication::{create_topic, error_of, latest};
+use crate::requests::{commit_offset, delete_topic_by_name, fetch, produce};
 
 const TOPIC: i8 = 2;
 const GROUP: i8 = 32;
@@ -78,9 +75,7 @@ async fn internal_group_config_is_described_only_if_it_is_set() {
 /// Commits offset 1 of `t-0` for the group `g`. Retries until the coordinator has loaded.
 async fn commit(client: &mut Client) {
     client.send(&FindCoordinatorRequest { key: "g".into(), ..Default::default() }, 3).await;
-    let partitions = vec![OffsetCommitRequestPartition { committed_offset: 1, ..Default::default() }];
-    let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
-    let request = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
+    let request = commit_offset("t", 1);
     within(async { while client.send(&request, 9).await.topics[0].partitions[0].error_code != 0 {} }).await;
 }
 
@@ -214,8 +209,7 @@ async fn controller_request_with_a_negative_timeout_times_out_and_changes_nothin
         client.send(&ElectLeadersRequest { topic_partitions, timeout_ms: -1, election_type: 0 }, 0).await;
     assert_eq!(elected.replica_election_results[0].partition_result[0].error_code, 7);
     for (timeout_ms, expected) in [(-1, 7), (0, 0)] {
-        let request =
-            DeleteTopicsRequest { topic_names: vec![Str::from("t")], timeout_ms, ..Default::default() };
+        let request = DeleteTopicsRequest { timeout_ms, ..delete_topic_by_name("t") };
         assert_eq!(client.send(&request, 5).await.responses[0].error_code, expected);
     }
     node.running.stop().await;

@@ -3,7 +3,6 @@
 use ottla_model::{ErrorCode, Uuid};
 use ottla_poll::pause;
 use ottla_protocol::api::create_topics::CreatableReplicaAssignment;
-use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::api::produce::ProduceRequest;
 use ottla_protocol::api::write_txn_markers::WritableTxnMarker;
 use ottla_record::control::TransactionResult::{Abort, Commit};
@@ -14,10 +13,10 @@ use crate::cluster::within;
 use crate::configs::{BROKER, set};
 use crate::fake_coordinator::FakeCoordinator;
 use crate::node::{Client, TestNode, frame_of};
-use crate::quorum::create;
-use crate::replication::{self, batch};
+use crate::replication::{self};
+use crate::requests::transactions::*;
+use crate::requests::{self, batch, create, delete_topic_by_name};
 use crate::timers::with_timer;
-use crate::transaction_requests::*;
 
 const OFFSETS: &str = "__consumer_offsets";
 
@@ -41,7 +40,7 @@ async fn start(extra: &str) -> (TestNode, FakeCoordinator, Uuid) {
 async fn await_dispatch(node: &TestNode, client: &mut Client, topic_id: Uuid) {
     let partition = node.running.node.broker().partitions.by_name("t", 2).unwrap();
     let end = partition.view().log_end_offset();
-    let mut request = replication::produce(topic_id, b"", -1, 30_000);
+    let mut request = requests::produce(topic_id, b"", -1, 30_000);
     request.topic_data[0].partition_data[0].index = 2;
     client.stream().write_all(&frame_of(&request, 13)).await.unwrap();
     within(async {
@@ -66,7 +65,7 @@ async fn pipelined_batches_keep_their_order_while_the_first_is_verified() {
     assert_eq!((&*transaction.topics[0].name, &transaction.topics[0].partitions), ("t", &vec![0]));
 
     // Other producers are not delayed.
-    let response = node.client().await.send(&replication::produce(topic_id, b"plain", -1, 30_000), 13).await;
+    let response = node.client().await.send(&requests::produce(topic_id, b"plain", -1, 30_000), 13).await;
     assert_eq!(replication::error_of(&response), (Some(ErrorCode::None), 0));
     query.respond(ErrorCode::None);
     for offset in 1..=5 {
@@ -246,8 +245,7 @@ async fn waiting_batches_fail_when_there_are_too_many_or_the_partition_is_delete
     let mut client = node.client().await;
     producer.send(&mut client, PRODUCE_V2, 128, "v").await;
     assert_eq!(produced(&mut client, PRODUCE_V2).await, Err(ErrorCode::NotEnoughReplicas));
-    let request =
-        DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 30_000, ..Default::default() };
+    let request = delete_topic_by_name("t");
     assert_eq!(client.send(&request, 5).await.responses[0].error_code, 0);
     assert_eq!(produced(&mut clients[0], PRODUCE_V2).await, Err(ErrorCode::NotLeaderOrFollower));
 }

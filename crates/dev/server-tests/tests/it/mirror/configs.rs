@@ -17,7 +17,7 @@ use crate::authorization::AUTHORIZER;
 use crate::cluster::{Cluster, Voters};
 use crate::node::TestNode;
 use crate::replication::Peer;
-use crate::transaction_requests::error;
+use crate::requests::transactions::error;
 
 const DENIED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
 

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 use super::{MIRRORING, Pair, Site, batch, large, of_producer};
 use crate::metrics::{HTTP, check_documented, scrape, value};
-use crate::transaction_requests::{Producer, error, fetch_committed, write_marker};
+use crate::requests::fetch_committed;
+use crate::requests::transactions::{Producer, error, write_marker};
 
 const LABELS: &str = r#"{mirror="m",topic="t",partition="0"}"#;
 

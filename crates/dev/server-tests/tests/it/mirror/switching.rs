@@ -5,7 +5,7 @@ use ottla_protocol::api::write_txn_markers::WritableTxnMarker;
 use ottla_record::control::{EndTxnMarker, TransactionResult};
 
 use super::{Pair, batch, of_producer};
-use crate::transaction_requests::{Producer, committed_values, write_marker};
+use crate::requests::transactions::{Producer, committed_values, write_marker};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_producer_with_the_id_of_a_mirrored_one_is_not_taken_for_a_duplicate() {

@@ -9,6 +9,7 @@ use super::store::Behaviour;
 use super::zones::*;
 use crate::configs::set;
 use crate::metrics::{scrape, value};
+use crate::requests::produce_batch;
 use crate::timers::with_timer;
 
 async fn is_store_available(zones: &Zones) -> bool {
@@ -116,7 +117,7 @@ async fn upload_that_finishes_after_a_leader_change_is_discarded_and_the_retry_i
     let zones = Zones::start("", &[]).await;
     let (mut client, end, started) = (zones.client(1).await, zones.end(1, 0), zones.store.writes.started());
     zones.store.writes.set(Behaviour::Hang);
-    let request = produce(("t", 0), -1, batch(1, Some(0)));
+    let request = produce_batch(("t", 0), -1, batch(1, Some(0)));
     send(&mut client, &request).await;
     until_async(async || zones.store.writes.started() > started).await;
     zones.move_leaders(2).await;
@@ -126,7 +127,7 @@ async fn upload_that_finishes_after_a_leader_change_is_discarded_and_the_retry_i
     zones.await_in_sync().await;
     zones.move_leaders(1).await;
     // Other records take the offset of the held upload, under the same leader.
-    send(&mut client, &produce(("t", 0), -1, batch(2, None))).await;
+    send(&mut client, &produce_batch(("t", 0), -1, batch(2, None))).await;
     send(&mut client, &request).await;
     until_async(async || zones.end(1, 0) == end + 2).await;
     zones.store.writes.set(Behaviour::Work);
@@ -141,7 +142,7 @@ async fn retry_of_a_batch_whose_upload_hangs_is_acknowledged_only_when_the_follo
     let zones = Zones::start("", &[]).await;
     let (mut client, end) = (zones.client(1).await, zones.end(1, 0));
     zones.store.writes.set(Behaviour::Hang);
-    let mut request = produce(("t", 0), -1, batch(1, Some(0)));
+    let mut request = produce_batch(("t", 0), -1, batch(1, Some(0)));
     request.timeout_ms = 50;
     for _ in 0..2 {
         send(&mut client, &request).await;
@@ -160,7 +161,7 @@ async fn uploads_in_flight_are_limited_and_a_controlled_shutdown_releases_them()
     let (mut client, end, started) = (zones.client(1).await, zones.end(1, 0), zones.store.writes.started());
     zones.store.writes.set(Behaviour::Hang);
     for key in 0..50 {
-        send(&mut client, &produce(("t", 0), -1, batch(key, None))).await;
+        send(&mut client, &produce_batch(("t", 0), -1, batch(key, None))).await;
     }
     let claimed = || zones.replica(1, 0).releases().unwrap().lock().unclaimed();
     until_async(async || claimed() == end + 50 && zones.store.writes.started() >= started + 32).await;

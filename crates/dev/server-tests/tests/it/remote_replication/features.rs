@@ -3,12 +3,12 @@
 
 use ottla_model::Offset;
 use ottla_poll::until_async;
-use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_replication::DirectCause;
 use ottla_timers::Timer;
 
 use super::zones::*;
 use crate::configs::set;
+use crate::requests::delete_records;
 use crate::timers::with_timer;
 use crate::{exactly_once, tiering};
 
@@ -70,9 +70,7 @@ fn follower_catches_up_across_records_that_were_sent_directly_and_then_compacted
 async fn followers_adopt_the_log_start_offset() {
     let zones = Zones::start("", &[]).await;
     zones.write(1, 0, 10).await;
-    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 7 }];
-    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
-    let response = zones.client(1).await.send(&DeleteRecordsRequest { topics, timeout_ms: 30_000 }, 2).await;
+    let response = zones.client(1).await.send(&delete_records("t", 7), 2).await;
     let partition = &response.topics[0].partitions[0];
     assert_eq!((partition.error_code, partition.low_watermark), (0, 7));
     assert_eq!([2, 3].map(|node| zones.replica(node, 0).log_start_offset()), [Offset(7); 2]);

@@ -6,15 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 use ottla_poll::until_async;
-use ottla_protocol::Records;
-use ottla_protocol::api::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
-};
-use ottla_protocol::api::create_topics::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
 use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, TopicPartitions};
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_protocol::api::produce::ProduceRequest;
 use ottla_record::{BatchBuilder, Batches};
 use ottla_replication::DirectCause;
 use ottla_runtime::clock;
@@ -30,7 +23,8 @@ use crate::configs::set;
 use crate::exactly_once::connect;
 use crate::metrics::{scrape, value};
 use crate::node::{Client, frame_of};
-use crate::transaction_requests::{PRODUCE_V1, produced};
+use crate::requests::transactions::{PRODUCE_V1, produced};
+use crate::requests::{create_assigned, produce_batch, reassign};
 
 /// Every record is uploaded, and no timeout expires because the machine is slow.
 pub const CONFIGS: &str = "broker.rack=zone-{node}\nremote.storage.url=file:///replaced\n\
@@ -66,12 +60,6 @@ pub fn replicated_bytes(count: u64) -> u64 {
     2 * count * batch(0, None).len() as u64
 }
 
-pub fn produce((topic, index): (&str, i32), acks: i16, batch: Bytes) -> ProduceRequest {
-    let partition_data = vec![PartitionProduceData { index, records: Some(Records::Bytes(batch)) }];
-    let topic_data = vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
-    ProduceRequest { transactional_id: None, acks, timeout_ms: 60_000, topic_data }
-}
-
 /// Sends a request without waiting for its response.
 pub async fn send(client: &mut Client, request: &ProduceRequest) {
     client.stream().write_all(&frame_of(request, PRODUCE_V1)).await.unwrap();
@@ -102,19 +90,7 @@ impl Zones {
     }
 
     pub async fn create(&self, name: &str, configs: &[(&str, &str)]) {
-        let assignments = (0..PARTITIONS)
-            .map(|partition_index| CreatableReplicaAssignment { partition_index, broker_ids: vec![1, 2, 3] });
-        let configs = configs
-            .iter()
-            .map(|(name, value)| CreatableTopicConfig { name: (*name).into(), value: Some((*value).into()) });
-        let topic = CreatableTopic {
-            name: name.into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: assignments.collect(),
-            configs: configs.collect(),
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+        let request = create_assigned(name, &[&[1, 2, 3][..]; PARTITIONS as usize], configs);
         let response = self.client(1).await.send(&request, 7).await;
         assert_eq!(response.topics[0].error_code, 0, "{response:?}");
         let has_log = |node, index| self.broker(node).partitions.by_name(name, index).is_ok();
@@ -145,7 +121,7 @@ impl Zones {
     pub async fn write(&self, leader: usize, index: i32, count: u8) {
         let mut client = self.client(leader).await;
         for key in 0..count {
-            send(&mut client, &produce(("t", index), -1, batch(key, None))).await;
+            send(&mut client, &produce_batch(("t", index), -1, batch(key, None))).await;
         }
         for _ in 0..count {
             acknowledged(&mut client).await.unwrap();
@@ -182,11 +158,8 @@ impl Zones {
 
     /// Makes `leader` the leader of all partitions of `t`.
     pub async fn move_leaders(&self, leader: usize) {
-        let replicas = Some((0..3).map(|next| 1 + (leader as i32 - 1 + next) % 3).collect::<Vec<_>>());
-        let partitions = (0..PARTITIONS)
-            .map(|partition_index| ReassignablePartition { partition_index, replicas: replicas.clone() });
-        let topics = vec![ReassignableTopic { name: "t".into(), partitions: partitions.collect() }];
-        let request = AlterPartitionReassignmentsRequest { timeout_ms: 30_000, topics, ..Default::default() };
+        let replicas: Vec<_> = (0..3).map(|next| 1 + (leader as i32 - 1 + next) % 3).collect();
+        let request = reassign(0..PARTITIONS, Some(&replicas));
         let mut client = self.client(leader).await;
         assert_eq!(client.send(&request, 0).await.error_code, 0);
         let topics = vec![TopicPartitions { topic: "t".into(), partitions: (0..PARTITIONS).collect() }];

@@ -4,7 +4,8 @@ use ottla_poll::until_async;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 
 use super::*;
-use crate::configs::{BROKER, alter, resource, set};
+use crate::configs::{BROKER, alter, set};
+use crate::requests::resource;
 
 const LOCATION: &str = "listener.name.secure.ssl.keystore.location";
 /// The second address of a renewed certificate.
@@ -52,7 +53,8 @@ async fn unsuitable_key_store_is_rejected_and_the_old_one_serves_on() {
     let extra = authority.identity("node") + &authority.trust() + "inter.broker.listener.name=SECURE\n";
     let secured = Secured::start("SSL", &extra).await;
     let hosts = ["127.0.0.1", ADDED_HOST];
-    let protected = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../engines/tls/testdata/server.p12"));
+    let protected =
+        PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../engines/tls/testdata/server.p12"));
     for (path, kind, cause) in [
         (authority.issue("a", "other name", &hosts), "PEM", "other name"),
         (authority.issue("b", "node", &[ADDED_HOST]), "PEM", "127.0.0.1"),

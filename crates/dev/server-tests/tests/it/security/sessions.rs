@@ -55,7 +55,7 @@ async fn responses_to_earlier_requests_precede_the_reauthentication() {
     let (secured, _clock) = start(LIFETIME).await;
     let topic_id = crate::replication::create_topic(&secured.node, &[1], &[]).await;
     let mut client = logged_in(&secured).await;
-    let produce = frame_of(&crate::replication::produce(topic_id, b"value", -1, 30_000), 13);
+    let produce = frame_of(&crate::requests::produce(topic_id, b"value", -1, 30_000), 13);
     let handshake = frame_of(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1);
     client.stream().write_all(&[&produce[..], &produce, &handshake].concat()).await.unwrap();
     for offset in 0..2 {

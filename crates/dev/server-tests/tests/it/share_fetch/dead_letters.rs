@@ -1,28 +1,18 @@
 //! Dead-letter topics on one node.
 
 use ottla_model::{ErrorCode, Millis};
-use ottla_protocol::api::create_topics::{CreatableTopicConfig, CreateTopicsRequest};
-use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use ottla_record::Record;
 
 use super::{ACCEPT, CONFIGS, REJECT, RELEASE, Topic, records_of, resource};
 use crate::cluster::within;
 use crate::metrics::{scrape, value};
 use crate::node::{Client, TestNode};
-use crate::quorum::create;
-use crate::transaction_requests::{FETCH_BY_NAME, fetch_committed};
+use crate::requests::transactions::FETCH_BY_NAME;
+use crate::requests::{alter_configs, create_with, fetch_committed};
 
 pub const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
 pub const ENABLE: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
 const COPY: (&str, &str) = ("errors.deadletterqueue.copy.record.enable", "true");
-
-pub fn create_with(name: &str, partitions: i32, configs: &[(&str, &str)]) -> CreateTopicsRequest {
-    let config =
-        |&(name, value): &(&str, &str)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
-    let mut request = create(name, partitions);
-    request.topics[0].configs = configs.iter().map(config).collect();
-    request
-}
 
 /// Waits until a partition has `count` records, and returns them.
 pub async fn read(client: &mut Client, topic: &str, partition: i32, count: usize) -> Vec<Record> {
@@ -187,7 +177,7 @@ async fn letter_that_its_topic_rejects_affects_no_other_and_every_result_is_coun
     assert_eq!(contents, [r#"Some("0") Some(5)"#, r#"Some("t-0-1") None"#, r#"Some("2") Some(5)"#]);
 
     let resources = vec![resource(2, "t", &[(ENABLE.0, 0, Some(ENABLE.1))])];
-    topic.client.send(&IncrementalAlterConfigsRequest { resources, validate_only: false }, 1).await;
+    topic.client.send(&alter_configs(resources), 1).await;
     topic.configure_group(&[(TOPIC_NAME, "t")]).await;
     member.acknowledge((3, 3), &[REJECT]).await;
     topic.await_complete(4).await;

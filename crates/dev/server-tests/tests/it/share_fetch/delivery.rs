@@ -1,13 +1,13 @@
 //! Which records members receive on one node.
 
 use ottla_model::{ErrorCode, Millis};
-use ottla_protocol::api::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_record::control::TransactionResult::{Abort, Commit};
 use ottla_runtime::clock;
 
 use super::{ACCEPT, CONFIGS, REJECT, RELEASE, RENEW, Topic, acquired, connect, partitions, records_of};
 use crate::node::TestNode;
-use crate::transaction_requests::{PRODUCE_V1, Producer, produced, write_marker};
+use crate::requests::delete_records;
+use crate::requests::transactions::{PRODUCE_V1, Producer, produced, write_marker};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn response_has_only_the_batches_of_the_acquired_records() {
@@ -205,9 +205,7 @@ async fn delivery_continues_at_the_log_start_offset_after_records_are_deleted() 
     member.fetch().await;
     member.acknowledge((0, 4), &[RELEASE]).await;
     topic.produce(5..10).await;
-    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 7 }];
-    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
-    topic.client.send(&DeleteRecordsRequest { topics, timeout_ms: 60_000 }, 2).await;
+    topic.client.send(&delete_records("t", 7), 2).await;
     assert_eq!(member.fetch().await, [(7, 9, 1)]);
     topic.await_complete(7).await;
     node.running.stop().await;

@@ -8,6 +8,7 @@ use ottla_record::{BatchBuilder, Codec, Compression};
 use super::waiting::Queue;
 use super::{ACCEPT, RELEASE, acquired, partitions, records_of};
 use crate::replication;
+use crate::requests;
 
 async fn start() -> Queue {
     let mut queue = Queue::start(&[]).await;
@@ -19,7 +20,7 @@ async fn start() -> Queue {
 async fn produce(queue: &mut Queue, codec: Codec, keys: &str, bytes: usize) {
     let mut batch = BatchBuilder::new(Compression::of(codec));
     keys.bytes().for_each(|key| batch.append(Millis(1), Some(&[key]), Some(&vec![0; bytes])));
-    let mut request = replication::produce(queue.topic.id, b"", -1, 30_000);
+    let mut request = requests::produce(queue.topic.id, b"", -1, 30_000);
     request.topic_data[0].partition_data[0].records = Some(Records::Bytes(batch.build()));
     assert_eq!(replication::error_of(&queue.topic.client.send(&request, 13).await).0, Some(ErrorCode::None));
 }

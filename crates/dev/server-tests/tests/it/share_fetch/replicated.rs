@@ -8,12 +8,12 @@ use ottla_record::Batches;
 use ottla_timers::Timer;
 use tokio::io::AsyncWriteExt;
 
-use super::dead_letters::{ENABLE, TOPIC_NAME, create_with, describe, read};
+use super::dead_letters::{ENABLE, TOPIC_NAME, describe, read};
 use super::{ACCEPT, CONFIGS, REJECT, RELEASE, Topic, VERSION, acquired, connect, partitions};
 use crate::cluster::{Cluster, Voters, within};
 use crate::node::{Client, TestNode, frame_of};
-use crate::quorum::create;
-use crate::replication::{FETCH_VERSION, PEER, Peer, fetch};
+use crate::replication::{FETCH_VERSION, Peer};
+use crate::requests::{PEER, create, create_with, fetch};
 use crate::timers::with_timer;
 
 const STATE_TOPIC: &str = "__share_group_state";

@@ -11,8 +11,8 @@ use crate::acls_in_force::{add, allow};
 use crate::authorization::AUTHORIZER;
 use crate::node::TestNode;
 use crate::quotas::{LONG_WINDOW, set_quota};
+use crate::requests::transactions::error;
 use crate::timers::with_timer;
-use crate::transaction_requests::error;
 
 fn errors(response: &ShareFetchResponse) -> Vec<(i32, ErrorCode)> {
     partitions(response).map(|it| (it.partition_index, error(it.error_code))).collect()

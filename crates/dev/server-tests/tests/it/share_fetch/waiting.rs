@@ -14,15 +14,15 @@ use ottla_record::{BatchBuilder, Codec, Compression};
 use ottla_runtime::clock::{self, Clock};
 use tokio::io::AsyncWriteExt;
 
-use super::dead_letters::{TOPIC_NAME, create_with};
+use super::dead_letters::TOPIC_NAME;
 use super::{ACCEPT, Acquired, CONFIGS, Member, RELEASE, Topic, acquired, partitions, records_of};
 use crate::cluster::within;
 use crate::metrics::{check_documented, scrape, value};
 use crate::node::{TestNode, frame_of};
-use crate::transaction_requests::{
-    FETCH_BY_NAME, PRODUCE_V1, Producer, READ_COMMITTED, fetch_committed, latest_offset, produced,
-    write_marker,
+use crate::requests::transactions::{
+    FETCH_BY_NAME, PRODUCE_V1, Producer, READ_COMMITTED, latest_offset, produced, write_marker,
 };
+use crate::requests::{self, create_with, fetch_committed};
 use crate::{replication, tiering};
 
 const MINUTE: i64 = 60_000;
@@ -96,7 +96,7 @@ impl Queue {
     async fn schedule(&mut self, after_ms: impl IntoIterator<Item = i64>, bytes: usize) -> Option<ErrorCode> {
         let (mut batch, now) = (BatchBuilder::new(Compression::of(Codec::Zstd)), clock::now());
         after_ms.into_iter().for_each(|ms| batch.append(now + ms, None, Some(&vec![0; bytes])));
-        let mut request = replication::produce(self.topic.id, b"", -1, 30_000);
+        let mut request = requests::produce(self.topic.id, b"", -1, 30_000);
         request.topic_data[0].partition_data[0].records = Some(Records::Bytes(batch.build()));
         replication::error_of(&self.topic.client.send(&request, 13).await).0
     }

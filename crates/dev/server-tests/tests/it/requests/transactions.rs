@@ -3,11 +3,10 @@
 use ottla_model::{ErrorCode, ProducerEpoch, ProducerId, Uuid};
 use ottla_poll::pause;
 use ottla_protocol::Records;
-use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
-use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::api::fetch::PartitionData;
+use ottla_protocol::api::list_offsets::ListOffsetsRequest;
 use ottla_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_protocol::api::produce::ProduceRequest;
 use ottla_protocol::api::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
     TxnOffsetCommitResponse,
@@ -22,6 +21,7 @@ use tokio::io::AsyncWriteExt;
 
 use crate::cluster::within;
 use crate::node::{Client, frame_of};
+use crate::requests::{coordinator_of, list_offsets, produce_batches};
 
 /// The last version of Produce before transaction version 2.
 pub const PRODUCE_V1: i16 = 11;
@@ -55,13 +55,10 @@ impl Producer {
             BatchBuilder::default().producer(ProducerId(self.id), ProducerEpoch(self.epoch), sequence);
         let mut builder = builder.transactional();
         builder.append(clock::now(), None, Some(value.as_bytes()));
-        let records = Some(Records::Bytes(builder.build()));
-        let data =
-            partitions.iter().map(|index| PartitionProduceData { index: *index, records: records.clone() });
-        let topic =
-            TopicProduceData { name: "t".into(), partition_data: data.collect(), ..Default::default() };
+        let batch = builder.build();
+        let batches = partitions.iter().map(|index| (*index, batch.clone()));
         let transactional_id = Some(self.transactional_id().into());
-        ProduceRequest { transactional_id, acks: -1, timeout_ms: 30_000, topic_data: vec![topic] }
+        ProduceRequest { transactional_id, ..produce_batches("t", -1, batches) }
     }
 
     /// Sends a record to partition 0 without waiting for the response.
@@ -127,18 +124,8 @@ pub async fn write_marker(client: &mut Client, marker: WritableTxnMarker) -> Err
 
 /// Returns the latest offset of partition 0 that a consumer with `isolation_level` may see.
 pub async fn latest_offset(client: &mut Client, isolation_level: i8) -> i64 {
-    let partition = ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp: -1 };
-    let topics = vec![ListOffsetsTopic { name: "t".into(), partitions: vec![partition] }];
-    let request = ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() };
+    let request = ListOffsetsRequest { isolation_level, ..list_offsets("t", -1) };
     client.send(&request, 7).await.topics[0].partitions[0].offset
-}
-
-/// Returns a read-committed fetch that waits up to `max_wait_ms` for records.
-pub fn fetch_committed(partition: i32, fetch_offset: i64, max_wait_ms: i32) -> FetchRequest {
-    let partition =
-        FetchPartition { partition, fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
-    let topics = vec![FetchTopic { topic: "t".into(), partitions: vec![partition], ..Default::default() }];
-    FetchRequest { isolation_level: READ_COMMITTED, max_wait_ms, min_bytes: 1, topics, ..Default::default() }
 }
 
 /// Returns the values that a read-committed consumer delivers from a fetched partition.
@@ -166,8 +153,7 @@ pub fn committed_values(data: &PartitionData) -> Vec<String> {
 
 /// Returns the broker that coordinates a group (`key_type` 0) or a transactional id (1), once there is one.
 pub async fn find_coordinator(client: &mut Client, key_type: i8, key: &str) -> i32 {
-    let request =
-        FindCoordinatorRequest { key_type, coordinator_keys: vec![key.into()], ..Default::default() };
+    let request = coordinator_of(key_type, key);
     within(async {
         loop {
             let found = client.send(&request, 4).await.coordinators.remove(0);
