@@ -3,7 +3,7 @@
 mod brokers;
 mod plan;
 mod redact;
-mod risks;
+pub(crate) mod risks;
 
 use std::collections::BTreeSet;
 

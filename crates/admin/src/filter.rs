@@ -4,8 +4,8 @@
 //! into a tree: the work is linear in its size, and its numbers keep every digit.
 
 mod condition;
-mod document;
-mod number;
+pub(crate) mod document;
+pub(crate) mod number;
 
 use std::str::FromStr;
 

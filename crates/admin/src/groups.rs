@@ -315,25 +315,3 @@ pub async fn removable_members(admin: &Admin, group: &str, names: &[String]) -> 
         .map(|member| member.instance_id.map_or(MemberName::Id(member.id), MemberName::Instance))
         .collect())
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn consumer_groups_are_filtered_by_state_and_type() {
-        let matches = |[kind, protocol, state]: [&str; 3], states: &[&str], types: &[&str]| {
-            let (kind, protocol, state) = (kind.into(), protocol.into(), state.into());
-            is_consumer_group(&GroupListing { id: "g".into(), kind, protocol, state }, states, types)
-        };
-        assert!(matches(["classic", "", "Empty"], &[], &[]));
-        assert!(matches(["consumer", "consumer", "Stable"], &["Empty", "Stable"], &["Consumer"]));
-        assert!(!matches(["consumer", "consumer", "Stable"], &["Empty"], &[]));
-        assert!(!matches(["consumer", "consumer", "Stable"], &[], &["Classic"]));
-        assert!(!matches(["classic", "connect", "Stable"], &[], &[]));
-        assert!(!matches(["share", "share", "Stable"], &[], &[]));
-        let of_an_old_broker = ["", "consumer", "Stable"];
-        assert!(matches(of_an_old_broker, &[], &[]) && matches(of_an_old_broker, &[], &["Classic"]));
-        assert!(!matches(of_an_old_broker, &[], &["Consumer"]));
-    }
-}

@@ -8,7 +8,7 @@ mod group_configs;
 mod groups;
 mod mirrors;
 mod remote_replication;
-mod voters;
+pub(crate) mod voters;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -260,7 +260,7 @@ fn displaced_leaders(health: &Health) -> Option<String> {
 }
 
 /// Reports a log directory that is offline or nearly full.
-fn log_directory(broker: NodeId, directory: &LogDir) -> Option<String> {
+pub fn log_directory(broker: NodeId, directory: &LogDir) -> Option<String> {
     let state = if directory.error_code != 0 {
         "is offline; fix the cause that the broker has logged, such as a failed disk, and restart the broker"
             .to_owned()
@@ -281,29 +281,4 @@ fn is_up(health: &Health, id: NodeId) -> bool {
 
 fn brokers(ids: &[NodeId]) -> String {
     format!("{} {}", if ids.len() == 1 { "broker" } else { "brokers" }, list(ids))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn log_directory_is_reported_only_if_it_is_offline_or_nearly_full() {
-        let note = |error_code, total_bytes, usable_bytes| {
-            let directory = LogDir {
-                log_dir: "/a\n".into(),
-                error_code,
-                total_bytes,
-                usable_bytes,
-                ..Default::default()
-            };
-            log_directory(NodeId(1), &directory)
-        };
-        assert!(note(56, -1, -1).unwrap().starts_with("log directory /a\\n of broker 1 is offline"));
-        assert!(note(0, 1 << 30, 4096).unwrap().contains("is nearly full"));
-        assert_eq!(
-            [note(0, -1, -1), note(0, 64 << 20, 32 << 20), note(0, 1 << 40, 1 << 30)],
-            [None, None, None]
-        );
-    }
 }

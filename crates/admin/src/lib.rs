@@ -49,4 +49,7 @@ pub mod utc;
 pub mod voters;
 pub mod withheld;
 
+#[doc(hidden)]
+pub mod internals;
+
 pub use error::{Error, Result};

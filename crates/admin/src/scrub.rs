@@ -78,7 +78,8 @@ pub struct Reports {
 }
 
 impl Reports {
-    pub(crate) fn new(peers: Peers) -> Self {
+    /// Returns the reports before any node has responded.
+    pub fn new(peers: Peers) -> Self {
         Self { peers, responses: BTreeMap::new(), unsupported: BTreeSet::new(), failures: BTreeMap::new() }
     }
 
@@ -152,7 +153,7 @@ impl Reports {
     }
 
     /// Records the result of a node, in place of its earlier failure.
-    pub(crate) fn add(&mut self, node: NodeId, result: Result<ScrubResponse>) {
+    pub fn add(&mut self, node: NodeId, result: Result<ScrubResponse>) {
         self.failures.remove(&node);
         match result {
             Ok(response) => drop(self.responses.insert(node, response)),

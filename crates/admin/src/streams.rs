@@ -31,23 +31,3 @@ pub fn has_internal_name(group: &str, topic: &str) -> bool {
     topic.strip_prefix(group).is_some_and(|rest| rest.starts_with('-'))
         && (is_of_join || SUFFIXES.iter().any(|suffix| topic.ends_with(suffix)))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn internal_names_have_the_group_id_and_a_known_suffix() {
-        for (topic, expected) in [
-            ("app-counts-changelog", true),
-            ("app-by-word-repartition", true),
-            ("app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0000000014-topic", true),
-            ("app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-x-topic", false),
-            ("app2-counts-changelog", false),
-            ("other-counts-changelog", false),
-            ("app-orders", false),
-        ] {
-            assert_eq!(has_internal_name("app", topic), expected, "{topic}");
-        }
-    }
-}

@@ -117,7 +117,7 @@ impl Tiers {
     }
 
     /// Adds the response of one broker.
-    pub(crate) fn add(&mut self, broker: NodeId, response: ExtendedDescribeTieringResponse) {
+    pub fn add(&mut self, broker: NodeId, response: ExtendedDescribeTieringResponse) {
         let outage = response.store.as_ref().and_then(|store| {
             let state = if store.is_split { "left unchanged" } else { "unavailable" };
             Some(format!("the object store is {state}: {}", store.outage.as_ref()?))
@@ -218,54 +218,4 @@ async fn offsets(
     let listing = async { Ok(admin.list_offsets(partitions, spec).await) };
     let found = admin.client().within(timeout, "ListOffsets", listing).await.unwrap_or_default();
     found.into_iter().filter_map(|(of, found)| Some((of, found.ok()??.offset.0))).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_protocol::api::describe_tiering::{TieringPartition, TieringRemote, TieringTopic};
-
-    use super::*;
-
-    fn response(outage: Option<&str>, replica: TieringPartition) -> ExtendedDescribeTieringResponse {
-        ExtendedDescribeTieringResponse {
-            store: Some(ExtendedTieringStore { outage: outage.map(Into::into), ..Default::default() }),
-            topics: vec![TieringTopic { name: "t".into(), partitions: vec![replica] }],
-            ..Default::default()
-        }
-    }
-
-    #[test]
-    fn figures_are_unknown_until_the_leader_has_read_the_tiers_metadata() {
-        let (mut tiers, of) = (Tiers::default(), TopicPartition::new("t", 0));
-        let remote = Some(TieringRemote::default());
-        tiers.add(
-            NodeId(2),
-            response(None, TieringPartition { remote: remote.clone(), ..Default::default() }),
-        );
-        assert_eq!((tiers.is_tiered("t"), tiers.partition(&of)), (true, PartitionTier::default()));
-
-        let leader = TieringPartition { is_leader: true, local_bytes: 7, remote: None, ..Default::default() };
-        tiers.add(NodeId(1), response(None, leader.clone()));
-        let tier = tiers.partition(&of);
-        assert_eq!((tier.local_bytes, tier.remote_bytes, tier.lag_bytes), (Some(7), None, None));
-
-        tiers.add(NodeId(1), response(None, TieringPartition { remote, ..leader }));
-        let tier = tiers.partition(&of);
-        assert_eq!((tier.remote_bytes, tier.lag_segments, tier.last_tiered), (Some(0), Some(0), None));
-    }
-
-    #[test]
-    fn leaders_problem_precedes_its_outage_and_a_followers_problem() {
-        let (mut tiers, of) = (Tiers::default(), TopicPartition::new("t", 0));
-        for (broker, outage, problem, expected) in [
-            (2, None, Some("slow"), "on broker 2: slow"),
-            (1, Some("down"), None, "the object store is unavailable: down"),
-            (1, Some("down"), Some("corrupt"), "corrupt"),
-        ] {
-            let problem = problem.map(Into::into);
-            let replica = TieringPartition { is_leader: broker == 1, problem, ..Default::default() };
-            tiers.add(NodeId(broker), response(outage, replica));
-            assert_eq!(tiers.partition(&of).problem.as_deref(), Some(expected));
-        }
-    }
 }

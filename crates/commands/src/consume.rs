@@ -4,12 +4,12 @@
 //! records that were printed, and a member of a share group acknowledges them.
 
 mod delayed;
-mod format;
+pub(crate) mod format;
 mod held;
 mod last;
 mod layout;
 mod output;
-mod range;
+pub(crate) mod range;
 mod search;
 mod share;
 

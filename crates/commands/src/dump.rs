@@ -5,7 +5,7 @@
 
 pub mod content;
 mod log_dir;
-mod output;
+pub(crate) mod output;
 mod partition;
 mod segment;
 mod side_files;

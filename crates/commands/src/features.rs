@@ -41,7 +41,7 @@ pub enum Action {
     },
 }
 
-fn level(text: &str) -> Result<(String, i16), String> {
+pub fn level(text: &str) -> Result<(String, i16), String> {
     let parsed = text.split_once('=').and_then(|(name, level)| {
         let named = || MetadataVersion::from_name(level).filter(|_| name == METADATA_VERSION).map(|it| it.0);
         let level = level.parse::<i16>().ok().or_else(named).filter(|level| *level >= 0)?;
@@ -119,22 +119,4 @@ async fn update(
         outcomes.add_line(&name, done, line, updated.clone());
     }
     outcomes.print(format)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn feature_level_needs_a_name_and_a_non_negative_number() {
-        assert_eq!(level("metadata.version=25"), Ok(("metadata.version".into(), 25)));
-        for named in ["metadata.version=4.4-IV2", "metadata.version=4.4"] {
-            assert_eq!(level(named), Ok(("metadata.version".into(), 33)));
-        }
-        for wrong in
-            ["metadata.version", "metadata.version=9.9", "share.version=4.4", "=1", "a=-1", "a=x", "a=99999"]
-        {
-            assert!(level(wrong).is_err(), "{wrong}");
-        }
-    }
 }

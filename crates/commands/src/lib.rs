@@ -63,4 +63,7 @@ mod usage_error;
 pub mod waiting;
 mod withheld;
 
+#[doc(hidden)]
+pub mod internals;
+
 use ottla_admin::{quantity, utc};

@@ -2,8 +2,8 @@
 //! failed.
 
 mod encode;
-mod envelope;
-mod input;
+pub(crate) mod envelope;
+pub(crate) mod input;
 mod invalid;
 mod oldest;
 mod receipts;

@@ -52,7 +52,7 @@ pub enum View {
 }
 
 /// Parses `CONTROLLER://host:9093`, with an IPv6 address in brackets.
-fn endpoint(text: &str) -> Result<VoterEndpoint, String> {
+pub fn endpoint(text: &str) -> Result<VoterEndpoint, String> {
     let complete =
         parse_endpoint(text).filter(|at| !at.listener.is_empty() && !at.host.is_empty() && at.port != 0);
     complete.ok_or_else(|| "expected LISTENER://HOST:PORT, such as CONTROLLER://10.0.0.4:9093".into())
@@ -150,23 +150,4 @@ pub fn replication(view: &QuorumView) -> Table {
         table.mark_if(view.lag(replica) > 0, Severity::Warning);
     }
     table
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn endpoint_needs_a_listener_a_host_and_a_port() {
-        let at = |listener: &str, host: &str, port| VoterEndpoint {
-            listener: listener.into(),
-            host: host.into(),
-            port,
-        };
-        assert_eq!(endpoint("CONTROLLER://a:9093"), Ok(at("CONTROLLER", "a", 9093)));
-        assert_eq!(endpoint("C://[::1]:1"), Ok(at("C", "::1", 1)));
-        for wrong in ["a:9093", "://a:1", "C://a", "C://:1", "C://a:0", "C://a:x"] {
-            assert!(endpoint(wrong).is_err(), "{wrong}");
-        }
-    }
 }

@@ -91,7 +91,7 @@ pub struct Brokers(Vec<i32>);
 pub struct Rate(Option<u64>);
 
 /// Writes the rollback plan. Never overwrites a different one, whose partitions may have moved since.
-fn write_rollback(path: &Path, text: &str) -> io::Result<()> {
+pub fn write_rollback(path: &Path, text: &str) -> io::Result<()> {
     if fs::metadata(path).is_ok_and(|known| known.is_file() && known.len() > 0) {
         if fs::read_to_string(path)? == text {
             return Ok(());
@@ -267,20 +267,4 @@ async fn cancel(admin: &Admin, topics: &[Selection], consent: &Consent, format: 
     let cancelled = reassign::cancel(admin, &partitions).await?;
     throttle::remove_if_idle(admin, &throttle::topics(&partitions)).await?;
     print_results(cancelled, |_| "cancelled", format)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A plan that is executed again finds its partitions already moved, so its rollback would be useless.
-    #[test]
-    fn earlier_rollback_file_is_not_overwritten() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("back");
-        write_rollback(&path, "first").unwrap();
-        write_rollback(&path, "first").unwrap();
-        assert_eq!(write_rollback(&path, "second").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
-        assert_eq!(fs::read_to_string(&path).unwrap(), "first");
-    }
 }

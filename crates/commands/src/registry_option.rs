@@ -83,28 +83,9 @@ fn cluster_id(config: &ClientConfig) -> Option<Arc<str>> {
 }
 
 /// Returns whether an address such as `PLAINTEXT://[::1]:9092` is on loopback. It resolves no name.
-fn is_loopback(address: &str) -> bool {
+pub fn is_loopback(address: &str) -> bool {
     let address = address.split_once("://").map_or(address, |(_, rest)| rest);
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     host.eq_ignore_ascii_case("localhost")
         || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_localhost_and_loopback_addresses_are_local() {
-        for local in
-            ["localhost:9092", "127.0.0.2:1", "[::1]:9092", "SSL://LOCALHOST:1", "[::ffff:127.0.0.1]:1"]
-        {
-            assert!(is_loopback(local), "{local}");
-        }
-        for remote in
-            ["localhost.example.com:9092", "10.0.0.1:9092", "127.0.0.1.example.com:1", "[::2]:1", ""]
-        {
-            assert!(!is_loopback(remote), "{remote}");
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! `ottla schemas`: reads and changes a schema registry, which may be Ottla's or any other with Confluent's API.
 
 mod describe;
-mod file;
+pub(crate) mod file;
 mod settings;
 mod transfer;
 

@@ -4,32 +4,32 @@
 //! kafka-topics …`) selects the script. Each script has one module, and prints what Apache Kafka's tool prints.
 
 mod acls;
-mod broker_api_versions;
+pub(crate) mod broker_api_versions;
 mod client_metrics;
-mod cluster;
-mod configs;
-mod console;
-mod consumer_perf_test;
-mod date_format;
+pub(crate) mod cluster;
+pub(crate) mod configs;
+pub(crate) mod console;
+pub(crate) mod consumer_perf_test;
+pub(crate) mod date_format;
 mod delegation_tokens;
 mod delete_records;
 mod dump_log;
-mod e2e_latency;
+pub(crate) mod e2e_latency;
 mod features;
-mod get_offsets;
-mod groups;
-mod java;
+pub(crate) mod get_offsets;
+pub(crate) mod groups;
+pub(crate) mod java;
 mod leader_election;
-mod log_dirs;
+pub(crate) mod log_dirs;
 pub mod metadata_quorum;
 pub mod options;
-mod producer_perf_test;
+pub(crate) mod producer_perf_test;
 mod reassign_partitions;
-mod record_json;
+pub(crate) mod record_json;
 pub mod releases;
 mod session;
 mod share_consumer_perf_test;
-mod table;
+pub(crate) mod table;
 mod topics;
 mod transactions;
 

@@ -124,7 +124,7 @@ pub enum Action {
 /// The replicas of each partition.
 type Assignment = Vec<Vec<i32>>;
 
-fn assignment(text: &str) -> Result<Assignment, String> {
+pub fn assignment(text: &str) -> Result<Assignment, String> {
     let broker = |text: &str| text.trim().parse::<u16>().map(i32::from);
     let partition = |text: &str| text.split(':').map(broker).collect::<Result<Vec<_>, _>>();
     text.split(',').map(partition).collect::<Result<_, _>>().map_err(|_| {
@@ -304,18 +304,4 @@ async fn alter(
 ) -> Result<()> {
     let resource = Resource { kind: ConfigResourceType::Topic, name: topic };
     crate::configs::alter(admin, &resource, &resource.name, set, delete, consent, format).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn assignment_has_colons_between_replicas_and_commas_between_partitions() {
-        assert_eq!(assignment("1:2,2:3").unwrap(), [[1, 2], [2, 3]]);
-        assert_eq!(assignment("7").unwrap(), [[7]]);
-        for wrong in ["", "1:", "a", "1;2", "-1"] {
-            assert!(assignment(wrong).is_err(), "{wrong}");
-        }
-    }
 }

@@ -101,21 +101,30 @@ impl Finding {
 
 /// What stopping a broker does to a partition, from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Effect {
+pub enum Effect {
     /// It needs a replica on this broker, which is not registered.
     NeedsUnregistered(NodeId),
+    /// No other replica can become its leader.
     LosesLeader,
+    /// Its ISR falls below `min.insync.replicas`.
     FallsBelowMinimum,
+    /// The other in-sync replicas may all be damaged.
     LosesIntactCopy,
+    /// The caller may not read its `min.insync.replicas`.
     DeniedMinimum,
+    /// Its `min.insync.replicas` is unknown.
     UnknownMinimum,
+    /// It has no other replica.
     OnlyReplica,
+    /// Its `min.insync.replicas` needs every replica.
     NoSpareReplica,
+    /// It has no leader, and no replica on this broker.
     OfflineAnyway,
 }
 
 impl Effect {
-    fn is_obstacle(self) -> bool {
+    /// Returns whether the broker must keep running.
+    pub fn is_obstacle(self) -> bool {
         self <= Self::UnknownMinimum
     }
 
@@ -289,7 +298,8 @@ fn needed_of(
     gone.first().copied().filter(|_| left.len() < minimum.unwrap_or(1))
 }
 
-fn effect(
+/// Returns what stopping `node` does to a partition while the brokers `up` run, apart from damage.
+pub fn effect(
     partition: &PartitionMetadata,
     minimum: Option<usize>,
     node: NodeId,
@@ -313,10 +323,11 @@ fn effect(
 }
 
 /// The replicas that may need another one for a repair. Lost offsets do not count, because no replica has them.
-struct Suspects {
-    damaged: BTreeSet<(TopicPartition, NodeId)>,
+pub struct Suspects {
+    /// The replicas that have reported damage.
+    pub damaged: BTreeSet<(TopicPartition, NodeId)>,
     /// The brokers that have not reported their damage. A denial is already an obstacle of the quorum's check.
-    unknown: BTreeSet<NodeId>,
+    pub unknown: BTreeSet<NodeId>,
 }
 
 impl Suspects {
@@ -329,7 +340,8 @@ impl Suspects {
         }
     }
 
-    fn effect(
+    /// Returns the effect of stopping `node` if every remaining in-sync replica is a suspect.
+    pub fn effect(
         &self,
         of: &TopicPartition,
         partition: &PartitionMetadata,
@@ -452,41 +464,4 @@ async fn describe_quorum(admin: &Admin, brokers: &[NodeId], timeout: Duration) -
 
 fn responding(health: &Health) -> Vec<NodeId> {
     health.nodes.iter().filter(|(_, node)| node.state == NodeState::Up).map(|(id, _)| *id).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn broker_must_stay_while_all_other_in_sync_replicas_are_damaged_or_unknown() {
-        let (of, all) = (TopicPartition::new("t", 0), [1, 2, 3].map(NodeId));
-        let partition = PartitionMetadata { replicas: all.into(), isr: all.into(), ..Default::default() };
-        let suspects = Suspects { damaged: [(of.clone(), NodeId(2))].into(), unknown: [NodeId(3)].into() };
-        let effects = all.map(|node| suspects.effect(&of, &partition, node, &all));
-        assert_eq!(effects, [Some(Effect::LosesIntactCopy), None, None]);
-        assert!(Effect::LosesIntactCopy.is_obstacle());
-    }
-
-    #[test]
-    fn partition_is_an_obstacle_only_while_waiting_can_help() {
-        let ids = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-        // Broker 1 is to be stopped, and broker 4 does not respond.
-        for (replicas, isr, minimum, expected) in [
-            (&[1, 2, 3][..], &[1, 2, 3][..], Some(2), None),
-            (&[1, 2, 3], &[2, 3], Some(2), None),
-            (&[1, 2, 3], &[1, 2], Some(2), Some(Effect::FallsBelowMinimum)),
-            (&[1, 2, 4], &[1, 2, 4], Some(2), Some(Effect::FallsBelowMinimum)),
-            (&[1, 2, 3], &[1, 2, 3], None, Some(Effect::UnknownMinimum)),
-            (&[1, 2], &[1], Some(2), Some(Effect::LosesLeader)),
-            (&[1, 2], &[1, 2], Some(2), Some(Effect::NoSpareReplica)),
-            (&[1], &[1], Some(1), Some(Effect::OnlyReplica)),
-            (&[2, 3], &[2], Some(2), None),
-        ] {
-            let (replicas, isr) = (ids(replicas), ids(isr));
-            let partition =
-                PartitionMetadata { leader: isr.first().copied(), replicas, isr, ..Default::default() };
-            assert_eq!(effect(&partition, minimum, NodeId(1), &ids(&[1, 2, 3])), expected, "{partition:?}");
-        }
-    }
 }

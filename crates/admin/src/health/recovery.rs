@@ -13,7 +13,7 @@ use super::{Health, NAMED_MAX};
 use crate::error::list;
 
 /// Returns the topics that may have such a partition. The metadata does not show the eligible leader replicas.
-pub(super) fn candidates(health: &Health) -> BTreeSet<String> {
+pub fn candidates(health: &Health) -> BTreeSet<String> {
     // Without the ELR feature, a last member that runs and does not lead may have lost records.
     let runs = |it: &PartitionMetadata, id| health.metadata.broker(id).is_some() && !it.offline.contains(&id);
     let lacks_isr = |it: &PartitionMetadata| it.isr.iter().all(|id| runs(it, *id)) && it.replicas.len() > 1;
@@ -54,7 +54,7 @@ pub(super) async fn fetch(
 }
 
 /// Returns one line for each set of brokers that partitions wait for.
-pub(super) fn problems(health: &Health) -> Vec<String> {
+pub fn problems(health: &Health) -> Vec<String> {
     // The brokers that scrub are those that report their logs. Without any, no election waits for reports.
     if health.scrub.responses.is_empty() && health.scrub.failures.is_empty() {
         return Vec::new();
@@ -94,40 +94,4 @@ pub(super) fn problems(health: &Health) -> Vec<String> {
         )
     });
     lines.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-    use std::time::Duration;
-
-    use ottla_client::Peers;
-    use ottla_client::metadata::{Broker, Metadata, TopicMetadata};
-    use ottla_model::Uuid;
-
-    use super::*;
-
-    #[test]
-    fn election_waits_for_the_replicas_that_are_fenced_or_not_ottla() {
-        let mut metadata = Metadata::default();
-        for id in [1, 2].map(NodeId) {
-            metadata.brokers.insert(id, Broker { id, host: "h".into(), port: 1, rack: None });
-        }
-        let partitions =
-            vec![PartitionMetadata { replicas: [3, 1, 2].map(NodeId).into(), ..Default::default() }];
-        let topic =
-            TopicMetadata { name: "t".into(), id: Uuid::ZERO, is_internal: false, error: None, partitions };
-        metadata.topics.insert("t".into(), Arc::new(topic));
-        let mut health = Health::of(Arc::new(metadata), Peers::Brokers, Duration::ZERO);
-        assert_eq!(Vec::from_iter(candidates(&health)), ["t"]);
-        health.recovering = vec![(health.offline[0].clone(), Vec::new())];
-        health.scrub.unsupported.insert(NodeId(2));
-        assert!(problems(&health).is_empty());
-        health.scrub.add(NodeId(1), Ok(Default::default()));
-        assert!(
-            problems(&health)[0].starts_with("the election of the best log for t-0 waits for brokers 2,3;")
-        );
-        health.recovering[0].1 = vec![NodeId(3)];
-        assert!(problems(&health)[0].contains("eligible leader replica, on broker 3; the wait has no end"));
-    }
 }

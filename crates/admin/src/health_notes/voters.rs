@@ -9,9 +9,12 @@ use crate::health::Health;
 use crate::quorum::{QuorumView, format_endpoint, parse_endpoint};
 
 const ROLES: &str = "process.roles";
-const LISTENER_NAMES: &str = "controller.listener.names";
-const LISTENERS: &str = "listeners";
-const ADVERTISED: &str = "advertised.listeners";
+/// The config that names a controller's listeners.
+pub const LISTENER_NAMES: &str = "controller.listener.names";
+/// The config with the addresses that a node binds.
+pub const LISTENERS: &str = "listeners";
+/// The config with the addresses that a node advertises.
+pub const ADVERTISED: &str = "advertised.listeners";
 
 /// The configs that show whether a broker is also a controller, and where that listens.
 pub const CONFIGS: [&str; 4] = [ROLES, LISTENER_NAMES, LISTENERS, ADVERTISED];
@@ -88,21 +91,4 @@ pub fn endpoint(configs: &Configs, host: &str) -> Option<String> {
     let is_plain =
         |text: &String| text.chars().all(|it| it.is_ascii_alphanumeric() || "-_.:/[]".contains(it));
     Some(format_endpoint(&endpoint)).filter(is_plain)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn endpoint_is_the_advertised_one_or_else_the_bound_one() {
-        let of = |advertised: &str, host| {
-            let configs =
-                [(LISTENER_NAMES, "C,D"), (LISTENERS, "A://:1, C://0.0.0.0:2"), (ADVERTISED, advertised)];
-            endpoint(&configs.map(|(name, value)| (name.into(), value.into())).into(), host)
-        };
-        assert_eq!(of("A://a:1,C://c:3", "a").unwrap(), "C://c:3");
-        assert_eq!(of("A://a:1", "a").unwrap(), "C://a:2");
-        assert_eq!(of("", "$(a)"), None);
-    }
 }

@@ -30,7 +30,7 @@ pub struct LossPlan {
     /// The offsets of all ranges, in order and without overlaps.
     pub offsets: Vec<RangeInclusive<i64>>,
     /// The brokers with damage at these offsets, the worst state first.
-    brokers: Vec<NodeId>,
+    pub brokers: Vec<NodeId>,
 }
 
 /// Offsets that an empty batch now covers in one replica.
@@ -129,34 +129,4 @@ fn merged(mut ranges: Vec<RangeInclusive<i64>>) -> Vec<RangeInclusive<i64>> {
         }
     }
     joined
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_client::Peers;
-    use ottla_protocol::api::scrub::{ScrubDamage, ScrubResponse};
-
-    use super::*;
-
-    #[test]
-    fn plan_has_only_the_offsets_of_its_scope_and_every_broker_with_damage_there() {
-        let mut reports = Reports::new(Peers::Brokers);
-        for (id, state, first_offset, last_offset) in
-            [(1, "repairing", 0, 9), (2, "lost", 4, 7), (3, "lost", 5, 6), (4, "waiting", 20, 29)]
-        {
-            let (topic, state) = ("t".into(), state.into());
-            let damage = vec![ScrubDamage { topic, state, first_offset, last_offset, ..Default::default() }];
-            reports.add(NodeId(id), Ok(ScrubResponse { damage, ..Default::default() }));
-        }
-        let plan = |index, scope| {
-            let plan = LossPlan::new(&reports, &TopicPartition::new("t", index), scope)?;
-            Some((crate::scrub::describe_offsets(&plan.offsets), crate::selection::ids(&plan.brokers)))
-        };
-        assert_eq!(plan(0, Scope::Lost), Some(("offsets 4 to 7".into(), vec![2, 3, 1])));
-        assert_eq!(
-            plan(0, Scope::LostAndWaiting),
-            Some(("offsets 4 to 7, 20 to 29".into(), vec![2, 3, 4, 1]))
-        );
-        assert_eq!(plan(1, Scope::LostAndWaiting), None);
-    }
 }

@@ -3,6 +3,7 @@
 mod balancer;
 mod health;
 mod health_notes;
+mod internals;
 mod schemas;
 
 use ottla_admin::configs::{self, Scope};

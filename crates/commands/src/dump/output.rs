@@ -158,7 +158,7 @@ impl Output {
 }
 
 /// Formats a value for text output, with timestamps as dates.
-fn readable(name: &str, value: &Value) -> String {
+pub fn readable(name: &str, value: &Value) -> String {
     match value {
         Value::Number(number) => match number.as_i64() {
             Some(ms) if ms > 0 && is_time(name) => Timestamp(ms).to_string(),
@@ -192,26 +192,4 @@ pub fn bytes_value(bytes: &[u8], whole: bool) -> Value {
 
 pub fn optional_bytes_value(bytes: Option<&[u8]>, whole: bool) -> Value {
     bytes.map_or(Value::Null, |bytes| bytes_value(bytes, whole))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bytes_are_text_hex_or_a_summary() {
-        assert_eq!(bytes_value("žluť".as_bytes(), false), "žluť");
-        assert_eq!(bytes_value(b"a\nb", false), "hex:610a62");
-        assert_eq!(bytes_value(&[0xff], false), "hex:ff");
-        assert_eq!(bytes_value(&[b'x'; 200], false)["length"], 200);
-        assert_eq!(bytes_value(&[b'x'; 200], true), "x".repeat(200));
-    }
-
-    #[test]
-    fn times_have_a_date() {
-        assert_eq!(readable("maxTimestamp", &json!(0)), "0");
-        assert_eq!(readable("maxTimestamp", &json!(1)), "1970-01-01T00:00:00.001Z");
-        assert_eq!(readable("WriteTimestampMs", &json!(1)), "1970-01-01T00:00:00.001Z");
-        assert_eq!(readable("offset", &json!([{"a": "b c", "n": null}])), r#"[{a="b c", n=null}]"#);
-    }
 }

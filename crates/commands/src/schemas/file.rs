@@ -30,7 +30,7 @@ pub struct SchemaFile {
     references: Vec<Reference>,
 }
 
-fn format(name: &str) -> Result<Format, &'static str> {
+pub fn format(name: &str) -> Result<Format, &'static str> {
     match &*name.to_ascii_lowercase() {
         "proto" => Ok(Format::Protobuf),
         "jsonschema" | "json-schema" => Ok(Format::Json),
@@ -39,7 +39,7 @@ fn format(name: &str) -> Result<Format, &'static str> {
 }
 
 /// Parses a reference. A `$ref` may contain `=`, and a subject with a context contains `:`.
-fn reference(text: &str) -> Result<Reference, &'static str> {
+pub fn reference(text: &str) -> Result<Reference, &'static str> {
     let expected = "expected NAME=SUBJECT:VERSION, with a version from 1 on or latest";
     let (name, target) = text.rsplit_once('=').ok_or(expected)?;
     let is_version = |word: &str| word == "latest" || word.parse::<i64>().is_ok();
@@ -92,18 +92,5 @@ impl SchemaFile {
 impl fmt::Display for SchemaFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.path().unwrap_or(Path::new("stdin")).display().fmt(f)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reference_may_have_a_url_as_its_name_and_a_context_in_its_subject() {
-        let parsed = |text| reference(text).map(|it| format!("{} {} {}", it.name, it.subject, it.version));
-        assert_eq!(parsed("http://x/a?v=1=:.eu:a:2").unwrap(), "http://x/a?v=1 :.eu:a 2");
-        assert_eq!(parsed("a.proto=:.eu:a").unwrap(), "a.proto :.eu:a -1");
-        assert!(["a", "=a:1", "a=:1", "a=b:0"].into_iter().all(|text| parsed(text).is_err()));
     }
 }

@@ -33,7 +33,7 @@ pub fn run(options: &Options) -> Outcome {
 }
 
 /// Returns a line for each API that the broker has or that a current broker can have, sorted by key.
-fn lines(versions: &[ApiVersion]) -> Vec<String> {
+pub fn lines(versions: &[ApiVersion]) -> Vec<String> {
     let expected = ApiKey::ALL.iter().filter(|key| key.is_served_on(Listener::Broker));
     let mut lines: BTreeMap<_, _> =
         expected.map(|key| (*key as i16, format!("{key}({}): UNSUPPORTED", *key as i16))).collect();
@@ -54,27 +54,4 @@ fn line(api: &ApiVersion) -> String {
         own => format!("usable: {}", own.max.min(max)),
     };
     format!("{key}({id}): {range} [{verdict}]")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_of_older_and_newer_brokers_are_marked() {
-        let apis = [(1, 0, 3), (2, 90, 99), (3, 5, 5), (999, 0, 1), (20002, 0, 0)];
-        let lines = lines(&apis.map(|(api_key, min_version, max_version)| ApiVersion {
-            api_key,
-            min_version,
-            max_version,
-        }));
-        let expected = [
-            "Produce(0): UNSUPPORTED",
-            "Fetch(1): 0 to 3 [unusable: node too old]",
-            "ListOffsets(2): 90 to 99 [unusable: node too new]",
-            "Metadata(3): 5 [usable: 5]",
-        ];
-        assert_eq!(lines[..4], expected);
-        assert_eq!(lines.last().unwrap(), "UNKNOWN(999): 0 to 1");
-    }
 }

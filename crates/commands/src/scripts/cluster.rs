@@ -99,10 +99,10 @@ pub fn run(words: &[String]) -> Outcome {
     Ok(())
 }
 
-type Node = ottla_protocol::api::describe_cluster::DescribeClusterBroker;
+pub type Node = ottla_protocol::api::describe_cluster::DescribeClusterBroker;
 
 /// Returns the lines of the table. Controllers have no column STATE.
-fn endpoints(mut nodes: Vec<Node>, peers: Peers) -> Vec<String> {
+pub fn endpoints(mut nodes: Vec<Node>, peers: Peers) -> Vec<String> {
     nodes.sort_by_key(|node| node.broker_id);
     let host_width = table::width(0, nodes.iter().map(|node| node.host.as_str()));
     let rack_width = nodes.iter().filter_map(|node| Some(node.rack.as_ref()?.as_str().chars().count())).max();
@@ -120,23 +120,4 @@ fn endpoints(mut nodes: Vec<Node>, peers: Peers) -> Vec<String> {
         )
     });
     std::iter::once(line(["ID", "HOST", "PORT", "RACK"], "STATE", "ENDPOINT_TYPE")).chain(rows).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn host_and_rack_columns_are_as_wide_as_their_longest_value() {
-        let nodes = vec![
-            Node { broker_id: 2, host: "second".into(), port: 2, rack: None, is_fenced: true },
-            Node { broker_id: 1, host: "one".into(), port: 1, rack: Some("a".into()), is_fenced: false },
-        ];
-        let expected = [
-            "ID         HOST   PORT       RACK STATE      ENDPOINT_TYPE  ",
-            "1          one    1          a unfenced   broker         ",
-            "2          second 2          null fenced     broker         ",
-        ];
-        assert_eq!(endpoints(nodes, Peers::Brokers), expected);
-    }
 }

@@ -331,7 +331,7 @@ fn changes(options: &Options) -> Done<Changes> {
 }
 
 /// Reads `a=1,b=[2,3]`. Brackets keep what is in them together and are no part of a value.
-fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
+pub fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut parts = outside_brackets(text, ',');
     while parts.len() > 1 && parts.last() == Some(&"") {
         parts.pop();
@@ -360,19 +360,4 @@ fn outside_brackets(text: &str, separator: char) -> Vec<&str> {
     }
     parts.push(&text[from..]);
     parts
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn brackets_keep_commas() {
-        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        assert_eq!(
-            pairs("a=1,b=[x,y=z], c = ,"),
-            Ok(vec![pair("a", "1"), pair("b", "x,y=z"), pair("c", "")])
-        );
-        assert!(pairs("a").is_err() && pairs("").is_err() && pairs("a=b=c").is_err());
-    }
 }

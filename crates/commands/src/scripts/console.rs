@@ -1,9 +1,9 @@
 //! The options that the console producer and consumers share: client configs and `name=value` properties.
 
-mod deserializer;
+pub(crate) mod deserializer;
 mod formatter;
-mod internal;
-mod reader;
+pub(crate) mod internal;
+pub(crate) mod reader;
 
 pub mod consumer;
 pub mod printing;

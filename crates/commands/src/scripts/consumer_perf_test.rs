@@ -54,12 +54,12 @@ pub struct Test<'a> {
 
 /// The totals at one moment.
 #[derive(Clone, Copy)]
-struct Progress {
-    at: Instant,
-    records: u64,
-    bytes: u64,
+pub struct Progress {
+    pub at: Instant,
+    pub records: u64,
+    pub bytes: u64,
     /// The time spent waiting for an assignment.
-    joining: Duration,
+    pub joining: Duration,
 }
 
 pub fn run(options: &Options) -> Outcome {
@@ -193,7 +193,7 @@ impl<'a> Test<'a> {
 
 impl Progress {
     /// Formats [`COLUMNS`]: the totals, and the rates and times since `earlier`.
-    fn columns_since(self, earlier: Self) -> String {
+    pub fn columns_since(self, earlier: Self) -> String {
         let (elapsed, joining) = (self.at - earlier.at, self.joining - earlier.joining);
         let fetching = elapsed.saturating_sub(joining);
         let (mib, records) =
@@ -255,19 +255,5 @@ impl RebalanceListener for Joins {
 
     async fn lost(&mut self, rebalance: &mut Rebalance<'_>, partitions: &[TopicPartition]) {
         self.revoked(rebalance, partitions).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn columns_have_totals_and_the_rates_of_the_interval() {
-        let earlier = Progress { at: Instant::now(), records: 100, bytes: 1 << 20, joining: Duration::ZERO };
-        let at = earlier.at + Duration::from_secs(4);
-        let now = Progress { at, records: 300, bytes: 3 << 20, joining: Duration::from_secs(3) };
-        assert_eq!(now.columns_since(earlier), "3.0000, 0.5000, 300, 50.0000, 3000, 1000, 2.0000, 200.0000");
-        assert_eq!(now.columns_since(now), "3.0000, 0.0000, 300, 0.0000, 0, 0, 0.0000, 0.0000");
     }
 }

@@ -99,7 +99,7 @@ fn config(options: &Options) -> Outcome<ClientConfig> {
 }
 
 /// Formats the mean, and the percentiles in whole milliseconds. There must be a latency.
-fn summary(mut latencies: Vec<Duration>) -> String {
+pub fn summary(mut latencies: Vec<Duration>) -> String {
     latencies.sort_unstable();
     let count = latencies.len() as f64;
     let mean_ms = latencies.iter().sum::<Duration>().as_secs_f64() * 1e3 / count;
@@ -206,20 +206,5 @@ impl<'a> Test<'a> {
             1 => Ok(latency),
             count => fail(format!("Only one result was expected during this test. We found [{count}]")),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn summary_has_the_mean_and_percentiles_in_whole_milliseconds() {
-        let latencies = (0..2000).rev().map(|ms| Duration::from_micros(ms * 1000 + 900)).collect();
-        assert_eq!(
-            summary(latencies),
-            "Avg latency: 1000.4000 ms\nPercentiles: 50th = 1000, 99th = 1980, 99.9th = 1998"
-        );
-        assert!(summary(vec![Duration::from_millis(3)]).ends_with("99.9th = 3"));
     }
 }

@@ -93,7 +93,7 @@ fn spec(text: &str) -> Result<OffsetSpec, String> {
 
 /// A selection of topics and their partitions.
 #[derive(Debug)]
-struct Filter {
+pub struct Filter {
     topics: TopicRegex,
     partitions: Partitions,
 }
@@ -123,7 +123,7 @@ impl Filter {
     }
 
     /// Reads `topic:partition`, either of them may be missing; a partition is a number, `1-3`, `1-` or `-3`.
-    fn parse(rule: &str) -> Result<Self, String> {
+    pub fn parse(rule: &str) -> Result<Self, String> {
         // Apache Kafka's tool prints the exception's name here.
         let invalid = || format!("org.apache.kafka.tools.TerseException: Invalid rule specification: {rule}");
         let (topic, partitions) = rule.split_once(':').unwrap_or((rule, ""));
@@ -139,33 +139,11 @@ impl Filter {
         Ok(Self { topics: regex(if topic.is_empty() { ".*" } else { topic })?, partitions })
     }
 
-    fn matches(&self, topic: &str, partition: i32) -> Result<bool, String> {
+    pub fn matches(&self, topic: &str, partition: i32) -> Result<bool, String> {
         let number = match &self.partitions {
             Partitions::These(ids) => ids.is_empty() || ids.contains(&partition),
             Partitions::Range(from, to) => (*from..*to).contains(&partition),
         };
         Ok(number && self.topics.matches(topic).map_err(|error| error.to_string())?)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rules_choose_partitions() {
-        let matching = |rule: &str| {
-            let filter = Filter::parse(rule).unwrap();
-            (0..5).filter(|partition| filter.matches("one", *partition).unwrap()).collect::<Vec<_>>()
-        };
-        assert_eq!(matching("one"), [0, 1, 2, 3, 4]);
-        assert_eq!(matching(":2"), [2]);
-        assert_eq!(matching("o.*:1-3"), [1, 2]);
-        assert_eq!(matching("one:3-"), [3, 4]);
-        assert_eq!(matching(":-2"), [0, 1]);
-        assert!(matching("two").is_empty());
-        assert!(
-            Filter::parse("one:x").is_err_and(|error| error.ends_with("Invalid rule specification: one:x"))
-        );
     }
 }

@@ -7,7 +7,7 @@ mod columns;
 pub mod consumer;
 mod delete;
 pub mod list;
-mod reset;
+pub(crate) mod reset;
 pub mod share;
 pub mod streams;
 

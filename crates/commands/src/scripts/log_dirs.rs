@@ -59,7 +59,7 @@ fn in_order(capacity: usize, ids: &BTreeSet<i32>) -> Vec<i32> {
     java::hash_order_by(capacity, ids.iter().copied().collect(), |id| *id as u32)
 }
 
-fn to_json(directory: &LogDir, topics: &BTreeSet<&str>) -> Value {
+pub fn to_json(directory: &LogDir, topics: &BTreeSet<&str>) -> Value {
     let replicas = directory.topics.iter().flat_map(|topic| {
         let replicas = topic.partitions.iter();
         replicas.map(|replica| (TopicPartition::new(topic.name.as_str(), replica.partition_index), replica))
@@ -82,19 +82,4 @@ fn to_json(directory: &LogDir, topics: &BTreeSet<&str>) -> Value {
         format!("org.apache.kafka.common.errors.{}", java::class(code))
     });
     json!({"partitions": replicas.collect::<Vec<_>>(), "error": error, "logDir": directory.log_dir.as_str()})
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn offline_directory_has_the_class_of_javas_exception() {
-        let error_code = ErrorCode::KafkaStorageError as i16;
-        let offline = LogDir { error_code, log_dir: "/d".into(), ..LogDir::default() };
-        assert_eq!(
-            to_json(&offline, &BTreeSet::new()).to_string(),
-            r#"{"partitions":[],"error":"org.apache.kafka.common.errors.KafkaStorageException","logDir":"/d"}"#
-        );
-    }
 }

@@ -218,7 +218,7 @@ fn add(admin: &Admin, properties: &Properties, dry_run: bool) -> Outcome {
 
 const IS_IT: &str = "Is this a valid controller configuration file?";
 
-fn controller_id(properties: &Properties) -> Outcome<i32> {
+pub fn controller_id(properties: &Properties) -> Outcome<i32> {
     let Some(id) = properties.get("node.id") else {
         return Err(Exit::Failed(format!("node.id not found in configuration file. {IS_IT}")));
     };
@@ -236,7 +236,7 @@ fn controller_id(properties: &Properties) -> Outcome<i32> {
     }
 }
 
-fn metadata_directory(properties: &Properties) -> Outcome<String> {
+pub fn metadata_directory(properties: &Properties) -> Outcome<String> {
     let first = |directories: &String| directories.trim_ascii().split(',').next().map(str::to_owned);
     let directory = properties.get("metadata.log.dir").cloned();
     directory
@@ -253,7 +253,7 @@ fn directory_id(directory: &str) -> Outcome<Uuid> {
 }
 
 /// Returns the endpoints of the controller listeners: the advertised ones, or else the bound ones.
-fn endpoints(properties: &Properties) -> Outcome<Vec<VoterEndpoint>> {
+pub fn endpoints(properties: &Properties) -> Outcome<Vec<VoterEndpoint>> {
     let Some(names) = properties.get("controller.listener.names") else {
         return Err(Exit::Failed(format!("controller.listener.names was not found. {IS_IT}")));
     };
@@ -279,34 +279,4 @@ fn endpoint(text: &str) -> Option<VoterEndpoint> {
     let VoterEndpoint { listener, host, port } = parse_endpoint(text)?;
     let host = if host.is_empty() { "localhost".into() } else { host };
     Some(VoterEndpoint { listener: listener.to_uppercase(), host, port })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn properties(pairs: &[(&str, &str)]) -> Properties {
-        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
-    }
-
-    #[test]
-    fn voter_is_read_from_the_controller_config() {
-        let mut config = properties(&[
-            ("node.id", "3"),
-            ("process.roles", "controller"),
-            ("log.dirs", "/a,/b"),
-            ("controller.listener.names", "CONTROLLER,other"),
-            ("listeners", "CONTROLLER://:9093,OTHER://[::1]:9094"),
-        ]);
-        assert_eq!(controller_id(&config).unwrap(), 3);
-        assert_eq!(metadata_directory(&config).unwrap(), "/a");
-        let urls: Vec<_> = endpoints(&config).unwrap().iter().map(url).collect();
-        assert_eq!(urls, ["CONTROLLER://localhost:9093", "OTHER://[::1]:9094"]);
-        config
-            .extend(properties(&[("metadata.log.dir", "/m"), ("advertised.listeners", "CONTROLLER://c:1")]));
-        assert_eq!(metadata_directory(&config).unwrap(), "/m");
-        assert_eq!(url(&endpoints(&config).unwrap()[0]), "CONTROLLER://c:1");
-        config.insert("process.roles".into(), "broker".into());
-        assert!(controller_id(&config).is_err());
-    }
 }

@@ -1,7 +1,7 @@
 //! `kafka-producer-perf-test`: sends records at full speed or at a fixed rate, and prints throughput and latency.
 
-mod payloads;
-mod report;
+pub(crate) mod payloads;
+pub(crate) mod report;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

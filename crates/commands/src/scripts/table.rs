@@ -34,15 +34,3 @@ pub fn width<'a>(least: usize, texts: impl Iterator<Item = &'a str>) -> usize {
 pub fn joined<T: ToString>(values: &[T]) -> String {
     values.iter().map(T::to_string).collect::<Vec<_>>().join(",")
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cells_are_padded_to_their_width() {
-        assert_eq!(line(&["a", "bcd", "e"], &[3, 2]), "a   bcd e");
-        assert_eq!(line(&["ü", ""], &[2, 3]), "ü     ");
-        assert_eq!(width(3, ["a", "abcd"].into_iter()), 4);
-    }
-}

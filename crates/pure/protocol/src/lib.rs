@@ -32,6 +32,9 @@ pub mod tree;
 mod versions;
 pub mod wire;
 
+#[doc(hidden)]
+pub mod internals;
+
 pub use api_key::{ApiKey, Listener, Request};
 pub use fetch_encoder::{FetchEncoder, FetchedRecords};
 pub use frame::{

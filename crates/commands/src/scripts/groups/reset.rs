@@ -112,7 +112,7 @@ pub fn time(options: &Options, option: &str) -> Done<Millis> {
 }
 
 /// Parses a time as Java's `SimpleDateFormat` does: the digits after the dot count milliseconds, so `.5` is 5 ms.
-fn time_of_java(text: &str) -> Option<i64> {
+pub fn time_of_java(text: &str) -> Option<i64> {
     let (seconds, rest) = text.split_once('.')?;
     let (ms, zone) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
     let ms = ms.parse::<i64>().ok().filter(|ms| *ms < 1000)?;
@@ -204,26 +204,4 @@ pub fn print(plans: &[(String, Plan)], widths: Option<[usize; 4]>) {
         }
     }
     println!();
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// As `org.apache.kafka.common.utils.Utils.getDateTime` of 4.4.0 reads them.
-    #[test]
-    fn times_as_apache_reads_them() {
-        for (text, ms) in [
-            ("2023-11-14T22:13:20.123", Some(1_700_000_000_123)),
-            ("2023-11-14T22:13:20.5", Some(1_700_000_000_005)),
-            ("2023-11-14T22:13:20.0123", Some(1_700_000_000_123)),
-            ("2023-11-14T22:13:20.123+01", Some(1_699_996_400_123)),
-            ("2023-11-14T22:13:20.5+01:00", Some(1_699_996_400_005)),
-            ("2023-11-14T22:13:20.1234", None),
-            ("2023-11-14T22:13:20.", None),
-            ("2023-11-14T22:13:20", None),
-        ] {
-            assert_eq!(time_of_java(text), ms, "{text}");
-        }
-    }
 }

@@ -62,35 +62,11 @@ impl Payloads {
 }
 
 /// Splits like Java's `Scanner`: a delimiter at the start or at the end adds no value.
-fn split(text: &str, delimiter: &JavaPattern) -> Result<Vec<String>, RuleError> {
+pub fn split(text: &str, delimiter: &JavaPattern) -> Result<Vec<String>, RuleError> {
     let mut values: Vec<_> = delimiter.split(text)?.into_iter().map(str::to_owned).collect();
     values.pop_if(|last| last.is_empty());
     if values.first().is_some_and(String::is_empty) {
         values.remove(0);
     }
     Ok(values)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_inner_empty_values_are_kept() {
-        assert_eq!(split("\na\n\nb\n", &JavaPattern::new(r"\n").unwrap()).unwrap(), ["a", "", "b"]);
-    }
-
-    #[test]
-    fn delimiter_may_look_behind() {
-        assert_eq!(split("a,b;,c", &JavaPattern::new("(?<=;),").unwrap()).unwrap(), ["a,b;", "c"]);
-    }
-
-    #[test]
-    fn consecutive_random_values_differ() {
-        let mut payloads = Payloads::letters(100, 2);
-        let first = payloads.get(0).to_vec();
-        assert_eq!(first.len(), 100);
-        assert_ne!(payloads.get(1), first);
-        assert_eq!(payloads.get(2), first);
-    }
 }

@@ -18,8 +18,8 @@ pub struct Report {
 }
 
 /// The records that were acknowledged since some moment.
-struct Period {
-    start: Instant,
+pub struct Period {
+    pub start: Instant,
     records: u64,
     bytes: u64,
     latencies: Histogram,
@@ -70,11 +70,11 @@ impl Report {
 }
 
 impl Period {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self { start: Instant::now(), records: 0, bytes: 0, latencies: Histogram::default() }
     }
 
-    fn add(&mut self, latency: Duration, bytes: usize) {
+    pub fn add(&mut self, latency: Duration, bytes: usize) {
         self.records += 1;
         self.bytes += bytes as u64;
         self.latencies.record(latency);
@@ -87,7 +87,7 @@ impl Period {
         [self.records as f64 / seconds, self.bytes as f64 / MIB / seconds, mean_ms, max_ms]
     }
 
-    fn progress(&self, now: Instant) -> String {
+    pub fn progress(&self, now: Instant) -> String {
         let [rate, mib, mean, max] = self.figures(now);
         format!(
             "{} records sent, {rate:.1} records/sec ({mib:.2} MB/sec), {mean:.1} ms avg latency, {max:.1} ms max \
@@ -96,7 +96,7 @@ impl Period {
         )
     }
 
-    fn summary(&self, label: &str, now: Instant) -> String {
+    pub fn summary(&self, label: &str, now: Instant) -> String {
         let [rate, mib, mean, max] = self.figures(now);
         let percentiles = [50.0, 95.0, 99.0, 99.9]
             .map(|percent| format!("{} ms {percent}th", self.latencies.percentile(percent) as u64 / 1000));
@@ -106,28 +106,5 @@ impl Period {
             self.records,
             percentiles.join(", ")
         )
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lines_have_the_units_and_decimals_of_apache_kafkas_tool() {
-        let mut period = Period::new();
-        for ms in [1, 1, 1, 2] {
-            period.add(Duration::from_millis(ms), 1 << 19);
-        }
-        let now = period.start + Duration::from_secs(4);
-        assert_eq!(
-            period.summary("records", now),
-            "4 records sent, 1.000000 records/sec (0.50 MB/sec), 1.25 ms avg latency, 2.00 ms max latency, 1 ms 50th, \
-             2 ms 95th, 2 ms 99th, 2 ms 99.9th."
-        );
-        assert_eq!(
-            period.progress(now),
-            "4 records sent, 1.0 records/sec (0.50 MB/sec), 1.2 ms avg latency, 2.0 ms max latency."
-        );
     }
 }

@@ -7,7 +7,7 @@ use crate::wire::{Wire, WireNullable};
 use crate::{EncodeError, Encoder, Str, Tree};
 
 /// Writes `message` as the body of a message with `schema`.
-pub(crate) fn encode(
+pub fn encode(
     e: &mut Encoder,
     schema: &MessageSchema,
     message: &Tree,

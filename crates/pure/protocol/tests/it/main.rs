@@ -6,6 +6,7 @@ mod frames;
 mod golden;
 mod hostile;
 mod internal;
+mod internals;
 mod limits;
 mod random;
 mod round_trip;

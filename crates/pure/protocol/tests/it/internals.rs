@@ -1,0 +1,17 @@
+//! Tests of single modules, under the paths of those modules. As unit tests, they would compile the crate a second time.
+
+mod api {
+    mod fetch_references;
+}
+mod api_key;
+mod error_response;
+mod fetch_encoder;
+mod header;
+mod message;
+mod produce_encoder;
+mod request_key;
+mod str;
+mod tree;
+mod wire {
+    mod encoder;
+}
