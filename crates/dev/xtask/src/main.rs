@@ -1,5 +1,6 @@
 //! `cargo xtask <task>`: the tasks of developers and of continuous integration, one file per task.
 
+mod apache_tests;
 mod bench;
 mod ci;
 mod command;
@@ -33,6 +34,8 @@ enum Task {
     Cross(cross::Args),
     /// Run the black-box tests
     E2e(e2e::Args),
+    /// Run Apache Kafka's own integration tests with Ottla's processes as the nodes
+    ApacheTests(apache_tests::Args),
     /// Measure Apache Kafka, Ottla and the machine's limit under the same load (see its --help)
     Bench(bench::Args),
     /// Inject faults into three nodes under load, and check every acknowledged record
@@ -57,6 +60,7 @@ fn main() -> ExitCode {
     let outcome = match Task::parse() {
         Task::Ci(args) => ci::run(&args),
         Task::Tidy => tidy::run(),
+        Task::ApacheTests(args) => apache_tests::run(&args),
         Task::Bench(args) => bench::run(&args),
         Task::Cross(args) => cross::run(&args),
         Task::Dist(args) => dist::run(&args),

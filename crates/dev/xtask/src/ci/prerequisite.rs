@@ -50,6 +50,16 @@ pub const CLUSTERS: &[Prerequisite] = &[
     Program("cmake"),
 ];
 
+/// For Apache Kafka's integration tests, whose workers have their own namespaces.
+pub const APACHE_TESTS: &[Prerequisite] = &[
+    Program("java"),
+    Program("javac"),
+    Program("mvn"),
+    Program("ip"),
+    Program("setpriv"),
+    Probe("the right to create namespaces (root)", "unshare --net --pid --fork --mount-proc true"),
+];
+
 /// For building Ottla with the feature `gssapi`.
 pub const GSSAPI: &[Prerequisite] = &[
     Probe("the headers of GSSAPI (libkrb5-dev)", "cc -E -include gssapi/gssapi.h -x c /dev/null"),
