@@ -9,11 +9,11 @@ use self::Tiers::{Both, Full, Standard};
 use super::cargo_users;
 use super::prerequisite::Prerequisite::{self, Probe, Program};
 use super::prerequisite::{
-    CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, KUBERNETES, LIMITS, OBJECT_STORES, PACKAGES, PROMETHEUS,
-    ROOT,
+    APACHE_TESTS, CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, KUBERNETES, LIMITS, OBJECT_STORES,
+    PACKAGES, PROMETHEUS, ROOT,
 };
 use crate::command::{self, cargo, run};
-use crate::{e2e, fuzz, schemas, sim, tidy};
+use crate::{apache_tests, e2e, fuzz, schemas, sim, tidy};
 
 /// The commits whose public API must keep working.
 const RELEASES: [&str; 3] = ["4fcc79d", "43a12a8", "79aac3f"];
@@ -90,6 +90,7 @@ pub const PARTS: &[Part] = &[
     part("black-box-kafka", Full(Kafka), &[CLIENTS, CLUSTERS, OBJECT_STORES], || {
         run(&mut black_box("kafka")?)
     }),
+    part("apache-tests", Full(Kafka), &[APACHE_TESTS], || apache_tests::run(&apache_tests::Args::default())),
     part(
         "black-box-packages",
         Full(Packages),
@@ -209,8 +210,10 @@ fn go_vet() -> Result<()> {
         .current_dir(command::root().join("crates/dev/e2e/clients/go")))
 }
 
-/// Lints the benchmark's Java programs. The black-box tests lint their own when they compile them.
+/// Lints the benchmark's Java programs, and the harness for Apache Kafka's tests. The black-box tests lint their own
+/// programs when they compile them.
 fn javac() -> Result<()> {
+    apache_tests::harness::Harness::build()?;
     let output = command::built("bench/javac");
     run(Command::new("mvn")
         .args(["-q", "-B", "-P", "client-apis", "dependency:copy-dependencies"])
