@@ -15,7 +15,7 @@ use ottla_commit_log::disk::DirEntry;
 use ottla_commit_log::names::PartitionDir;
 use ottla_commit_log::{
     Disk, FileCache, IoContext, LogConfig, LogContext, LogDir, OpenDirError, StorageError, TailBudget,
-    Tiering,
+    Tiering, leftovers,
 };
 use ottla_model::{BrokerEpoch, Millis, Monotonic, NodeId, Offset};
 use ottla_record::{Batch, StampedBatch};
@@ -94,7 +94,7 @@ fn mark(disk: &dyn Disk, path: &Path) -> Result<Box<dyn Send + Sync + Debug>, Er
     Ok(lock.ok_or_else(|| OpenDirError::Locked(path.to_owned()))?)
 }
 
-/// Removes what an interrupted restore has written.
+/// Removes what an interrupted restore has written, and the dot files of a former node.
 fn clear(disk: &dyn Disk, directory: &Path) -> Result<(), StorageError> {
     for entry in list(disk, directory)? {
         let path = directory.join(&entry.name);
@@ -106,6 +106,7 @@ fn clear(disk: &dyn Disk, directory: &Path) -> Result<(), StorageError> {
             disk.remove_file(&path).during("remove", || path)?;
         }
     }
+    leftovers::remove(disk, directory)?;
     disk.sync_dir(directory).during("sync", || directory.to_owned())
 }
 

@@ -13,6 +13,7 @@ mod delays;
 mod dev;
 mod docs;
 mod dump;
+mod emptied;
 mod format;
 mod from_env;
 mod groups;

@@ -23,6 +23,7 @@ mod file_cache;
 pub mod index;
 mod integrity;
 mod journal;
+pub mod leftovers;
 mod listing;
 mod load_progress;
 mod log;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_backup::RESTORE_MARKER;
 use ottla_commit_log::disk::write_file_atomically;
 use ottla_commit_log::{
-    Disk, IoContext, MetaProperties, OpenDirError, StorageError, names, read_meta_properties,
+    Disk, IoContext, MetaProperties, OpenDirError, StorageError, leftovers, names, read_meta_properties,
 };
 use ottla_metadata::features::{self, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, SupportedFeature};
 use ottla_model::{Address, Millis, NodeId, Offset, Uuid};
@@ -120,6 +120,8 @@ pub enum FormatError {
 }
 
 /// Formats the node's directories, with directory ids from `new_id`. Everything is durable when this returns.
+///
+/// A directory that has only a former node's dot files counts as empty, and loses them.
 pub fn format(
     disk: &dyn Disk,
     config: &ServerConfig,
@@ -127,15 +129,24 @@ pub fn format(
     now: Millis,
     new_id: impl FnMut() -> Uuid,
 ) -> Result<Formatted, FormatError> {
-    let entries = disk.list(&config.metadata_log_dir).unwrap_or_default();
+    let entries_of = |path: &Path| disk.list(path).unwrap_or_default();
+    let entries = entries_of(&config.metadata_log_dir);
     let has = |name: &str| entries.iter().any(|entry| entry.name == name);
-    if has(RESTORE_MARKER) && !has(META_PROPERTIES) {
+    let is_restoring = has(RESTORE_MARKER) && !has(META_PROPERTIES);
+    if is_restoring && !directories(config).iter().all(|path| leftovers::is_emptied(&entries_of(path))) {
         return Err(FormatError::Usage(format!(
             "{} holds an incomplete restore: run `ottla restore` again, or empty the node's directories",
             config.metadata_log_dir.display()
         )));
     }
-    format_with(disk, config, options, None, now, new_id)
+    let formatted = format_with(disk, config, options, None, now, new_id)?;
+    for FormattedDirectory { path, .. } in &formatted.directories {
+        if is_restoring && entries_of(path).iter().any(|entry| entry.name == RESTORE_MARKER) {
+            let marker = path.join(RESTORE_MARKER);
+            disk.remove_file(&marker).and_then(|()| disk.sync_dir(path)).during("remove", || marker)?;
+        }
+    }
+    Ok(formatted)
 }
 
 /// Like [`format()`], for `ottla restore`. The cluster begins with `records`, which are encoded metadata records.
@@ -153,8 +164,11 @@ pub fn format_restored(
     format_with(disk, config, options, restored, now, ottla_runtime::random::uuid).map(drop)
 }
 
+/// Returns whether a directory has a journal, and logs to which its records may belong.
 fn has_journal(disk: &dyn Disk, dir: &Path) -> bool {
-    disk.list(dir).is_ok_and(|entries| entries.iter().any(|entry| names::is_journal_file(&entry.name)))
+    disk.list(dir).is_ok_and(|entries| {
+        entries.iter().any(|entry| names::is_journal_file(&entry.name)) && !leftovers::is_emptied(&entries)
+    })
 }
 
 fn format_with(
@@ -206,6 +220,7 @@ fn format_with(
         };
         let id = own.filter(|_| holds_metadata).map_or_else(&mut new_id, |entry| entry.directory);
         disk.create_dir(&path).during("create", || path.clone())?;
+        leftovers::remove(disk, &path)?;
         if holds_metadata && (config.roles.controller || restored.is_some()) {
             write_snapshot(disk, config, options, (&levels, restored), &path, id, now)?;
         }
@@ -241,7 +256,8 @@ fn check_owner(
     match found.cluster_id == *cluster_id && found.node_id == node_id {
         true => Ok(()),
         false => Err(FormatError::Usage(format!(
-            "{} belongs to node {} of cluster {}, not to node {node_id} of cluster {cluster_id}.",
+            "{} belongs to node {} of cluster {}, not to node {node_id} of cluster {cluster_id}. Use its ids to \
+             keep its data, or empty the directory.",
             path.join(META_PROPERTIES).display(),
             found.node_id,
             found.cluster_id,
