@@ -7,6 +7,7 @@
 //! know how other modules use the configs.
 
 pub(crate) mod authorizer;
+mod container_node;
 mod directories;
 pub mod dynamic;
 mod encoding;
@@ -16,6 +17,7 @@ mod http;
 mod ignored;
 mod listeners;
 mod loading;
+mod misplaced;
 mod node;
 mod other_images;
 mod properties;

@@ -8,6 +8,7 @@ use ottla_metadata::broker_key;
 use ottla_settings::Unapplied;
 use ottla_settings::value::is_off;
 
+use super::container_node;
 use super::directories::is_formatted;
 use super::node::ServerConfig;
 use super::properties::{BUILT_IN, Properties, Property};
@@ -61,13 +62,17 @@ pub(super) fn apply_bitnami(properties: &mut Properties, warnings: &mut Vec<Stri
 }
 
 /// Returns the variables that ask for security, for a container that would otherwise start the default node.
-pub(super) fn unapplied_by_default_node(variables: &BTreeMap<String, Secret>) -> Vec<Unapplied> {
+pub(super) fn unapplied_by_default_node(
+    variables: &BTreeMap<String, Secret>,
+    sets_security_config: impl Fn(&str) -> bool,
+) -> Vec<Unapplied> {
     // Kubernetes adds such variables for a service with a name like kafka-tls.
     let is_of_service = |name: &str| name.contains("_PORT") || name.ends_with("_SERVICE_HOST");
     let asks =
         |name: &&str| OF_SECURED_NODE.iter().any(|start| name.starts_with(start)) && !is_of_service(name);
     let reason = "the default node has no TLS, logins or ACLs; set KAFKA_PROCESS_ROLES, KAFKA_LISTENERS and the other required variables";
-    enabled(variables).filter(asks).map(|name| Unapplied::new("environment", name, reason)).collect()
+    let asking = enabled(variables).filter(|name| asks(name) || sets_security_config(name));
+    asking.map(|name| Unapplied::new("environment", name, reason)).collect()
 }
 
 /// Returns the variables that define users, if the node would ask for no login.
@@ -84,34 +89,53 @@ fn enabled(variables: &BTreeMap<String, Secret>) -> impl Iterator<Item = &str> {
     variables.iter().filter(|(_, value)| !is_off(value.expose())).map(|(name, _)| name.as_str())
 }
 
-/// Uses a formatted volume below `root` if no log directory is set, unless the default directory has data too.
+/// Uses a volume below `root` if no log directory is set, unless the default directory has data. The volume must be
+/// formatted. Only the single node also takes the image's volume while that is empty.
 pub(super) fn use_volume(
     root: &Path,
     properties: &mut Properties,
     warnings: &mut Vec<String>,
 ) -> Result<(), Unapplied> {
     let is_set = |name: &&str| properties.given(name).is_some_and(|it| !it.value.trim().is_empty());
+    if ["log.dirs", "log.dir"].iter().any(is_set) {
+        return Ok(());
+    }
     // A volume that this user cannot read may be formatted.
     let may_have_data =
         |volume: &std::path::PathBuf| volume.join("meta.properties").try_exists().unwrap_or(volume.is_dir());
-    let volume = VOLUMES.iter().map(|volume| root.join(volume)).find(may_have_data);
-    let Some(volume) = volume.filter(|_| !["log.dirs", "log.dir"].iter().any(is_set)) else { return Ok(()) };
-    let volume = volume.display().to_string();
+    let formatted = VOLUMES.iter().map(|volume| root.join(volume)).find(may_have_data);
     let built_in = properties.get("log.dirs").filter(|it| it.place == BUILT_IN);
     let default =
         built_in.map_or_else(|| broker_key!("log.dir").default_value().join(","), |it| it.value.clone());
     if is_formatted(root.join(default.trim_start_matches('/'))) {
-        warnings
-            .push(format!("using the data in {default}, not that in {volume}; set KAFKA_LOG_DIRS to choose"));
-    } else if built_in.is_some() {
-        // The default node would serve that data without the security and the other voters of its cluster.
-        let reason = format!(
-            "{volume} has the data of a node; set KAFKA_LOG_DIRS and the other variables of that node"
-        );
-        return Err(Unapplied::new(BUILT_IN, "log.dirs", reason));
-    } else {
-        warnings.push(format!("KAFKA_LOG_DIRS is not set: using the data in {volume}"));
-        properties.set("the formatted volume", "log.dirs", &volume);
+        warnings.extend(formatted.map(|volume| {
+            format!(
+                "using the data in {default}, not that in {}; set KAFKA_LOG_DIRS to choose",
+                volume.display()
+            )
+        }));
+        return Ok(());
+    }
+    let of_image = root.join(VOLUMES[0]);
+    let is_usable = container_node::is_writable(&of_image);
+    match formatted {
+        Some(volume) if built_in.is_none() => {
+            warnings.push(format!("KAFKA_LOG_DIRS is not set: using the data in {}", volume.display()));
+            properties.set("the formatted volume", "log.dirs", &volume.display().to_string());
+        }
+        Some(volume) if volume != of_image => {
+            return Err(container_node::foreign_data(&volume, "of another image or of the Helm chart"));
+        }
+        Some(volume) if !is_usable => {
+            return Err(container_node::foreign_data(&volume, "and is not writable for this user"));
+        }
+        None if built_in.is_none() || !of_image.is_dir() => {}
+        None if !is_usable || !container_node::is_empty(&of_image) => warnings.push(format!(
+            "{} is {}, so the data is in {default}, and is lost with the container",
+            of_image.display(),
+            if is_usable { "not empty" } else { "not writable" }
+        )),
+        Some(_) | None => properties.set(container_node::VOLUME, "log.dirs", &of_image.display().to_string()),
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use ottla_settings::spelling::suggestion;
 use super::authorizer::POLICY_CONFIGS;
 use super::node::ServerConfig;
 use super::properties::{Properties, Property};
-use super::{security, tiering};
+use super::{misplaced, security, tiering};
 
 /// The configs besides those of TLS and SASL that are honoured with the prefix `listener.name.<listener>.`.
 const PER_LISTENER: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
@@ -123,7 +123,8 @@ pub(super) fn warnings(config: &ServerConfig, properties: &Properties) -> Vec<St
             // Escaping shows invisible characters that keep a name from being recognised.
             None => {
                 let similar = suggestion(name, configs::all_broker().map(|def| def.name));
-                let hint = similar.map(|similar| format!("; did you mean {similar}?")).unwrap_or_default();
+                let hint = misplaced::hint(name).or(similar.map(|similar| format!("did you mean {similar}?")));
+let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
                 warnings.push(format!(
                     "{place}: {} is not a known config and is ignored{hint}",
                     name.escape_default()

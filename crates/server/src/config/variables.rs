@@ -14,11 +14,11 @@ use ottla_settings::Unapplied;
 use ottla_settings::value::{is_off, unquoted};
 
 use super::error::ServerConfigError;
-use super::loading::{self, DEFAULT_PROPERTIES};
 use super::node::ServerConfig;
-use super::properties::{BUILT_IN, Properties};
+use super::properties::Properties;
 use super::protections::DIRECTORIES;
 use super::support::definition;
+use super::{container_node, loading};
 use super::{fragments, other_images, unread};
 
 /// The cluster id of the apache/kafka image when `CLUSTER_ID` is not set.
@@ -53,14 +53,6 @@ pub const SECRET_FILES: [(&str, &str); 5] = [
     ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
     ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
     ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
-];
-
-/// How a container that is given no configs differs from the node of plain `ottla`.
-const SINGLE_NODE: [(&str, &str); 4] = [
-    ("listeners", "PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"),
-    ("advertised.listeners", "PLAINTEXT://localhost:9092"),
-    ("controller.quorum.voters", "1@127.0.0.1:9093"),
-    ("log.dirs", "/tmp/kraft-combined-logs"),
 ];
 
 /// The `KAFKA_*` variables and `CLUSTER_ID` of a process.
@@ -114,7 +106,8 @@ impl Variables {
     }
 
     /// Like [`loading::load`], with the variables between the file and the overrides. Without `file`, the mounted file
-    /// is read if it exists. The node is a single one if neither sets a config other than `http.*`.
+    /// is read if it exists. Without either file, the variables override the defaults of a single node,
+    /// unless they give the node roles, an id or a quorum.
     pub fn load(
         &self,
         file: Option<&Path>,
@@ -127,14 +120,12 @@ impl Variables {
         let mut properties = file.map(loading::parse_file).transpose()?.unwrap_or_default();
         let mut warnings = Vec::new();
         fragments::remove(&mut properties, &mut warnings);
-        let is_kafka_config = |name: &str| {
-            definition(name).is_some() && !name.starts_with("http.") || name == "zookeeper.connect"
-        };
+        let is_single_node = properties.iter().next().is_none() && !self.describe_node(overrides);
         let mut problems = Vec::new();
-        if properties.iter().next().is_none() && !self.configs().any(|(_, name, _)| is_kafka_config(&name)) {
-            properties = Properties::parse(BUILT_IN, DEFAULT_PROPERTIES)?;
-            SINGLE_NODE.iter().for_each(|(name, value)| properties.set(BUILT_IN, name, value));
-            problems = other_images::unapplied_by_default_node(&self.values);
+        if is_single_node {
+            properties = container_node::properties()?;
+            problems =
+                other_images::unapplied_by_default_node(&self.values, |name| self.asks_for_security(name));
         }
         for (variable, name, value) in self.configs() {
             let meant = match unquoted(value) {
@@ -150,6 +141,9 @@ impl Variables {
         }
         problems.extend(other_images::apply_bitnami(&mut properties, &mut warnings));
         self.derive_listeners(&mut properties)?;
+        if is_single_node {
+            container_node::follow_variables(&mut properties);
+        }
         self.read_secret_files(&mut properties, &mut warnings)?;
         loading::apply_overrides(&mut properties, overrides)?;
         problems.extend(other_images::use_volume(&self.root, &mut properties, &mut warnings).err());
@@ -158,14 +152,40 @@ impl Variables {
         if has_roles || properties.get("zookeeper.connect").is_none() {
             ServerConfigError::check(problems)?;
         }
+        let is_on_volume = properties.get("log.dirs").is_some_and(|it| it.place == container_node::VOLUME);
+        let is_from_variable =
+            |name: &&str| properties.get(name).is_some_and(|it| it.place.starts_with("KAFKA_"));
+        let names_directory = ["log.dirs", "log.dir", "metadata.log.dir"].iter().any(is_from_variable);
         let (config, warnings) = loading::complete(properties, warnings).map_err(|mut error| {
             let note = "note: set KAFKA_PROCESS_ROLES and the other required variables; the single-node defaults \
-                        apply only if no variable or file sets a config";
+                        apply only without a file, a node id and a quorum";
             error.problems.extend((!has_roles).then(|| note.to_owned()));
             error
         })?;
+        if is_single_node && (is_on_volume || names_directory) {
+            let cluster_id = is_on_volume.then(|| self.cluster_id().unwrap_or(DEFAULT_CLUSTER_ID));
+            ServerConfigError::check(container_node::check_data(&config, cluster_id).err())?;
+        }
         ServerConfigError::check(other_images::unapplied_users(&self.values, &config))?;
         Ok((config, warnings))
+    }
+
+    /// Returns whether the variables set configs for another node than the single one. The overrides may name that node.
+    fn describe_node(&self, overrides: &[String]) -> bool {
+        let mut names = self.configs().map(|(_, name, _)| name);
+        let mut overridden = overrides.iter().filter_map(|text| Some(text.split_once('=')?.0.trim()));
+        match overridden.any(container_node::describes_another_node) {
+            true => names.any(|name| is_kafka_config(&name) || container_node::describes_another_node(&name)),
+            false => names.any(|name| container_node::describes_another_node(&name)),
+        }
+    }
+
+    /// Returns whether a variable sets one of Kafka's configs to a value that asks for security.
+    fn asks_for_security(&self, variable: &str) -> bool {
+        self.configs().filter(|(other, ..)| *other == variable).any(|(_, name, value)| {
+            is_kafka_config(&name)
+                && container_node::asks_for_security(&name, unquoted(value).unwrap_or(value))
+        })
     }
 
     /// Returns a variable that is not blank. An environment file from Windows leaves a carriage return in each value.
@@ -247,6 +267,11 @@ impl Variables {
         }
         Ok(())
     }
+}
+
+/// Returns whether a name is that of a known config, other than those of the HTTP listener.
+fn is_kafka_config(name: &str) -> bool {
+    definition(name).is_some() && !name.starts_with("http.")
 }
 
 /// Returns whether a listener asks for certificates, and would admit those of every CA of the operating system.

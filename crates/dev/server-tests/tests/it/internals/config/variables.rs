@@ -1,6 +1,6 @@
 use std::fs;
 
-use ottla_server::config::{ServerConfig, Variables};
+use ottla_server::config::{DEFAULT_CLUSTER_ID, ServerConfig, Variables};
 use ottla_server::internals::{MOUNTED_FILE, SECRET_FILES, SECRETS, unescape};
 
 const BROKER: &[&str] = &[
@@ -80,14 +80,118 @@ fn cluster_id_is_trimmed_and_may_be_blank() {
 }
 
 #[test]
-fn single_node_defaults_apply_only_without_kafka_configs() {
+fn single_node_defaults_apply_unless_the_node_is_described() {
     let root = Root::with(&[(MOUNTED_FILE, "\n")]);
     let (config, _) = root.load(&[&["KAFKA_HTTP_LISTENER=:9404", "KAFKA_PORT=tcp://10.0.0.1:9092"]]);
     assert_eq!(config.advertised_listeners[0].to_string(), "PLAINTEXT://localhost:9092");
     assert_eq!((config.listeners[0].host.as_str(), config.quorum.voters.len()), ("", 1));
     assert_eq!(config.http.unwrap().address.port, 9404);
-    let error = root.error(&[&["KAFKA_NUM_PARTITIONS=3"]]);
-    assert!(error.contains("process.roles is not set") && error.contains("KAFKA_PROCESS_ROLES"), "{error}");
+    let (config, _) = root.load(&[&["KAFKA_NUM_PARTITIONS=3"]]);
+    assert_eq!((config.topic_defaults.num_partitions, config.offsets.topic_replication_factor), (3, 1));
+    for variable in ["KAFKA_NODE_ID=1", "KAFKA_BROKER_ID=1", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:1"] {
+        let error = root.error(&[&[variable]]);
+        assert!(
+            error.contains("process.roles is not set") && error.contains("KAFKA_PROCESS_ROLES"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn node_that_overrides_describe_gets_no_single_node_defaults_beside_a_variable() {
+    let overrides = [
+        "process.roles=broker",
+        "node.id=4",
+        "controller.listener.names=C",
+        "controller.quorum.voters=1@c:1",
+    ];
+    let root = Root::with(&[]);
+    let (config, _) =
+        root.variables(&[&["KAFKA_NUM_PARTITIONS=3"]]).load(None, &overrides.map(String::from)).unwrap();
+    assert_eq!(value(&config, "offsets.topic.replication.factor"), None);
+}
+
+#[test]
+fn single_node_completes_the_listeners_that_variables_set() {
+    let root = Root::with(&[]);
+    for (variables, listeners, advertised) in [
+        (
+            &["KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://ssl-test:19"][..],
+            "PLAINTEXT://0.0.0.0:19",
+            "PLAINTEXT://ssl-test:19",
+        ),
+        (&["KAFKA_LISTENERS=\"PLAINTEXT://:19\" \r"], "PLAINTEXT://:19", "PLAINTEXT://localhost:19"),
+        (
+            &[
+                "KAFKA_LISTENERS=IN://a:1",
+                "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=IN:PLAINTEXT",
+                "KAFKA_INTER_BROKER_LISTENER_NAME=IN",
+            ],
+            "IN://a:1",
+            "IN://a:1",
+        ),
+    ] {
+        let (config, _) = root.load(&[variables]);
+        assert_eq!(value(&config, "listeners").unwrap(), format!("{listeners},CONTROLLER://127.0.0.1:9093"));
+        assert_eq!(value(&config, "advertised.listeners"), Some(advertised));
+    }
+}
+
+#[test]
+fn variable_of_security_never_starts_the_single_node() {
+    let root = Root::with(&[]);
+    for variable in [
+        "KAFKA_AUTHORIZER_CLASS_NAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND=false",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=OUT:sasl_plaintext",
+        "KAFKA_ADVERTISED_LISTENERS='SSL://a:1'",
+        "KAFKA_SECURITY_INTER_BROKER_PROTOCOL=SSL",
+        "KAFKA_SASL_ENABLED_MECHANISMS=PLAIN",
+        "KAFKA_DELEGATION_TOKEN_SECRET_KEY=k",
+    ] {
+        let error = root.error(&[&["KAFKA_NUM_PARTITIONS=3", variable]]);
+        assert!(
+            error.contains(variable.split('=').next().unwrap()) && error.contains("has no TLS"),
+            "{error}"
+        );
+    }
+    root.load(&[&["KAFKA_AUTHORIZER_CLASS_NAME=", "KAFKA_SSL_CLIENT_AUTH=none"]]);
+}
+
+#[test]
+fn single_node_uses_an_empty_volume_unless_a_directory_is_set_or_in_use() {
+    let directory = |files: &[(&str, &str)], variables: &[&str]| {
+        Root::with(files).load(&[variables]).0.log_dirs.remove(0)
+    };
+    let emptied = ("var/lib/kafka/data/.ottla-checks", "");
+    assert!(directory(&[emptied], &[]).ends_with("var/lib/kafka/data"));
+    assert!(directory(&[emptied], &["KAFKA_LOG_DIR=/own"]).ends_with("own"));
+    assert!(directory(&[emptied], BROKER).ends_with("kafka-logs"));
+    for other in ["var/lib/kafka/data/notes.txt", "tmp/kraft-combined-logs/meta.properties"] {
+        assert!(directory(&[emptied, (other, "")], &[]).ends_with("kraft-combined-logs"), "{other}");
+    }
+}
+
+#[test]
+fn single_node_uses_a_formatted_volume_only_if_it_is_its_own() {
+    let with = |node: i32, cluster: &str| {
+        let identity = format!("version=1\nnode.id={node}\ncluster.id={cluster}\n");
+        Root::with(&[
+            ("var/lib/kafka/data/meta.properties", &identity),
+            ("var/lib/kafka/data/__cluster_metadata-0/quorum-state", ""),
+        ])
+    };
+    assert!(with(1, DEFAULT_CLUSTER_ID).load(&[]).0.log_dirs[0].ends_with("var/lib/kafka/data"));
+    assert!(with(1, "c").load(&[&["CLUSTER_ID=c"]]).0.log_dirs[0].ends_with("var/lib/kafka/data"));
+    assert!(with(1, "c").error(&[]).contains("has the data of a node of cluster c"));
+    assert!(with(2, DEFAULT_CLUSTER_ID).error(&[]).contains("has the data of a node with the id 2"));
+}
+
+#[test]
+fn config_of_topics_or_clients_is_named_as_such() {
+    let (_, warnings) = Root::with(&[]).load(&[&["KAFKA_MAX_MESSAGE_BYTES=1", "KAFKA_MAX_REQUEST_SIZE=1"]]);
+    assert!(warnings[0].contains("a config of topics; write message.max.bytes"), "{warnings:?}");
+    assert!(warnings[1].ends_with("a config of producers"), "{warnings:?}");
 }
 
 #[test]

@@ -1,0 +1,210 @@
+//! The single node that a container runs unless its variables describe another node.
+//!
+//! It has no TLS, logins or ACLs, and is its own quorum. It therefore starts neither with a variable that asks for
+//! security, nor on the data of a node that had security or peers.
+
+use std::path::Path;
+
+use ottla_commit_log::{Disk, RealDisk, leftovers, names, read_meta_properties};
+use ottla_metadata::configs::split_listener_prefix;
+use ottla_model::NodeId;
+use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_settings::Unapplied;
+use ottla_settings::value::is_off;
+use rustix::fs::{Access, access};
+
+use super::error::ServerConfigError;
+use super::loading::DEFAULT_PROPERTIES;
+use super::node::ServerConfig;
+use super::properties::{BUILT_IN, Properties};
+use super::security::is_secured;
+
+/// The place of a log directory that was chosen because it is the image's volume.
+pub(super) const VOLUME: &str = "the image's volume";
+
+/// How the node differs from that of plain `ottla`.
+const DIFFERENCES: [(&str, &str); 4] = [
+    ("listeners", "PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"),
+    ("advertised.listeners", "PLAINTEXT://localhost:9092"),
+    ("controller.quorum.voters", "1@127.0.0.1:9093"),
+    ("log.dirs", "/tmp/kraft-combined-logs"),
+];
+const CONTROLLER_HOST: &str = "127.0.0.1";
+const CONTROLLER_PORT: u16 = 9093;
+
+/// The configs that describe another node: its roles, its id or its quorum.
+const OF_ANOTHER_NODE: [&str; 6] = [
+    "broker.id",
+    "controller.quorum.bootstrap.servers",
+    "controller.quorum.voters",
+    "node.id",
+    "process.roles",
+    "zookeeper.connect",
+];
+
+/// The configs whose values name security protocols.
+const WITH_PROTOCOLS: [&str; 5] = [
+    "advertised.listeners",
+    "inter.broker.listener.name",
+    "listener.security.protocol.map",
+    "listeners",
+    "security.inter.broker.protocol",
+];
+
+/// The beginnings of the names of the configs for TLS, logins and ACLs.
+const OF_SECURITY: [&str; 9] = [
+    "allow.everyone.",
+    "authorizer.",
+    "connections.max.reauth.",
+    "delegation.token.",
+    "principal.",
+    "sasl.",
+    "security.providers",
+    "ssl.",
+    "super.users",
+];
+
+/// The types of RegisterBrokerRecord, AccessControlEntryRecord and RegisterControllerRecord.
+const EVIDENCE_TYPES: [i16; 3] = [0, 18, 27];
+/// The id of the security protocol PLAINTEXT.
+const PLAINTEXT: i16 = 0;
+
+/// Returns the node's properties before any variable applies.
+pub(super) fn properties() -> Result<Properties, ServerConfigError> {
+    let mut properties = Properties::parse(BUILT_IN, DEFAULT_PROPERTIES)?;
+    DIFFERENCES.iter().for_each(|(name, value)| properties.set(BUILT_IN, name, value));
+    Ok(properties)
+}
+
+/// Returns whether a container that sets this config describes its node itself.
+pub(super) fn describes_another_node(name: &str) -> bool {
+    OF_ANOTHER_NODE.contains(&name)
+}
+
+/// Returns whether a config shows that the operator expects TLS, logins or ACLs.
+pub(super) fn asks_for_security(name: &str, value: &str) -> bool {
+    let (_, name) = split_listener_prefix(name);
+    if WITH_PROTOCOLS.contains(&name) {
+        // A host may have any name.
+        let mut protocols = value.split(',').map(|entry| entry.split("//").next().unwrap_or(entry));
+        return protocols.any(|it| ["SSL", "SASL"].iter().any(|word| it.to_uppercase().contains(word)));
+    }
+    OF_SECURITY.iter().any(|start| name.starts_with(start)) && !is_off(value)
+}
+
+/// Adapts the built-in properties to those that variables have set.
+pub(super) fn follow_variables(properties: &mut Properties) {
+    if properties.given("log.dir").is_some() && properties.given("log.dirs").is_none() {
+        // It would take precedence.
+        properties.remove("log.dirs");
+    }
+    let names = properties.value("controller.listener.names").unwrap_or_default();
+    let controller = names.split(',').next().unwrap_or_default().trim().to_uppercase();
+    add_missing(properties, "listener.security.protocol.map", &controller, "PLAINTEXT");
+    add_missing(properties, "listeners", &controller, &format!("//{CONTROLLER_HOST}:{CONTROLLER_PORT}"));
+    if let Some(listeners) = properties.given("listeners")
+        && properties.given("advertised.listeners").is_none()
+    {
+        let of_clients = entries(&listeners.value).filter(|entry| !is_of_listener(entry, &controller));
+        let advertised: Vec<_> = of_clients.map(with_reachable_host).collect();
+        properties.set(BUILT_IN, "advertised.listeners", &advertised.join(","));
+    }
+}
+
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
+}
+
+fn is_of_listener(entry: &str, listener: &str) -> bool {
+    entry.split_once(':').is_some_and(|(name, _)| name.trim().eq_ignore_ascii_case(listener))
+}
+
+/// Adds `listener:value` to a list that a variable has set, unless the list has an entry for that listener.
+fn add_missing(properties: &mut Properties, name: &str, listener: &str, value: &str) {
+    let Some(given) = properties.given(name).cloned() else { return };
+    let mut list: Vec<_> = entries(&given.value).map(str::to_owned).collect();
+    if !list.is_empty() && !list.iter().any(|entry| is_of_listener(entry, listener)) {
+        list.push(format!("{listener}:{value}"));
+        properties.set(&given.place, name, &list.join(","));
+    }
+}
+
+/// Replaces a wildcard host with `localhost`, which the node advertises by default.
+fn with_reachable_host(listener: &str) -> String {
+    let wildcards = ["://:", "://0.0.0.0:", "://[::]:"];
+    wildcards.iter().fold(listener.to_owned(), |text, wildcard| text.replace(wildcard, "://localhost:"))
+}
+
+/// Returns whether this process may write to a directory.
+pub(super) fn is_writable(directory: &Path) -> bool {
+    access(directory, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK).is_ok()
+}
+
+/// Returns whether a directory exists, and has nothing but dot files.
+pub(super) fn is_empty(directory: &Path) -> bool {
+    RealDisk.list(directory).is_ok_and(|entries| leftovers::is_emptied(&entries))
+}
+
+/// Returns the error for a directory with another node's data. `sign` says what shows that.
+pub(super) fn foreign_data(directory: &Path, sign: &str) -> Unapplied {
+    let reason = format!(
+        "{} has the data of a node {sign}; set KAFKA_LOG_DIRS and the other variables of that node",
+        directory.display()
+    );
+    Unapplied::new(BUILT_IN, "log.dirs", reason)
+}
+
+/// Fails if the node's directory is formatted for another node. `cluster_id` is checked if it is given.
+pub(super) fn check_data(config: &ServerConfig, cluster_id: Option<&str>) -> Result<(), Unapplied> {
+    let directory = &config.metadata_log_dir;
+    let sign = match read_meta_properties(&RealDisk, directory) {
+        Ok(None) => None,
+        // The start fails with the cause.
+        Err(_) if cluster_id.is_none() => None,
+        Err(error) => Some(format!("that cannot be identified ({error})")),
+        Ok(Some(found)) if found.node_id != config.node_id => Some(format!("with the id {}", found.node_id)),
+        Ok(Some(found)) if cluster_id.is_some_and(|id| id != found.cluster_id) => {
+            Some(format!("of cluster {}", found.cluster_id))
+        }
+        Ok(Some(_)) => sign_in_metadata(config),
+    };
+    sign.map_or(Ok(()), |sign| Err(foreign_data(directory, &sign)))
+}
+
+/// Returns what the metadata log has that a node with `config` would not have written, or would not enforce.
+fn sign_in_metadata(config: &ServerConfig) -> Option<String> {
+    let log = config.metadata_log_dir.join(format!("{}-0", names::METADATA_TOPIC));
+    if !log.is_dir() {
+        return Some("that is not a controller".to_owned());
+    }
+    let records = match ottla_quorum::read_excerpt(&RealDisk, &log, |kind| EVIDENCE_TYPES.contains(&kind)) {
+        Ok(records) => records,
+        Err(error) => return Some(format!("whose metadata cannot be read ({error})")),
+    };
+    let is_own_host = |host: &str| {
+        host == CONTROLLER_HOST
+            || config
+                .advertised_listeners
+                .iter()
+                .any(|endpoint| config.is_controller_listener(&endpoint.listener) && endpoint.host == host)
+    };
+    let sign = records.iter().find_map(|record| match record {
+        MetadataRecord::RegisterBroker(it) if NodeId(it.broker_id) != config.node_id => {
+            Some("with other brokers")
+        }
+        MetadataRecord::RegisterBroker(it)
+            if !is_secured(config) && it.end_points.iter().any(|it| it.security_protocol != PLAINTEXT) =>
+        {
+            Some("with TLS or logins")
+        }
+        MetadataRecord::RegisterController(it) if NodeId(it.controller_id) != config.node_id => {
+            Some("with other controllers")
+        }
+        MetadataRecord::RegisterController(it) if !it.end_points.iter().any(|it| is_own_host(&it.host)) => {
+            Some("whose controller has another address")
+        }
+        MetadataRecord::AccessControlEntry(_) if config.authorizer.is_none() => Some("with ACLs"),
+        _ => None,
+    });
+    sign.map(str::to_owned)
+}
