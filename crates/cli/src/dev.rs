@@ -149,7 +149,8 @@ pub fn run(args: &Args) -> Result<()> {
         let _ = fs::remove_file(file);
     }
     let closed = args.until_stdin_closes.then(stdin_closed);
-    let outcome = server::start(None, &overrides, |node| {
+    let loopback = server::Loopback::of(None, &args.options.overrides);
+    let outcome = server::start(None, &overrides, loopback, |node| {
         let clients = node.addresses.iter().filter(|(listener, _)| listener != "CONTROLLER");
         let bootstrap = clients.map(|(_, address)| address.to_string()).collect::<Vec<_>>().join(",");
         if let Some(security) = &security {

@@ -11,6 +11,8 @@ use ottla_model::Millis;
 use ottla_server::config::{self, ServerConfig};
 use ottla_server::storage::{self, FormatOptions, Quorum, scram};
 
+use crate::ownership;
+
 #[derive(clap::Args)]
 #[command(mut_group("PasswordSource", |group| group.requires("add_user")))]
 pub struct FormatArgs {
@@ -87,7 +89,8 @@ pub fn format(args: FormatArgs) -> Result<()> {
         ignore_formatted: args.ignore_formatted,
     };
     let now = Millis(Timestamp::now().0);
-    let formatted = storage::format(&RealDisk, &config, &options, now, storage::random_id)?;
+    let formatted = storage::format(&RealDisk, &config, &options, now, storage::random_id)
+        .map_err(|error| ownership::explain(error.into(), &storage::directories(&config)))?;
     for (path, error) in &formatted.ignored {
         println!("I/O error trying to read log directory {}. Ignoring...", path.display());
         warning!("{error}");

@@ -20,6 +20,7 @@ mod kubernetes;
 mod migrate_zookeeper;
 mod mirrors;
 mod node_label;
+mod ownership;
 mod quorum;
 mod registry;
 mod restore;

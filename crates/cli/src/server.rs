@@ -32,6 +32,8 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
 
+pub use self::default_node::Loopback;
+use crate::ownership;
 use crate::registry::node::NodeRegistry;
 use crate::registry::validation::Validator;
 
@@ -92,6 +94,7 @@ pub fn run(args: Args) -> Result<()> {
     let (file, DefaultArgs { port, options }) = (args.file.as_deref(), args.node);
     terminal_log::start(&options.log_level, options.log_format)?;
     let source = if args.from_env { Source::Variables } else { Source::File };
+    let loopback = Loopback::of(file, &options.overrides);
     let overrides = match (source, file) {
         (Source::File, None) => default_node::overrides(port, &options.overrides),
         _ => options.overrides,
@@ -105,7 +108,7 @@ pub fn run(args: Args) -> Result<()> {
     let (config, mut warnings) = config::load(file, &overrides)?;
     config::Variables::from_env().check_unread(&config)?;
     warnings.extend(config::check_system_properties(&config, &system_properties())?);
-    start_loaded((config, warnings), file, &overrides, |_| Ok(pending()))
+    start_loaded((config, warnings), file, &overrides, loopback, |_| Ok(pending()))
 }
 
 /// Does what `ottla server --from-env --check` does.
@@ -118,9 +121,10 @@ pub fn check_from_env(overrides: &[String]) -> Result<()> {
 pub fn start<Stop: Future<Output = &'static str>>(
     file: Option<&Path>,
     overrides: &[String],
+    loopback: Loopback,
     ready: impl FnOnce(&RunningNode) -> Result<Stop>,
 ) -> Result<()> {
-    start_loaded(config::load(file, overrides)?, file, overrides, ready)
+    start_loaded(config::load(file, overrides)?, file, overrides, loopback, ready)
 }
 
 /// Like [`start`], with the configs and the warnings that `file` and `overrides` yield.
@@ -128,6 +132,7 @@ fn start_loaded<Stop: Future<Output = &'static str>>(
     (mut config, warnings): (ServerConfig, Vec<String>),
     file: Option<&Path>,
     overrides: &[String],
+    loopback: Loopback,
     ready: impl FnOnce(&RunningNode) -> Result<Stop>,
 ) -> Result<()> {
     for warning in warnings {
@@ -142,13 +147,22 @@ fn start_loaded<Stop: Future<Output = &'static str>>(
     if let Some(warning) = from_env::unapplied(&config) {
         warn!("{warning}");
     }
-    if file.is_none() && !storage::has_formatted_directory(&RealDisk, &config)? {
-        check_security(&config)?;
-        default_node::check_ports(&config).map_err(|error| advice::add(error.into(), file, overrides))?;
-        storage::format_if_new(&RealDisk, &config)?;
+    config.network.binds_both_loopbacks = loopback == Loopback::BothFamilies;
+    let directories = storage::directories(&config);
+    let formatted = if file.is_none() { format_default_node(&config) } else { Ok(()) };
+    let outcome = formatted.and_then(|()| run_formatted(environment(), config, ready));
+    outcome.map_err(|error| ownership::explain(advice::add(error, file, overrides), &directories))
+}
+
+/// Formats the directories of the node without a file, if they are new and the node can start.
+fn format_default_node(config: &ServerConfig) -> Result<()> {
+    if !storage::has_formatted_directory(&RealDisk, config)? {
+        check_security(config)?;
+        default_node::check_ports(config)?;
+        storage::format_if_new(&RealDisk, config)?;
         info!("formatted the log directory for a new single-node cluster");
     }
-    run_formatted(environment(), config, ready).map_err(|error| advice::add(error, file, overrides))
+    Ok(())
 }
 
 fn system_properties() -> SystemProperties {

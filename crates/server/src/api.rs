@@ -16,6 +16,7 @@ mod implied;
 pub mod limits;
 mod listener;
 pub(crate) mod long_poll;
+mod mistakes;
 mod mutation_quota;
 mod offloaded;
 pub mod pipeline;

@@ -35,7 +35,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-pub use self::check::{check_addresses, check_security, check_voter_address, mutual_tls};
+pub use self::check::{
+    check_addresses, check_certificate_hosts, check_security, check_voter_address, mutual_tls,
+};
 use self::config_publisher::ConfigPublisher;
 use crate::api::{self, ListenerContext, RequestHook};
 use crate::authorizer::AclLoad;
@@ -544,6 +546,7 @@ fn serve(
             kind,
             advertised: api::advertised(kind),
             security_protocol: port.endpoint.protocol,
+            has_checked_advertised_host: false.into(),
             hook: hook.cloned(),
         };
         let peers = match kind {

@@ -136,6 +136,17 @@ impl Security {
         Ok(None)
     }
 
+    /// Returns whether a node with the same configs would reject a listener's certificate for `host`. Stores that cannot
+    /// be loaded are left to [`Self::load`]. Blocks.
+    pub fn lacks_host(&self, listener: &str, host: &str) -> bool {
+        let load = || {
+            let protocol = self.config.security_protocol(listener).filter(|it| it.is_tls())?;
+            let scope = self.sources.scope(&self.config.layers(), listener, protocol);
+            ServerTls::load(scope.tls_settings(&scope.configs().ok()?).ok()?, ListenerUse::Clients).ok()
+        };
+        load().is_some_and(|tls| tls.lacks_host(host))
+    }
+
     /// Returns the TLS config of the HTTP listeners that use HTTPS.
     pub fn https(&self) -> Option<Arc<ServerTls>> {
         self.https.get().cloned()

@@ -11,6 +11,7 @@ use ottla_server::node::{self, StartError};
 use ottla_server::storage;
 
 use super::{Source, advice, from_env};
+use crate::ownership;
 
 pub fn run(source: Source, file: Option<&Path>, overrides: &[String]) -> Result<()> {
     let variables = Variables::from_env();
@@ -33,8 +34,15 @@ pub fn run(source: Source, file: Option<&Path>, overrides: &[String]) -> Result<
     problems.extend(super::check_security(&config).err());
     problems.extend(node::check_addresses(&config).into_iter().map(|problem| anyhow!(problem)));
     let of_directories = check_directories(source, file.is_some(), &config, &variables, &mut warnings);
-    problems.extend(of_directories.into_iter().map(|problem| advice::add(problem, file, overrides)));
+    let directories = storage::directories(&config);
+    let explain = |problem| ownership::explain(advice::add(problem, file, overrides), &directories);
+    problems.extend(of_directories.into_iter().map(explain));
+    // The check may run as another user than the node.
+    if problems.is_empty() {
+        warnings.extend(directories.iter().filter_map(|directory| ownership::obstacle(directory)));
+    }
     warnings.extend(node::check_voter_address(&RealDisk, &config));
+    warnings.extend(node::check_certificate_hosts(&super::environment(), &config));
 
     warnings.iter().for_each(|text| warning!("{text}"));
     problems.iter().for_each(exit::report);

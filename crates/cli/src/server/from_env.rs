@@ -12,6 +12,8 @@ use ottla_server::storage::{self, FormatOptions};
 use ottla_settings::value::unquoted;
 use tracing::{info, warn};
 
+use crate::ownership;
+
 /// The variable through which a pod of the chart learns that its cluster has existed.
 const FORMED: &str = "OTTLA_CLUSTER_FORMED";
 
@@ -25,9 +27,15 @@ pub fn run(file: Option<&Path>, overrides: &[String]) -> Result<()> {
     {
         warn!("{warning}");
     }
+    let directories = storage::directories(&config);
+    start(config, variables.cluster_id()).map_err(|error| ownership::explain(error, &directories))
+}
+
+/// Formats the directories if they are new, and runs the node.
+fn start(config: ServerConfig, cluster_id: Option<&str>) -> Result<()> {
     match storage::has_formatted_directory(&RealDisk, &config)? {
-        true => check_cluster_id(&config, variables.cluster_id())?,
-        false => format(&config, variables.cluster_id())?,
+        true => check_cluster_id(&config, cluster_id)?,
+        false => format(&config, cluster_id)?,
     }
     super::run_formatted(super::environment(), config, |_| {
         // Testcontainers waits for these words from Apache Kafka's log.
@@ -78,7 +86,8 @@ pub fn check_cluster_id(config: &ServerConfig, expected: Option<&str>) -> Result
         ensure!(
             // The apache/kafka image formats with the quotes around the variable's value.
             unquoted(&found).unwrap_or(&found) == expected,
-            "{} belongs to cluster {found}, but CLUSTER_ID is {expected}",
+            "{} belongs to cluster {found}, but CLUSTER_ID is {expected}; set CLUSTER_ID={found} to keep its data, or empty \
+             the directory to start a new cluster",
             directory.display()
         );
     }

@@ -45,3 +45,20 @@ fn node_keeps_running_when_its_log_cannot_be_written() {
     assert!(created.status.success(), "{}", stderr(&created));
     assert!(node.stop(Signal::TERM).success());
 }
+
+#[test]
+fn built_in_listener_is_also_on_the_ipv6_loopback_address_unless_listeners_are_set() {
+    let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
+    let home = Home::new();
+    let explicit = ["--override", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"];
+    for (arguments, expected) in [(&[][..], has_ipv6), (&explicit, false)] {
+        let mut node = home.dev(&[&["--ephemeral", "--port", "0"], arguments].concat());
+        node.wait_for("(CONTROLLER)");
+        let address = node.address().replace("127.0.0.1", "[::1]");
+        assert_eq!(std::net::TcpStream::connect(&address).is_ok(), expected, "{address}");
+        if expected {
+            crate::commands::prints(&address, "topics list");
+        }
+        assert!(node.stop(Signal::TERM).success() && !node.log.contains("::1"), "{}", node.log);
+    }
+}

@@ -1,9 +1,12 @@
 //! `ottla server --from-env`, and `KAFKA_*` variables without that option.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use rustix::process::Signal;
 
+use crate::commands::{json, prints};
 use crate::node::{Home, Node};
 use crate::{ottla, stderr, stdout};
 
@@ -52,7 +55,9 @@ fn first_start_formats_and_later_starts_keep_the_data_of_the_same_cluster() {
     assert!(node.stop(Signal::TERM).success());
 
     let error = startup_error(command(&home).env("CLUSTER_ID", "second"));
-    assert_eq!(error, "error: ottla-data belongs to cluster first, but CLUSTER_ID is second\n");
+    let expected = "error: ottla-data belongs to cluster first, but CLUSTER_ID is second; set CLUSTER_ID=first to keep its \
+                    data, or empty the directory to start a new cluster\n";
+    assert_eq!(error, expected);
     let node = start(&mut command(&home));
     assert!(stdout(&ottla(["topics", "list", "-b", node.address()])).contains("kept"));
 }
@@ -108,4 +113,52 @@ fn quotes_and_comments_of_an_environment_file_are_not_formatted() {
     let node =
         start(command(&home).env("CLUSTER_ID", "'first'").env("KAFKA_LOG_DIRS", "\"ottla-data\" # volume"));
     assert!(node.log.contains("node 7 of cluster first") && home.data().exists(), "{}", node.log);
+}
+
+/// Returns the command for the single node, with only its directory and its ports set.
+fn single_node(home: &Home) -> Command {
+    let mut command = command(home);
+    command
+        .env_clear()
+        .envs(VARIABLES.into_iter().filter(|(name, _)| ["KAFKA_LISTENERS", "KAFKA_LOG_DIRS"].contains(name)));
+    command
+}
+
+#[test]
+fn single_node_keeps_its_data_in_the_directory_that_a_variable_names() {
+    let home = Home::new();
+    let mut node = start(single_node(&home).env("KAFKA_NUM_PARTITIONS", "3"));
+    prints(node.address(), "topics create kept");
+    assert!(node.stop(Signal::TERM).success());
+    let node = start(&mut single_node(&home));
+    assert_eq!(json(node.address(), "topics list")[0]["partitions"], 3);
+}
+
+#[test]
+fn single_node_does_not_serve_the_data_of_a_node_with_acls() {
+    let home = Home::new();
+    let mut secured = command(&home);
+    secured.env("KAFKA_NODE_ID", "1").env("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@127.0.0.1:0");
+    secured.env("KAFKA_AUTHORIZER_CLASS_NAME", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    let mut node = start(secured.env("KAFKA_SUPER_USERS", "User:ANONYMOUS"));
+    prints(node.address(), "acls add --allow User:a --operation read --topic t");
+    assert!(node.stop(Signal::TERM).success());
+    let error = startup_error(&mut single_node(&home));
+    assert!(error.contains("ottla-data has the data of a node with ACLs"), "{error}");
+}
+
+#[test]
+fn directory_that_is_not_writable_is_reported_with_its_owner() {
+    let home = Home::new();
+    fs::create_dir(home.data()).unwrap();
+    fs::set_permissions(home.data(), Permissions::from_mode(0o555)).unwrap();
+    // Root may write in spite of the mode, unless it lacks its capabilities.
+    let is_denied = fs::write(home.data().join(".probe"), "").is_err();
+    let output = command(&home).arg("--check").output().unwrap();
+    let expected = format!("this process runs as user {}:", rustix::process::geteuid().as_raw());
+    assert_eq!(stderr(&output).contains(&expected), is_denied, "{}", stderr(&output));
+    if is_denied {
+        let error = startup_error(&mut command(&home));
+        assert!(error.contains(&expected) && error.contains("ottla-data belongs to"), "{error}");
+    }
 }

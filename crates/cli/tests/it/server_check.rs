@@ -138,3 +138,29 @@ fn start_that_formats_by_itself_passes_without_being_formatted() {
     assert_reports(&home.shell(from_env).output().unwrap(), &["without the voters"]);
     assert_eq!(contents(home.path()).len(), 1);
 }
+
+#[test]
+fn certificate_without_the_advertised_host_gets_a_warning() {
+    let home = formatted();
+    let authority = ottla_tls::CertificateAuthority::generate("ca").unwrap();
+    let identity = authority.issue("node", &["right.example"]).unwrap();
+    fs::write(home.path().join("key.pem"), identity.key_store_pem().expose()).unwrap();
+    fs::write(home.path().join("ca.pem"), authority.certificate_pem()).unwrap();
+    let secured = [
+        "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
+        "inter.broker.listener.name=PLAINTEXT",
+        "ssl.keystore.type=PEM",
+        "ssl.keystore.location=key.pem",
+        "ssl.truststore.type=PEM",
+        "ssl.truststore.location=ca.pem",
+    ];
+    let warns = |more: &[&str]| {
+        let output = check(&home, &[&secured, more].concat());
+        assert!(output.status.success(), "{output:?}");
+        stderr(&output).contains("the certificate is not valid for the advertised host")
+    };
+    let wrong = "advertised.listeners=PLAINTEXT://wrong.example:1";
+    assert!(warns(&[wrong]));
+    assert!(!warns(&["advertised.listeners=PLAINTEXT://right.example:1"]));
+    assert!(!warns(&[wrong, "ssl.endpoint.identification.algorithm="]));
+}

@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use ottla_tls::ServerTls;
 use ottla_transport::WhenFull::Evict;
-use ottla_transport::{Acceptor, Holder, LISTEN_BACKLOG, ListenError, ListenOptions, Network, Stream, Tcp};
+use ottla_transport::{
+    Acceptor, BoundPort, Holder, LISTEN_BACKLOG, ListenError, ListenOptions, Network, Stream, Tcp,
+    bind_both_loopbacks,
+};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
@@ -36,6 +39,10 @@ pub struct HttpListener {
     usage: Usage,
 }
 
+fn listen_options(host: &str, port: u16) -> ListenOptions<'_> {
+    ListenOptions { host, port, backlog: LISTEN_BACKLOG, send_buffer_bytes: None, receive_buffer_bytes: None }
+}
+
 impl HttpListener {
     /// Opens a port with the default limits. It speaks HTTPS if `tls` is given.
     pub async fn bind(host: &str, port: u16, tls: Option<Arc<ServerTls>>) -> Result<Self, ListenError> {
@@ -49,14 +56,26 @@ impl HttpListener {
         tls: Option<Arc<ServerTls>>,
         limits: Limits,
     ) -> Result<Self, ListenError> {
-        let options = ListenOptions {
-            host,
-            port,
-            backlog: LISTEN_BACKLOG,
-            send_buffer_bytes: None,
-            receive_buffer_bytes: None,
-        };
-        let bound = Tcp.bind(options).await?;
+        let options = listen_options(host, port);
+        Self::listen(Tcp.bind(options).await?, options, tls, limits)
+    }
+
+    /// Opens a port without TLS on 127.0.0.1, and on `::1` if the machine has that address.
+    pub async fn bind_loopback(port: u16, limits: Limits) -> Result<Self, ListenError> {
+        let options = listen_options("127.0.0.1", port);
+        let (bound, taken) = bind_both_loopbacks(&Tcp, options).await?;
+        if let Some(error) = taken {
+            warn!("{error}; clients of localhost may reach that process, so give them 127.0.0.1");
+        }
+        Self::listen(bound, options, None, limits)
+    }
+
+    fn listen(
+        bound: Box<dyn BoundPort>,
+        ListenOptions { host, port, .. }: ListenOptions<'_>,
+        tls: Option<Arc<ServerTls>>,
+        limits: Limits,
+    ) -> Result<Self, ListenError> {
         let address =
             bound.local_addr().map_err(|source| ListenError::Resolve { host: host.into(), port, source })?;
         let bodies = Arc::new(FairQueue::new(limits.bodies_bytes_max as usize));

@@ -31,6 +31,12 @@ type Candidate<'a> = (&'a CertificateDer<'static>, Certificate<'a>);
 pub struct Keys(Vec<Arc<CertifiedKey>>);
 
 impl Keys {
+    /// Returns whether the certificate of any entry is valid for `host`.
+    pub(crate) fn names_host(&self, host: &str) -> bool {
+        let mut certificates = self.0.iter().filter_map(|key| key.cert.first());
+        certificates.any(|certificate| crate::host::is_valid_for_host(certificate, host))
+    }
+
     /// Reads a key store. An unusable entry is skipped with a warning if another one is usable.
     ///
     /// Returns `None` for a JKS or PKCS12 store without keys, with which a Java client presents no certificate.

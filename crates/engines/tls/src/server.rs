@@ -39,6 +39,13 @@ impl ServerTls {
         expiry::earliest(&self.0.credentials())
     }
 
+    /// Returns whether a client with the same settings would reject every certificate of the key store for `host`.
+    pub fn lacks_host(&self, host: &str) -> bool {
+        let credentials = self.0.credentials();
+        credentials.settings.verifies_host
+            && credentials.keys.as_ref().is_some_and(|keys| !keys.names_host(host))
+    }
+
     /// Returns the config for a blocking connection, whose handshake blocks while a CRL is downloaded.
     pub fn config(&self) -> Arc<ServerConfig> {
         self.0.config()

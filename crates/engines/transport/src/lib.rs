@@ -36,6 +36,7 @@ pub use fair_semaphore::{FairPermit, FairSemaphore};
 pub use first_message::FirstMessage;
 pub use network::congestion::CongestionControl;
 pub use network::listener::{LISTEN_BACKLOG, ListenError};
+pub use network::loopback::bind_both_loopbacks;
 pub use network::{Acceptor, BoundPort, ListenOptions, Network, Pending, Pipe, Stream, Tcp};
 pub use outgoing::{FileRange, FileSource, Outgoing, Segment, SendFromFd};
 pub use stalls::Stalls;

@@ -2,6 +2,7 @@
 
 pub(crate) mod congestion;
 pub(crate) mod listener;
+pub(crate) mod loopback;
 
 use std::fmt::Debug;
 use std::io;

@@ -8,6 +8,7 @@ use ottla_http::Party;
 use ottla_protocol::{RequestKey, Str};
 
 use super::long_poll::LongPoll;
+use crate::broker::auto_topics::Requester;
 use crate::counters::ConnectionMeter;
 use crate::quotas::Client;
 
@@ -61,6 +62,11 @@ impl RequestContext {
             ANONYMOUS => self.peer.ip().into(),
             name => Party::User(name.into()),
         }
+    }
+
+    /// Returns the sender as the log names it when its request creates a topic.
+    pub(crate) fn requester(&self) -> Requester {
+        Requester { client_id: self.client_id.clone(), peer: self.peer }
     }
 
     /// Returns the client's address as Apache Kafka writes it into group metadata, such as `/127.0.0.1`.

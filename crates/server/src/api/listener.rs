@@ -1,6 +1,7 @@
 //! The state that all connections of one listener share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use ottla_auth::SecurityProtocol;
 use ottla_protocol::{Listener, RequestKey};
@@ -19,6 +20,8 @@ pub struct ListenerContext {
     /// The API keys that ApiVersions may list, in ascending order.
     pub advertised: Vec<RequestKey>,
     pub security_protocol: SecurityProtocol,
+    /// Whether a client on another host has requested metadata, and the advertised host has been checked for it.
+    pub has_checked_advertised_host: AtomicBool,
     /// Set in tests only.
     pub hook: Option<Arc<dyn RequestHook>>,
 }

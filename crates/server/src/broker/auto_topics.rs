@@ -1,8 +1,9 @@
 //! Creates topics on first use: internal topics, those of streams groups, and any topic if `auto.create.topics.enable`
 //! is set.
 
-use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_metadata::broker_key;
@@ -16,11 +17,14 @@ use ottla_runtime::clock;
 use ottla_runtime::log_limit::LogLimit;
 use ottla_tier::METADATA_TOPIC;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::context::BrokerContext;
 use super::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::config::ServerConfig;
 use crate::controller::ControllerError;
+use crate::counters::shortened;
 
 /// The most topics that one request creates. The client requests the others again.
 const TOPICS_PER_REQUEST_MAX: usize = 1_000;
@@ -30,11 +34,48 @@ pub const ERRORS_MAX: usize = 1_000;
 /// The result of a CreateTopics request.
 type Outcome = Result<CreateTopicsResponse, ControllerError>;
 
+/// The client whose request needs a topic, for the log.
+pub struct Requester {
+    pub client_id: Option<Str>,
+    pub peer: SocketAddr,
+}
+
+/// One CreateTopics request.
+pub struct Creation {
+    /// When the request was sent.
+    pub began: Instant,
+    /// The topics that the controller has, once it has responded.
+    existing: OnceLock<HashSet<Str>>,
+    ended: Notify,
+}
+
+impl Creation {
+    /// Waits for the controller's response, and returns whether the topic exists now.
+    pub async fn has_created(&self, topic: &str) -> bool {
+        loop {
+            let ended = self.ended.notified();
+            match self.existing.get() {
+                Some(existing) => return existing.contains(topic),
+                None => ended.await,
+            }
+        }
+    }
+
+    fn end(&self, outcome: &Outcome) {
+        let exists =
+            |code| matches!(ErrorCode::from_wire(code), ErrorCode::None | ErrorCode::TopicAlreadyExists);
+        let results = outcome.iter().flat_map(|response| &response.topics);
+        let existing = results.filter(|topic| exists(topic.error_code)).map(|topic| topic.name.clone());
+        self.existing.get_or_init(|| existing.collect());
+        self.ended.notify_waiters();
+    }
+}
+
 /// Sends CreateTopics requests for missing topics, at most one at a time for each name.
 #[derive(Clone)]
 pub struct AutoTopics {
     broker: Arc<BrokerContext>,
-    in_flight: Arc<Mutex<HashSet<Str>>>,
+    in_flight: Arc<Mutex<HashMap<Str, Arc<Creation>>>>,
     errors: Arc<Mutex<RecentErrors>>,
 }
 
@@ -46,15 +87,22 @@ impl AutoTopics {
     /// Starts to create internal topics, with the broker's own rights.
     pub fn create_in_background(&self, names: Vec<Str>) {
         let controller = self.broker.controller.clone();
-        self.create_through(names, |request| async move { controller.create_topics(request).await });
+        let topics = names.into_iter().map(|name| automatic_topic(&self.broker.config, name));
+        self.start(topics, None, None, |request| async move { controller.create_topics(request).await });
     }
 
-    /// Starts to create the topics with `send`, and returns immediately. The client finds them when it retries.
-    pub fn create_through<F>(&self, names: Vec<Str>, send: impl FnOnce(CreateTopicsRequest) -> F)
+    /// Starts to create a client's topics with `send`. Returns the creation of each, which may have begun earlier.
+    pub fn create_through<F>(
+        &self,
+        names: Vec<Str>,
+        requester: Requester,
+        send: impl FnOnce(CreateTopicsRequest) -> F,
+    ) -> Vec<(Str, Arc<Creation>)>
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
-        self.start(names.into_iter().map(|name| automatic_topic(&self.broker.config, name)), None, send);
+        let topics = names.into_iter().map(|name| automatic_topic(&self.broker.config, name));
+        self.start(topics, Some(requester), None, send)
     }
 
     /// As [`Self::create_through`], for topics that a client has defined. A topic whose creation fails is skipped for
@@ -62,6 +110,7 @@ impl AutoTopics {
     pub fn create_with_backoff<F>(
         &self,
         topics: &[CreatableTopic],
+        requester: Requester,
         backoff_ms: i64,
         send: impl FnOnce(CreateTopicsRequest) -> F,
     ) -> Vec<(Str, Str)>
@@ -77,38 +126,52 @@ impl AutoTopics {
             }
         }
         drop(errors);
-        self.start(wanted.into_iter().cloned(), Some(backoff_ms), send);
+        self.start(wanted.into_iter().cloned(), Some(requester), Some(backoff_ms), send);
         skipped
     }
 
     fn start<F>(
         &self,
         topics: impl Iterator<Item = CreatableTopic>,
+        requester: Option<Requester>,
         backoff_ms: Option<i64>,
         send: impl FnOnce(CreateTopicsRequest) -> F,
-    ) where
+    ) -> Vec<(Str, Arc<Creation>)>
+    where
         F: Future<Output = Outcome> + Send + 'static,
     {
         let mut topics: Vec<_> = topics.take(TOPICS_PER_REQUEST_MAX).collect();
+        let own =
+            Arc::new(Creation { began: Instant::now(), existing: OnceLock::new(), ended: Notify::new() });
+        let mut creations = Vec::new();
         {
             let mut in_flight = self.in_flight.lock();
-            topics.retain(|topic| in_flight.insert(topic.name.clone()));
+            topics.retain(|topic| {
+                let is_new = !in_flight.contains_key(&topic.name);
+                let creation = in_flight.entry(topic.name.clone()).or_insert_with(|| Arc::clone(&own));
+                creations.push((topic.name.clone(), Arc::clone(creation)));
+                is_new
+            });
         }
         if topics.is_empty() {
-            return;
+            return creations;
         }
         let names: Vec<Str> = topics.iter().map(|topic| topic.name.clone()).collect();
-        let creation = send(CreateTopicsRequest { topics, ..Default::default() });
-        let (in_flight, errors) = (Arc::clone(&self.in_flight), Arc::clone(&self.errors));
+        let response = send(CreateTopicsRequest { topics, ..Default::default() });
+        let in_flight = Arc::clone(&self.in_flight);
+        let errors = Arc::clone(&self.errors);
         tokio::spawn(async move {
-            let outcome = creation.await;
-            log_outcome(&outcome);
+            let outcome = response.await;
+            log_outcome(&outcome, requester.as_ref());
             if let Some(backoff_ms) = backoff_ms {
                 errors.lock().insert_failures(&names, &outcome, clock::steady() + backoff_ms);
             }
-            let mut in_flight = in_flight.lock();
-            names.iter().for_each(|name| drop(in_flight.take(name)));
+            for name in &names {
+                in_flight.lock().remove(name);
+            }
+            own.end(&outcome);
         });
+        creations
     }
 }
 
@@ -149,21 +212,24 @@ impl RecentErrors {
 }
 
 /// Logs the results of a creation. Failures are only logged, because the client that needs the topic retries.
-fn log_outcome(outcome: &Outcome) {
-    static VIOLATIONS: LogLimit<String> = LogLimit::with_keys_max(Duration::from_secs(10), 20);
+fn log_outcome(outcome: &Outcome, requester: Option<&Requester>) {
+    static FAILURES: LogLimit<String> = LogLimit::with_keys_max(Duration::from_secs(10), 20);
+    let client_id = requester.and_then(|it| it.client_id.as_deref()).map(shortened);
+    let client_id = client_id.as_deref();
+    let peer = requester.map(|it| tracing::field::display(it.peer));
     match outcome {
         Err(error) => tracing::warn!(%error, "cannot create topics"),
         Ok(response) => {
             for topic in &response.topics {
                 match ErrorCode::from_wire(topic.error_code) {
                     ErrorCode::None => {
-                        tracing::info!(topic = %topic.name, "created a topic on first use")
+                        tracing::info!(topic = %topic.name, peer, client_id, "created a topic on first use")
                     }
                     ErrorCode::TopicAlreadyExists => {}
-                    ErrorCode::PolicyViolation if !VIOLATIONS.is_due(topic.name.to_string()) => {}
+                    _ if !FAILURES.is_due(topic.name.to_string()) => {}
                     error => {
                         let reason = topic.error_message.as_deref();
-                        tracing::warn!(topic = %topic.name, %error, reason, "cannot create a topic on first use");
+                        tracing::warn!(topic = %topic.name, peer, client_id, %error, reason, "cannot create a topic on first use");
                     }
                 }
             }

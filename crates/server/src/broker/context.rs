@@ -1,11 +1,15 @@
 //! The identity, configuration and cluster view that every part of the broker needs.
 
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::Layers;
 use ottla_model::{BrokerEpoch, NodeId};
+use ottla_protocol::Str;
+use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::threads::Threads;
 
 use super::lost_leaders::LostLeaders;
@@ -18,6 +22,11 @@ use crate::controller::ControllerClient;
 use crate::counters::{Counters, Load};
 use crate::quotas::ClientQuotas;
 use crate::threads::NetworkThreads;
+
+/// A client's mistake with one object is logged once in this time.
+const MISTAKE_INTERVAL: Duration = Duration::from_secs(60);
+/// The most mistakes that are logged in one interval.
+const MISTAKES_MAX: usize = 20;
 
 /// The cell that holds the newest metadata image.
 pub type SharedImage = Arc<ArcSwap<MetadataImage>>;
@@ -40,6 +49,8 @@ pub struct BrokerContext {
     pub(crate) ticks: Ticks,
     pub(crate) lost_leaders: LostLeaders,
     pub(crate) network_threads: Arc<NetworkThreads>,
+    /// The clients' mistakes that were logged recently: the error code, the object, and the client's address and id.
+    pub logged_mistakes: LogLimit<(i16, String, IpAddr, Option<Str>)>,
     image: SharedImage,
 }
 
@@ -67,6 +78,7 @@ impl BrokerContext {
             config,
             controller,
             authorizer,
+            logged_mistakes: LogLimit::with_keys_max(MISTAKE_INTERVAL, MISTAKES_MAX),
             image,
         })
     }

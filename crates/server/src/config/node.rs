@@ -106,6 +106,8 @@ impl Roles {
 
 #[derive(Clone, Debug)]
 pub struct NetworkConfig {
+    /// Whether a listener on 127.0.0.1 also binds `::1`. No config sets this; the binary does for its built-in listeners.
+    pub binds_both_loopbacks: bool,
     pub request_bytes_max: i32,
     /// Most bytes of requests waiting to be processed; `None` is unlimited.
     pub queued_request_bytes_max: Option<i64>,
@@ -122,6 +124,7 @@ pub struct NetworkConfig {
 impl NetworkConfig {
     fn read(values: &Values<'_>) -> Self {
         Self {
+            binds_both_loopbacks: false,
             request_bytes_max: values.get(broker_key!("socket.request.max.bytes")),
             queued_request_bytes_max: Some(values.get(broker_key!("queued.max.request.bytes")))
                 .filter(|&n| n > 0),

@@ -131,7 +131,13 @@ pub(super) async fn bind(
     let tls =
         address.is_https.then(|| tls.expect("invariant: an HTTPS listener is never served as plaintext"));
     // A socket belongs to the runtime that creates it.
-    let bind = async move { HttpListener::bind_with(&address.host, address.port, tls, limits).await };
+    let is_built_in = config.is_optional;
+    let bind = async move {
+        match is_built_in {
+            true => HttpListener::bind_loopback(address.port, limits).await,
+            false => HttpListener::bind_with(&address.host, address.port, tls, limits).await,
+        }
+    };
     match runtime.spawn(bind).await.expect("invariant: the runtime outlives the node") {
         Err(error) if config.is_optional => {
             warn!("{loss}: {error}; choose another address with --override {key}=HOST:PORT");

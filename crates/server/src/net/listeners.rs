@@ -11,7 +11,7 @@ use ottla_runtime::log_limit::LogLimit;
 use ottla_runtime::threads::Seat;
 use ottla_transport::{
     Acceptor, BoundPort, Budget, CongestionControl, Connection, ConnectionLimits, FirstMessage, Holder,
-    LISTEN_BACKLOG, ListenError, ListenOptions,
+    LISTEN_BACKLOG, ListenError, ListenOptions, bind_both_loopbacks,
 };
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -131,7 +131,13 @@ impl Network {
             send_buffer_bytes: size(config.send_buffer_bytes),
             receive_buffer_bytes: size(config.receive_buffer_bytes),
         };
-        let mut port = machine.bind(options).await?;
+        let (mut port, taken) = match config.binds_both_loopbacks {
+            true => bind_both_loopbacks(machine, options).await?,
+            false => (machine.bind(options).await?, None),
+        };
+        if let Some(error) = taken {
+            warn!("{error}; clients of localhost may reach that process, so give them 127.0.0.1");
+        }
         port.set_congestion_control(&self.congestion_control);
         let address = port
             .local_addr()

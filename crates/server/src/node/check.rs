@@ -9,7 +9,7 @@ use ottla_tls::ServerTls;
 
 use crate::config::{ServerConfig, ServerConfigError};
 use crate::environment::Environment;
-use crate::quorum::{configured_voters, moved_voter};
+use crate::quorum::{configured_voters, controller_endpoints, moved_voter};
 use crate::security::Security;
 use crate::storage::METADATA_PARTITION;
 
@@ -24,6 +24,27 @@ pub fn check_security(environment: &Environment, config: &ServerConfig) -> Resul
 pub fn mutual_tls(environment: &Environment, config: &ServerConfig) -> Result<Option<ServerTls>, String> {
     let (config, properties) = (Arc::new(config.clone()), environment.system_properties.clone());
     Security::new(&config, properties, &environment.network).mutual_tls()
+}
+
+/// Returns a warning for each listener between the nodes whose certificate lacks the advertised host. Blocks.
+pub fn check_certificate_hosts(environment: &Environment, config: &ServerConfig) -> Vec<String> {
+    let properties = environment.system_properties.clone();
+    let security = Security::new(&Arc::new(config.clone()), properties, &environment.network);
+    let of_broker = config.advertised_listeners.iter().filter(|endpoint| {
+        config.roles.broker && endpoint.listener == config.inter_broker_listener && !endpoint.is_wildcard()
+    });
+    let of_broker = of_broker.map(|endpoint| (endpoint.listener.clone(), endpoint.host.clone()));
+    let of_controller = config.roles.controller.then(|| controller_endpoints(config, &[]).into_iter().next());
+    let of_controller = of_controller.flatten().map(|endpoint| (endpoint.listener, endpoint.host));
+    let lacking =
+        of_broker.chain(of_controller).filter(|(listener, host)| security.lacks_host(listener, host));
+    let warning = |(listener, host)| {
+        format!(
+            "listener {listener}: the certificate is not valid for the advertised host {host}, so other nodes cannot \
+             connect; add the host to its subject alternative names, or change advertised.listeners"
+        )
+    };
+    lacking.map(warning).collect()
 }
 
 /// Returns why the node could not open its object store, or resolve the hosts of its listeners. Blocks.

@@ -16,6 +16,7 @@ mod disk_changes;
 mod disks;
 mod failures;
 mod faults;
+mod first_requests;
 mod group_migration;
 mod groups;
 mod harness;
@@ -82,6 +83,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("zookeeper_differential", zookeeper_differential::TESTS),
     ("clients", clients::TESTS),
     ("clients_suite", clients_suite::TESTS),
+    ("first_requests", first_requests::TESTS),
     ("registry_clients", registry_clients::TESTS),
     ("security", security::TESTS),
     ("object_stores", object_stores::TESTS),

@@ -8,7 +8,7 @@ mod subscription;
 mod sync;
 mod withholding;
 
-pub(crate) use join::{Join, join_response};
+pub(crate) use join::{Join, describe_protocols, join_response};
 pub(crate) use sync::sync_failure;
 
 pub(crate) use group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, MemberState, Protocol};

@@ -27,7 +27,7 @@ use ottla_protocol::api::sync_group::SyncGroupRequest;
 
 use self::deletion::Deletions;
 use self::modern::Uncommitted;
-pub use self::summary::{CommittedOffset, GroupSummary};
+pub use self::summary::{CommittedOffset, GroupSummary, Ownership};
 use crate::batch_limit::BatchLimit;
 use crate::group::body::{Body, Modern};
 use crate::group::classic::{ClassicGroup, GroupState, Join, Step, join_response, sync_failure};
@@ -37,9 +37,9 @@ use crate::group::modern::{Cluster, SoftState};
 use crate::group::offsets::{Offsets, Transactions};
 use crate::group::outbox::{Effect, Outbox, Pending, append_error};
 use crate::group::pause::PauseState;
-use crate::group::records;
 use crate::group::request::{Actions, Event, Request, Response};
 use crate::group::timers::{Timer, TimerKey, Timers};
+use crate::group::{GroupError, records};
 use crate::machine::{AppendId, ClientContext, Record, Ticket};
 
 /// The state stored under one group id.
@@ -335,8 +335,11 @@ impl GroupCoordinator {
         self.void_claims(&request.group_id, &mut join);
         if self.is_active_consumer_group(&request.group_id) {
             let respond = |response| join_response(response, context.version);
-            let failure = |error: ErrorCode| {
-                respond(JoinGroupResponse { error_code: error.code(), ..Default::default() })
+            let failure = |error: GroupError| match error.code {
+                ErrorCode::InconsistentGroupProtocol => {
+                    join.mismatch(Str::EMPTY, &error.message_or_default())
+                }
+                code => respond(JoinGroupResponse { error_code: code.code(), ..Default::default() }),
             };
             let act = |write: &mut ConsumerWrite<'_>| classic_join(write, &join).map(respond);
             return self.classic_request(now, ticket, &request.group_id, act, failure);
@@ -345,8 +348,9 @@ impl GroupCoordinator {
         let is_new = group.is_none_or(|group| group.classic().is_none());
         // An empty consumer or streams group makes way for the classic group.
         let replaced = group.and_then(Group::modern).cloned();
-        if replaced.as_ref().is_some_and(|replaced| !replaced.is_empty() || !replaced.has_offsets()) {
-            return self.reject_join(ticket, context, Str::EMPTY, ErrorCode::InconsistentGroupProtocol);
+        if let Some(other) = replaced.as_ref().filter(|it| !it.is_empty() || !it.has_offsets()) {
+            let mismatch = join.mismatch(Str::EMPTY, &format!("is a {} group", other.kind().name()));
+            return self.outbox.reply(ticket, mismatch);
         }
         if is_new {
             if !request.member_id.is_empty() {
@@ -387,7 +391,8 @@ impl GroupCoordinator {
         }
         if self.is_active_consumer_group(&request.group_id) {
             let act = |write: &mut ConsumerWrite<'_>| classic_sync(write, request).map(Response::SyncGroup);
-            return self.classic_request(now, ticket, &request.group_id, act, sync_failure);
+            return self
+                .classic_request(now, ticket, &request.group_id, act, |error| sync_failure(error.code));
         }
         let found =
             self.with_classic(now, &request.group_id, |group, step| group.sync(step, ticket, request));
@@ -407,7 +412,7 @@ impl GroupCoordinator {
             Some(outcome) => self.outbox.reply(ticket, respond(outcome.err().unwrap_or_default())),
             None if self.is_active_consumer_group(&request.group_id) => {
                 let act = |write: &mut ConsumerWrite<'_>| classic_heartbeat(write, request).map(respond);
-                self.classic_request(now, ticket, &request.group_id, act, respond);
+                self.classic_request(now, ticket, &request.group_id, act, |error| respond(error.code));
             }
             None => self.outbox.reply(ticket, respond(ErrorCode::UnknownMemberId)),
         }
@@ -424,7 +429,7 @@ impl GroupCoordinator {
             let act = |write: &mut ConsumerWrite<'_>| {
                 Ok(Response::LeaveGroup(classic_leave(write, &request.members)))
             };
-            return self.classic_request(now, ticket, &request.group_id, act, failure);
+            return self.classic_request(now, ticket, &request.group_id, act, |error| failure(error.code));
         }
         let appends_before = self.outbox.pending.len();
         let left =

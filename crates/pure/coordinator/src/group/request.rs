@@ -85,6 +85,8 @@ pub enum Request {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Response {
     JoinGroup(JoinGroupResponse),
+    /// A JoinGroup that fails with INCONSISTENT_GROUP_PROTOCOL, and the protocols of the member and of the group.
+    JoinMismatch(JoinGroupResponse, String),
     SyncGroup(SyncGroupResponse),
     Heartbeat(HeartbeatResponse),
     LeaveGroup(LeaveGroupResponse),
@@ -123,7 +125,7 @@ impl Response {
                     result.error_code = code;
                 }
             }
-            Self::JoinGroup(response) => {
+            Self::JoinGroup(response) | Self::JoinMismatch(response, _) => {
                 // Older versions do not allow a null protocol name.
                 *response = JoinGroupResponse {
                     error_code: code,

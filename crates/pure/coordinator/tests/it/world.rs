@@ -461,7 +461,7 @@ fn describe_record(record: &Record) -> String {
 
 fn describe(response: &Response) -> String {
     match response {
-        Response::JoinGroup(response) if response.error_code != 0 => {
+        Response::JoinGroup(response) | Response::JoinMismatch(response, _) if response.error_code != 0 => {
             format!("join {} member={:?}", error(response.error_code), &*response.member_id)
         }
         Response::JoinGroup(response) => {

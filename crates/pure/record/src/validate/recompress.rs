@@ -51,7 +51,11 @@ pub(super) fn rebuild(
     if batch.bytes.len() > rules.max_message_bytes {
         return Err(InvalidBatch::new(
             ErrorCode::MessageTooLarge,
-            "batch is too large with the topic's codec",
+            format!(
+                "batch is too large with the topic's codec: {} bytes exceed the limit of {} bytes",
+                batch.bytes.len(),
+                rules.max_message_bytes
+            ),
         ));
     }
     Ok(ValidBatch::trusted(batch))

@@ -293,7 +293,7 @@ impl ClassicGroup {
             && protocols.iter().any(|protocol| self.is_common(&protocol.name))
     }
 
-    fn is_common(&self, protocol: &Str) -> bool {
+    pub(super) fn is_common(&self, protocol: &Str) -> bool {
         self.offers.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 

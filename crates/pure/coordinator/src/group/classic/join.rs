@@ -21,6 +21,9 @@ const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 const PROTOCOL_NAME_NOT_NULL_UNTIL: i16 = 6;
 /// From this version on, the response to a replaced static leader sets `skip_assignment`.
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
+/// The most protocols that the description of a mismatch names for each side, and the most bytes of each name.
+const NAMED_PROTOCOLS_MAX: usize = 4;
+const NAME_BYTES_MAX: usize = 40;
 
 /// A JoinGroup request, copied out of its frame.
 #[derive(Debug)]
@@ -90,22 +93,53 @@ impl Join {
         Str::from(format!("{prefix}-{}", groups.join("-")))
     }
 
+    /// Returns the response for a member whose protocols do not fit. `group` says what the group uses.
+    pub fn mismatch(&self, member_id: Str, group: &str) -> Response {
+        let error_code = ErrorCode::InconsistentGroupProtocol.code();
+        let response = JoinGroupResponse { member_id, error_code, ..Default::default() };
+        let offered = describe_protocols(&self.protocol_type, self.state.protocols.iter().map(|it| &it.name));
+        Response::JoinMismatch(
+            normalized(response, self.version),
+            format!("the client offers {offered}, but the group {group}"),
+        )
+    }
+
     fn reject(&self, step: &mut Step<'_>, member_id: Str, error: ErrorCode) {
         let response = JoinGroupResponse { member_id, error_code: error.code(), ..Default::default() };
         step.reply(self.ticket, join_response(response, self.version));
     }
 }
 
-/// Wraps a response. As in Kafka, a missing or empty protocol name is null, or empty in versions that do not allow
-/// null.
-pub(crate) fn join_response(mut response: JoinGroupResponse, version: i16) -> Response {
+/// Wraps a response.
+pub(crate) fn join_response(response: JoinGroupResponse, version: i16) -> Response {
+    Response::JoinGroup(normalized(response, version))
+}
+
+/// As in Kafka, a missing or empty protocol name is null, or empty in versions that do not allow null.
+fn normalized(mut response: JoinGroupResponse, version: i16) -> JoinGroupResponse {
     if response.protocol_name.as_ref().is_none_or(Str::is_empty) {
         response.protocol_name = (version <= PROTOCOL_NAME_NOT_NULL_UNTIL).then(Str::default);
     }
-    Response::JoinGroup(response)
+    response
+}
+
+/// Formats protocols as `[range, roundrobin] of type consumer`, within limits on their number and length.
+pub(crate) fn describe_protocols<'a>(protocol_type: &str, names: impl Iterator<Item = &'a Str>) -> String {
+    let shortened = |name: &str| name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
+    let names: Vec<_> = names.take(NAMED_PROTOCOLS_MAX).map(|name| shortened(name)).collect();
+    format!("[{}] of type {}", names.join(", "), shortened(protocol_type))
 }
 
 impl ClassicGroup {
+    /// Says which protocols all members support.
+    fn describe_protocols(&self) -> String {
+        let Some(member) = self.members.values().next() else {
+            return "needs a protocol and its type".to_owned();
+        };
+        let common = member.state.protocols.iter().map(|it| &it.name).filter(|name| self.is_common(name));
+        format!("uses {}", describe_protocols(self.protocol_type.as_deref().unwrap_or_default(), common))
+    }
+
     /// Handles a JoinGroup request. The response may be delayed until the other members have joined.
     pub fn join(&mut self, step: &mut Step<'_>, join: Join) {
         let is_unknown = join.member_id.is_empty();
@@ -116,7 +150,7 @@ impl ClassicGroup {
         } else if self.state == GroupState::Dead {
             join.reject(step, response_member_id, ErrorCode::CoordinatorNotAvailable);
         } else if !self.supports(&join.protocol_type, &join.state.protocols) {
-            join.reject(step, response_member_id, ErrorCode::InconsistentGroupProtocol);
+            step.reply(join.ticket, join.mismatch(response_member_id, &self.describe_protocols()));
         } else if is_unknown {
             self.join_new(step, join);
         } else {

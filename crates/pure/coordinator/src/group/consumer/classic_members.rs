@@ -3,6 +3,8 @@
 //! The generation is the member epoch. JoinGroup reports the owned partitions and reconciles the member, SyncGroup
 //! returns its assignment, and Heartbeat tells it to rejoin when it can make progress. No member is the leader.
 
+use std::collections::BTreeSet;
+
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
@@ -15,7 +17,7 @@ use super::downgrade::downgrade;
 use super::group::{ConsumerWrite, session_timeout_ms};
 use super::member::{Member, MemberState, epoch_in, sorted};
 use super::{embedded, membership, reconcile, target};
-use crate::group::classic::{CONSUMER_PROTOCOL_TYPE, Join};
+use crate::group::classic::{CONSUMER_PROTOCOL_TYPE, Join, describe_protocols};
 use crate::group::error::GroupError;
 use crate::group::timers::TimerKind;
 
@@ -28,7 +30,8 @@ pub(crate) fn classic_join(
     join: &Join,
 ) -> Result<JoinGroupResponse, GroupError> {
     if write.config.consumer.migration_policy == MigrationPolicy::Disabled {
-        return Err(ErrorCode::InconsistentGroupProtocol.into());
+        let message = "uses the consumer protocol, and group.consumer.migration.policy is disabled";
+        return Err(GroupError::new(ErrorCode::InconsistentGroupProtocol, message));
     }
     let (instance_id, protocols) = (join.instance_id.as_ref(), &join.state.protocols);
     let is_new = join.member_id.is_empty();
@@ -39,7 +42,20 @@ pub(crate) fn classic_join(
     let has_common =
         protocols.iter().any(|it| group.classic_protocols.get(&it.name) == group.classic_members);
     if join.protocol_type != CONSUMER_PROTOCOL_TYPE || !has_common {
-        return Err(ErrorCode::InconsistentGroupProtocol.into());
+        let offered = group
+            .membership
+            .members
+            .values()
+            .filter_map(|member| member.metadata.classic.as_ref())
+            .flat_map(|it| &it.supported_protocols)
+            .map(|it| &it.name);
+        let common: BTreeSet<_> =
+            offered.filter(|name| group.classic_protocols.get(*name) == group.classic_members).collect();
+        let message = format!(
+            "uses the consumer protocol, and {}",
+            describe_protocols(CONSUMER_PROTOCOL_TYPE, common.into_iter())
+        );
+        return Err(GroupError::new(ErrorCode::InconsistentGroupProtocol, message));
     }
     if join.requires_member_id() {
         return Ok(JoinGroupResponse {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, Now};
+use ottla_model::Now;
 use ottla_protocol::Str;
 use ottla_protocol::api::consumer_group_describe::DescribedGroup;
 use ottla_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
@@ -87,11 +87,11 @@ impl GroupCoordinator {
         ticket: Ticket,
         group_id: &Str,
         act: impl FnOnce(&mut ConsumerWrite<'_>) -> Result<Response, GroupError>,
-        failure: impl FnOnce(ErrorCode) -> Response,
+        failure: impl FnOnce(GroupError) -> Response,
     ) {
         match self.write(now, group_id, Lookup::Existing, act) {
             Ok(response) => self.reply_when_committed(now, group_id, ticket, response),
-            Err(error) => self.outbox.reply(ticket, failure(error.code)),
+            Err(error) => self.outbox.reply(ticket, failure(error)),
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::groups::{self, expect_response};
 use crate::api::listener::ListenerContext;
+use crate::api::mistakes::{self, Object};
 
 /// The most time for matching a group's regular expressions against the topics of the cluster.
 const RESOLVE_MS_MAX: i64 = 3_000;
@@ -23,6 +24,24 @@ const RESOLVE_MS_MAX: i64 = 3_000;
 pub async fn handle(
     listener: &ListenerContext,
     context: &RequestContext,
+    request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
+    let group_id = request.group_id.clone();
+    let response = respond(listener, context, &group_id, request).await;
+    mistakes::report_response(
+        listener.node.broker(),
+        context,
+        Object::Group(&group_id),
+        response.error_code,
+        response.error_message.as_deref(),
+    );
+    response
+}
+
+async fn respond(
+    listener: &ListenerContext,
+    context: &RequestContext,
+    group_id: &Str,
     mut request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     if let Err(error) = check(listener, context, &request).await {
@@ -31,12 +50,11 @@ pub async fn handle(
     if request.member_id.is_empty() && request.member_epoch == 0 {
         request.member_id = random::uuid().to_string().into();
     }
-    let group_id = request.group_id.clone();
     let request = Request::ConsumerGroupHeartbeat(request);
-    let outcome = groups::request(listener.node.broker(), context, &group_id, request).await;
+    let outcome = groups::request(listener.node.broker(), context, group_id, request).await;
     let outcome = expect_response!(outcome, ConsumerGroupHeartbeat, error => GroupError::from(error).into());
     if !outcome.unresolved_regexes.is_empty() {
-        resolve(listener, context, group_id, outcome.unresolved_regexes).await;
+        resolve(listener, context, group_id.clone(), outcome.unresolved_regexes).await;
     }
     outcome.response
 }

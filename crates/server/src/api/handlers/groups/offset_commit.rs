@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_coordinator::group::{Request, Response};
+use ottla_metadata::broker_key;
 use ottla_metadata::mirrors::RECEIPTS_PREFIX;
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
@@ -17,6 +18,7 @@ use crate::api::access::Access;
 use crate::api::audit;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::groups::{self, expect_response};
+use crate::api::mistakes::{self, Object};
 use crate::authorizer::commit_budget::COMMITS_MAX;
 use crate::broker::Broker;
 
@@ -32,6 +34,9 @@ pub async fn handle(
         let group_id = request.group_id.clone();
         let from_outside = (request.generation_id_or_member_epoch < 0).then(|| request.topics.clone());
         let outcome = groups::request(broker, context, &group_id, Request::OffsetCommit(request)).await;
+        if let Ok(Response::OffsetCommit(response)) = &outcome {
+            report_large_metadata(broker, context, &group_id, response);
+        }
         if let (Some(topics), Ok(Response::OffsetCommit(response))) = (from_outside, &outcome) {
             audit_reset(broker, context, &group_id, &topics, response);
         }
@@ -45,6 +50,20 @@ pub async fn handle(
         send,
     )
     .await
+}
+
+fn report_large_metadata(
+    broker: &Broker,
+    context: &RequestContext,
+    group_id: &str,
+    response: &OffsetCommitResponse,
+) {
+    const ERROR: ErrorCode = ErrorCode::OffsetMetadataTooLarge;
+    if response.topics.iter().flat_map(|topic| &topic.partitions).any(|it| it.error_code == ERROR.code()) {
+        let limit = broker.context.layers().get(broker_key!("offset.metadata.max.bytes"));
+        let details = format_args!("the metadata of an offset exceeds the limit of {limit} bytes");
+        mistakes::report(broker, context, ERROR, Object::Group(group_id), details);
+    }
 }
 
 /// Logs the offsets that a client outside the group has committed. `response` has the order of `topics`.

@@ -17,6 +17,7 @@ use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::groups::{self, expect_response};
 use crate::api::handlers::topics::create_topics::create_for_client;
+use crate::api::mistakes::{self, Object};
 use crate::broker::{Broker, internal_topics};
 
 /// The number of heartbeat intervals for which a failed creation is reported and not repeated.
@@ -30,6 +31,13 @@ pub async fn handle(
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
     if let Err(error) = check(broker, context, &request) {
+        mistakes::report(
+            broker,
+            context,
+            error.code,
+            Object::Group(&request.group_id),
+            error.message_or_default(),
+        );
         return StreamsHeartbeatOutcome::from(error).response;
     }
     let group_id = request.group_id.clone();
@@ -42,7 +50,15 @@ pub async fn handle(
     {
         outcome.explain_missing_topics(&reason);
     }
-    outcome.response
+    let response = outcome.response;
+    mistakes::report_response(
+        broker,
+        context,
+        Object::Group(&group_id),
+        response.error_code,
+        response.error_message.as_deref(),
+    );
+    response
 }
 
 /// Runs the checks that precede the coordinator lookup, in Kafka's order.
@@ -104,7 +120,7 @@ fn create_missing_topics(
     }
     let backoff_ms = BACKOFF_HEARTBEATS * i64::from(outcome.response.heartbeat_interval_ms);
     let send = |request| create_for_client(Arc::clone(broker), context.clone(), request);
-    let errors = broker.auto_topics.create_with_backoff(topics, backoff_ms, send);
+    let errors = broker.auto_topics.create_with_backoff(topics, context.requester(), backoff_ms, send);
     let named: Vec<String> =
         errors.iter().take(NAMED_ERRORS_MAX).map(|(name, error)| format!("{name} ({error})")).collect();
     match errors.len() - named.len() {

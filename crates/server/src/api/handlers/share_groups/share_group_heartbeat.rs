@@ -10,6 +10,7 @@ use ottla_protocol::api::share_group_heartbeat::{ShareGroupHeartbeatRequest, Sha
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::groups;
+use crate::api::mistakes::{self, Object};
 use crate::broker::Broker;
 
 /// The longest member id, in UTF-16 code units: the length of a UUID with hyphens.
@@ -20,14 +21,18 @@ pub async fn handle(
     context: &RequestContext,
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
+    let group_id = request.group_id.clone();
     let response = match check(broker, context, &request) {
         Ok(()) => broker.share_groups.heartbeat(groups::client_context(context), request).await,
         Err(error) => Err(error),
     };
-    response.unwrap_or_else(|error| ShareGroupHeartbeatResponse {
-        error_code: error.code.code(),
-        error_message: error.message,
-        ..Default::default()
+    response.unwrap_or_else(|error| {
+        mistakes::report(broker, context, error.code, Object::Group(&group_id), error.message_or_default());
+        ShareGroupHeartbeatResponse {
+            error_code: error.code.code(),
+            error_message: error.message,
+            ..Default::default()
+        }
     })
 }
 

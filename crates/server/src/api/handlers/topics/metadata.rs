@@ -1,6 +1,6 @@
 //! Metadata (3): versions 0 to 13. Returns this broker's view of brokers, topics and leaders, and may create topics.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_auth::acl::{Operation, ResourceType};
@@ -15,10 +15,13 @@ use ottla_protocol::api::metadata::{
 use ottla_runtime::log_limit::unknown_error;
 
 use super::create_topics::create_for_client;
-use super::metadata_hold::hold;
+use super::metadata_hold::{CreationState, await_topics, hold};
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::leaders;
+use crate::api::listener::ListenerContext;
+use crate::api::mistakes;
+use crate::broker::auto_topics::Creation;
 use crate::broker::{Broker, internal_topics};
 
 /// The last version that omits replicas on unavailable brokers.
@@ -32,22 +35,57 @@ const IDS_NOT_ALLOWED_VERSIONS: std::ops::RangeInclusive<i16> = 10..=11;
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
 pub async fn handle(
-    broker: &Arc<Broker>,
+    listener: &ListenerContext,
     context: &RequestContext,
     request: MetadataRequest,
 ) -> MetadataResponse {
-    if let Some(long_poll) = &context.long_poll
+    let broker = listener.node.broker();
+    let has_operations = request.include_topic_authorized_operations;
+    let (mut response, creations) = if let Some(long_poll) = &context.long_poll
         && !broker.context.lost_leaders.recent().is_empty()
     {
-        let response = respond(broker, context, request.clone());
-        if !hold(&broker.context, &response, long_poll).await {
-            return response;
+        let first = respond(broker, context, request.clone());
+        if hold(&broker.context, &first.0, long_poll).await {
+            respond(broker, context, request)
+        } else {
+            first
         }
+    } else {
+        respond(broker, context, request)
+    };
+    if !creations.is_empty() {
+        let states = Box::pin(await_topics(&listener.node, creations)).await;
+        let image = broker.image();
+        let describe = Describe {
+            image: &image,
+            listener: &context.listener,
+            version: context.api_version,
+            operations_of: has_operations.then(|| Access::new(broker, context)),
+        };
+        describe.update_created(&mut response, &states);
+        response.brokers = brokers(broker, &image, context);
     }
-    respond(broker, context, request)
+    mistakes::check_advertised_host(listener, context, &response.brokers);
+    response
 }
 
-fn respond(broker: &Arc<Broker>, context: &RequestContext, request: MetadataRequest) -> MetadataResponse {
+fn brokers(broker: &Broker, image: &MetadataImage, context: &RequestContext) -> Vec<MetadataResponseBroker> {
+    leaders::brokers(image, broker.context.node_id, &context.listener)
+        .map(|(registration, listener)| MetadataResponseBroker {
+            node_id: registration.id.0,
+            host: Str::from(listener.host.as_ref()),
+            port: i32::from(listener.port),
+            rack: registration.rack.as_deref().map(Str::from),
+        })
+        .collect()
+}
+
+/// Returns the response as of now, and the creations of the topics that it lacks.
+fn respond(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    request: MetadataRequest,
+) -> (MetadataResponse, Vec<(Str, Arc<Creation>)>) {
     let version = context.api_version;
     let (image, access) = (broker.image(), Access::new(broker, context));
     let mut response = MetadataResponse {
@@ -67,7 +105,7 @@ fn respond(broker: &Arc<Broker>, context: &RequestContext, request: MetadataRequ
         && IDS_NOT_ALLOWED_VERSIONS.contains(&version)
         && topics.iter().any(|topic| !topic.topic_id.is_zero() || topic.name.is_none())
     {
-        return failed(topics, version, ErrorCode::InvalidRequest);
+        return (failed(topics, version, ErrorCode::InvalidRequest), Vec::new());
     }
     if let Some(topics) = &mut wanted
         && topics.iter().any(|topic| !topic.topic_id.is_zero())
@@ -79,16 +117,10 @@ fn respond(broker: &Arc<Broker>, context: &RequestContext, request: MetadataRequ
     if let Some(topics) = &wanted
         && topics.iter().any(|topic| topic.topic_id.is_zero() && topic.name.is_none())
     {
-        return failed(topics, version, unknown_error("Metadata names a topic by neither name nor id"));
+        let error = unknown_error("Metadata names a topic by neither name nor id");
+        return (failed(topics, version, error), Vec::new());
     }
-    response.brokers = leaders::brokers(&image, broker.context.node_id, &context.listener)
-        .map(|(registration, listener)| MetadataResponseBroker {
-            node_id: registration.id.0,
-            host: Str::from(listener.host.as_ref()),
-            port: i32::from(listener.port),
-            rack: registration.rack.as_deref().map(Str::from),
-        })
-        .collect();
+    response.brokers = brokers(broker, &image, context);
     let describe = Describe {
         image: &image,
         listener: &context.listener,
@@ -99,7 +131,7 @@ fn respond(broker: &Arc<Broker>, context: &RequestContext, request: MetadataRequ
         let visible =
             image.topics.iter().filter(|topic| access.quiet().allows_topic(Operation::Describe, &topic.name));
         response.topics = visible.map(|topic| describe.topic(topic)).collect();
-        return response;
+        return (response, Vec::new());
     };
     let auto_create = request.allow_auto_topic_creation && broker.context.config.topic_defaults.auto_create;
     let mut missing: Vec<Str> = Vec::new();
@@ -140,11 +172,11 @@ fn respond(broker: &Arc<Broker>, context: &RequestContext, request: MetadataRequ
     }
     // Kafka lists the denied topics last.
     response.topics.sort_by_key(|topic| topic.error_code == DENIED.code());
-    if auto_create && !missing.is_empty() {
-        let send = |request| create_for_client(Arc::clone(broker), context.clone(), request);
-        broker.auto_topics.create_through(missing, send);
+    if !auto_create || missing.is_empty() {
+        return (response, Vec::new());
     }
-    response
+    let send = |request| create_for_client(Arc::clone(broker), context.clone(), request);
+    (response, broker.auto_topics.create_through(missing, context.requester(), send))
 }
 
 /// Returns the response to an invalid request, which says nothing about the cluster.
@@ -198,6 +230,23 @@ impl Describe<'_> {
             ..Default::default()
         };
         self.with_operations(described)
+    }
+
+    /// Replaces the entries of the topics that were unknown before their creation. A failed creation changes nothing.
+    fn update_created(&self, response: &mut MetadataResponse, states: &HashMap<Str, CreationState>) {
+        for entry in &mut response.topics {
+            let Some((name, state)) = entry.name.as_ref().and_then(|name| states.get_key_value(name)) else {
+                continue;
+            };
+            match self.image.topics.by_name(name) {
+                Some(known) => *entry = self.topic(known),
+                // Clients retry this error, also those that give up on an unknown topic.
+                None if *state == CreationState::Pending => {
+                    entry.error_code = ErrorCode::LeaderNotAvailable.code()
+                }
+                None => {}
+            }
+        }
     }
 
     fn missing(&self, name: Str, error: ErrorCode) -> MetadataResponseTopic {

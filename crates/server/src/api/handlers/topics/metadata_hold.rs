@@ -1,20 +1,54 @@
-//! Holds back a Metadata response that names a leader which has probably just died.
+//! Holds back a Metadata response that is about to be out of date.
 //!
 //! A client asks for metadata as soon as it loses a leader, before the controller has replaced that. librdkafka then
-//! does not ask again for a second.
+//! does not ask again for a second. kafkajs fails if the request that creates a topic reports it as unknown.
 
+use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::NodeId;
+use ottla_protocol::Str;
 use ottla_protocol::api::metadata::MetadataResponse;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::long_poll::LongPoll;
+use crate::broker::auto_topics::Creation;
 use crate::broker::context::BrokerContext;
 use crate::broker::lost_leaders::RECENT;
+use crate::roles::Node;
 
 /// The time between two checks whether a lost leader has been fenced, or has been reached again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long responses wait for a new topic. It counts from the start of the creation, so that an outage of the
+/// controller does not delay every request for that topic, and with it the requests that follow on its connection.
+const CREATION_WAIT: Duration = Duration::from_secs(1);
+
+/// Whether the creation of a topic has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum CreationState {
+    /// This broker knows the topic, or the controller has rejected it.
+    Ended,
+    Pending,
+}
+
+/// Waits briefly until this broker knows each topic, or its creation has failed.
+pub async fn await_topics(node: &Node, creations: Vec<(Str, Arc<Creation>)>) -> HashMap<Str, CreationState> {
+    let mut metadata = node.metadata().clone();
+    let mut states = HashMap::new();
+    for (name, creation) in creations {
+        let end = async {
+            let exists = creation.has_created(&name).await;
+            while exists && metadata.peek().topics.by_name(&name).is_none() {
+                metadata.changed().await;
+            }
+        };
+        let has_ended = timeout_at(creation.began + CREATION_WAIT, end).await.is_ok();
+        states.insert(name, if has_ended { CreationState::Ended } else { CreationState::Pending });
+    }
+    states
+}
 
 /// Waits for the successors of the lost leaders that a response names, and returns whether it names any. The client's
 /// next request ends the wait, because it would have to wait too.

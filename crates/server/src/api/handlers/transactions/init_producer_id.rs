@@ -14,6 +14,7 @@ use ottla_protocol::api::init_producer_id::{InitProducerIdRequest, InitProducerI
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::transactions;
+use crate::api::mistakes::{self, Object};
 use crate::broker::Broker;
 
 /// The first version with PRODUCER_FENCED.
@@ -38,6 +39,12 @@ pub async fn handle(
             broker.producer_ids.next().await.map(|id| Reply::Producer(Producer::new(id.0, 0)))
         };
     let (code, producer) = transactions::producer_of(response);
+    let error = ErrorCode::from_wire(code);
+    if let (ErrorCode::InvalidTransactionTimeout, Some(id)) = (error, &request.transactional_id) {
+        let limit_ms = broker.context.config.transactions.timeout_ms_max;
+        let details = format_args!("the timeout is {timeout_ms} ms, and must be from 1 to {limit_ms} ms");
+        mistakes::report(broker, context, error, Object::TransactionalId(id), details);
+    }
     InitProducerIdResponse {
         error_code: transactions::code_for(context, FENCED_VERSION, code),
         producer_id: producer.id.0,

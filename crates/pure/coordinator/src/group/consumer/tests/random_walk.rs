@@ -386,7 +386,7 @@ impl Walk {
                     client.must_sync = Some(assign_as_leader(&self.fixture, &response));
                     0
                 }
-                Response::JoinGroup(response) => {
+                Response::JoinGroup(response) | Response::JoinMismatch(response, _) => {
                     if response.error_code == ErrorCode::MemberIdRequired.code() {
                         client.member_id = response.member_id;
                     }

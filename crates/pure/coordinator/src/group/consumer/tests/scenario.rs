@@ -347,7 +347,7 @@ impl Scenario {
                     group.group_epoch, group.assignment_epoch
                 )
             }
-            Response::JoinGroup(response) => {
+            Response::JoinGroup(response) | Response::JoinMismatch(response, _) => {
                 if !response.member_id.is_empty()
                     && !self.member_ids.values().any(|id| *id == response.member_id)
                 {

@@ -264,7 +264,9 @@ fn classic_join(fixture: &mut Fixture) -> Result<Str, ErrorCode> {
     };
     match fixture.call(3, Request::JoinGroup { request, member_uuid: [1; 16] }) {
         Response::JoinGroup(response) if response.error_code == 0 => Ok(response.member_id),
-        Response::JoinGroup(response) => Err(ErrorCode::from_code(response.error_code).unwrap()),
+        Response::JoinGroup(response) | Response::JoinMismatch(response, _) => {
+            Err(ErrorCode::from_code(response.error_code).unwrap())
+        }
         other => panic!("unexpected response {other:?}"),
     }
 }

@@ -8,6 +8,7 @@ use ottla_protocol::{Acknowledgement, Encoder, Str, encode_acknowledgements};
 
 use super::PendingProduce;
 use crate::api::handlers::shared::leaders;
+use crate::api::mistakes::{self, Object};
 use crate::api::response::{ENTRY_BYTES, EncodedResponse, IntoReply, Rejected};
 use crate::broker::partition::{Acks, AppendOutcome, Appended, TopicRef};
 
@@ -59,11 +60,15 @@ impl PendingProduce<'_> {
     #[cold]
     fn response_with_errors(&self) -> ProduceResponse {
         let mut outcomes = self.ticket.take_outcomes();
+        let mut has_reported = false;
         let responses = self.topics.iter().map(|NamedTopic { name, id, positions }| {
             let partitions =
                 self.partitions[positions.clone()].iter().zip(&mut outcomes).map(|(index, outcome)| {
                     if !outcome.error.is_ok() {
                         self.count_error(self.topic_ref(*id, name), *index, outcome.error);
+                    }
+                    if mistakes::is_mistake(outcome.error) && !std::mem::replace(&mut has_reported, true) {
+                        self.report_mistake(self.topic_ref(*id, name), *index, &outcome);
                     }
                     partition_response(*index, outcome, self.context.api_version)
                 });
@@ -77,6 +82,26 @@ impl PendingProduce<'_> {
         let mut response = ProduceResponse { responses, throttle_time_ms, ..Default::default() };
         leaders::add_to_produce_response(&self.broker.image(), &self.context, &mut response);
         response
+    }
+
+    fn report_mistake(&self, topic: TopicRef<'_>, partition: i32, outcome: &AppendOutcome) {
+        let Ok(handle) = self.broker.partitions.find(topic, partition) else { return };
+        // Why a payload does not match its schema may reveal its content.
+        let reason = if handle.rules.load().schemas.is_some() && outcome.error == ErrorCode::InvalidRecord {
+            Some("a record is invalid, or does not match its schema")
+        } else {
+            let of_record =
+                outcome.record_errors.first().and_then(|it| it.batch_index_error_message.as_deref());
+            of_record.or(outcome.message.as_deref())
+        };
+        let details = format_args!("partition {partition}: {}", reason.unwrap_or(outcome.error.name()));
+        mistakes::report(
+            self.broker,
+            &self.context,
+            outcome.error,
+            Object::Topic(&handle.name.topic),
+            details,
+        );
     }
 
     fn count_error(&self, topic: TopicRef<'_>, partition: i32, error: ErrorCode) {
