@@ -211,6 +211,30 @@ impl Health {
         }
     }
 
+    /// Returns whether a broker has just responded at the bootstrap address, but none at its advertised address. Nothing
+    /// is known about the quorum then.
+    pub fn has_wrong_addresses(&self) -> bool {
+        let is_unreachable = |node: &NodeHealth| matches!(node.state, NodeState::Unreachable(_));
+        self.peers == Peers::Brokers
+            && !self.is_metadata_old
+            && matches!(self.quorum, Quorum::Missing)
+            && self.nodes_up() == 0
+            && self.nodes.values().any(is_unreachable)
+    }
+
+    /// Describes each advertised address that cannot be reached, although the cluster responds at `bootstrap`.
+    pub fn wrong_addresses(&self, bootstrap: &str) -> Vec<String> {
+        let line = |(id, node): (&NodeId, &NodeHealth)| match &node.state {
+            NodeState::Unreachable(reason) => Some(format!(
+                "the cluster responds at {bootstrap}, but broker {id} advertises {}, which cannot be reached: \
+                 {reason}; check its advertised.listeners",
+                node.address
+            )),
+            NodeState::Up | NodeState::Fenced => None,
+        };
+        self.nodes.iter().filter_map(line).collect()
+    }
+
     /// Returns the number of nodes that respond.
     pub fn nodes_up(&self) -> usize {
         self.nodes.values().filter(|node| node.state == NodeState::Up).count()
@@ -240,6 +264,10 @@ impl Health {
 
     /// Describes each problem in one line, the most serious first.
     pub fn problems(&self) -> Vec<(Status, String)> {
+        if self.has_wrong_addresses() {
+            let lines = self.wrong_addresses("the bootstrap address").into_iter();
+            return lines.map(|line| (Status::Unavailable, line)).collect();
+        }
         let (kind, mut problems) = (self.node_kind(), Vec::new());
         match &self.quorum {
             Quorum::Missing => {

@@ -75,13 +75,7 @@ fn explain(health: &Health, bootstrap: &[&str]) -> Vec<String> {
     if is_of_brokers && health.nodes_up() == 0 {
         // A broker has responded, but at none of the advertised addresses. Nothing is known about the quorum.
         let at = if bootstrap.is_empty() { "the bootstrap address".to_owned() } else { bootstrap.join(",") };
-        let line = |(id, address, reason)| {
-            format!(
-                "the cluster responds at {at}, but broker {id} advertises {address}, which cannot be reached: \
-                 {reason}; check its advertised.listeners"
-            )
-        };
-        return unreachable(health).take(PROBLEMS_MAX).map(line).collect();
+        return health.wrong_addresses(&at).into_iter().take(PROBLEMS_MAX).collect();
     }
     let mut lines: Vec<_> = health.problems().into_iter().take(PROBLEMS_MAX).map(|(_, text)| text).collect();
     if matches!(health.quorum, Quorum::Missing) && unreachable(health).next().is_none() {

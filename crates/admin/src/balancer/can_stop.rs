@@ -207,6 +207,9 @@ pub(super) async fn check_against(
     let hosts = |topic: &&TopicMetadata| topic.partitions.iter().any(|it| it.replicas.contains(&node));
     let hosted: Vec<&str> = topics.iter().copied().filter(hosts).map(|topic| &*topic.name).collect();
     let quorum = match &health.quorum {
+        Quorum::Missing if health.has_wrong_addresses() => {
+            Some(Finding::new("no broker can be reached at its advertised address".to_owned()))
+        }
         Quorum::Missing => Some(Finding::new("there is no active controller".to_owned())),
         Quorum::Unknown(reason) => {
             Some(Finding::permanent(format!("the quorum cannot be checked: {reason}")))

@@ -80,3 +80,15 @@ fn watch_keeps_reporting_when_the_cluster_stops() {
     let (child, _out) = start(&bootstrap, watch, "status       unreachable\n");
     assert_eq!(terminate(child).status.code(), None, "only the signal ends the command");
 }
+
+#[test]
+fn advertised_address_that_cannot_be_reached_is_not_taken_for_a_lost_quorum() {
+    let home = crate::node::Home::new();
+    let [closed] = ottla_ports::free_ports().unwrap();
+    let node = home.start(&["--override", &format!("advertised.listeners=PLAINTEXT://{closed}")]);
+    let output = crate::commands::run(node.address(), "cluster health --timeout 1500ms");
+    let report = crate::stdout(&output);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(report.contains(&format!("broker 1 advertises {closed}, which cannot be reached")), "{report}");
+    assert!(!report.contains("no active controller"), "{report}");
+}

@@ -123,6 +123,9 @@ impl Report {
                 let voters = view.quorum.current_voters.iter().map(|voter| voter.replica_id.to_string());
                 format!("leader {}, voters {}", view.leader.replica_id, voters.collect::<Vec<_>>().join(","))
             }
+            Quorum::Missing if health.has_wrong_addresses() => {
+                "not checked: no broker can be reached".to_owned()
+            }
             Quorum::Missing => "no active controller".to_owned(),
             Quorum::Unknown(reason) => format!("not checked: {reason}"),
         };
@@ -175,6 +178,7 @@ impl Report {
         let health = &self.health;
         let (quorum, leader) = match &health.quorum {
             Quorum::Active(view) => ("active", Some(view.leader.replica_id)),
+            Quorum::Missing if health.has_wrong_addresses() => ("unknown", None),
             Quorum::Missing => ("missing", None),
             Quorum::Unknown(_) => ("unknown", None),
         };

@@ -42,6 +42,9 @@ pub async fn collect(admin: &Admin, health: Health, contents: &mut Contents) {
 async fn describe_quorum(admin: &Admin, health: &Health) -> Result<Value> {
     let view = match &health.quorum {
         Quorum::Active(view) => view,
+        Quorum::Missing if health.has_wrong_addresses() => {
+            return Err(anyhow!("no broker can be reached at its advertised address"));
+        }
         Quorum::Missing => return Err(anyhow!("there is no active controller")),
         Quorum::Unknown(reason) => return Err(anyhow!("{reason}")),
     };
