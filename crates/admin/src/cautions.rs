@@ -29,6 +29,10 @@ pub enum Caution {
     NoOffset,
     /// The partition is paused, and has no committed offset at which to resume.
     PausedWithoutOffset,
+    /// The partition has this many records, and its owner has never committed an offset.
+    NeverCommitted(i64),
+    /// A member subscribes to the topic, but none owns the partition.
+    Unassigned,
 }
 
 impl fmt::Display for Caution {
@@ -39,6 +43,17 @@ impl fmt::Display for Caution {
             Self::DeletedUnread(count) => write!(f, "{count} records were deleted unread, {RESET}"),
             Self::PastEnd => write!(f, "the committed offset is past the end, {RESET}"),
             Self::NoOffset => write!(f, "there is no committed offset, and {NEEDS_OFFSET}"),
+            Self::NeverCommitted(count) => write!(
+                f,
+                "the log has {}, and the owner has never committed an offset; if that lasts, it may be failing at its \
+                 first record, or exceeding max.poll.interval.ms",
+                plural(*count as usize, "record")
+            ),
+            Self::Unassigned => write!(
+                f,
+                "there is no owner, although a member subscribes to the topic; some clients assign only the topics of \
+                 the group's leader, so give all members the same subscription"
+            ),
             Self::PausedWithoutOffset => {
                 write!(
                     f,
@@ -63,19 +78,26 @@ pub async fn fetch(
     let select = |is_wanted: fn(&PartitionLag<'_>) -> bool| {
         Vec::from_iter(rows.iter().filter(|it| is_wanted(it)).map(|it| it.partition.clone()))
     };
-    let (behind, unset) = (select(|it| it.lag() > Some(0)), select(|it| it.committed.is_none()));
+    let behind = select(|it| it.lag() > Some(0) || it.committed.is_none() && it.end > Some(0));
+    let unset = select(|it| it.committed.is_none());
     let starts = offsets::lookup(admin, &behind, OffsetSpec::Earliest, Leaderless::Skip);
     let starts =
         admin.client().within(timeout, "ListOffsets", async { Ok(starts.await.unwrap_or_default()) });
     let (starts, deliveries) =
         tokio::join!(starts, Deliveries::of_partitions(admin.client(), &unset, timeout));
     let starts = starts.unwrap_or_default();
+    let is_paused = |row: &PartitionLag<'_>| paused.is_some_and(|paused| paused.contains_key(&row.partition));
+    let is_delayed = |row: &PartitionLag<'_>| {
+        deliveries.timings.get(&*row.partition.topic).is_some_and(|timing| *timing != Timing::Immediate)
+    };
     let caution = |row: &PartitionLag<'_>| match &row.committed {
-        None if paused.is_some_and(|paused| paused.contains_key(&row.partition)) => {
-            Some(Caution::PausedWithoutOffset)
+        None if is_paused(row) => Some(Caution::PausedWithoutOffset),
+        _ if !is_paused(row) && view.subscribes_without_owner(row) == Some(true) => Some(Caution::Unassigned),
+        None if is_delayed(row) => Some(Caution::NoOffset),
+        None => {
+            let records = row.end? - starts.get(&row.partition)?.as_ref()?.offset.0;
+            (records > 0 && row.owner.is_some()).then_some(Caution::NeverCommitted(records))
         }
-        None => (*deliveries.timings.get(&*row.partition.topic)? != Timing::Immediate)
-            .then_some(Caution::NoOffset),
         Some(_) if row.lag()? < 0 => Some(Caution::PastEnd),
         Some(committed) => {
             let deleted = starts.get(&row.partition)?.as_ref()?.offset - committed.offset;
@@ -87,9 +109,15 @@ pub async fn fetch(
 
 /// Returns a sentence for the first partition with each kind of caution.
 pub fn sentences(cautions: &BTreeMap<TopicPartition, Caution>) -> Vec<String> {
-    let kinds =
-        [Caution::DeletedUnread(0), Caution::PastEnd, Caution::NoOffset, Caution::PausedWithoutOffset]
-            .map(|it| std::mem::discriminant(&it));
+    let kinds = [
+        Caution::DeletedUnread(0),
+        Caution::PastEnd,
+        Caution::NoOffset,
+        Caution::PausedWithoutOffset,
+        Caution::NeverCommitted(0),
+        Caution::Unassigned,
+    ]
+    .map(|it| std::mem::discriminant(&it));
     let sentences = kinds.into_iter().filter_map(|kind| {
         let mut alike = cautions.iter().filter(|(_, it)| std::mem::discriminant(*it) == kind);
         let (partition, caution) = alike.next()?;

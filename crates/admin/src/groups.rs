@@ -64,11 +64,14 @@ pub struct GroupView {
     pub group: GroupDescription,
     /// The topology and the tasks of a streams group. Its members are in the same order as those of `group`.
     pub streams: Option<StreamsGroupDescription>,
+    /// The topics that the members of a stable consumer group subscribe to by name. `None` for any other group.
+    pub subscribed: Option<BTreeSet<String>>,
 }
 
 impl GroupView {
     /// Describes a group. `Classic` and `Consumer` both cover either type, because a group can change between them.
     pub async fn fetch(admin: &Admin, id: &str, kind: GroupType) -> Result<Self> {
+        let mut subscribed = None;
         let (group, streams) = match kind {
             GroupType::Share => (admin.describe_share_group(id).await?, None),
             GroupType::Streams => {
@@ -82,9 +85,29 @@ impl GroupView {
                 }
                 (group, Some(streams))
             }
-            _ => (admin.describe_group(id).await?, None),
+            _ => {
+                let described = admin.describe_ownership(id).await?;
+                let is_known = described.has_consumers && described.group.state == "Stable";
+                // A subscription that cannot be decoded is not an empty one.
+                subscribed = Some(described.topics).filter(|topics| is_known && !topics.is_empty());
+                (described.group, None)
+            }
         };
-        Ok(Self { kind, group, streams })
+        Ok(Self { kind, group, streams, subscribed })
+    }
+
+    /// Returns the existing partitions of the topics that the members subscribe to by name.
+    pub async fn subscribed_partitions(&self, admin: &Admin) -> Result<Vec<TopicPartition>> {
+        let Some(topics) = &self.subscribed else { return Ok(Vec::new()) };
+        let metadata = admin.metadata().await?;
+        let existing = topics.iter().filter_map(|name| metadata.topic(name));
+        Ok(existing.flat_map(|topic| selection::partitions_of(topic)).collect())
+    }
+
+    /// Returns whether a member subscribes to the topic of a partition that has no owner, if that is known.
+    pub fn subscribes_without_owner(&self, row: &PartitionLag<'_>) -> Option<bool> {
+        let subscribed = self.subscribed.as_ref().filter(|_| row.owner.is_none())?;
+        Some(subscribed.contains(&*row.partition.topic))
     }
 
     /// Returns the partitions that are assigned to a member or have an offset, sorted.

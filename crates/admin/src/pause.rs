@@ -260,10 +260,12 @@ pub async fn paused(admin: &Admin, view: &GroupView) -> Result<Paused> {
     covered(admin, view, &active).await
 }
 
-/// Returns a group's lag, also in the paused partitions without an offset, and the pauses if they can be read.
+/// Returns a group's lag, also in the paused and the subscribed partitions that have neither an offset nor an owner,
+/// and the pauses if they can be read.
 pub async fn lag<'a>(admin: &Admin, view: &'a GroupView) -> Result<(Vec<PartitionLag<'a>>, Option<Paused>)> {
     let paused = paused(admin, view).await.ok();
-    let partitions = paused.iter().flat_map(Paused::keys).cloned().collect();
+    let mut partitions = view.subscribed_partitions(admin).await?;
+    partitions.extend(paused.iter().flat_map(Paused::keys).cloned());
     Ok((view.lag_including(admin, partitions).await?, paused))
 }
 

@@ -34,12 +34,16 @@ pub struct Subject {
     pub coordinator: Option<NodeId>,
     /// The committed offsets.
     pub commits: Vec<(TopicPartition, i64)>,
+    /// The partitions that are known to have no owner, each with whether a member subscribes to its topic.
+    pub unowned: BTreeMap<TopicPartition, bool>,
 }
 
 impl Subject {
     /// Returns a described group with the offsets of its `rows`. Those of a share group are left out, because its start
     /// offsets trail its acknowledgements.
     pub fn described(view: &GroupView, rows: &[groups::PartitionLag<'_>]) -> Self {
+        let unowned =
+            rows.iter().filter_map(|row| Some((row.partition.clone(), view.subscribes_without_owner(row)?)));
         let rows = rows.iter().filter(|_| view.kind != GroupType::Share);
         let commits = rows.filter_map(|row| Some((row.partition.clone(), row.committed.as_ref()?.offset.0)));
         let GroupDescription { id, state, coordinator, .. } = &view.group;
@@ -48,6 +52,7 @@ impl Subject {
             state: state.clone(),
             coordinator: Some(*coordinator),
             commits: commits.collect(),
+            unowned: unowned.collect(),
         }
     }
 }
@@ -102,6 +107,13 @@ impl PartitionTimeLag {
             (Cause::Paused, ..) => format!("{behind}, and paused"),
             (Cause::NoMembers, ..) => format!("{behind}, and the group has no members"),
             (Cause::Rebalancing, ..) => format!("{behind}, and the group is rebalancing"),
+            (Cause::Unsubscribed, ..) => format!(
+                "{behind}, and no member subscribes to {}; if the group no longer reads that topic, `ottla groups delete-offsets` ends the lag",
+                partition.topic
+            ),
+            (Cause::Unassigned, ..) => {
+                format!("{behind}, and has no owner, although a member subscribes to its topic")
+            }
             (Cause::OpenTransaction, Some(id), _) => {
                 format!("{partition} waits for transaction {}", id.escape_debug())
             }
@@ -198,6 +210,7 @@ pub async fn of_listed(
         state: it.state.clone(),
         coordinator: None,
         commits: progress.commits_of(&it.id),
+        unowned: BTreeMap::new(),
     });
     let subjects: Vec<_> = subjects.collect();
     let lags = fetch(admin, &subjects, timeout).await;

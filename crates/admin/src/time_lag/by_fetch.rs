@@ -35,7 +35,11 @@ pub async fn add_unknown(admin: &Admin, groups: &[Subject], lags: &mut [GroupTim
         let commits: BTreeMap<_, _> =
             group.commits.iter().map(|(partition, offset)| (partition, *offset)).collect();
         for (partition, lag) in lags.partitions.iter_mut().filter(|(_, lag)| lag.ms.is_none()) {
-            let activity = Activity::of_state(&group.state);
+            let activity = match group.unowned.get(partition) {
+                Some(true) => Activity::Unassigned,
+                Some(false) => Activity::Unsubscribed,
+                None => Activity::of_state(&group.state),
+            };
             unknown.push(Unknown { partition, committed: commits[partition], activity, lag });
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_admin::load::diagnose;
 use ottla_admin::utc::Timestamp;
 use ottla_client::blocking::{Producer, block_on};
@@ -14,7 +15,7 @@ use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol
 use ottla_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::api::sync_group::SyncGroupRequest;
+use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use ottla_testing::{ErrorCode, TestBroker, TestBrokerBuilder, TestCluster};
 use serde_json::{Value, json};
 
@@ -47,6 +48,16 @@ fn open_transaction(config: ClientConfig, id: &str) -> Producer {
     producer
 }
 
+/// Encodes version 0 of a subscription or an assignment: the topics, each followed by `partitions`, and no user data.
+fn embedded(topics: &[&str], partitions: &[u8]) -> Bytes {
+    let mut bytes = vec![0, 0, 0, 0, 0, topics.len() as u8];
+    for topic in topics {
+        bytes.extend([&[0, topic.len() as u8], topic.as_bytes(), partitions].concat());
+    }
+    bytes.extend([0xff; 4]);
+    bytes.into()
+}
+
 /// The only member of the classic group `g`. It needs no heartbeats during a test.
 struct Member {
     client: Client,
@@ -61,12 +72,18 @@ impl Member {
 
     /// Joins the group, which then waits for the assignment.
     fn join(config: &ClientConfig) -> Self {
+        Self::join_with(config, &[])
+    }
+
+    /// Joins with a subscription to `topics`, or with one that cannot be decoded if there are none.
+    fn join_with(config: &ClientConfig, topics: &[&str]) -> Self {
+        let metadata = if topics.is_empty() { Bytes::new() } else { embedded(topics, &[]) };
         let request = JoinGroupRequest {
             group_id: "g".into(),
             session_timeout_ms: 1_800_000,
             rebalance_timeout_ms: 1_800_000,
             protocol_type: "consumer".into(),
-            protocols: vec![JoinGroupRequestProtocol { name: "range".into(), ..Default::default() }],
+            protocols: vec![JoinGroupRequestProtocol { name: "range".into(), metadata }],
             ..Default::default()
         };
         let (client, options) =
@@ -76,8 +93,11 @@ impl Member {
         Self { client, id: joined.member_id, generation: joined.generation_id }
     }
 
-    fn sync(&self) {
+    /// Assigns partition 0 of each of `topics` to this member.
+    fn sync(&self, topics: &[&str]) {
+        let assignment = embedded(topics, &[0, 0, 0, 1, 0, 0, 0, 0]);
         let request = SyncGroupRequest {
+            assignments: vec![SyncGroupRequestAssignment { member_id: self.id.clone(), assignment }],
             group_id: "g".into(),
             generation_id: self.generation,
             protocol_type: Some("consumer".into()),
@@ -132,7 +152,7 @@ fn each_cause_is_reported_and_a_repeated_commit_is_no_progress() {
     check(&at, "", (Some(4), Some("no_members")), "behind, and the group has no members");
     let member = Member::join(&config);
     check(&at, "", (Some(4), Some("rebalancing")), "behind, and the group is rebalancing");
-    member.sync();
+    member.sync(&["t"]);
     member.commit(2);
     let moving = check(&at, "", (Some(3), Some("slow")), "t-0 moves, but is 3 h");
     assert_eq!(moving["last_commit"], moving["last_progress"]);
@@ -177,7 +197,7 @@ fn offset_in_an_open_transaction_is_the_cause_and_deleted_records_are_named() {
     let producer = open_transaction(config.clone(), "old");
     let offsets = [(TopicPartition::new("t", 0), Offset(2).into())].into();
     producer.send_offsets_to_transaction(&offsets, &GroupMetadata::standalone("g")).unwrap();
-    Member::join(&config).sync();
+    Member::join(&config).sync(&["t"]);
     block_on(broker.advance(Duration::from_secs(300)));
     let waiting = check(&at, "", (Some(4), Some("open_transaction")), "t-0 waits for transaction old");
     assert_eq!((&waiting["transactional_id"], &waiting["note"]), (&json!("old"), &Value::Null));
@@ -208,7 +228,7 @@ fn sample_shows_the_records_that_are_written_and_committed_per_second() {
     assert_eq!(json(&at, "groups describe g")[0]["partitions"][0].get("records_in_per_second"), None);
     let config = ClientConfig::new(&at);
     let (producer, member) = (Producer::new(&config).unwrap(), Member::join(&config));
-    member.sync();
+    member.sync(&["t"]);
     let mut written = 0;
     until(|| {
         let group = std::thread::scope(|scope| {
@@ -254,7 +274,7 @@ fn coordinator_queries_leaders_and_transaction_coordinators_on_other_brokers() {
     let id = (0..50).map(|number| format!("x{number}")).find(is_remote).expect("an id on another broker");
     let _producer = open_transaction(config.clone(), &id);
     let member = Member::join(&config);
-    member.sync();
+    member.sync(&["t"]);
     member.commit(0);
 
     // The API shows what the coordinator knows, without the command's own lookups.
@@ -290,7 +310,7 @@ fn user_sees_what_the_acls_allow_with_and_without_describe_on_the_cluster() {
     for group in ["g", "hidden"] {
         prints(&at, &format!("groups reset {group} t top-secret --to-earliest --yes{admin}"));
     }
-    Member::join(&config("admin")).sync();
+    Member::join(&config("admin")).sync(&["t"]);
     let acl = |change: &str| prints(&at, &format!("acls {change}{admin}"));
     let waiting = (Some(1), Some("open_transaction"));
 
@@ -322,4 +342,46 @@ fn user_sees_what_the_acls_allow_with_and_without_describe_on_the_cluster() {
     acl("remove alice --operation describe --cluster --yes");
     acl("add alice --operation read --topic t");
     check(&at, &alice, waiting, "t-0 waits for transaction import");
+}
+
+#[test]
+fn offset_in_a_topic_without_an_owner_is_not_called_stuck() {
+    for (subscribed, cause, sentence) in [
+        (&["v"][..], "unsubscribed", "no member subscribes to t"),
+        (&["t", "v"], "unassigned", "although a member subscribes"),
+    ] {
+        let broker = block_on(configured(TestBroker::builder()).start());
+        let at = broker.bootstrap_servers();
+        prints(&at, "topics create t v -p 1");
+        write(&at, "t", &[5]);
+        prints(&at, "groups reset g t --to-earliest --yes");
+        let member = Member::join_with(&ClientConfig::new(&at), subscribed);
+        member.sync(&["v"]);
+        block_on(broker.advance(Duration::from_secs(61)));
+        check(&at, "", (Some(5), Some(cause)), sentence);
+    }
+}
+
+#[test]
+fn subscribed_partitions_without_an_offset_get_notes() {
+    let broker = block_on(configured(TestBroker::builder()).start());
+    let at = broker.bootstrap_servers();
+    prints(&at, "topics create empty t unread -p 1");
+    write(&at, "t", &[5, 4]);
+    let member = Member::join_with(&ClientConfig::new(&at), &["empty", "t", "unread"]);
+    member.sync(&["empty", "t"]);
+    let notes = || {
+        json(&at, "groups describe g")[0]["partitions"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["note"].as_str().unwrap_or_default().to_owned())
+            .collect::<Vec<_>>()
+    };
+    let [empty, t, unread] = notes().try_into().unwrap();
+    assert_eq!(empty, "");
+    assert!(t.starts_with("the log has 2 records, and the owner has never committed"), "{t}");
+    assert!(unread.starts_with("there is no owner, although a member subscribes"), "{unread}");
+    member.commit(0);
+    assert_eq!(notes()[1], "");
 }

@@ -1,5 +1,6 @@
 //! `ottla groups pause` and `resume`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -61,8 +62,32 @@ pub async fn pause(admin: &Admin, args: &Args, format: Format) -> Result<()> {
         ottla_admin::Error::NotPausable(..) | ottla_admin::Error::PauseEnded(_) => error.into(),
         _ => with_hint(error, "the pause stays; `ottla groups resume` ends it"),
     })?;
+    // The pause is in force, so a failed lookup only loses the note.
+    let _ = note_unread_topics(admin, args, group.kind).await;
     print(admin, &args.group, &added, format, "the group is paused, but has no topic that you may describe")
         .await
+}
+
+/// Names the paused topics that the group does not read, which are probably mistakes.
+async fn note_unread_topics(admin: &Admin, args: &Args, kind: GroupType) -> Result<()> {
+    if args.topics.is_empty() {
+        return Ok(());
+    }
+    let view = GroupView::fetch(admin, &args.group, kind).await?;
+    let committed = groups::offsets(admin, &args.group, kind).await?;
+    let assigned = view.group.members.iter().flat_map(|member| &member.partitions);
+    let mut read: BTreeSet<&str> =
+        assigned.chain(committed.keys()).map(|partition| &*partition.topic).collect();
+    read.extend(view.subscribed.iter().flatten().map(String::as_str));
+    let unread: BTreeSet<_> =
+        args.topics.iter().map(|it| it.topic.as_str()).filter(|it| !read.contains(it)).collect();
+    for topic in unread {
+        note!(
+            "group {} has no offset, assignment or subscription for {topic}; the pause applies if it starts to read that topic",
+            args.group.escape_debug()
+        );
+    }
+    Ok(())
 }
 
 /// A member's position is lost with its partition, unless it has committed it. Only the user knows the reset policy.

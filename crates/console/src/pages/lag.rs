@@ -17,6 +17,8 @@ fn label(lag: &PartitionTimeLag) -> Option<(&'static str, Tone)> {
         Some(Cause::Paused) => ("Paused", Tone::Warn),
         Some(Cause::NoMembers) => ("No members", Tone::Warn),
         Some(Cause::Rebalancing) => ("Rebalancing", Tone::Warn),
+        Some(Cause::Unsubscribed) => ("Not subscribed", Tone::Warn),
+        Some(Cause::Unassigned) => ("No owner", Tone::Bad),
         Some(Cause::OpenTransaction) => ("Open transaction", Tone::Warn),
         Some(Cause::Stuck) => ("Stuck", Tone::Bad),
         Some(Cause::Slow) => ("Slow", Tone::Warn),

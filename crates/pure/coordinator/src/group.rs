@@ -35,7 +35,7 @@ mod timers;
 
 pub use config::CoordinatorConfig;
 pub use consumer::{Assignor, ConsumerConfig, HeartbeatOutcome, MigrationPolicy, ResolvedRegexes};
-pub use coordinator::{CommittedOffset, GroupCoordinator, GroupCounts, GroupSummary};
+pub use coordinator::{CommittedOffset, GroupCoordinator, GroupCounts, GroupSummary, Ownership};
 pub use error::GroupError;
 pub use modern::GroupMemory;
 pub use outbox::append_error;

@@ -16,6 +16,10 @@ pub enum Cause {
     NoMembers,
     /// The group is assigning its partitions.
     Rebalancing,
+    /// No member subscribes to the topic, and the committed offset does not move.
+    Unsubscribed,
+    /// A member subscribes to the topic, but none owns the partition, and the committed offset does not move.
+    Unassigned,
     /// The next record is at or after the last stable offset, or an open transaction has the group's offset.
     OpenTransaction,
     /// The committed offset has not changed for the threshold.
@@ -25,8 +29,16 @@ pub enum Cause {
 }
 
 impl Cause {
-    const ALL: [Self; 6] =
-        [Self::Paused, Self::NoMembers, Self::Rebalancing, Self::OpenTransaction, Self::Stuck, Self::Slow];
+    const ALL: [Self; 8] = [
+        Self::Paused,
+        Self::NoMembers,
+        Self::Rebalancing,
+        Self::Unsubscribed,
+        Self::Unassigned,
+        Self::OpenTransaction,
+        Self::Stuck,
+        Self::Slow,
+    ];
 
     /// Returns the name in responses, metrics and JSON.
     pub fn name(self) -> &'static str {
@@ -34,6 +46,8 @@ impl Cause {
             Self::Paused => "paused",
             Self::NoMembers => "no_members",
             Self::Rebalancing => "rebalancing",
+            Self::Unsubscribed => "unsubscribed",
+            Self::Unassigned => "unassigned",
             Self::OpenTransaction => "open_transaction",
             Self::Stuck => "stuck",
             Self::Slow => "slow",
@@ -55,6 +69,10 @@ pub enum Activity {
     Empty,
     /// They wait for their assignments.
     Rebalancing,
+    /// None subscribes to the partition's topic.
+    Unsubscribed,
+    /// One subscribes to the topic, but none has been assigned the partition.
+    Unassigned,
     /// They have their assignments.
     Consuming,
 }
@@ -73,7 +91,7 @@ impl Activity {
 /// A group's state in one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Position {
-    /// The state of the whole group, unless the partition is paused.
+    /// The state of the whole group, unless the partition is paused or has no owner.
     pub activity: Activity,
     /// The first record at or after the committed offset. `None` if only markers follow, or nothing.
     pub next_record: Option<FirstRecord>,
@@ -101,15 +119,17 @@ impl Position {
         let Some(record) = self.next_record else { return Some(TimeLag::default()) };
         let since = |time: Millis| now.0.saturating_sub(time.0).max(0);
         let ms = (record.timestamp.0 >= 0).then(|| since(record.timestamp + self.delay_ms))?;
+        // Consumers that assign partitions themselves may commit them for a group that has other members.
+        let is_moving = self.last_progress.is_some_and(|time| since(time) < threshold_ms);
         let cause = match self.activity {
             _ if ms < threshold_ms => None,
             Activity::Paused => Some(Cause::Paused),
             Activity::Empty => Some(Cause::NoMembers),
             Activity::Rebalancing => Some(Cause::Rebalancing),
-            Activity::Consuming if record.offset >= self.last_stable => Some(Cause::OpenTransaction),
-            Activity::Consuming => self
-                .last_progress
-                .map(|time| if since(time) >= threshold_ms { Cause::Stuck } else { Cause::Slow }),
+            Activity::Unsubscribed if !is_moving => Some(Cause::Unsubscribed),
+            Activity::Unassigned if !is_moving => Some(Cause::Unassigned),
+            _ if record.offset >= self.last_stable => Some(Cause::OpenTransaction),
+            _ => self.last_progress.map(|_| if is_moving { Cause::Slow } else { Cause::Stuck }),
         };
         Some(TimeLag { ms, cause })
     }
@@ -152,6 +172,16 @@ mod tests {
             assert_eq!(cause.map(Cause::name), expected, "{position:?}");
             assert_eq!(expected.and_then(Cause::from_name), cause);
         }
+    }
+
+    #[test]
+    fn partition_without_an_owner_is_not_stuck_and_is_slow_while_its_offset_moves() {
+        let cause = |activity, last_progress| {
+            Position { activity, ..position("Stable", 0, 6, last_progress) }.lag(NOW, 100).unwrap().cause
+        };
+        assert_eq!(cause(Activity::Unsubscribed, Some(900)), Some(Cause::Unsubscribed));
+        assert_eq!(cause(Activity::Unassigned, None), Some(Cause::Unassigned));
+        assert_eq!(cause(Activity::Unsubscribed, Some(901)), Some(Cause::Slow));
     }
 
     #[test]

@@ -35,6 +35,18 @@ pub struct CommittedOffset {
     pub last_progress: Millis,
     /// The producer of an open transaction that has a later offset. Consumers get no position until it ends.
     pub pending: Option<ProducerId>,
+    pub ownership: Ownership,
+}
+
+/// Whether the members of a stable group consume a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ownership {
+    /// A member owns it, or the coordinator cannot read the assignments.
+    Owned,
+    /// A member subscribes to its topic, but the group's leader has assigned it to none.
+    Unassigned,
+    /// No member subscribes to its topic.
+    Unsubscribed,
 }
 
 impl GroupCoordinator {
@@ -57,6 +69,18 @@ fn summarize(coordinator: &GroupCoordinator, id: &Str, group: &Group) -> Option<
             (modern.kind().name(), modern.state_name(), members)
         }
     };
+    let assigned = match &group.body {
+        Some(Body::Classic(group)) => group.assigned(),
+        _ => None,
+    };
+    let ownership = |topic: &Str, partition: i32| match (&group.body, &assigned) {
+        (_, Some(assigned)) if assigned.contains(&(topic.clone(), partition)) => Ownership::Owned,
+        (Some(body), Some(_)) if body.is_subscribed_to(topic) => Ownership::Unassigned,
+        (_, Some(_)) => Ownership::Unsubscribed,
+        // The coordinator's own assignors leave out no partition.
+        (Some(body @ Body::Modern(_)), None) if !body.is_subscribed_to(topic) => Ownership::Unsubscribed,
+        _ => Ownership::Owned,
+    };
     let offsets = group.offsets.topics().map(|(topic, partitions)| {
         let offsets = partitions.iter().map(|(&partition, it)| CommittedOffset {
             topic_id: it.topic_id,
@@ -65,6 +89,7 @@ fn summarize(coordinator: &GroupCoordinator, id: &Str, group: &Group) -> Option<
             last_commit: it.commit_timestamp,
             last_progress: it.progress_timestamp,
             pending: coordinator.transactions.replacing(id, topic, partition, it.record_offset),
+            ownership: ownership(topic, partition),
         });
         (topic.clone(), offsets.collect())
     });

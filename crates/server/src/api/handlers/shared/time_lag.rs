@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_coordinator::group::{CommittedOffset, GroupSummary};
+use ottla_coordinator::group::{CommittedOffset, GroupSummary, Ownership};
 use ottla_lag::{Activity, Cause, Outcome, Position, Query, TimeLag};
 use ottla_metadata::configs::delivery::Timing;
 use ottla_metadata::{MetadataImage, TopicImage, topic_key};
@@ -53,7 +53,11 @@ impl Commit {
                 offset: Offset(committed.offset),
                 activity: match group.pauses.end_of(&topic.name, committed.partition) {
                     Some(end) if end > clock::now() => Activity::Paused,
-                    _ => Activity::of_state(group.state_name),
+                    _ => match (Activity::of_state(group.state_name), committed.ownership) {
+                        (Activity::Consuming, Ownership::Unsubscribed) => Activity::Unsubscribed,
+                        (Activity::Consuming, Ownership::Unassigned) => Activity::Unassigned,
+                        (activity, _) => activity,
+                    },
                 },
                 last_progress: committed.last_progress,
                 pending: committed.pending,
