@@ -1,6 +1,7 @@
 //! Views and changes of the configs of topics, brokers, broker loggers, groups and client metrics subscriptions.
 
 mod brokers;
+pub(crate) mod cancelled;
 mod plan;
 mod redact;
 pub(crate) mod risks;
@@ -11,6 +12,7 @@ use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigResourceType as Kind,
 use ottla_client::{Admin, Peers};
 use ottla_protocol::ApiKey;
 
+pub use self::cancelled::cancelled_in_new_topic;
 pub use self::plan::{ConfigPlan, ValueChange};
 pub use self::redact::{redact_node, redact_topic};
 pub use self::risks::risks_of_new_topic;

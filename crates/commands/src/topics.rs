@@ -6,7 +6,7 @@ mod describe;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_admin::configs::risks_of_new_topic;
+use ottla_admin::configs::{cancelled_in_new_topic, risks_of_new_topic};
 use ottla_admin::internal_topics::{GROWTH_LOSS, InternalTopics};
 use ottla_admin::pattern::Glob;
 use ottla_admin::selection;
@@ -229,6 +229,7 @@ async fn create(
         let created = admin.create_topic(&topic).await;
         if created.is_ok() {
             risks_of_new_topic(admin, &topic).await.iter().for_each(|risk| warning!("{risk}"));
+            cancelled_in_new_topic(admin, &topic).await.iter().for_each(|caveat| warning!("{caveat}"));
         }
         match created {
             Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {

@@ -7,6 +7,7 @@ use ottla_client::admin::{ConfigResourceType as Kind, Resource};
 use ottla_metadata::configs::{self as table, ConfigMap, Layers};
 
 use super::brokers;
+use super::cancelled::cancelled;
 use super::risks::{MIN_ISR, Transition, Values, readable};
 use crate::selection;
 use crate::topics::{self, Detail, TopicView};
@@ -72,7 +73,11 @@ impl ConfigPlan {
                 new: new.or(common(|it| &it.new)),
             }
         });
-        let caveats = transitions.first().into_iter().flat_map(Transition::caveats).collect();
+        let mut caveats: Vec<_> = transitions.first().into_iter().flat_map(Transition::caveats).collect();
+        if let Some(transition) = transitions.first().filter(|_| resource.kind == Kind::Topic) {
+            let is_set = |name: &str| set.iter().any(|(other, _)| other == name);
+            caveats.extend(cancelled(&resource.name, &transition.new, is_set));
+        }
         Self { changes: changes.collect(), risks: change.risks(&transitions).await, caveats }
     }
 }

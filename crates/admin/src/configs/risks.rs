@@ -17,7 +17,7 @@ pub(super) const MIN_ISR: &str = "min.insync.replicas";
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 const RETENTION_BYTES: &str = "retention.bytes";
 const NOT_DUE_DELETED: &str = "retention.bytes will also delete records that are not due yet";
-const POLICY: &str = "cleanup.policy";
+pub(super) const POLICY: &str = "cleanup.policy";
 /// The most topics that a risk names.
 const NAMED_MAX: usize = 5;
 
@@ -156,15 +156,15 @@ fn deletes_waiting(values: &Values) -> bool {
 }
 
 /// Returns a limit, with `i64::MAX` for the negative values that mean unlimited.
-fn limit(values: &Values, name: &str) -> Option<i64> {
+pub(super) fn limit(values: &Values, name: &str) -> Option<i64> {
     values.get(name)?.parse().ok().map(|limit| if limit < 0 { i64::MAX } else { limit })
 }
 
-fn has(values: &Values, name: &str, entry: &str) -> Option<bool> {
+pub(super) fn has(values: &Values, name: &str, entry: &str) -> Option<bool> {
     Some(values.get(name)?.split(',').any(|other| other.trim().eq_ignore_ascii_case(entry)))
 }
 
-fn amount(name: &str, number: i64) -> String {
+pub(super) fn amount(name: &str, number: i64) -> String {
     if name.ends_with(".ms") { units::period(number) } else { units::bytes(number as f64) }
 }
 

@@ -205,3 +205,34 @@ fn acl_requests_without_an_authorizer_get_security_disabled() {
         remarks(&broker.bootstrap_servers(), words, 1, "SECURITY_DISABLED (54)");
     }
 }
+
+#[test]
+fn retention_that_another_config_cancels_is_reported() {
+    let (_broker, at) = with_topic();
+    remarks(
+        &at,
+        "topics set t retention.bytes=1MB --yes",
+        0,
+        "only whole segments, and segment.bytes is 1 GiB",
+    );
+    remarks(&at, "topics create a retention.ms=3s", 0, "only whole segments, and segment.ms is 7 d");
+    remarks(&at, "topics create b retention.ms=30d cleanup.policy=compact", 0, "retention.ms has no effect");
+    for words in [
+        "topics create c retention.ms=1h segment.ms=10m",
+        "topics set c retention.ms=30d",
+        "topics set t flush.ms=5",
+    ] {
+        let output = crate::commands::with_notes(&at, words).output().unwrap();
+        assert!(output.status.success() && !crate::stderr(&output).contains("warning"), "{output:?}");
+    }
+}
+
+#[test]
+fn pause_of_a_topic_that_the_group_does_not_read_gets_a_note() {
+    let (_broker, at) = with_topic();
+    prints(&at, "topics create other");
+    prints(&at, "groups reset g t --to-earliest --yes");
+    remarks(&at, "groups pause g other", 0, "has no offset, assignment or subscription for other");
+    let output = crate::commands::with_notes(&at, "groups pause g t").output().unwrap();
+    assert!(output.status.success() && !crate::stderr(&output).contains("has no offset"), "{output:?}");
+}
