@@ -62,3 +62,14 @@ fn invalid_file_names_its_line_and_changes_nothing() {
     remarks(&at, &format!("groups reset g t --from-file {} --yes", wider.path().display()), 2, "line 2");
     assert_eq!(committed(&at, "g"), [Some(1)]);
 }
+
+#[test]
+fn output_of_a_reset_is_accepted_as_a_file() {
+    let (_broker, at) = with_topic();
+    let plan = prints(&at, "groups reset g t --to-offset 1 --dry-run --output json");
+    for (group, text) in [("g", plan.clone()), ("other", format!("\u{feff}{}", plan.replace('\n', " \r\n")))]
+    {
+        prints(&at, &format!("groups reset {group} --from-file {} --yes", file(&text).path().display()));
+        assert_eq!(committed(&at, group), [Some(1), Some(0)]);
+    }
+}

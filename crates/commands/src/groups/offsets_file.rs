@@ -1,5 +1,5 @@
-//! The file of `ottla groups reset --from-file`: the JSON of `ottla groups describe`, or the CSV of Apache Kafka's
-//! `--export`. Every error names a line.
+//! The file of `ottla groups reset --from-file`: the JSON of `ottla groups describe` or of `ottla groups reset`, or the
+//! CSV of Apache Kafka's `--export`. Every error names a line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -75,7 +75,7 @@ pub fn read(file: &Path, group: &str, topics: &[Selection], metadata: &Metadata)
 /// `named` receives the groups of a JSON file, which may have no offsets.
 fn parse(text: &str, group: &str, named: &mut Vec<String>) -> Result<Vec<Entry>, Invalid> {
     if text.trim_start().starts_with(['[', '{']) {
-        return parse_json(text, named);
+        return parse_json(text, group, named);
     }
     plan_file::entries(text, Some(group)).map_err(|InvalidRow { line, text }| {
         let row = String::from_iter(text.chars().take(200));
@@ -83,8 +83,9 @@ fn parse(text: &str, group: &str, named: &mut Vec<String>) -> Result<Vec<Entry>,
     })
 }
 
-/// Parses groups, and lists of them. Partitions without a committed offset are left out.
-fn parse_json(text: &str, named: &mut Vec<String>) -> Result<Vec<Entry>, Invalid> {
+/// Parses groups, the rows of a reset, and lists of them. Partitions without a committed offset are left out. The rows
+/// of a reset name no group, so they count for `own_group`.
+fn parse_json(text: &str, own_group: &str, named: &mut Vec<String>) -> Result<Vec<Entry>, Invalid> {
     // The parser counts only line feeds.
     let text =
         &*String::from_iter(text.split_inclusive("\r\n").map(|part| match part.strip_suffix("\r\n") {
@@ -101,11 +102,19 @@ fn parse_json(text: &str, named: &mut Vec<String>) -> Result<Vec<Entry>, Invalid
     let expected = |what: &str, value: &RawValue| (line_at(text, start(value)), format!("expected {what}"));
     let mut entries = Vec::new();
     for described in all {
-        let (group, rows) = group_of(described)
-            .ok_or_else(|| expected("an object with `group` and `partitions`", described))?;
+        if let Some((partition, Some(offset))) = offset_of(described, "new_offset") {
+            entries.push(Entry { start: start(described), group: own_group.to_owned(), partition, offset });
+            continue;
+        }
+        let (group, rows) = group_of(described).ok_or_else(|| {
+            expected(
+                "an object with `group` and `partitions`, or with `topic`, `partition` and `new_offset`",
+                described,
+            )
+        })?;
         named.push(group.clone());
         for row in rows {
-            let (partition, offset) = offset_of(row).ok_or_else(|| {
+            let (partition, offset) = offset_of(row, "committed_offset").ok_or_else(|| {
                 expected("an object with `topic`, and the integers `partition` and `committed_offset`", row)
             })?;
             entries.extend(offset.map(|offset| Entry {
@@ -125,10 +134,10 @@ fn group_of(described: &RawValue) -> Option<(String, Vec<&RawValue>)> {
     Some((serde_json::from_str(group).ok()?, serde_json::from_str(rows).ok()?))
 }
 
-fn offset_of(row: &RawValue) -> Option<(TopicPartition, Option<i64>)> {
+fn offset_of(row: &RawValue, field: &str) -> Option<(TopicPartition, Option<i64>)> {
     let row: Value = row.get().parse().ok()?;
     let partition = TopicPartition::new(row["topic"].as_str()?, row["partition"].as_i64()?.try_into().ok()?);
-    match row.get("committed_offset")? {
+    match row.get(field)? {
         Value::Null => Some((partition, None)),
         offset => Some((partition, Some(offset.as_i64()?))),
     }

@@ -74,8 +74,8 @@ struct To {
     /// Copy the offsets of this other group
     #[arg(long, value_name = "OTHER")]
     to_group: Option<String>,
-    /// Take the offsets from a file of `ottla groups describe --output json`, or of `kafka-consumer-groups --export`;
-    /// - is stdin
+    /// Take the offsets from the JSON output of `ottla groups describe` or `reset` (its new offsets), or from a file of
+    /// `kafka-consumer-groups --export`; - is stdin
     #[arg(long, value_name = "FILE")]
     from_file: Option<PathBuf>,
 }
