@@ -376,3 +376,15 @@ pub fn first_record_at(
     }
     Ok(None)
 }
+
+/// Returns the largest timestamp of a batch's records from the offset `from` on, or [`Millis::NONE`].
+pub(crate) fn max_timestamp_from(magic: i8, bytes: &[u8], from: Offset) -> Result<Millis, BatchError> {
+    let bytes = Bytes::copy_from_slice(bytes);
+    let larger =
+        |max: Millis, record: &Record| if record.offset >= from { max.max(record.timestamp) } else { max };
+    if magic < 2 {
+        let Some((entry, _)) = LegacyEntry::split_first(&bytes)? else { return Ok(Millis::NONE) };
+        return Ok(entry.records(Batch::MAX_DECOMPRESSED_BYTES)?.iter().fold(Millis::NONE, larger));
+    }
+    Batch::parse(&bytes)?.records()?.try_fold(Millis::NONE, |max, record| Ok(larger(max, &record?)))
+}

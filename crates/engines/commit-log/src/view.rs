@@ -572,16 +572,22 @@ impl LogView {
         Ok(None)
     }
 
-    /// ListOffsets MAX_TIMESTAMP: the largest timestamp and the first record that has it.
+    /// ListOffsets MAX_TIMESTAMP: the largest timestamp from the log start on, and the first record that has it.
     pub fn max_timestamp(&self) -> Result<Option<(Millis, Offset)>, StorageError> {
         self.or_offline(self.find_max_timestamp())
     }
 
     fn find_max_timestamp(&self) -> Result<Option<(Millis, Offset)>, StorageError> {
         let segments = self.shared.segments.load_full();
+        let log_start = self.log_start_offset();
+        let first = segments.partition_point(|segment| segment.base_offset <= log_start).saturating_sub(1);
         let mut best: Option<(Millis, &Arc<Segment>)> = None;
-        for segment in segments.iter() {
-            let timestamp = segment.max_timestamp()?.timestamp;
+        for segment in &segments[first..] {
+            let mut timestamp = segment.max_timestamp()?.timestamp;
+            // A segment's summary also counts the records before the log start offset.
+            if segment.base_offset < log_start && self.locate_timestamp(segment, timestamp)?.is_none() {
+                timestamp = self.scan_max_timestamp(segment)?;
+            }
             if timestamp.0 >= 0 && best.is_none_or(|(best, _)| timestamp > best) {
                 best = Some((timestamp, segment));
             }

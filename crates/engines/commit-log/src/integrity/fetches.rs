@@ -8,7 +8,7 @@ use crate::error::StorageError;
 use crate::integrity::inspection::Step;
 use crate::integrity::inspection::window::Reads;
 use crate::integrity::reporting_scan::{CheckedScan, Origin};
-use crate::segment::{Boundary, Located, Segment, first_record_at, holder};
+use crate::segment::{Boundary, Located, Segment, first_record_at, holder, max_timestamp_from};
 use crate::view::LogView;
 
 impl LogView {
@@ -113,6 +113,30 @@ impl LogView {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the largest timestamp of a segment's records from the log start offset on.
+    pub(crate) fn scan_max_timestamp(&self, segment: &Arc<Segment>) -> Result<Millis, StorageError> {
+        let origin = Origin::new(self, segment);
+        let log_start = self.log_start_offset();
+        let mut scan = origin.scan_from(log_start, Reads::LONG)?;
+        let mut max = Millis::NONE;
+        while let Some(step) = scan.next()? {
+            match step {
+                Step::Damaged(damage) if damage.offsets.end > log_start => {
+                    return Err(segment.damage_error(&damage));
+                }
+                Step::Damaged(_) => {}
+                Step::Batch(batch) if batch.header.max_timestamp <= max => {}
+                Step::Batch(batch) => {
+                    let of_batch = max_timestamp_from(batch.magic, batch.bytes, log_start);
+                    max = max.max(
+                        of_batch.map_err(|it| StorageError::corrupt(segment.log.path(), it.to_string()))?,
+                    );
+                }
+            }
+        }
+        Ok(max)
     }
 
     fn verified_end(&self, segment: &Segment, offset: Offset) -> Option<Boundary> {

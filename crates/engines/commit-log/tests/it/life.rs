@@ -327,6 +327,32 @@ fn offsets_are_found_by_time() {
     assert_eq!(view.max_timestamp().unwrap(), Some((Millis(1990), Offset(99))));
 }
 
+#[test]
+fn largest_timestamp_is_among_the_records_from_the_log_start_on() {
+    let dir = open_dir(SimDisk::new(), DIR);
+    let mut log = create(&dir, &small());
+    let mut first = BatchBuilder::default();
+    [90, 10, 30, 30].into_iter().for_each(|time| first.append(Millis(time), None, Some(b"v")));
+    append(&mut log, Batch::parse(&first.build()).unwrap());
+    // These fill several segments.
+    for time in [20; 60].into_iter().chain([25]).chain([5; 60]) {
+        append(&mut log, batch(1, 40, time));
+    }
+    log.set_high_watermark(log.log_end_offset());
+    for (start, expected) in [
+        (0, Some((90, 0))),
+        (1, Some((30, 2))),
+        (3, Some((30, 3))),
+        (4, Some((25, 64))),
+        (65, Some((5, 65))),
+        (125, None),
+    ] {
+        log.delete_records(Offset(start)).unwrap();
+        let found = log.view().max_timestamp().unwrap();
+        assert_eq!(found.map(|(time, offset)| (time.0, offset.0)), expected, "from {start}");
+    }
+}
+
 /// With twenty records.
 fn committed_log() -> (SimDisk, LogDir, Log) {
     let disk = SimDisk::new();
