@@ -53,7 +53,7 @@ pub struct DeadLetterWriter {
     partitions: Arc<Partitions>,
     client: PeerClient,
     written: AtomicU64,
-    /// The letters that lack the original key and value, although their group copies those.
+    /// The letters that lack all or part of the original record, although their group copies those.
     incomplete: AtomicU64,
     lost: AtomicU64,
 }
@@ -63,6 +63,9 @@ pub struct DeadLetterWriter {
 enum Attempt {
     Batch,
     Single,
+    /// One letter, with the original key and value, but without the original headers.
+    KeyAndValue,
+    /// One letter, with nothing of the original.
     OnlyHeaders,
 }
 
@@ -168,7 +171,11 @@ impl DeadLetterWriter {
                 Err(Failure::Code(
                     ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord,
                 )) if attempt != Attempt::OnlyHeaders => {
-                    attempt = if count > 1 { Attempt::Single } else { Attempt::OnlyHeaders };
+                    attempt = match attempt {
+                        _ if count > 1 => Attempt::Single,
+                        Attempt::KeyAndValue => Attempt::OnlyHeaders,
+                        _ => Attempt::KeyAndValue,
+                    };
                     continue;
                 }
                 Err(cause) if cause.can_pass() => {
@@ -198,7 +205,7 @@ impl DeadLetterWriter {
                 }
             };
             unwritten.drain(..done);
-            if attempt == Attempt::OnlyHeaders {
+            if matches!(attempt, Attempt::KeyAndValue | Attempt::OnlyHeaders) {
                 attempt = Attempt::Single;
             }
         }
@@ -221,8 +228,11 @@ impl DeadLetterWriter {
             return Err(self.create(topic, Creation::Real).await);
         };
         let is_copying = group.config().copies_dead_letters;
-        let originals =
-            (is_copying && attempt != Attempt::OnlyHeaders).then(|| Originals { source, batch: None });
+        let originals = (is_copying && attempt != Attempt::OnlyHeaders).then(|| Originals {
+            source,
+            batch: None,
+            keeps_headers: attempt != Attempt::KeyAndValue,
+        });
         let (batch, copied) =
             loops::run_long_here(|| build_batch(&group.id, source, letters, originals, &rules))?;
         let count = batch.record_count() as usize;
@@ -245,7 +255,7 @@ impl DeadLetterWriter {
         if incomplete > 0 {
             warn!(
                 group = group.id.as_str(), partition = %source.name, count = incomplete, topic,
-                "dead letters lack their original records, which are too large for the topic or cannot be read"
+                "dead letters lack all or the headers of their original records, which are too large for the topic or cannot be read"
             );
         }
         self.incomplete.fetch_add(incomplete as u64, Relaxed);
@@ -351,8 +361,8 @@ impl DeadLetterWriter {
     }
 }
 
-/// Builds a batch of the first letters, at least one. A letter that would exceed `bytes_max` with the original key and
-/// value has only its headers. Also returns the number of letters that have their original.
+/// Builds a batch of the first letters, at least one. A letter that would exceed `bytes_max` drops the original headers,
+/// and then the original key and value. Also returns the number of letters that have their complete original.
 fn build_batch(
     group_id: &str,
     source: &PartitionHandle,
@@ -377,25 +387,36 @@ fn build_batch(
             ("__dlq.errors.delivery.count", &count_text),
             ("__dlq.errors.message", message),
         ];
-        let header_bytes: usize =
-            fields.iter().map(|(key, value)| key.len() + value.len() + HEADER_OVERHEAD_BYTES).sum();
-        let size_with = |original: Option<&Record>| {
-            let copied = original.into_iter().flat_map(|it| [&it.key, &it.value]).flatten().map(Bytes::len);
-            RECORD_OVERHEAD_BYTES + header_bytes + copied.sum::<usize>()
-        };
         let original = match originals.as_mut().map(|it| it.record_at(offset)).transpose() {
             Err(_) if !batch.is_empty() => break,
             original => original?.flatten(),
         };
-        let original = original.filter(|it| HEADER_BYTES + size_with(Some(it)) <= bytes_max);
+        let own = fields.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
+        let size_with = |original: Option<&Record>, copied: &[Header<'_>]| {
+            let headers = copied
+                .iter()
+                .chain(&own)
+                .map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len) + HEADER_OVERHEAD_BYTES);
+            let payload = original.into_iter().flat_map(|it| [&it.key, &it.value]).flatten().map(Bytes::len);
+            RECORD_OVERHEAD_BYTES + headers.chain(payload).sum::<usize>()
+        };
+        let original = original.filter(|it| HEADER_BYTES + size_with(Some(it), &[]) <= bytes_max);
+        // A record that has failed before has headers with these names already.
+        let is_copied = |(name, _): &Header<'_>| own.iter().all(|(key, _)| key != name);
+        let mut copied: Vec<_> = original.iter().flat_map(|it| it.headers.iter()).filter(is_copied).collect();
+        let keeps_headers = originals.as_ref().is_some_and(|it| it.keeps_headers)
+            && HEADER_BYTES + size_with(original.as_ref(), &copied) <= bytes_max;
+        let is_complete = original.is_some() && (keeps_headers || copied.is_empty());
+        if !keeps_headers {
+            copied.clear();
+        }
         if !batch.is_empty()
-            && batch.size_bytes() + size_with(original.as_ref()) > bytes_max.min(BATCH_BYTES_MAX)
+            && batch.size_bytes() + size_with(original.as_ref(), &copied) > bytes_max.min(BATCH_BYTES_MAX)
         {
             break;
         }
-        let headers: Headers =
-            fields.iter().map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))).collect();
-        copies += usize::from(original.is_some());
+        let headers: Headers = copied.into_iter().chain(own).collect();
+        copies += usize::from(is_complete);
         let (key, value) = original.map_or((None, None), |it| (it.key, it.value));
         let key = key.or_else(|| needs_keys.then(|| format!("{}-{offset}", source.name).into()));
         batch.append_with_headers(now, key.as_deref(), value.as_deref(), headers.view());
@@ -403,8 +424,13 @@ fn build_batch(
     Ok((batch, copies))
 }
 
+/// The name and the value of a header.
+type Header<'a> = (&'a [u8], Option<&'a [u8]>);
+
 /// Reads the original records at ascending offsets.
 struct Originals<'a> {
+    /// Whether their headers are copied too.
+    keeps_headers: bool,
     source: &'a PartitionHandle,
     /// The offset after the current batch, and its remaining records if they can be decoded.
     batch: Option<(Offset, Option<Peekable<RecordIter>>)>,

@@ -1,14 +1,14 @@
 //! Dead-letter topics on one node.
 
 use ottla_model::{ErrorCode, Millis};
-use ottla_record::Record;
+use ottla_record::{BatchBuilder, Headers, Record};
 
 use super::{ACCEPT, CONFIGS, REJECT, RELEASE, Topic, records_of, resource};
 use crate::cluster::within;
 use crate::metrics::{scrape, value};
 use crate::node::{Client, TestNode};
 use crate::requests::transactions::FETCH_BY_NAME;
-use crate::requests::{alter_configs, create_with, fetch_committed};
+use crate::requests::{alter_configs, create_with, fetch_committed, produce_batch};
 
 pub const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
 pub const ENABLE: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
@@ -184,5 +184,28 @@ async fn letter_that_its_topic_rejects_affects_no_other_and_every_result_is_coun
     let page = scrape(&node.running).await;
     let count = |result| value(&page, &format!(r#"ottla_dead_letters_total{{result="{result}"}}"#));
     assert_eq!(["written", "incomplete", "lost"].map(count), [2.0, 1.0, 1.0]);
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn original_headers_come_first_and_are_dropped_before_the_value() {
+    let (node, mut topic) = Topic::start(1, "").await;
+    topic.client.send(&create_with("dlq.a", 1, &[ENABLE, ("max.message.bytes", "1000")]), 7).await;
+    topic.configure_group(&[(TOPIC_NAME, "dlq.a"), COPY]).await;
+    let mut batch = BatchBuilder::default();
+    for trace in [&b"7"[..], &[b'7'; 1000]] {
+        let headers: [(&[u8], _); 3] =
+            [(b"type", None), (b"__dlq.errors.group", Some(&b"earlier"[..])), (b"trace", Some(trace))];
+        batch.append_with_headers(Millis(1), None, Some(b"v"), Headers::from_iter(headers).view());
+    }
+    topic.client.send(&produce_batch((topic.id, 0), -1, batch.build()), 13).await;
+    let mut member = topic.member(&node.running, "a").await;
+    member.fetch().await;
+    member.acknowledge((0, 1), &[REJECT]).await;
+    let letters = read(&mut topic.client, "dlq.a", 0, 2).await;
+    let headers: Vec<_> = letters[0].headers.iter().collect();
+    assert_eq!((headers.len(), &headers[..2]), (8, &[(&b"type"[..], None), (b"trace", Some(&b"7"[..]))][..]));
+    assert!(headers.contains(&(b"__dlq.errors.group", Some(b"g"))));
+    assert!(describe(&letters[1]).starts_with("None Some(1) topic=t partition=0 offset=1 "));
     node.running.stop().await;
 }
